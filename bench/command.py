@@ -12,7 +12,7 @@ import os
 import platform
 import signal
 import sys
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
@@ -22,7 +22,7 @@ from bench import etcd
 from bench.processes import BenchFailed
 from raftkv.streams import only_error
 
-__all__ = ["TOLD", "add_output", "conclude", "machine", "numbers", "table"]
+__all__ = ["TOLD", "add_output", "conclude", "machine", "names_among", "numbers", "table"]
 
 Results = dict[str, Any]
 TOLD = (BenchFailed, OSError, trio.TooSlowError)
@@ -42,6 +42,17 @@ def numbers(text: str, least: int = 1) -> list[int]:
     if len(found) != len(parts) or min(found) < least:
         raise ValueError(f"{text!r} is not a list of numbers like 1,3,5")
     return found
+
+
+def names_among(choices: Collection[str]) -> Callable[[str], list[str]]:
+    """The `type` of a flag that takes a comma-separated list of these choices."""
+
+    def parse(text: str) -> list[str]:
+        if not {*text.split(",")} <= {*choices}:
+            raise argparse.ArgumentTypeError(f"{text!r}: choose from {', '.join(choices)}")
+        return text.split(",")
+
+    return parse
 
 
 def conclude(

@@ -41,7 +41,7 @@ CHANCE = random.SystemRandom()
 
 
 class BenchFailed(Exception):
-    """A member or the load failed. The message has its last output."""
+    """A server or the load failed. The message is for users."""
 
 
 @attrs.define(eq=False)

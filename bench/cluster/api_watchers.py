@@ -1,102 +1,105 @@
 """The watchers of `bench.cluster.api_load`: they read all events and check that none is missing.
 
-Each has its own connection with a watch of all pods. Processor time used here is missing on the
-server, so events are not decoded but found by the lengths of HTTP chunks. An event counts when its
-last byte has been decrypted.
+Each has its own connection. Processor time used here is missing on the server, so only one watcher
+keeps its events, which are decoded after the run. All get the same events in the same order, so the
+others only note how many bytes they had at which time. An event counts when its last byte has been
+decrypted.
 """
 
 from __future__ import annotations
 
 import select
 import time
-from typing import TYPE_CHECKING, Any
+from bisect import bisect_left
+from collections.abc import Mapping, Sequence
+from itertools import accumulate
+from typing import Any
 
+import httptools
+import orjson
+
+from bench.cluster.connections import Client
 from bench.latency import summary
 
-if TYPE_CHECKING:
-    from bench.cluster.api_load import Client
+__all__ = ["Watcher", "evaluate", "follow"]
 
-__all__ = ["Watcher", "follow"]
-
-CHUNK_HEAD_MAX = 18
-NAME_AT_MAX = 400
-"""Maximum offset of a pod's name in an event; it is the first field of the metadata."""
-NAME = b'"name":"w-'
-
-
-def follow(clients: list[Client]) -> dict[str, Any]:
-    """Read until every watcher has seen the last pod of a `write`, and check that each saw all
-    pods.
-
-    The rate is the number of all events divided by the time from the first request to the last
-    event.
-    """
-    poll = select.epoll()
-    watchers = {client.sock.fileno(): Watcher(client) for client in clients}
-    for number in watchers:
-        poll.register(number, select.EPOLLIN)
-    latencies: list[float] = []
-    left = len(watchers)
-    while left:
-        for number, _ in poll.poll():
-            watcher = watchers[number]
-            watcher.read(latencies)
-            if watcher.complete:
-                left -= 1
-                poll.unregister(number)
-    poll.close()
-    now = time.monotonic_ns() / 1e9
-    seconds = now - min(watcher.first for watcher in watchers.values())
-    reads = sum(watcher.reads for watcher in watchers.values())
-    together = round(len(latencies) / reads, 1)
-    return {**summary(latencies, seconds), "events": len(latencies), "events_a_read": together}
+SILENCE_SECONDS = 30.0
+LAST = b'"name":"w-end-'
+TAIL_BYTES = 16 * 1024
+"""Longer than any event."""
 
 
 class Watcher:
-    """The pods of `write` that one watcher has seen."""
+    """The body of one watch response."""
 
-    def __init__(self, client: Client) -> None:
-        self.complete = False
-        self.first = 0.0
-        """When the request for the first pod was sent (monotonic seconds)."""
-        self.reads = 0
-        self._client = client
-        self._rest = b""
-        self._count = 0
-        self._sum = 0
+    def __init__(self) -> None:
+        self.begun = False
+        self.closed = False
+        """Whether the server has ended the watch, as it does if a watcher is too slow."""
+        self.kept: bytearray | None = None
+        self.sizes = [0]
+        self.times = [0]
+        """The size of the body after each read, and the time of that read in nanoseconds."""
+        self._pieces: list[bytes] = []
+        self.on_body = self._pieces.append  # a callback of httptools
+        self._parser = httptools.HttpResponseParser(self)
 
-    def read(self, latencies: list[float]) -> None:
-        """Read available data, and append the latency of each event."""
-        data = self._client.read()
-        if data:
-            self.reads += 1
-            self.take(data, time.monotonic_ns(), latencies)
+    def on_headers_complete(self) -> None:
+        self.begun = True
 
-    def take(self, data: bytes, now: int, latencies: list[float]) -> None:
-        """Count the events in received data, which continues the previous data."""
-        if self._rest:
-            data = self._rest + data
-        done = 0
-        while (end := data.find(b"\r\n", done, done + CHUNK_HEAD_MAX)) >= 0:
-            following = end + 4 + int(data[done:end], 16)
-            if following > len(data):
-                break
-            done = following
-            start = data.find(NAME, end, min(following, end + NAME_AT_MAX))
-            if start < 0:
-                continue
-            start += len(NAME)
-            number, _, stamp = data[start : data.index(b'"', start)].partition(b"-")
-            if number == b"end":
-                self._check(int(stamp))
-                continue
-            self._count += 1
-            self._sum += int(number)
-            latencies.append((now - int(stamp)) / 1e9)
-            self.first = self.first or int(stamp) / 1e9
-        self._rest = data[done:]
+    def on_message_complete(self) -> None:
+        self.closed = True
 
-    def _check(self, written: int) -> None:
-        if (self._count, self._sum) != (written, written * (written - 1) // 2):
-            raise AssertionError(f"a watcher saw {self._count} of {written} pods")
-        self.complete = True
+    def take(self, data: bytes | memoryview, now: int) -> None:
+        """Take received data, which continues the previous data."""
+        self._parser.feed_data(data)
+        self.sizes.append(self.sizes[-1] + sum(map(len, self._pieces)))
+        self.times.append(now)
+        if self.kept is not None:
+            self.kept += b"".join(self._pieces)
+        self._pieces.clear()
+
+    @property
+    def has_last(self) -> bool:
+        """Whether the kept events end with the last pod of a `write`."""
+        kept = self.kept or b""
+        return kept.endswith(b"\n") and kept.rfind(LAST, -TAIL_BYTES) >= 0
+
+
+def follow(watchers: Mapping[Client, Watcher]) -> dict[str, Any]:
+    """Read until every watcher has seen the last pod of a `write`. See `evaluate`."""
+    reading = {client.sock.fileno(): (client, each) for client, each in watchers.items()}
+    first = next(iter(watchers.values()))
+    first.kept = bytearray()
+    with select.epoll() as poll:
+        for number in reading:
+            poll.register(number, select.EPOLLIN)
+        while not first.has_last or any(w.sizes[-1] < first.sizes[-1] for w in watchers.values()):
+            ready = poll.poll(SILENCE_SECONDS)
+            if not ready:
+                return {"failed": "a watcher did not get all events"}
+            for number, _ in ready:
+                client, watcher = reading[number]
+                watcher.take(client.read(), time.monotonic_ns())
+                if watcher.closed:
+                    return {"note": "the server closed watches"}
+    return evaluate(bytes(first.kept), list(watchers.values()))
+
+
+def evaluate(body: bytes, watchers: Sequence[Watcher]) -> dict[str, Any]:
+    """The rate of events from the first request to the last delivery, and their latencies."""
+    lines = body.splitlines(keepends=True)
+    *names, last = (orjson.loads(line)["object"]["metadata"]["name"].split("-") for line in lines)
+    if sorted(int(name[1]) for name in names) != list(range(int(last[2]))):
+        return {"failed": f"a watcher saw {len(names)} of {last[2]} pods"}
+    if any(each.sizes[-1] != len(body) for each in watchers):
+        return {"failed": "the watchers did not get the same events"}
+    sent = [int(name[2]) for name in names]
+    ends = list(accumulate(map(len, lines[:-1])))
+    latencies = [
+        (each.times[bisect_left(each.sizes, end)] - at) / 1e9
+        for each in watchers
+        for at, end in zip(sent, ends, strict=True)
+    ]
+    seconds = (max(each.times[-1] for each in watchers) - min(sent)) / 1e9
+    return {**summary(latencies, seconds), "requests": len(latencies)}

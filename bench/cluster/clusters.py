@@ -9,26 +9,27 @@ import base64
 import http.client
 import json
 import os
-import ssl
 import subprocess
 import sys
 import tempfile
 import threading
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
-from urllib.parse import urlencode
+from urllib.parse import urlencode, urlsplit
 
-__all__ = ["Api", "Arrivals", "BenchFailed", "Cluster", "open_cluster", "output_of"]
+import attrs
+import yaml
+
+from bench.cluster.connections import Target, closed_loop
+from bench.processes import BenchFailed, processor_seconds, resident_bytes
+
+__all__ = ["Api", "Arrivals", "Cluster", "open_cluster", "output_of"]
 
 COMMAND = (sys.executable, "-m", "k8slite.cli.main")
-TICKS = os.sysconf("SC_CLK_TCK")
+JSON = "application/json"
 SHOWN = ("apiserver", "controller-manager", "fleet", "raftkv", "scheduler")
-
-
-class BenchFailed(Exception):
-    """A command failed. The message is for users."""
 
 
 def output_of(words: list[str], environment: Mapping[str, str] = os.environ) -> str:
@@ -39,32 +40,20 @@ def output_of(words: list[str], environment: Mapping[str, str] = os.environ) -> 
     return done.stdout
 
 
+@attrs.frozen
 class Cluster:
-    """A running cluster. `api`: a client for its API server."""
+    """A running cluster: a client for its API server, and the processes of its components."""
 
-    def __init__(self, name: str, home: Path, environment: Mapping[str, str]) -> None:
-        self._name = name
-        self._environment = environment
-        self.api = Api(self._run("kubeconfig"), home)
-
-    def _run(self, *words: str) -> str:
-        return output_of([*COMMAND, *words, "--name", self._name], self._environment)
-
-    def _components(self) -> dict[str, Any]:
-        rows = json.loads(self._run("status", "-o", "json"))["components"]
-        return {own: row for own, row in rows.items() if own.startswith(SHOWN)}
+    api: Api
+    pids: Mapping[str, int]
 
     def memory(self) -> dict[str, int]:
-        """Memory of each component, in bytes."""
-        return {own: row["memory"] for own, row in self._components().items()}
+        """Resident memory of each component, in bytes."""
+        return {own: resident_bytes(pid) for own, pid in self.pids.items()}
 
     def processor_seconds(self) -> dict[str, float]:
         """Processor time of each component since its start."""
-        found = {}
-        for own, row in self._components().items():
-            words = Path(f"/proc/{row['pid']}/stat").read_text().rpartition(")")[2].split()
-            found[own] = (int(words[11]) + int(words[12])) / TICKS
-        return found
+        return {own: processor_seconds(pid) for own, pid in self.pids.items()}
 
 
 @contextmanager
@@ -72,75 +61,62 @@ def open_cluster(name: str, store: str = "raftkv", nodes: int = 0) -> Iterator[C
     """Start a cluster, and delete it at the end. Raises BenchFailed."""
     with tempfile.TemporaryDirectory(prefix="k8slite-bench-") as home:
         environment = {**os.environ, "K8SLITE_HOME": str(Path(home) / "home")}
-        up = ["up", "--detach", "--name", name, "--control-planes", "1"]
-        up += ["--nodes", str(nodes), "--runtime", "fake", "--store", store]
+
+        def k8slite(*words: str) -> str:
+            return output_of([*COMMAND, *words, "--name", name], environment)
+
         try:
-            output_of([*COMMAND, *up], environment)
-            yield Cluster(name, Path(home), environment)
+            size = ["--control-planes", "1", "--nodes", str(nodes)]
+            k8slite("up", "--detach", *size, "--runtime", "fake", "--store", store)
+            rows = json.loads(k8slite("status", "-o", "json"))["components"]
+            pids = {own: row["pid"] for own, row in rows.items() if own.startswith(SHOWN)}
+            yield Cluster(Api(_target(k8slite("kubeconfig"), Path(home))), pids)
         finally:
-            down = [*COMMAND, "down", "--name", name]
-            subprocess.run(down, env=environment, capture_output=True, check=False)
+            with suppress(BenchFailed):
+                k8slite("down")
+
+
+def _target(kubeconfig: str, directory: Path) -> Target:
+    config = yaml.safe_load(kubeconfig)
+    cluster, user = config["clusters"][0]["cluster"], config["users"][0]["user"]
+    ca, certificate = directory / "ca.pem", directory / "client.pem"
+    ca.write_bytes(base64.b64decode(cluster["certificate-authority-data"]))
+    both = [user["client-certificate-data"], user["client-key-data"]]
+    certificate.write_bytes(b"".join(map(base64.b64decode, both)))
+    server = urlsplit(cluster["server"])
+    return Target(server.hostname, server.port, str(ca), certificate=str(certificate))
 
 
 class Api:
-    """A client with administrator permissions. Each thread has its own connection."""
+    """A client with administrator permissions. Methods raise BenchFailed and OSError."""
 
-    def __init__(self, kubeconfig: str, directory: Path) -> None:
-        found: dict[str, str] = {}
-        for line in kubeconfig.splitlines():
-            name, colon, value = line.strip().removeprefix("- ").partition(":")
-            if colon and value.strip():
-                found[name] = value.strip().strip('"')
-        address = found["server"].removeprefix("https://")
-        self._host, _, port = address.rpartition(":")
-        self._port = int(port)
-        self._tls = ssl.create_default_context(
-            cadata=base64.b64decode(found["certificate-authority-data"]).decode()
-        )
-        pem = directory / "client.pem"
-        both = [found["client-certificate-data"], found["client-key-data"]]
-        pem.write_bytes(b"".join(map(base64.b64decode, both)))
-        self._tls.load_cert_chain(pem)
+    def __init__(self, target: Target) -> None:
+        self.target = target
+        self._tls = target.context()
 
     def connect(self) -> http.client.HTTPSConnection:
-        return http.client.HTTPSConnection(self._host, self._port, context=self._tls)
+        return http.client.HTTPSConnection(self.target.host, self.target.port, context=self._tls)
 
-    def one(
-        self, method: str, path: str, body: bytes | None = None, kind: str = "application/json"
-    ) -> Any:
-        connection = self.connect()
-        connection.request(method, path, body, {"Content-Type": kind})
-        answer = connection.getresponse()
-        data = answer.read()
-        connection.close()
+    def fetch(self, method: str, path: str, body: bytes | None = None, kind: str = JSON) -> bytes:
+        """The body of the response to one request."""
+        with closing(self.connect()) as connection:
+            connection.request(method, path, body, {"Content-Type": kind, **self.target.headers()})
+            answer = connection.getresponse()
+            data = answer.read()
         if answer.status >= 300:
             raise BenchFailed(f"{method} {path}: {answer.status} {data[:200]!r}")
-        return json.loads(data)
+        return data
+
+    def one(self, method: str, path: str, body: bytes | None = None, kind: str = JSON) -> Any:
+        """`fetch`, decoded."""
+        return json.loads(self.fetch(method, path, body, kind))
 
     def many(self, path: str, bodies: list[bytes], connections: int) -> None:
-        """POST all bodies. Raises BenchFailed."""
-        failures: list[str] = []
-
-        def work(mine: list[bytes]) -> None:
-            connection = self.connect()
-            for body in mine:
-                connection.request("POST", path, body, {"Content-Type": "application/json"})
-                answer = connection.getresponse()
-                data = answer.read()
-                if answer.status != 201:
-                    failures.append(f"POST {path}: {answer.status} {data[:200]!r}")
-                    return
-
-        threads = [
-            threading.Thread(target=work, args=(bodies[i::connections],))
-            for i in range(connections)
-        ]
-        for thread in threads:
-            thread.start()
-        for thread in threads:
-            thread.join()
-        if failures:
-            raise BenchFailed(failures[0])
+        """POST all bodies."""
+        requests = (self.target.request("POST", path, body) for body in bodies)
+        found = closed_loop(self.target, connections, lambda *_: next(requests, None))
+        if "errors" in found:
+            raise BenchFailed(f"POST {path}: {found['last_error']}")
 
 
 class Arrivals:
@@ -148,19 +124,27 @@ class Arrivals:
 
     def __init__(self, api: Api, selector: str, wanted: int) -> None:
         self.count = 0
-        self.done = threading.Event()
+        self._done = threading.Event()
         self._wanted = wanted
         version = api.one("GET", "/api/v1/pods?limit=1")["metadata"]["resourceVersion"]
-        connection = api.connect()
-        query = urlencode({"watch": 1, "resourceVersion": version, "fieldSelector": selector})
-        connection.request("GET", f"/api/v1/pods?{query}")
-        self._answer = connection.getresponse()
-        threading.Thread(target=self._follow, daemon=True).start()
+        threading.Thread(target=self._follow, args=(api, selector, version), daemon=True).start()
 
-    def _follow(self) -> None:
-        for line in self._answer:
-            if b'"type":"ADDED"' in line[:40]:
-                self.count += 1
-                if self.count == self._wanted:
-                    self.done.set()
-                    return
+    def _follow(self, api: Api, selector: str, version: str) -> None:
+        """Resumes the watch when it ends: kube-apiserver closes it if it is a few events behind."""
+        while True:
+            query = urlencode({"watch": 1, "resourceVersion": version, "fieldSelector": selector})
+            with closing(api.connect()) as connection:
+                connection.request("GET", f"/api/v1/pods?{query}", headers=api.target.headers())
+                line = b""
+                for line in connection.getresponse():
+                    self.count += line.startswith(b'{"type":"ADDED"')
+                    if self.count == self._wanted or line.startswith(b'{"type":"ERROR"'):
+                        self._done.set()
+                        return
+            if line:
+                version = json.loads(line)["object"]["metadata"]["resourceVersion"]
+
+    def wait(self, seconds: float) -> bool:
+        """Wait for the end of the watch. Returns whether all wanted pods have arrived."""
+        self._done.wait(seconds)
+        return self.count == self._wanted

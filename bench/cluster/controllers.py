@@ -14,9 +14,10 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from bench.cluster.clusters import BenchFailed, Cluster, open_cluster
+from bench.cluster.clusters import Cluster, open_cluster
 from bench.cluster.hollow import HollowNodes
 from bench.cluster.scheduler import bind_pods, node_body
+from bench.processes import BenchFailed
 
 __all__ = ["add_arguments", "run", "settle"]
 

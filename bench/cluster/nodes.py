@@ -14,7 +14,8 @@ import sys
 import time
 from typing import Any
 
-from bench.cluster.clusters import Arrivals, BenchFailed, open_cluster
+from bench.cluster.clusters import Arrivals, open_cluster
+from bench.processes import BenchFailed
 
 __all__ = ["add_arguments", "run", "run_nodes"]
 
@@ -72,7 +73,7 @@ def run_nodes(nodes: int, pods: int, connections: int, store: str = "raftkv") ->
         began = time.monotonic()
         bodies = [_pod(number) for number in range(pods)]
         made.api.many("/api/v1/namespaces/default/pods", bodies, connections)
-        if not running.done.wait(PATIENCE_SECONDS):
+        if not running.wait(PATIENCE_SECONDS):
             raise BenchFailed(f"only {running.count} of {pods} pods run")
         seconds = time.monotonic() - began
         memory, processor = made.memory(), made.processor_seconds()

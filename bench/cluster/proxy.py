@@ -15,13 +15,11 @@ import subprocess
 import sys
 from typing import Any
 
+from bench.processes import BenchFailed
+
 __all__ = ["add_arguments", "run", "run_connections", "run_proxy"]
 
 MEASURE = ("unshare", "--net", sys.executable, "-m")
-
-
-class BenchFailed(Exception):
-    """A measurement failed. The message is for users."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

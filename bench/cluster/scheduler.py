@@ -3,7 +3,8 @@
 Each run starts a fresh cluster of one control plane, adds Node objects without kubelets, creates
 pods over several connections, and watches until every pod is bound. The rate is measured from the
 first request to the last binding. Decisions alone are measured in a separate process without a
-cluster (`k8slite.scheduler.measure`).
+cluster (`k8slite.scheduler.measure`). With `--compare kubernetes`, runs alternate with a control
+plane of etcd, kube-apiserver, kube-scheduler and kube-controller-manager without rate limits.
 """
 
 from __future__ import annotations
@@ -12,26 +13,49 @@ import argparse
 import json
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
+from itertools import product
 from typing import Any
 
-from bench.cluster.clusters import Api, Arrivals, BenchFailed, Cluster, open_cluster, output_of
+import trio
+
+from bench.cluster.clusters import Api, Arrivals, Cluster, open_cluster, output_of
+from bench.cluster.rounds import K8SLITE, KUBERNETES, medians
+from bench.cluster.servers import find_program, open_kubernetes
+from bench.command import conclude, names_among, numbers, table
+from bench.processes import BenchFailed
+from bench.progress import open_progress
 
 __all__ = ["bind_pods", "add_arguments", "node_body", "run", "run_scheduler"]
 
 NAME = "bench-scheduler"
 MEASURE = (sys.executable, "-m", "k8slite.scheduler.measure")
 PATIENCE_SECONDS = 600.0
-SETTLE_SECONDS = 30.0
+SETTLE_SECONDS = 120.0
 ZONE, HOST = "topology.kubernetes.io/zone", "kubernetes.io/hostname"
-Report = Callable[[str], None]
+SHAPES = ("plain", "spread", "affinity")
+COMPONENTS = ("scheduler", "controller-manager")
+STEP_SECONDS = 15.0
+COLUMNS = {
+    "NODES": "nodes",
+    "PODS": "shape",
+    "SERVER": "server",
+    "BOUND/S": "per_second",
+    "RATIO": "ratio",
+    "DECISION US": "decision_us",
+    "P99 US": "decision_p99_us",
+}
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
-    add("--nodes", default="100,1000", metavar="N,...", help="default: %(default)s")
+    add("--nodes", type=numbers, default="100,1000", metavar="N,...", help="default: %(default)s")
     add("--pods", type=int, default=3000, help="default: %(default)s")
-    add("--shape", choices=("plain", "spread", "affinity"), default="plain", help="kind of pods")
+    add("--shape", type=names_among(SHAPES), default="plain", help=f"of pods: {','.join(SHAPES)}")
+    add("--compare", choices=(KUBERNETES,), help="alternate with kube-scheduler from the PATH")
+    add("--rounds", type=int, default=1, metavar="N", help="report medians of N (default: 1)")
     add("--connections", type=int, default=16, help="connections that create pods (default: 16)")
     add("--store", choices=("raftkv", "memory"), default="raftkv", help="default: %(default)s")
     add("--decisions-only", action="store_true", help="measure decisions only, without a cluster")
@@ -40,74 +64,53 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the command. Returns the exit code."""
-    report = _progress if sys.stderr.isatty() else _silence
-    try:
-        sizes = [int(word) for word in arguments.nodes.split(",")]
-        results = run_scheduler(
-            sizes,
-            arguments.pods,
-            arguments.shape,
-            arguments.connections,
-            store=arguments.store,
-            decisions_only=arguments.decisions_only,
-            report=report,
-        )
-    except (BenchFailed, ValueError) as error:
-        sys.stderr.write(f"bench scheduler: {error}\n")
-        return 1
-    if arguments.output == "json":
-        print(json.dumps(results, indent=2))
-        return 0
-    print(f"{'NODES':8}{'PODS':>8}{'BOUND/S':>10}{'DECISION US':>14}{'P99 US':>10}")
-    for each in results:
-        rate = each.get("bound_per_second")
-        print(
-            f"{each['nodes']:<8}{each['pods']:8}{'-' if rate is None else round(rate):>10}"
-            f"{each['decision']['mean_us']:14.0f}{each['decision']['p99_us']:10.0f}"
-        )
-    return 0
+    return conclude(
+        "scheduler",
+        partial(run_scheduler, arguments),
+        lambda found: table(COLUMNS, found["results"]),
+        arguments.output,
+    )
 
 
-def _progress(message: str) -> None:
-    sys.stderr.write(f"{message}\n")
+async def run_scheduler(options: argparse.Namespace) -> dict[str, Any]:
+    """`results`: a row for each number of nodes, shape of pods and server. Raises BenchFailed."""
+    servers = [K8SLITE]
+    if options.compare and not options.decisions_only:
+        find_program("kube-scheduler")
+        servers.append(KUBERNETES)
+    steps = list(product(options.nodes, options.shape, range(options.rounds), servers))
+    rows = []
+    async with open_progress(len(steps) * STEP_SECONDS) as progress:
+        for nodes, shape, _, server in steps:
+            row = {"nodes": nodes, "pods": options.pods, "shape": shape, "server": server}
+            with progress.step(f"{nodes} nodes, {shape}: {server}", STEP_SECONDS):
+                if server == K8SLITE:
+                    row |= await trio.to_thread.run_sync(_decisions, nodes, options.pods, shape)
+                if not options.decisions_only:
+                    async with _open(server, options.store) as cluster:
+                        load = (cluster, nodes, options.pods, shape, options.connections)
+                        row |= await trio.to_thread.run_sync(
+                            bind_pods, *load, abandon_on_cancel=True
+                        )
+                        row["memory_bytes"] = cluster.memory()
+            rows.append(row)
+    return {"results": medians(rows, "nodes", "shape")}
 
 
-def _silence(message: str) -> None:
-    return
+@asynccontextmanager
+async def _open(server: str, store: str) -> AsyncIterator[Cluster]:
+    if server == KUBERNETES:
+        async with open_kubernetes(1, COMPONENTS) as cluster:
+            yield cluster
+    else:
+        with open_cluster(NAME, store) as cluster:
+            yield cluster
 
 
-def run_scheduler(
-    sizes: list[int],
-    pods: int,
-    shape: str,
-    connections: int,
-    *,
-    store: str = "raftkv",
-    decisions_only: bool = False,
-    report: Report = _silence,
-) -> list[dict[str, Any]]:
-    """Results for each number of nodes. Raises BenchFailed."""
-    results = []
-    for size in sizes:
-        report(f"{size} nodes: decisions")
-        words = ("--nodes", str(size), "--pods", str(pods), "--shape", shape)
-        decision = json.loads(output_of([*MEASURE, *words]))
-        row: dict[str, Any] = {"nodes": size, "pods": pods, "shape": shape, "decision": decision}
-        if not decisions_only:
-            report(f"{size} nodes: a cluster")
-            row |= _through_the_api(size, pods, shape, connections, store)
-        results.append(row)
-    return results
-
-
-def _through_the_api(
-    size: int, pods: int, shape: str, connections: int, store: str
-) -> dict[str, Any]:
-    with open_cluster(NAME, store) as cluster:
-        return {
-            **bind_pods(cluster, size, pods, shape, connections),
-            "memory_bytes": cluster.memory(),
-        }
+def _decisions(nodes: int, pods: int, shape: str) -> dict[str, int]:
+    words = ("--nodes", str(nodes), "--pods", str(pods), "--shape", shape)
+    found = json.loads(output_of([*MEASURE, *words]))
+    return {"decision_us": round(found["mean_us"]), "decision_p99_us": round(found["p99_us"])}
 
 
 def bind_pods(
@@ -123,12 +126,12 @@ def bind_pods(
     path = "/api/v1/namespaces/default/pods"
     api.many(path, [_pod(number, shape) for number in range(pods)], connections)
     created = time.monotonic() - began
-    if not seen.done.wait(PATIENCE_SECONDS):
+    if not seen.wait(PATIENCE_SECONDS):
         raise BenchFailed(f"only {seen.count} of {pods} pods got a node")
     seconds, used = time.monotonic() - began, cluster.processor_seconds()
     return {
-        "bound_per_second": pods / seconds,
-        "created_per_second": pods / created,
+        "per_second": round(pods / seconds),
+        "created_per_second": round(pods / created),
         "processor_us_per_pod": {
             own: round((used[own] - before[own]) / pods * 1e6) for own in used
         },

@@ -19,14 +19,12 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from bench.processes import BenchFailed
+
 __all__ = ["add_arguments", "run", "run_startup"]
 
 NAME = "bench-startup"
 COMMAND = (sys.executable, "-m", "k8slite.cli.main")
-
-
-class BenchFailed(Exception):
-    """A command failed. The message is for users."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -1,0 +1,36 @@
+"""Reduces repeated measurements of k8slite and Kubernetes to medians and ratios. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+__all__ = ["K8SLITE", "KUBERNETES", "medians"]
+
+K8SLITE, KUBERNETES = "k8slite", "kubernetes"
+
+Row = dict[str, Any]
+
+
+def medians(rows: Iterable[Row], *fields: str) -> list[Row]:
+    """Of rows that agree in `fields` and `server`, the one with the median rate (`per_second`).
+
+    It gets the `rates` of all of them, and k8slite's row its `ratio` to that of Kubernetes.
+    """
+    cells: dict[tuple[Any, ...], dict[str, list[Row]]] = {}
+    for row in rows:
+        cell = cells.setdefault(tuple(row[field] for field in fields), {})
+        cell.setdefault(row["server"], []).append(row)
+    found: list[Row] = []
+    for cell in cells.values():
+        middle = {server: _median(rounds) for server, rounds in cell.items()}
+        ours, theirs = (middle.get(each, {}).get("per_second") for each in (K8SLITE, KUBERNETES))
+        if ours and theirs:
+            middle[K8SLITE]["ratio"] = round(ours / theirs, 2)
+        found += middle.values()
+    return found
+
+
+def _median(rounds: list[Row]) -> Row:
+    ordered = sorted(rounds, key=lambda row: row.get("per_second", 0))
+    return {**ordered[len(ordered) // 2], "rates": [row.get("per_second") for row in rounds]}
