@@ -1,6 +1,6 @@
 """Reads many sockets in one task, which is woken once for all that have data.
 
-Owns: an epoll set, which trio waits for, with the plain sockets that are being read. A socket is
+Owns: an epoll set, which trio waits for, with the sockets that are being read. A socket is
 not read while its owner pauses, and other tasks run between rounds.
 
 With a task for each connection, waking the tasks would cost more than handling their data.
@@ -18,6 +18,7 @@ import outcome
 import trio
 
 from raftkv.streams import plain_socket
+from raftkv.tls import TlsStream
 
 __all__ = ["Poller", "Take"]
 
@@ -81,13 +82,32 @@ class Poller:
 
         Raises exceptions of the stream and of `take`.
         """
+        if isinstance(stream, TlsStream):
+            await stream.do_handshake()
+            if stream.fileno() >= 0:
+                return await self._feed_decrypted(stream, take)
         fd = plain_socket(stream)
         if fd < 0:
             while data := await stream.receive_some(CHUNK_BYTES):
                 if not take(data):
                     return True
             return False
+        return await self._feed_socket(fd, take)
 
+    async def _feed_decrypted(self, stream: TlsStream, take: Take) -> bool:
+        paused = False
+
+        def take_encrypted(received: bytes | bytearray) -> bool:
+            nonlocal paused
+            if data := stream.decrypt(received):
+                paused = not take(data)
+            return not (paused or stream.ended)
+
+        if take_encrypted(b""):  # data may have arrived together with the handshake
+            await self._feed_socket(stream.fileno(), take_encrypted)
+        return paused
+
+    async def _feed_socket(self, fd: int, take: Take) -> bool:
         def abort(_: object) -> trio.lowlevel.Abort:
             self._forget(fd)
             return trio.lowlevel.Abort.SUCCEEDED

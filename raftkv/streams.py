@@ -11,14 +11,14 @@ from __future__ import annotations
 import os
 import ssl
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Protocol
 
 import trio
 
-from raftkv.tls import TlsStream
+from raftkv.tls import WRITE_BYTES, TlsStream
 from raftkv.wire.framing import encode, join_messages, pack
 
-__all__ = ["GONE", "Flusher", "Outbox", "Wakeup", "only_error", "receive", "secured"]
+__all__ = ["GONE", "Flusher", "Outbox", "Wakeup", "only_error", "receive", "secured", "send_nowait"]
 
 GONE = (trio.BrokenResourceError, trio.ClosedResourceError, OSError)
 """Errors of a connection that has ended, for any reason."""
@@ -78,11 +78,16 @@ class Wakeup:
         return trio.lowlevel.Abort.SUCCEEDED
 
 
+class Flushable(Protocol):
+    def flush(self) -> None:
+        """Send what the socket accepts at once."""
+
+
 class Flusher:
     """Sends for many connections: one task is woken once for all messages of a turn.
 
     With a task for each connection, waking the tasks would cost more than sending. Their own tasks
-    (`Outbox.drain`) are needed only if a socket is full, or not a plain socket. A write takes some
+    (`Outbox.drain`) are needed only if a socket is full, or simulated. A write takes some
     microseconds, so with many connections other tasks run in between.
 
     A task that will send many replies can call `hold`, and then `release` to send them all.
@@ -91,11 +96,11 @@ class Flusher:
     __slots__ = ("_held", "_marked", "_wakeup")
 
     def __init__(self) -> None:
-        self._marked: list[Outbox] = []
-        self._held: list[Outbox] | None = None
+        self._marked: list[Flushable] = []
+        self._held: list[Flushable] | None = None
         self._wakeup = Wakeup()
 
-    def mark(self, outbox: Outbox) -> None:
+    def mark(self, outbox: Flushable) -> None:
         if self._held is not None:
             self._held.append(outbox)
             return
@@ -131,7 +136,6 @@ class Outbox:
 
     __slots__ = (
         "_drained",
-        "_fd",
         "_flusher",
         "_flying_bytes",
         "_items",
@@ -140,6 +144,7 @@ class Outbox:
         "_packed_bytes",
         "_rest",
         "_sending",
+        "_stream",
         "_waiting",
         "_wakeup",
     )
@@ -151,9 +156,9 @@ class Outbox:
         self._packed = False
         self._packed_bytes = 0  # encoded messages, queued and being sent
         self._flying_bytes = 0  # the part of them that is being sent
-        self._rest = b""  # what the socket did not accept at once
+        self._rest: bytes | None = None  # what the socket did not accept at once
         self._sending = False
-        self._fd = -1  # a plain socket while `drain` runs
+        self._stream: trio.abc.SendStream | None = None  # a real one, while `drain` runs
         self._wakeup = Wakeup()
         self._drained = trio.Event()
         self._waiting = 0  # tasks in wait_room
@@ -172,7 +177,7 @@ class Outbox:
 
     @property
     def idle(self) -> bool:
-        return not (self._items or self._rest or self._sending)
+        return self._rest is None and not (self._items or self._sending)
 
     def add(self, message: Sequence[Any]) -> None:
         """Add a message, which is encoded together with others when it is sent."""
@@ -198,7 +203,7 @@ class Outbox:
         """Drop all queued messages. Returns their number."""
         count = len(self._items)
         self._items = []
-        self._rest = b""
+        self._rest = None
         self._packed = False
         self._packed_bytes = self._flying_bytes = 0
         return count
@@ -213,21 +218,16 @@ class Outbox:
                 self._waiting -= 1
 
     def flush(self) -> None:
-        """Send what a plain socket accepts at once. `drain` sends the rest."""
+        """Send what the socket accepts at once. `drain` sends the rest."""
         if not self._items:
             return
-        if self._fd < 0 or self._rest or self._sending:
+        if self._stream is None or self._rest is not None or self._sending:
             self._wakeup.set()
             return
-        data = self._take()
-        try:
-            sent = os.write(self._fd, data)
-        except OSError:  # full or broken; `drain` handles it
-            sent = 0
-        if sent == len(data):
+        self._rest = send_nowait(self._stream, self._take())
+        if self._rest is None:
             self._sent()
         else:
-            self._rest = data[sent:]
             self._wakeup.set()
 
     def _take(self) -> bytes:
@@ -249,11 +249,14 @@ class Outbox:
 
     async def drain(self, stream: trio.abc.SendStream) -> None:
         """Send until cancelled. Raises exceptions of the stream."""
-        self._fd = plain_socket(stream)
+        transport = stream.transport_stream if isinstance(stream, TlsStream) else stream
+        self._stream = stream if plain_socket(transport) >= 0 else None
         try:
             while True:
-                if self._rest:
-                    data, self._rest = self._rest, b""
+                if self._stream is not None and self._rest is None:
+                    self.flush()
+                if self._rest is not None:
+                    data, self._rest = self._rest, None
                 elif self._items:
                     data = self._take()
                 else:
@@ -264,13 +267,30 @@ class Outbox:
                 self._sending = False
                 self._sent()
         finally:
-            self._fd = -1
+            self._stream = None
             self._sending = False
 
 
 def plain_socket(stream: object) -> int:
     """The file descriptor if the stream is a plain socket, else -1."""
     return stream.socket.fileno() if type(stream) is trio.SocketStream else -1
+
+
+def send_nowait(stream: trio.abc.SendStream, data: bytes) -> bytes | None:
+    """Send what the socket accepts at once. Returns None if that was all.
+
+    Otherwise the result must be given to `stream.send_all`, which also reports a broken
+    connection. With TLS it may be empty, as the stream keeps what it has encrypted.
+    """
+    try:
+        if type(stream) is TlsStream:
+            if stream.fileno() >= 0 and len(data) <= WRITE_BYTES:
+                return None if stream.try_send(data) else b""
+        elif (fd := plain_socket(stream)) >= 0:
+            return data[os.write(fd, data) :] or None
+    except GONE:  # full or broken
+        pass
+    return data
 
 
 async def receive(stream: trio.abc.ReceiveStream, max_bytes: int) -> bytes | bytearray:

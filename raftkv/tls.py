@@ -19,6 +19,7 @@ import trio
 __all__ = ["WRITE_BYTES", "TlsStream", "explain", "unverified_context", "verifying_context"]
 
 READ_BYTES = 64 * 1024
+RECORD_BYTES = 16 * 1024
 WRITE_BYTES = 256 * 1024
 """Size of the pieces that are encrypted and sent, which limits memory for large responses."""
 
@@ -90,6 +91,12 @@ class TlsStream(trio.abc.Stream):
         self._shaking = trio.Lock()
         self._file = transport.socket.fileno() if isinstance(transport, trio.SocketStream) else -1
         self._unsent = b""
+        self.ended = False
+        """Whether `decrypt` has seen the peer's close_notify."""
+
+    def fileno(self) -> int:
+        """The socket, if the handshake is done and it may be used directly; else negative."""
+        return self._file if self._shaken else -1
 
     def certificate(self) -> bytes | None:
         """The verified certificate of the peer (DER)."""
@@ -147,6 +154,27 @@ class TlsStream(trio.abc.Stream):
             if not await self._fill():
                 return b""
             waited = True
+
+    def decrypt(self, received: bytes | bytearray) -> bytes:
+        """All data that is complete with these bytes, for callers that read the socket themselves.
+
+        Raises trio.BrokenResourceError.
+        """
+        self._incoming.write(received)
+        data = b""
+        try:
+            while piece := self._tls.read(RECORD_BYTES):
+                data += piece
+                if not self._incoming.pending:
+                    return data
+            self.ended = True
+        except ssl.SSLWantReadError:
+            pass
+        except (ssl.SSLZeroReturnError, ssl.SSLEOFError):
+            self.ended = True
+        except ssl.SSLError as error:
+            raise trio.BrokenResourceError(explain(error)) from error
+        return data
 
     async def _fill(self) -> bool:
         """Receive encrypted data. False at the end of the connection."""

@@ -191,5 +191,5 @@ def closed_loop(
                 elif count_from <= now <= end:
                     latencies.append(now - client.started)
                 proceed(client)
-    failed = {"errors": dict(errors), "last_error": last_error} if errors else {}
+    failed: dict[str, Any] = {"errors": dict(errors), "last_error": last_error} if errors else {}
     return {**summary(latencies, seconds), "requests": sent, **failed}

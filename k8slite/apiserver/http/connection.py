@@ -1,7 +1,9 @@
 """Serves one connection: reads and parses requests, calls the handler, writes responses in order.
 
-Owns the stream from the handshake to its end. There is one task per connection. Streamed responses
-get a second one that reads, to notice at once when the client disconnects.
+Owns the stream from the handshake to its end. One task per connection calls the handler. The
+socket is read by the crowd's poller, and responses are written by its flusher: under load, the
+server then reads many requests, handles them, and writes all responses. Each of these steps finds
+its code in the processor's caches, which is much faster than taking each request through all three.
 
 All waits for a client are limited: the handshake, receiving a request, sending a response, and idle
 time. The handler must return a response for every request.
@@ -11,6 +13,7 @@ from __future__ import annotations
 
 import ssl
 import zlib
+from contextlib import suppress
 
 import trio
 
@@ -29,7 +32,8 @@ from k8slite.apiserver.http.message import (
 )
 from k8slite.apiserver.http.parser import BadRequest, RequestParser
 from raftkv.host import Address
-from raftkv.tls import WRITE_BYTES, TlsStream
+from raftkv.streams import Wakeup, send_nowait
+from raftkv.tls import TlsStream
 
 __all__ = ["serve_connection"]
 
@@ -41,7 +45,7 @@ SEND_SECONDS = 60.0  # for one chunk of a response, plus for long ones:
 SEND_BYTES_PER_SECOND = 64 * 1024
 GZIP_BYTES_MIN = 128 * 1024  # the size from which kube-apiserver compresses
 GZIP_STEP_BYTES = 256 * 1024  # compress this much, then let other tasks run
-PENDING_BYTES_MAX = 64 * 1024  # the maximum of pipelined data during a streaming response
+PENDING_BYTES_MAX = 64 * 1024  # of pipelined data; then the socket is not read until it is handled
 
 BROKEN = (trio.BrokenResourceError, trio.ClosedResourceError, ssl.SSLError, OSError)
 
@@ -55,10 +59,7 @@ class ChunkWriter:
         self._stream = stream
 
     def send_now(self, framed: bytes) -> bytes | None:
-        stream = self._stream
-        if not isinstance(stream, TlsStream) or len(framed) > WRITE_BYTES:
-            return framed
-        return None if stream.try_send(framed) else b""
+        return send_nowait(self._stream, framed)
 
     async def send(self, framed: bytes) -> None:
         await _send_all(self._stream, framed)
@@ -66,13 +67,12 @@ class ChunkWriter:
 
 async def _send_all(stream: trio.abc.Stream, data: bytes) -> None:
     """Send with a timeout. Raises BrokenResourceError if the client does not read."""
-    if isinstance(stream, TlsStream) and len(data) <= WRITE_BYTES:
-        if stream.try_send(data):
-            await trio.lowlevel.checkpoint_if_cancelled()
-            return
-        data = b""
-    with trio.move_on_after(SEND_SECONDS + len(data) / SEND_BYTES_PER_SECOND) as scope:
-        await stream.send_all(data)
+    rest = send_nowait(stream, data)
+    if rest is None:
+        await trio.lowlevel.checkpoint_if_cancelled()
+        return
+    with trio.move_on_after(SEND_SECONDS + len(rest) / SEND_BYTES_PER_SECOND) as scope:
+        await stream.send_all(rest)
     if scope.cancelled_caught:
         raise trio.BrokenResourceError("the client does not read its answer")
 
@@ -124,6 +124,27 @@ async def serve_connection(
         await trio.aclose_forcefully(stream)
 
 
+def _wire_form(request: Request, answer: Response, close: bool) -> bytes:
+    length = len(answer.body) + len(answer.tail)
+    data = head(answer.status, answer.content_type, answer.headers, length, close=close)
+    return data if request.method == "HEAD" else b"".join((data, answer.body, answer.tail))
+
+
+async def _compressed(request: Request, answer: Response) -> Response:
+    """The response in gzip, if the client accepts that."""
+    if b"gzip" not in request.headers.get(b"accept-encoding", b""):
+        return answer
+    packer = zlib.compressobj(1, zlib.DEFLATED, 31)
+    packed: list[bytes] = []
+    view = memoryview(answer.body)
+    for start in range(0, len(view), GZIP_STEP_BYTES):
+        packed.append(packer.compress(view[start : start + GZIP_STEP_BYTES]))
+        await trio.lowlevel.checkpoint()
+    packed += packer.compress(answer.tail), packer.flush()
+    headers = (*answer.headers, (b"Content-Encoding", b"gzip"), (b"Vary", b"Accept-Encoding"))
+    return Response(answer.status, b"".join(packed), answer.content_type, headers)
+
+
 class _Connection:
     def __init__(
         self,
@@ -137,27 +158,95 @@ class _Connection:
         self._crowd = crowd
         self._handler = handler
         self._parser = RequestParser(peer, body_bytes_max)
-        self._ended = False
         self._scope = trio.CancelScope()
+        """Cancelled by the crowd, when it closes a connection that waits for a request."""
+        self._streaming = trio.CancelScope()
+        self._news = Wakeup()
+        self._resume_reading = Wakeup()
+        self._paused = False
+        self._ended = False
+        self._problem: BadRequest | None = None
+        self._waiting = False
+        self._ahead = 0
+        """Bytes that have arrived since the task last waited for a request."""
+        self._unsent: bytes | None = None
+        self._flushing = False
+        """Whether the flusher is going to send `_unsent`. Otherwise the task must."""
 
     async def serve(self) -> None:
         """Serve requests until the connection ends."""
-        while await self._serve_on():
-            self._scope = trio.CancelScope()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._read)
+            with suppress(*BROKEN):
+                again = True
+                while again:
+                    again = False
+                    with trio.CancelScope() as self._scope:
+                        again = await self._serve_in_turn()
+                    await self._finish_sending()
+            nursery.cancel_scope.cancel()
 
-    async def _serve_on(self) -> bool:
-        """Returns True if a request arrived while the connection was being closed as idle."""
-        with self._scope:
-            return await self._serve_in_turn()
-        return False
+    async def _read(self) -> None:
+        with suppress(*BROKEN):
+            while await self._crowd.poller.feed(self._stream, self._take):
+                await self._resume_reading.wait()
+        self._end()
+
+    def _take(self, data: bytes | bytearray) -> bool:
+        """Parse received data. Returns whether to read on."""
+        parser = self._parser
+        if parser.ready or not self._waiting:
+            self._ahead += len(data)
+        try:
+            parser.feed(data)
+        except BadRequest as error:
+            self._problem = error
+            parser.ready.clear()
+            self._end()
+            return False
+        self._news.set()
+        self._paused = parser.upgraded is not None or self._ahead > PENDING_BYTES_MAX
+        return not self._paused
+
+    def _read_on(self) -> None:
+        self._paused = False
+        self._resume_reading.set()
+
+    def _end(self) -> None:
+        """No more requests will arrive. Complete ones are still answered, but not by streams."""
+        self._ended = True
+        self._streaming.cancel()
+        self._news.set()
+
+    def flush(self) -> None:
+        """Called by the flusher."""
+        if self._flushing and self._unsent is not None:
+            self._flushing = False
+            self._unsent = send_nowait(self._stream, self._unsent)
+            if self._unsent is not None:
+                self._news.set()
+
+    async def _finish_sending(self) -> None:
+        if self._unsent is not None:
+            data, self._unsent, self._flushing = self._unsent, None, False
+            await _send_all(self._stream, data)
 
     async def _serve_in_turn(self) -> bool:
+        """Returns True if the crowd has cancelled the scope too late: there is work to do."""
         parser = self._parser
         while True:
-            if not parser.ready and not await self._receive():
-                return False
+            if not parser.ready:
+                await self._receive()
             if self._scope.cancel_called:
-                return True
+                return bool(parser.ready)
+            if self._unsent is not None:
+                await self._finish_sending()
+            if not parser.ready:
+                if self._problem is not None:
+                    await self._refuse(self._problem)
+                if self._ended:
+                    return False
+                continue
             request = parser.ready.popleft()
             answer = await self._handler(request)
             close = (
@@ -166,7 +255,10 @@ class _Connection:
                 or self._crowd.closing
             )
             if isinstance(answer, Response):
-                await self._send(request, answer, close)
+                if len(answer.body) >= GZIP_BYTES_MIN:
+                    answer = await _compressed(request, answer)
+                self._unsent, self._flushing = _wire_form(request, answer, close), True
+                self._crowd.flusher.mark(self)
             elif isinstance(answer, StreamResponse):
                 self._crowd.endless(answer.endless)
                 try:
@@ -180,38 +272,31 @@ class _Connection:
                 finally:
                     self._crowd.endless(-1)
                 return False
-            if close or self._ended:
+            if close:
                 return False
 
-    async def _receive(self) -> bool:
-        """Read until a request is complete. Returns False if none arrives (in time)."""
+    async def _receive(self) -> None:
+        """Wait for a complete request, for the end, or for data that the task must send."""
         parser, crowd = self._parser, self._crowd
-        number = crowd.quiet(self._scope, RECEIVE_SECONDS if parser.begun else IDLE_SECONDS)
+        begun = parser.begun
+        number = crowd.quiet(self._scope, RECEIVE_SECONDS if begun else IDLE_SECONDS)
+        self._waiting, self._ahead = True, 0
+        if self._paused:
+            self._read_on()
         try:
-            while not parser.ready:
-                was_begun = parser.begun
-                if not await self._read():
-                    return False
-                if parser.begun and not was_begun:
+            while not (parser.ready or self._ended):
+                if parser.wants_continue:
+                    parser.wants_continue = self._flushing = False
+                    self._unsent = (self._unsent or b"") + b"HTTP/1.1 100 Continue\r\n\r\n"
+                if self._unsent is not None and not self._flushing:
+                    return
+                if parser.begun and not begun:
+                    begun = True
                     crowd.begun(number, RECEIVE_SECONDS)
+                await self._news.wait()
         finally:
+            self._waiting = False
             crowd.busy(number)
-        return True
-
-    async def _read(self) -> bool:
-        """Read once and feed the parser. Returns False at the end of the connection."""
-        data = await self._stream.receive_some(READ_BYTES)
-        if not data:
-            return False
-        try:
-            self._parser.feed(bytes(data))
-        except BadRequest as error:
-            await self._refuse(error)
-            return False
-        if self._parser.wants_continue:
-            self._parser.wants_continue = False
-            await self._stream.send_all(b"HTTP/1.1 100 Continue\r\n\r\n")
-        return True
 
     async def _refuse(self, error: BadRequest) -> None:
         if error.status == 413:
@@ -221,31 +306,6 @@ class _Connection:
             answer = Response(error.status, error.message.encode(), b"text/plain; charset=utf-8")
         body = answer.body + answer.tail
         data = head(answer.status, answer.content_type, (), len(body), close=True)
-        await _send_all(self._stream, data + body)
-
-    async def _send(self, request: Request, answer: Response, close: bool) -> None:
-        body = answer.body
-        if len(body) >= GZIP_BYTES_MIN and b"gzip" in request.headers.get(b"accept-encoding", b""):
-            await self._send_compressed(answer, close)
-            return
-        length = len(body) + len(answer.tail)
-        data = head(answer.status, answer.content_type, answer.headers, length, close=close)
-        if request.method != "HEAD":
-            data = b"".join((data, body, answer.tail))
-        await _send_all(self._stream, data)
-
-    async def _send_compressed(self, answer: Response, close: bool) -> None:
-        packer = zlib.compressobj(1, zlib.DEFLATED, 31)
-        packed: list[bytes] = []
-        view = memoryview(answer.body)
-        for start in range(0, len(view), GZIP_STEP_BYTES):
-            packed.append(packer.compress(view[start : start + GZIP_STEP_BYTES]))
-            await trio.lowlevel.checkpoint()
-        packed.append(packer.compress(answer.tail))
-        packed.append(packer.flush())
-        body = b"".join(packed)
-        headers = (*answer.headers, (b"Content-Encoding", b"gzip"), (b"Vary", b"Accept-Encoding"))
-        data = head(answer.status, answer.content_type, headers, len(body), close=close)
         await _send_all(self._stream, data + body)
 
     async def _stream_answer(self, answer: StreamResponse, close: bool) -> None:
@@ -260,31 +320,15 @@ class _Connection:
             if not begun and answer.abandon is not None:
                 with trio.CancelScope(shield=True):
                     await answer.abandon()
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._watch_for_end, nursery.cancel_scope)
-            try:
-                await answer.run(ChunkWriter(self._stream))
-            except BROKEN:
-                self._ended = True
-            nursery.cancel_scope.cancel()
-        if not self._ended:
-            await _send_all(self._stream, b"0\r\n\r\n")
-
-    async def _watch_for_end(self, scope: trio.CancelScope) -> None:
-        """Cancel the response when the client disconnects. Keeps requests that it sends ahead."""
-        received = 0
-        while received < PENDING_BYTES_MAX:
-            try:
-                data = await self._stream.receive_some(READ_BYTES)
-                if data:
-                    self._parser.feed(bytes(data))
-                    received += len(data)
-                    continue
-            except (*BROKEN, BadRequest):
-                pass
-            self._ended = True
-            scope.cancel()
-            return
+        if self._paused and self._parser.upgraded is not None:
+            self._read_on()  # the upgrade was ignored, and the client's end must be noticed
+        with trio.CancelScope() as self._streaming:
+            if self._ended:
+                self._streaming.cancel()
+            await answer.run(ChunkWriter(self._stream))
+        if self._ended:
+            raise trio.BrokenResourceError("the client has gone")
+        await _send_all(self._stream, b"0\r\n\r\n")
 
     async def _upgrade(self, answer: UpgradeResponse) -> None:
         lines = [b"HTTP/1.1 101 Switching Protocols\r\n"]

@@ -6,7 +6,7 @@ longest is closed in favour of a new one. So idle and slow clients cannot lock o
 requests are limited separately.
 
 One task (`run`) checks the timeouts of all connections. A timeout for each request would cost more
-than reading it.
+than reading it. Likewise one task reads all sockets, and one writes all responses.
 """
 
 from __future__ import annotations
@@ -15,6 +15,9 @@ from math import inf
 
 import trio
 
+from raftkv.polling import Poller
+from raftkv.streams import Flusher
+
 __all__ = ["Crowd"]
 
 
@@ -22,6 +25,8 @@ class Crowd:
     """The connections of one server."""
 
     def __init__(self, connections_max: int) -> None:
+        self.poller = Poller()
+        self.flusher = Flusher()
         self.open = 0
         self.closing = False
         """Whether connections accept no more requests."""
@@ -80,7 +85,13 @@ class Crowd:
             self._sooner.set()
 
     async def run(self) -> None:
-        """Cancel connections after their deadlines. Must run while connections are served."""
+        """Must run while connections are served."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.poller.run)
+            nursery.start_soon(self.flusher.run)
+            await self._enforce_deadlines()
+
+    async def _enforce_deadlines(self) -> None:
         while True:
             self._sooner = trio.Event()
             with trio.move_on_at(self._look_at):

@@ -6,6 +6,7 @@ No I/O: see `connection`.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 from urllib.parse import parse_qsl
 
@@ -236,19 +237,22 @@ def head(
     close: bool,
 ) -> bytes:
     """Encode status line and headers. `length` None: chunked; empty `content_type`: no body."""
-    lines = [b"HTTP/1.1 %d %b\r\n" % (status, REASONS.get(status, b"Status"))]
-    if not any(name == b"Cache-Control" for name, _ in headers):
-        lines.append(b"Cache-Control: no-cache, private\r\n")
-    if content_type:
-        lines.append(b"Content-Type: %b\r\n" % content_type)
-    lines.extend(b"%b: %b\r\n" % header for header in headers)
-    if close:
-        lines.append(b"Connection: close\r\n")
+    given = b"\r\n".join([_first_lines(status, content_type, close), *map(b": ".join, headers)])
+    if given.find(b"\nCache-Control: ") < 0:
+        given += b"\r\nCache-Control: no-cache, private"
     if length is None:
-        lines.append(b"Transfer-Encoding: chunked\r\n\r\n")
-    else:
-        lines.append(b"Content-Length: %d\r\n\r\n" % length)
-    return b"".join(lines)
+        return given + b"\r\nTransfer-Encoding: chunked\r\n\r\n"
+    return b"%b\r\nContent-Length: %d\r\n\r\n" % (given, length)
+
+
+@lru_cache(maxsize=64)
+def _first_lines(status: int, content_type: bytes, close: bool) -> bytes:
+    lines = [b"HTTP/1.1 %d %b" % (status, REASONS.get(status, b"Status"))]
+    if content_type:
+        lines.append(b"Content-Type: " + content_type)
+    if close:
+        lines.append(b"Connection: close")
+    return b"\r\n".join(lines)
 
 
 def json_response(

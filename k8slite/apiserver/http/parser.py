@@ -17,6 +17,7 @@ __all__ = ["HEAD_BYTES_MAX", "BadRequest", "RequestParser"]
 
 HEAD_BYTES_MAX = 256 * 1024
 PIPELINE_MAX = 64
+TOO_LARGE = "431 Request Header Fields Too Large"
 
 
 class BadRequest(Exception):
@@ -44,22 +45,27 @@ class RequestParser:
         self._peer = peer
         self._body_bytes_max = body_bytes_max
         self._parser = httptools.HttpRequestParser(self)
-        self._url: list[bytes] = []
+        self._url = b""
         self._headers: dict[bytes, bytes] = {}
         self._repeated: dict[bytes, list[bytes]] = {}
         self._body: list[bytes] = []
         self._body_bytes = 0
         self._head_bytes = 0
+        self._unfinished_bytes = 0
         self._problem: BadRequest | None = None
 
-    def feed(self, data: bytes) -> None:
+    def feed(self, data: bytes | bytearray) -> None:
         """Parse data of the connection. After BadRequest the parser cannot be used any more."""
+        # httptools collects a header line without any callback, however long it gets.
+        self._unfinished_bytes += len(data)
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserUpgrade as upgrade:
-            self.upgraded = data[upgrade.args[0] :]
+            self.upgraded = bytes(data[upgrade.args[0] :])
         except httptools.HttpParserError as error:
             raise self._problem or BadRequest(400, "400 Bad Request") from error
+        if self._unfinished_bytes > HEAD_BYTES_MAX:
+            self._refuse(431, TOO_LARGE)
         if self._problem is not None:
             raise self._problem
         if len(self.ready) > PIPELINE_MAX:
@@ -69,7 +75,7 @@ class RequestParser:
 
     def on_message_begin(self) -> None:
         self.begun = True
-        self._url = []
+        self._url = b""
         self._headers = {}
         self._repeated = {}
         self._body = []
@@ -77,11 +83,10 @@ class RequestParser:
         self._head_bytes = 0
 
     def on_url(self, url: bytes) -> None:
-        self._url.append(url)
-        self._count_head(len(url))
+        self._url += url
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        self._count_head(len(name) + len(value))
+        self._head_bytes += len(name) + len(value)
         name = name.lower()
         known = self._headers.get(name)
         if known is None:
@@ -90,19 +95,19 @@ class RequestParser:
             self._headers[name] = known + b", " + value
             self._repeated.setdefault(name, [known]).append(value)
 
-    def _count_head(self, size: int) -> None:
-        self._head_bytes += size
-        if self._head_bytes > HEAD_BYTES_MAX:
-            self._refuse(431, "431 Request Header Fields Too Large")
-
     def on_headers_complete(self) -> None:
-        length = self._headers.get(b"content-length", b"0")
+        headers = self._headers
+        if self._head_bytes + len(self._url) > HEAD_BYTES_MAX:
+            self._refuse(431, TOO_LARGE)
+        length = headers.get(b"content-length", b"")
         if length.isdigit() and int(length) > self._body_bytes_max:
             self._refuse(413, f"Request entity too large: limit is {self._body_bytes_max}")
-        self.wants_continue = self._headers.get(b"expect", b"").lower() == b"100-continue"
+        if b"expect" in headers:
+            self.wants_continue = headers[b"expect"].lower() == b"100-continue"
 
     def on_body(self, body: bytes) -> None:
         self.wants_continue = False
+        self._unfinished_bytes = 0
         self._body_bytes += len(body)
         if self._body_bytes > self._body_bytes_max:
             self._refuse(413, f"Request entity too large: limit is {self._body_bytes_max}")
@@ -112,15 +117,17 @@ class RequestParser:
     def on_message_complete(self) -> None:
         self.begun = False
         self.wants_continue = False
+        self._unfinished_bytes = 0
         self.keep_alive = self._parser.should_keep_alive()
-        target = httptools.parse_url(b"".join(self._url))
+        target = httptools.parse_url(self._url)
+        path = (target.path or b"/").decode("latin-1")
         self.ready.append(
             Request(
                 self._parser.get_method().decode(),
-                _decode_path(target.path or b"/"),
+                unquote(path) if "%" in path else path,
                 (target.query or b"").decode("latin-1"),
                 self._headers,
-                self._body[0] if len(self._body) == 1 else b"".join(self._body),
+                b"".join(self._body),
                 self._peer,
                 self._repeated,
             )
@@ -129,9 +136,3 @@ class RequestParser:
     def _refuse(self, status: int, message: str) -> None:
         if self._problem is None:
             self._problem = BadRequest(status, message)
-
-
-def _decode_path(path: bytes) -> str:
-    if b"%" not in path:
-        return path.decode("latin-1")
-    return unquote(path.decode("latin-1"))

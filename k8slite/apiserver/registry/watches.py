@@ -254,10 +254,7 @@ class _Stream:
 
     def send_now(self, framed: bytes) -> bytes | None:
         """See `watchers.Connection`."""
-        try:
-            return self._writer.send_now(framed)
-        except trio.BrokenResourceError:
-            return b""  # the watch's own task will get the same error
+        return self._writer.send_now(framed)
 
     async def _send_rest(self, rest: bytes) -> None:
         subscription = self._subscription
