@@ -30,6 +30,8 @@ log = logging.getLogger(__name__)
 
 UNINITIALIZED: Final = "node.cloudprovider.kubernetes.io/uninitialized"
 LOOK_SECONDS: Final = 2.0
+PAUSE_SECONDS_PER_NODE: Final = 0.001
+"""A round looks at all nodes, so in a large cluster changes gather between rounds."""
 """The interval between checks of the cloud when no Node changes."""
 NOT_FOUND: Final = 404
 
@@ -135,6 +137,7 @@ class NodeController:
         while True:
             self._dirty = trio.Event()
             await self._look()
+            await trio.sleep(len(self._nodes.list()) * PAUSE_SECONDS_PER_NODE)
             with trio.move_on_after(LOOK_SECONDS):
                 await self._dirty.wait()
 

@@ -43,6 +43,8 @@ class _Entry:
     last: Obj | None = None
     mirror: Obj | None = None
     busy: bool = False
+    outdated: bool = False
+    """Whether the status was set again since its patch began."""
     settled: trio.Event = attrs.field(factory=trio.Event)
 
 
@@ -93,6 +95,7 @@ class StatusManager:
         self.seen(pod)
         entry.wanted = entry.last = status
         entry.settled = trio.Event() if entry.settled.is_set() else entry.settled
+        entry.outdated = True
         self._dirty[uid] = None
         self._work.set()
 
@@ -114,23 +117,23 @@ class StatusManager:
             while True:
                 await self._work.wait()
                 self._work = trio.Event()
-                for uid in [*self._dirty]:
+                dirty, self._dirty = self._dirty, {}
+                for uid in dirty:
                     entry = self._entries[uid]
-                    if not entry.busy:
-                        del self._dirty[uid]
+                    if not entry.busy:  # else `_send` marks it again
                         entry.busy = True
                         nursery.start_soon(self._send, uid, entry, limit)
 
     async def _send(self, uid: str, entry: _Entry, limit: trio.CapacityLimiter) -> None:
         async with limit:
-            wanted = entry.wanted
+            wanted, entry.outdated = entry.wanted, False
             done = wanted is None or await self._patch(uid, entry, wanted)
         if not done:
             await trio.sleep(self._retry_seconds)
         entry.busy = False
         if uid not in self._entries:
             return
-        if done and entry.wanted is wanted:
+        if done and not entry.outdated:
             entry.wanted = None
             entry.settled.set()
         else:

@@ -7,6 +7,7 @@ creates slices only for the rest. So a change of one pod writes one slice.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import cache
 from types import MappingProxyType
 
 from k8slite.api import meta
@@ -29,7 +30,13 @@ from k8slite.controllers.services.service_pods import (
     publishes_not_ready,
     target_reference,
 )
-from k8slite.controllers.services.topology import ZONE, add_hints, is_auto, processors_by_zone
+from k8slite.controllers.services.topology import (
+    ZONE,
+    add_hints,
+    is_auto,
+    processors_by_zone,
+    zone_share,
+)
 from k8slite.controllers.workloads.pods import is_ready
 
 __all__ = ["ENDPOINTS_PER_SLICE_MAX", "endpoint_of", "plan", "run_endpointslice_controller"]
@@ -269,7 +276,10 @@ async def run_endpointslice_controller(context: Context) -> None:
     recorder = context.recorder("endpoint-slice-controller")
     expectations = Expectations()
     nodes = context.informer(NODES)
-    processors: dict[str, int] = {}
+
+    @cache
+    def processors() -> dict[str, int]:
+        return processors_by_zone(nodes.list())
 
     def zone_of(own: str) -> str:
         node = nodes.get(own)
@@ -277,9 +287,8 @@ async def run_endpointslice_controller(context: Context) -> None:
 
     def on_node(old: Obj | None, new: Obj | None) -> None:
         """If the zone of a node has changed, update its endpoints."""
-        nonlocal processors
-        before, processors = processors, processors_by_zone(nodes.list())
-        if processors != before:
+        if (old and zone_share(old)) != (new and zone_share(new)):
+            processors.cache_clear()
             for service in loop.services.list():
                 if is_auto(service):
                     loop.queue.add(key(service))
@@ -310,7 +319,8 @@ async def run_endpointslice_controller(context: Context) -> None:
             return
         slices = sorted(ours(service, where), key=key)
         now = context.host.now()
-        actions = plan(service, loop.pods_near(service), slices, now, zone_of, processors)
+        by_zone = processors() if is_auto(service) else {}
+        actions = plan(service, loop.pods_near(service), slices, now, zone_of, by_zone)
         failed = f"Error updating Endpoint Slices for Service {where}"
         await loop.carry_out(
             recorder, service, actions, ("FailedToUpdateEndpointSlices", failed), done

@@ -14,11 +14,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from k8slite.api import meta
-from k8slite.api.meta import Obj, get_condition
+from k8slite.api.meta import Obj
 from k8slite.api.quantity import milli_value
 from k8slite.controllers.actions import Note
 
-__all__ = ["ZONE", "Unhinted", "add_hints", "allot", "is_auto", "processors_by_zone"]
+__all__ = ["ZONE", "Unhinted", "add_hints", "allot", "is_auto", "processors_by_zone", "zone_share"]
 
 ZONE: Final = "topology.kubernetes.io/zone"
 OLD_ANNOTATION: Final = "service.kubernetes.io/topology-aware-hints"
@@ -57,26 +57,25 @@ def is_auto(service: Obj) -> bool:
     return annotations.get(OLD_ANNOTATION, annotations.get(ANNOTATION)) in ("Auto", "auto")
 
 
+def zone_share(node: Obj) -> tuple[str, int] | None:
+    """A node's zone and allocatable CPU (in millicores); None if it takes no pods."""
+    labels = meta.labels(node)
+    if not meta.condition_is(node, "Ready") or any(role in labels for role in NOT_FOR_PODS):
+        return None
+    allocatable = (node.get("status") or {}).get("allocatable") or {}
+    return labels.get(ZONE, ""), milli_value(str(allocatable.get("cpu", "0")))
+
+
 def processors_by_zone(nodes: Iterable[Obj]) -> dict[str, int]:
     """Allocatable CPU (in millicores) of each zone's ready nodes.
 
     Returns {} if a node has no zone or no allocatable CPU, or if there are fewer than two zones.
     """
     found: Counter[str] = Counter()
-    for node in nodes:
-        labels = meta.labels(node)
-        ready = get_condition(node, "Ready")
-        if (
-            ready is None
-            or ready["status"] != "True"
-            or any(role in labels for role in NOT_FOR_PODS)
-        ):
-            continue
-        allocatable = (node.get("status") or {}).get("allocatable") or {}
-        processors = milli_value(str(allocatable.get("cpu", "0")))
-        if not labels.get(ZONE) or not processors:
+    for zone, processors in filter(None, map(zone_share, nodes)):
+        if not zone or not processors:
             return {}
-        found[labels[ZONE]] += processors
+        found[zone] += processors
     return dict(found) if len(found) > 1 else {}
 
 
