@@ -35,6 +35,9 @@ MEASURE = (sys.executable, "-m", "k8slite.scheduler.measure")
 PATIENCE_SECONDS = 600.0
 SETTLE_SECONDS = 120.0
 ZONE, HOST = "topology.kubernetes.io/zone", "kubernetes.io/hostname"
+NAMESPACE = "kube-public"
+"""Unlike `default`, it has no events of nodes."""
+EVENTS_QUIET_SECONDS = 2.0
 SHAPES = ("plain", "spread", "affinity")
 COMPONENTS = ("scheduler", "controller-manager")
 STEP_SECONDS = 15.0
@@ -44,6 +47,7 @@ COLUMNS = {
     "SERVER": "server",
     "BOUND/S": "per_second",
     "RATIO": "ratio",
+    "WITH EVENTS": "with_events_per_second",
     "DECISION US": "decision_us",
     "P99 US": "decision_p99_us",
 }
@@ -123,7 +127,7 @@ def bind_pods(
     _await_nodes(api)
     seen, before = Arrivals(api, "spec.nodeName!=", pods), cluster.processor_seconds()
     began = time.monotonic()
-    path = "/api/v1/namespaces/default/pods"
+    path = f"/api/v1/namespaces/{NAMESPACE}/pods"
     api.many(path, [_pod(number, shape) for number in range(pods)], connections)
     created = time.monotonic() - began
     if not seen.wait(PATIENCE_SECONDS):
@@ -131,11 +135,27 @@ def bind_pods(
     seconds, used = time.monotonic() - began, cluster.processor_seconds()
     return {
         "per_second": round(pods / seconds),
+        "with_events_per_second": round(pods / (_await_events(api, pods) - began)),
         "created_per_second": round(pods / created),
         "processor_us_per_pod": {
             own: round((used[own] - before[own]) / pods * 1e6) for own in used
         },
     }
+
+
+def _await_events(api: Api, pods: int) -> float:
+    """Wait for the `Scheduled` event of each pod. Returns when the last one was there.
+
+    Schedulers drop events if they have too many, so the wait also ends when no more arrive.
+    """
+    count, grown_at = 0, time.monotonic()
+    while count < pods and time.monotonic() < grown_at + EVENTS_QUIET_SECONDS:
+        page = api.one("GET", f"/api/v1/namespaces/{NAMESPACE}/events?limit=1")
+        now = len(page["items"]) + page["metadata"].get("remainingItemCount", 0)
+        if now > count:
+            count, grown_at = now, time.monotonic()
+        time.sleep(0.1)
+    return grown_at
 
 
 def _await_nodes(api: Api) -> None:

@@ -29,7 +29,8 @@ __all__ = ["EventCorrelator", "EventRecorder", "open_event_recorder", "object_re
 
 log = logging.getLogger(__name__)
 
-OUTBOX_EVENTS_MAX = 1000
+OUTBOX_EVENTS_MAX = 10_000
+BATCH_EVENTS = 32
 CACHE_EVENTS_MAX = 4096
 SIMILAR_MAX = 10
 SIMILAR_SECONDS = 600.0
@@ -181,7 +182,7 @@ class EventRecorder:
         self._source = {"component": component, "host": node} if node else {"component": component}
         self._component = component
         self._correlator = EventCorrelator()
-        self._send, self._receive = trio.open_memory_channel[Obj](OUTBOX_EVENTS_MAX)
+        self._send, self._receive = trio.open_memory_channel[tuple[Obj, float]](OUTBOX_EVENTS_MAX)
         self.dropped = 0
 
     def event(
@@ -205,14 +206,32 @@ class EventRecorder:
             "reportingInstance": self._source.get("host", ""),
         }
         try:
-            self._send.send_nowait(event)
+            self._send.send_nowait((event, self._host.now()))
         except trio.WouldBlock:
             self.dropped += 1
 
     async def run(self) -> None:
-        """Write events. Run forever."""
-        async for event in self._receive:
-            decision = self._correlator.observe(event, self._host.now())
+        """Write events. Run forever.
+
+        While new events keep coming, the component is busy with work that matters more, and they
+        are written one at a time. Afterwards the backlog is written in concurrent batches.
+        """
+        left = 0
+        async for first in self._receive:
+            waiting = self._receive.statistics().current_buffer_used
+            more = min(waiting, BATCH_EVENTS) if waiting < left else 0
+            left = waiting - more
+            by_object: dict[str, list[tuple[Obj, float]]] = {}
+            for each in (first, *(self._receive.receive_nowait() for _ in range(more))):
+                by_object.setdefault(each[0]["involvedObject"]["name"], []).append(each)
+            async with trio.open_nursery() as nursery:
+                for events in by_object.values():
+                    nursery.start_soon(self._record, events)
+
+    async def _record(self, events: list[tuple[Obj, float]]) -> None:
+        """Write the events of one object in order, each with the time at which it happened."""
+        for event, happened_at in events:
+            decision = self._correlator.observe(event, happened_at)
             if decision is None:
                 self.dropped += 1
                 continue
