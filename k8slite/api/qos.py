@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
+
 from k8slite.api import quantity
 from k8slite.api.meta import Obj
 
@@ -33,6 +35,7 @@ def qos_class(pod: Obj) -> str:
     return GUARANTEED if guaranteed else BURSTABLE
 
 
+@lru_cache(maxsize=256)
 def _positive(text: str | None) -> object:
     if text is None:
         return None

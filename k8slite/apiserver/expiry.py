@@ -46,7 +46,7 @@ async def expire_events(core: Core) -> None:
         old = [
             Write(storage_key(EVENTS, entry.namespace, entry.name), None, entry.revision)
             for entry in cache.entries.values()
-            if last_seen(entry.parsed()) < before
+            if last_seen(entry.peek()) < before
         ]
         for start in range(0, len(old), COMMIT_WRITES):
             try:

@@ -6,6 +6,7 @@ Everything else is decoded first.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import TypeVar
@@ -33,7 +34,7 @@ from k8slite.apiserver.options import asks_for_watch_list
 from k8slite.apiserver.versions.conversion import from_stored, is_stored_version
 from k8slite.apiserver.watching.cache import Entry
 
-__all__ = ["JSON", "Form", "aside", "indented", "negotiate", "translated"]
+__all__ = ["JSON", "Form", "aside", "indented", "may_need_rewriting", "negotiate", "translated"]
 
 ASIDE_BYTES = 256 * 1024
 T = TypeVar("T")
@@ -60,7 +61,7 @@ class Form:
                 return object_bytes(entry.body, kind)
             return orjson.dumps(read(kind, entry))
         if self.style == "metadata":
-            return orjson.dumps(self._metadata(entry.parsed()))
+            return orjson.dumps(self._metadata(entry.peek()))
         table = self._table(
             kind, [read(kind, entry)], now, {"resourceVersion": str(entry.revision)}
         )
@@ -93,7 +94,7 @@ class Form:
                     "kind": "PartialObjectMetadataList",
                     "apiVersion": f"{_META}/{self.version}",
                     "metadata": metadata,
-                    "items": [self._metadata(entry.parsed()) for entry in entries],
+                    "items": [self._metadata(entry.peek()) for entry in entries],
                 }
             )
         return orjson.dumps(
@@ -230,6 +231,16 @@ def _is_meta(params: Mapping[str, str]) -> bool:
     return params.get("g") == _META and params.get("v") in ("v1", "v1beta1")
 
 
+def may_need_rewriting(request: Request) -> bool:
+    """False if `translated` and `indented` would certainly leave the response as it is."""
+    headers = request.headers
+    return (
+        _OTHER_FORMS.search(headers.get(b"accept", b"")) is not None
+        or "pretty" in request.query_string
+        or headers.get(b"user-agent", b"").startswith(_PEOPLE)
+    )
+
+
 async def translated(request: Request, answer: Response) -> Response:
     """Convert a JSON response to YAML or protobuf if the client prefers that.
 
@@ -253,6 +264,7 @@ async def translated(request: Request, answer: Response) -> Response:
     return answer
 
 
+_OTHER_FORMS = re.compile(b"protobuf|yaml|pretty")
 _PEOPLE = (b"curl", b"Wget", b"Mozilla/5.0")
 _TRUE = ("1", "t", "T", "true", "TRUE", "True")
 

@@ -79,11 +79,15 @@ def encode(obj: Obj, *, api_version: str = "") -> bytes:
     """The stored value of an object. `api_version` is stored with it if given. Needs a name."""
     metadata: dict[str, Any] = obj["metadata"]
     assert metadata.get("name"), "an object without a name cannot be stored"
-    value: dict[str, Any] = {"apiVersion": api_version} if api_version else {}
-    value["metadata"] = {k: v for k, v in metadata.items() if k != "resourceVersion"}
-    for key, part in obj.items():
-        if key not in ("metadata", "apiVersion", "kind"):
-            value[key] = part
+    value = {"apiVersion": "", "metadata": metadata, **obj}  # these two come first
+    value.pop("kind", None)
+    if api_version:
+        value["apiVersion"] = api_version
+    else:
+        del value["apiVersion"]
+    if "resourceVersion" in metadata:
+        value["metadata"] = metadata = metadata.copy()
+        del metadata["resourceVersion"]
     data = orjson.dumps(value)
     if obj.get("kind") == CONTROLLER_REVISIONS.kind:
         # kubectl finds the current revision by comparing bytes with Go's encoding of the template,
@@ -151,4 +155,7 @@ def list_bytes(
     if not bodies:
         return head[:-1] + b',"items":[]}'
     opening = b"{" if KIND.get(kind.resource) is not None else _object_head(kind)
-    return b"".join((head[:-1], b',"items":[', opening, (b"}," + opening)[1:].join(bodies), b"]}"))
+    items = bodies.copy()  # one join, so that megabytes are copied only once
+    items[0] = b'%b,"items":[%b%b' % (head[:-1], opening, items[0])
+    items[-1] += b"]}"
+    return (b"," + opening).join(items)

@@ -68,12 +68,14 @@ class Selection(NamedTuple):
 
     def matches(self, entry: Entry) -> bool:
         """Whether it selects this object."""
-        obj = entry.parsed()
-        if self.converts is not None and self.converts.version in entry.converted:
-            obj = entry.converted[self.converts.version][1]
-        if not self.labels.empty and not self.labels.matches(obj["metadata"].get("labels")):
-            return False
-        return self.fields.empty or self.fields.matches(obj)
+        labels, fields, converts = self
+        if converts is not None and converts.version in entry.converted:
+            obj = entry.converted[converts.version][1]
+            return labels.matches(obj["metadata"].get("labels")) and fields.matches(obj)
+        for path, value, equal in fields.terms:
+            if (entry.field(path) == value) is not equal:
+                return False
+        return labels.empty or labels.matches(entry.labels())
 
 
 class ListOptions(NamedTuple):

@@ -11,6 +11,7 @@ Unforeseen errors that depend on the input (a TypeError, a KeyError...) are logg
 from __future__ import annotations
 
 import logging
+from collections.abc import Awaitable
 from contextlib import suppress
 from email.utils import formatdate
 from itertools import count
@@ -26,7 +27,7 @@ from k8slite.apiserver.auth.authorize import attributes_of, refusal
 from k8slite.apiserver.auth.impersonation import Impersonator, wanted_user
 from k8slite.apiserver.call import Call, User
 from k8slite.apiserver.core import Core
-from k8slite.apiserver.forms import indented, translated
+from k8slite.apiserver.forms import indented, may_need_rewriting, translated
 from k8slite.apiserver.http.message import (
     Request,
     Response,
@@ -102,7 +103,7 @@ class Pipeline:
             status,
             trio.current_time() - started if at_work else None,
             applied=info.verb == "patch" and b"apply" in request.headers.get(b"content-type", b""),
-            dry_run="dryRun" in request.query,
+            dry_run=bool(request.query_string) and "dryRun" in request.query,
         )
         if audit is not None:
             audit.end(request, info, answer)
@@ -112,12 +113,9 @@ class Pipeline:
             answer.headers += ((b"Audit-Id", ident[:IDENT_MAX]),)
         if not isinstance(answer, UpgradeResponse):
             answer.headers += ((b"Date", self._today()),)
-        if not isinstance(answer, Response):
-            return answer
-        accept = request.headers.get(b"accept", b"")
-        if b"protobuf" in accept or b"yaml" in accept:
-            answer = await translated(request, answer)
-        return await indented(request, answer)
+        if isinstance(answer, Response) and may_need_rewriting(request):
+            return await indented(request, await translated(request, answer))
+        return answer
 
     def _today(self) -> bytes:
         """The Date header, computed once per second."""
@@ -128,9 +126,14 @@ class Pipeline:
 
     async def _answer(self, request: Request, info: RequestInfo) -> Answer:
         core = self._core
-        if info.verb not in _LONG and info.subresource not in _ENDLESS:
+        if request.query_string and info.verb not in _LONG and info.subresource not in _ENDLESS:
             request.seconds = _seconds_given(request)
-        user = await self._let_in(request, info)
+        try:
+            user = await self._identify(request, info)
+        except ApiError:
+            if not await self._has_caught_up():
+                raise
+            user = await self._identify(request, info)
         seat = await core.flow.take_seat(user, info)
         try:
             answer = await self._serve(request, info, user)
@@ -143,15 +146,16 @@ class Pipeline:
 
     async def _serve(self, request: Request, info: RequestInfo, user: User) -> Answer:
         core = self._core
-        remote = self._remote(info)
+        about = _group_version(info)
+        remote = None if about is None else core.remotes.find(*about)
         if remote is not None:
             if info.path.startswith(_DOCUMENTS):
                 user = AGGREGATOR
             return await self._pass_on(request, info, user, remote)
-        if not self._is_known(info):
+        if about is not None and not self._is_known(*about, info.resource):
             with suppress(ApiError):  # it may have just been defined through another server
                 await core.mirror.wait_fresh()
-        if not info.is_resource:
+        if not info.resource:
             return await serve_path(core, request, info)
         handler, kind = route(core.kinds, info)
         call = Call(core, request, info, user, kind)
@@ -162,20 +166,16 @@ class Pipeline:
             answer = await self._within_its_time(handler, call)
         except ApiError as error:
             answer = _refusal(error)
-        answer.headers += call.headers()
+        if call.warnings:
+            answer.headers += call.headers()
         return answer
 
-    def _remote(self, info: RequestInfo) -> Service | None:
-        """The aggregated server that serves this group and version, if there is one."""
-        about = _group_version(info)
-        return None if about is None else self._core.remotes.find(*about)
-
-    def _is_known(self, info: RequestInfo) -> bool:
-        """Whether this server knows the kind or path, by its own copy of the state."""
-        kinds, about = self._core.kinds, _group_version(info)
-        if info.is_resource:
-            return kinds.find(info.group, info.version, info.resource) is not None
-        return about is None or kinds.serves(*about)
+    def _is_known(self, group: str, version: str, resource: str) -> bool:
+        """Whether this server knows the kind, or any kind of the group and version."""
+        kinds = self._core.kinds
+        if resource:
+            return kinds.find(group, version, resource) is not None
+        return kinds.serves(group, version)
 
     async def _pass_on(
         self, request: Request, info: RequestInfo, user: User, remote: Service
@@ -187,33 +187,26 @@ class Pipeline:
             return await pass_to_server(core, request, user, remote)
         raise _too_late()
 
-    async def _within_its_time(self, handler: Handler, call: Call) -> Answer:
+    def _within_its_time(self, handler: Handler, call: Call) -> Awaitable[Answer]:
         given, most = call.request.seconds, self._core.config.request_seconds
-        if call.info.verb in _UNBOUNDED and not 0 < given < most:
-            return await handler(call)
-        with trio.move_on_after(given if 0 < given < most else most) as scope:
-            return await handler(call)
-        assert scope.cancelled_caught
-        raise _too_late()
+        if 0 < given < most:
+            return _within(given, handler, call)
+        return handler(call) if call.info.verb in _UNBOUNDED else _within(most, handler, call)
 
-    async def _let_in(self, request: Request, info: RequestInfo) -> User:
-        """Return the user if they may make this request. Raises ApiError 401, 403.
+    async def _has_caught_up(self) -> bool:
+        """Bring the mirror up to date. Returns whether that has changed it.
 
         A permission that was granted through another server may not have arrived here yet. Before a
         refusal, the check is therefore repeated with fresh state, if there is any.
         """
+        before = self._core.mirror.revision
         try:
-            return await self._identify(request, info)
-        except ApiError as refused:
-            before = self._core.mirror.revision
-            try:
-                if await self._core.mirror.wait_fresh() == before:
-                    raise
-            except ApiError:
-                raise refused from None
-        return await self._identify(request, info)
+            return await self._core.mirror.wait_fresh() != before
+        except ApiError:
+            return False
 
     async def _identify(self, request: Request, info: RequestInfo) -> User:
+        """Return the user if they may make this request. Raises ApiError 401, 403."""
         core = self._core
         user = await core.authenticator.authenticate(request, core.now())
         if core.audit is not None:
@@ -232,9 +225,15 @@ class Pipeline:
         return user
 
 
+async def _within(seconds: float, handler: Handler, call: Call) -> Answer:
+    with trio.CancelScope(deadline=trio.current_time() + seconds):
+        return await handler(call)
+    raise _too_late()
+
+
 def _group_version(info: RequestInfo) -> tuple[str, str] | None:
     """The group and version that a request for resources, discovery or OpenAPI is about."""
-    if info.is_resource:
+    if info.resource:
         return info.group, info.version
     if info.path.startswith(("/apis/", _DOCUMENTS)):
         parts = info.path.removeprefix(_DOCUMENTS).strip("/").split("/")

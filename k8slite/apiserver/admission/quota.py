@@ -86,6 +86,8 @@ async def charges(call: Call, new: Obj, old: Obj | None) -> list[Write]:
 
     Before a request is refused, the mirror is brought up to date.
     """
+    if not (call.core.mirror.cache(RESOURCE_QUOTAS).entries or call.core.plugins.settings.limited):
+        return []
     charged = _charged(call, new, old)
     uncovered = _uncovered(call, new, old)
     if uncovered or any(_refusal(call, new, entry, more) for entry, more in charged):

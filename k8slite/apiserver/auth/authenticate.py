@@ -91,7 +91,7 @@ class Authenticator:
         subject = certificate.subject
         names = [str(a.value) for a in subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
         groups = [str(a.value) for a in subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
-        user = User(names[0], "", tuple(groups)) if names else None
+        user = _known(User(names[0], "", tuple(groups))) if names else None
         if len(self._certificates) >= CACHE_MAX:
             self._certificates.clear()
         found = self._certificates[der] = user, certificate.not_valid_after_utc.timestamp()

@@ -19,25 +19,20 @@ NODES = "system:nodes"
 NODE_PREFIX = "system:node:"
 DEFAULT_CHAIN = (Settings("Node"), Settings("RBAC"))
 ALWAYS_ALLOWED = frozenset(("/healthz", "/readyz", "/livez"))
+ALLOWED, NO_OPINION = Decision(True), Decision(False)
 
 
 def attributes_of(info: RequestInfo) -> Attributes:
     """The attributes of a request."""
-    if not info.is_resource:
+    if not info.resource:
         return Attributes(info.verb, path=info.path)
     name, fields = info.name, info.fields
     if fields.terms and not name and info.verb in ("list", "watch"):
         name = fields.required("metadata.name") or ""  # so roles may allow to watch one object
     return Attributes(
-        info.verb,
-        info.group,
-        info.resource,
-        info.subresource,
-        info.namespace,
-        name,
-        fields=fields,
-        labels=info.labels,
-    )
+        info.verb, info.group, info.resource, info.subresource, info.namespace, name, "", fields,
+        info.labels,
+    )  # fmt: skip
 
 
 class Authorizer:
@@ -63,7 +58,7 @@ class Authorizer:
         known = self._always(user, asked)
         if known is not None:
             return known
-        last = Decision(False)
+        last = NO_OPINION
         for each in self._chain:
             if each.type == "Webhook":
                 decision = await self._hooks[each.name].decide(user, asked)
@@ -83,24 +78,24 @@ class Authorizer:
             decision = self._local(each.type, user, asked)
             if decision.allowed or decision.denied:
                 return decision
-        return Decision(False)
+        return NO_OPINION
 
     def _always(self, user: User, asked: Attributes) -> Decision | None:
         if MASTERS in user.groups or (asked.path and asked.path in ALWAYS_ALLOWED):
-            return Decision(True)
+            return ALLOWED
         return None
 
     def _local(self, type_: str, user: User, asked: Attributes) -> Decision:
         match type_:
             case "AlwaysAllow":
-                return Decision(True)
+                return ALLOWED
             case "AlwaysDeny":
                 return Decision(False, "Everything is forbidden.")
             case "RBAC":
                 return self.rbac.decide(user, asked)
             case "Node" if NODES in user.groups and user.name.startswith(NODE_PREFIX):
                 return self._nodes.decide(user.name.removeprefix(NODE_PREFIX), asked)
-        return Decision(False)
+        return NO_OPINION
 
 
 def refusal(user: User, asked: Attributes, reason: str = "") -> ApiError:

@@ -34,6 +34,8 @@ REMEMBERED_MAX: Final = 1024
 
 def wanted_user(request: Request) -> User | None:
     """The user in the headers, without implied groups; None if absent. Raises ApiError 400."""
+    if b" ".join(request.headers).find(b"impersonate-") < 0:
+        return None
     name, uid = request.header(b"impersonate-user"), request.header(b"impersonate-uid")
     groups = request.values(b"impersonate-group")
     extra = {

@@ -57,7 +57,7 @@ class _PodsOfNodes:
             self._add(event.entry)
 
     def _add(self, entry: Entry) -> None:
-        node = entry.parsed()["spec"].get("nodeName")
+        node = entry.field("spec.nodeName")
         if node and entry.key in self._cache.entries:
             self._keys.setdefault(node, set()).add(entry.key)
         elif node:

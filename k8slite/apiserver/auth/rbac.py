@@ -99,17 +99,19 @@ class Rbac:
 
     def __init__(self, mirror: Mirror) -> None:
         self._caches = [mirror.cache(kind) for kind in _KINDS]
-        self._built_at: tuple[int, ...] = ()
+        self._built_at: list[tuple[int, int]] = []
         self._roles: dict[tuple[str, str], list[Rule]] = {}
         self._grants: dict[tuple[str, str, str], list[_Grant]] = {}
-        self._decisions: dict[tuple[str, tuple[str, ...], Attributes], Decision] = {}
+        self._decisions: dict[tuple[object, ...], Decision] = {}
+        self._names: set[str] = set()
+        """The resourceNames of all rules."""
 
     def decide(self, user: User, asked: Attributes) -> Decision:
         """Decide, with the binding as the reason."""
         self._refresh()
-        if asked.fields.terms or asked.labels.requirements:
-            asked = asked._replace(fields=ALL_FIELDS, labels=EVERYTHING)
-        key = (user.name, user.groups, asked)
+        verb, group, resource, subresource, namespace, name, path, _, _ = asked
+        named = name if name in self._names else None  # objects that no rule names are all alike
+        key = (user.name, user.groups, verb, group, resource, subresource, namespace, named, path)
         decision = self._decisions.get(key)
         if decision is None:
             decision = self._decide(user, asked)
@@ -146,7 +148,7 @@ class Rbac:
                 yield from self._grants.get((scope, "Group", group), ())
 
     def _refresh(self) -> None:
-        at = tuple(v for cache in self._caches for v in (cache.floor, cache.changed_at))
+        at = [(cache.floor, cache.changed_at) for cache in self._caches]
         if at != self._built_at:
             self._built_at = at
             self._build()
@@ -159,6 +161,7 @@ class Rbac:
                 rules = [Rule(raw) for raw in entry.parsed().get("rules") or ()]
                 self._roles[entry.namespace, entry.name] = rules
         self._aggregate()
+        self._names = {n for rules in self._roles.values() for rule in rules for n in rule.names}
         for cache, kind in ((cluster_bindings, "ClusterRoleBinding"), (bindings, "RoleBinding")):
             for entry in cache.entries.values():
                 self._bind(kind, entry.namespace, entry.name, entry.parsed())

@@ -52,7 +52,7 @@ class FlowControl:
         self._built_at: tuple[int, ...] = ()
         self._classifier = Classifier(())
         self._levels: dict[str, Level] = {}
-        self._told: dict[tuple[str, str], tuple[tuple[bytes, bytes], ...]] = {}
+        self._seats: dict[tuple[str, Level, int], Seat] = {}
 
     async def take_seat(self, user: User, info: RequestInfo) -> Seat | None:
         """Wait for a seat; None if the request needs none. Call `leave` when the request has ended.
@@ -68,20 +68,21 @@ class FlowControl:
         width = self._width(info) if info.verb == "list" else 1
         if not level.try_enter(width):
             await level.enter(flow.name, width)
-        return Seat(level, width, self._headers(flow.name[0], flow.level))
+        seat = self._seats.get((flow.name[0], level, width))
+        if seat is None:
+            seat = Seat(level, width, self._headers(flow.name[0], flow.level))
+            self._seats[flow.name[0], level, width] = seat
+        return seat
 
     def _headers(self, schema: str, level: str) -> tuple[tuple[bytes, bytes], ...]:
-        found = self._told.get((schema, level))
-        if found is None:
-            found = self._told[schema, level] = tuple(
-                (header, entry.parsed()["metadata"]["uid"].encode())
-                for header, cache, name in (
-                    (b"X-Kubernetes-Pf-Flowschema-Uid", self._schemas, schema),
-                    (b"X-Kubernetes-Pf-Prioritylevel-Uid", self._configurations, level),
-                )
-                if (entry := cache.get("", name)) is not None
+        return tuple(
+            (header, entry.parsed()["metadata"]["uid"].encode())
+            for header, cache, name in (
+                (b"X-Kubernetes-Pf-Flowschema-Uid", self._schemas, schema),
+                (b"X-Kubernetes-Pf-Prioritylevel-Uid", self._configurations, level),
             )
-        return found
+            if (entry := cache.get("", name)) is not None
+        )
 
     def levels(self) -> Iterator[Level]:
         """All priority levels, for metrics."""
@@ -103,7 +104,7 @@ class FlowControl:
         )  # fmt: skip
         if at == self._built_at:
             return
-        self._built_at, self._told = at, {}
+        self._built_at, self._seats = at, {}
         self._classifier = Classifier(entry.parsed() for entry in schemas.entries.values())
         wanted = [entry.parsed() for entry in configurations.entries.values()]
         shares = sum(_shares(level) for level in wanted) or 1

@@ -12,7 +12,6 @@ from k8slite.api.claims import CLAIM_HEADER, LEADERSHIP_LOST, Claim
 from k8slite.api.kinds import LEASES
 from k8slite.api.status import ApiError, bad_request
 from k8slite.apiserver.call import Call
-from k8slite.apiserver.forms import read
 from k8slite.apiserver.objects import storage_key
 from k8slite.apiserver.store.base import Unchanged
 
@@ -46,6 +45,6 @@ async def claimed(call: Call) -> tuple[Unchanged, ...]:
 
 def _look(call: Call, claim: Claim) -> Unchanged | None:
     entry = call.core.mirror.cache(LEASES).get(claim.namespace, claim.name)
-    if entry is None or not claim.holds(read(LEASES, entry)):
+    if entry is None or not claim.holds(entry.parsed()):
         return None
     return Unchanged(storage_key(LEASES, claim.namespace, claim.name), entry.revision)

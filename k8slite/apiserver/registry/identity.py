@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import random
-import uuid
 import zlib
+from functools import lru_cache
 
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj, format_time
@@ -17,8 +17,9 @@ _NAME_MAX = 63
 
 
 def new_uid(rng: random.Random) -> str:
-    """A random UUID."""
-    return str(uuid.UUID(int=rng.getrandbits(128), version=4))
+    """A random UUID (version 4). `uuid.UUID` would take five times as long."""
+    text = f"{rng.getrandbits(128) & ~(0b11 << 62) | 0b10 << 62:032x}"
+    return f"{text[:8]}-{text[8:12]}-4{text[13:16]}-{text[16:20]}-{text[20:]}"
 
 
 def new_name(prefix: str, rng: random.Random) -> str:
@@ -27,6 +28,7 @@ def new_name(prefix: str, rng: random.Random) -> str:
     return prefix[: _NAME_MAX - _SUFFIX] + suffix
 
 
+@lru_cache(maxsize=256)
 def lasting_name(prefix: str, owner: str) -> str:
     """A name like those of `new_name`, but always the same for the same owner."""
     number = zlib.crc32(owner.encode())

@@ -53,8 +53,9 @@ def manager_of(call: Call) -> str:
     if given:
         return given
     program = call.request.header(b"user-agent").partition("/")[0]
-    printable = "".join(c for c in program if c.isprintable())
-    return printable[:MANAGER_BYTES_MAX] or _UNKNOWN
+    if not program.isprintable():
+        program = "".join(filter(str.isprintable, program))
+    return program[:MANAGER_BYTES_MAX] or _UNKNOWN
 
 
 def _schema(call: Call) -> Obj | None:

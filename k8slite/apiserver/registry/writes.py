@@ -367,7 +367,7 @@ async def _attempt(
     try:
         # another `read` is cheaper than a copy of `old`
         made = transform(old if replaced else read(kind, entry))
-        new = await made if isinstance(made, Awaitable) else made
+        new = made if isinstance(made, dict) else await made
         _check_preconditions(call, new, old)
         _keep_system_fields(new, old, raw=part == "raw")
         if part != "raw":

@@ -55,12 +55,12 @@ class RaftkvStore:
 
     async def commit(self, writes: Sequence[Write], given: Sequence[Unchanged] = ()) -> int:
         guarded = [w for w in writes if w.expected != ANY]
+        compares = [compare(w.key, "mod", "=", w.expected) for w in guarded]
+        if given:
+            compares += [compare(key, "mod", "=", revision) for key, revision in given]
         try:
             result = await self._client.txn(
-                [
-                    *(compare(w.key, "mod", "=", w.expected) for w in guarded),
-                    *(compare(key, "mod", "=", revision) for key, revision in given),
-                ],
+                compares,
                 [delete_op(w.key) if w.value is None else put_op(w.key, w.value) for w in writes],
                 [get_op(w.key) for w in guarded],
             )

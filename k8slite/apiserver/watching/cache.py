@@ -8,12 +8,14 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator
+from functools import lru_cache
 from typing import Any
 
 import orjson
 from sortedcontainers import SortedDict
 
 from k8slite.api.kinds import Kind
+from k8slite.api.selectors import field_value
 from k8slite.api.status import ApiError, internal
 from k8slite.apiserver.objects import body_at, body_of, version_of
 from k8slite.apiserver.store.base import Sealed
@@ -33,7 +35,7 @@ ENCODED_EVENTS = 200
 """How many of the latest events keep their encodings."""
 
 _NOTHING: dict[str, Any] = {}
-"""Shared, because most entries are never converted."""
+"""Shared, because most entries are never converted or selected."""
 
 
 class Entry:
@@ -41,6 +43,7 @@ class Entry:
 
     __slots__ = (
         "_obj",
+        "_selected",
         "body",
         "converted",
         "key",
@@ -65,6 +68,8 @@ class Entry:
         self.revision = revision
         self.body = body
         self._obj: dict[str, Any] | None = None
+        self._selected = _NOTHING
+        """What selectors have looked at, by path."""
 
     @classmethod
     def of(cls, key: str, revision: int, value: bytes) -> Entry:
@@ -89,19 +94,46 @@ class Entry:
     def reshape(self, value: bytes) -> None:
         """Replace the object by this value, keeping the stored one."""
         self.stored = self.stored or self.body
-        self.body, self._obj = body_of(value, self.revision), None
+        self.body, self._obj, self._selected = body_of(value, self.revision), None, _NOTHING
 
     def restore(self) -> None:
         """Return to the stored object."""
         if self.stored:
-            self.body, self._obj, self.stored = self.stored, None, b""
+            self.body, self._obj, self._selected, self.stored = self.stored, None, _NOTHING, b""
 
     def parsed(self) -> dict[str, Any]:
         """The decoded object without apiVersion and kind. It is shared: never change it."""
         obj = self._obj
         if obj is None:
-            obj = self._obj = orjson.loads(b"{" + self.body)
+            obj = self._obj = _decoded(self.body)
         return obj
+
+    def peek(self) -> dict[str, Any]:
+        """Like `parsed`, but not kept: a decoded pod takes eight times the memory of its bytes."""
+        return self._obj or _decoded(self.body)
+
+    def labels(self) -> dict[str, str]:
+        """The object's labels. They are shared: never change them."""
+        found: dict[str, str] | None = self._selected.get("metadata.labels")
+        if found is None:
+            found = self.peek()["metadata"].get("labels") or _NOTHING
+            self._selected = {**self._selected, "metadata.labels": found}
+        return found
+
+    def field(self, path: str) -> str:
+        """The value of a selectable field; see `field_value`."""
+        found: str | None = self._selected.get(path)
+        if found is None:
+            found = field_value(self.peek(), path)
+            self._selected = {**self._selected, path: found}
+        return found
+
+
+@lru_cache(maxsize=4)
+def _decoded(body: bytes) -> dict[str, Any]:
+    """Cached, as the selectors of all watchers look at an event one after the other."""
+    obj: dict[str, Any] = orjson.loads(b"{" + body)
+    return obj
 
 
 def unreadable(why: str) -> ApiError:

@@ -67,6 +67,7 @@ class Mirror:
         self._history_events = history_events
         self._store_seconds = store_seconds
         self._caches: dict[tuple[str, str], KindCache] = {}
+        self._by_resource: dict[str, KindCache] = {}
         self._open: _Fresh | None = None
         self._asked: _Fresh | None = None
         self._advanced = trio.Event()
@@ -78,8 +79,11 @@ class Mirror:
 
     def cache(self, kind: Kind) -> KindCache:
         """The cache of a kind; all versions share it."""
-        stored = storage_kind(kind)
-        return self.raw_cache(stored.group, stored.plural)
+        cache = self._by_resource.get(kind.resource)
+        if cache is None:
+            stored = storage_kind(kind)
+            cache = self._by_resource[kind.resource] = self.raw_cache(stored.group, stored.plural)
+        return cache
 
     def raw_cache(self, group: str, plural: str) -> KindCache:
         """The cache for a group and a plural, even if no such kind exists."""

@@ -1,6 +1,6 @@
 """Schedules sending events to watchers: at once when there is little to do, in batches under load.
 
-Owns the queue of subscriptions with new events, and the delay between batches. One task runs it.
+Owns the queue of subscriptions with new events. One task runs it.
 """
 
 from __future__ import annotations
@@ -15,10 +15,7 @@ __all__ = ["Told", "Waker"]
 TOLD_PER_LOOK = 4
 """How many watchers are served between checks of the elapsed time."""
 TURN_SECONDS_MIN = 0.3e-3
-TURN_SECONDS_MAX = 5e-3
-PAUSE_SHARE = 0.5
-PAUSE_SECONDS_MIN = 0.2e-3
-PAUSE_SECONDS_MAX = 0.05
+TURN_SECONDS_MAX = 0.05
 
 
 class Told(Protocol):
@@ -33,9 +30,8 @@ class Waker:
     """Sends new events to watchers, in rounds.
 
     Serving five hundred watchers takes longer than the next write. So a round is interrupted
-    regularly for other tasks, and gets as much time as they do. If more events arrived during a
-    round, the next one starts after a pause, so that they are sent together: a write to a client
-    costs nearly the same for ten events as for one. When idle, events are sent at once.
+    regularly for other tasks, and gets as much time as they do. Events that arrive before a
+    watcher's turn are sent together: a write costs nearly the same for ten events as for one.
     """
 
     def __init__(self) -> None:
@@ -53,15 +49,11 @@ class Waker:
             await self._news.wait()
             self._news = trio.Event()
             line, self._line = self._line, []
-            worked = await self._round(line)
-            pause = min(worked * PAUSE_SHARE, PAUSE_SECONDS_MAX)
-            if self._line and pause > PAUSE_SECONDS_MIN:
-                await trio.sleep(pause)
+            await self._round(line)
 
-    async def _round(self, line: list[Told]) -> float:
-        """Serve all items. Returns the seconds used, without those of other tasks."""
+    async def _round(self, line: list[Told]) -> None:
         now = trio.current_time
-        count, worked, turn, begun = 0, 0.0, TURN_SECONDS_MIN, now()
+        count, turn, begun = 0, TURN_SECONDS_MIN, now()
         for told in line:
             for _ in told.tell():
                 count += 1
@@ -69,8 +61,6 @@ class Waker:
                     continue
                 ended = now()
                 if ended - begun >= turn:
-                    worked += ended - begun
                     await trio.lowlevel.checkpoint()
                     begun = now()
                     turn = min(max(TURN_SECONDS_MIN, begun - ended), TURN_SECONDS_MAX)
-        return worked + now() - begun
