@@ -63,10 +63,13 @@ async def open_apiserver(members: int, store: str = "raftkv") -> AsyncIterator[C
 
 
 @contextlib.asynccontextmanager
-async def open_kubernetes(members: int, components: Sequence[str] = ()) -> AsyncIterator[Cluster]:
+async def open_kubernetes(
+    members: int, components: Sequence[str] = (), options: Sequence[str] = ()
+) -> AsyncIterator[Cluster]:
     """Run kube-apiserver over `members` of etcd. Raises BenchFailed.
 
-    `components`: "scheduler" and "controller-manager", if they are to run, too.
+    `components`: "scheduler" and "controller-manager", if they are to run, too. `options`: more
+    flags for kube-apiserver.
     """
     async with contextlib.AsyncExitStack() as stack:
         home = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="k8slite-bench-")))
@@ -80,7 +83,7 @@ async def open_kubernetes(members: int, components: Sequence[str] = ()) -> Async
 
         target, flags = _credentials(home)
         await start(
-            "apiserver", target.port, *flags, *_store_flags(stored),
+            "apiserver", target.port, *flags, *_store_flags(stored), *options,
             "--authorization-mode", "Node,RBAC",
             "--advertise-address", HOST, "--endpoint-reconciler-type", "none",
             "--service-cluster-ip-range", "10.96.0.0/16",

@@ -20,7 +20,7 @@ from k8slite.api.meta import Obj
 from k8slite.api.normalise import BadValue, WrongType, normalise
 from k8slite.api.numbers import NotANumber, parse_int
 from k8slite.api.schema import Type, get_type, type_of_gvk
-from k8slite.api.status import ApiError, bad_request, unsupported_media_type
+from k8slite.api.status import ApiError, bad_request, unknown_format
 
 JSON = "application/json"
 YAML = "application/yaml"
@@ -82,7 +82,7 @@ def decode(
     elif media in (YAML, "application/x-yaml", "text/yaml", "application/apply-patch+yaml"):
         raw = _parse_yaml(body, expected, field_validation, problems)
     else:
-        raise unsupported_media_type()
+        raise unknown_format((JSON, YAML, PROTOBUF))
     return from_parsed(raw, expected, field_validation, problems, body)
 
 
@@ -227,8 +227,9 @@ def _check_kind(raw: Obj, expected: Kind | Expected, body: bytes) -> None:
         return
     if expected.kind == "DeleteOptions" and kind == "DeleteOptions":
         return
-    if not kind:
+    if expected.kind == "DeleteOptions" and not kind:
         return
+    kind = kind or expected.kind
     group, _, version = api_version.rpartition("/")
     if kind != expected.kind and kinds.by_gvk(api_version or own, kind) is not None:
         package = expected.group.split(".")[0] or "core"
@@ -336,7 +337,29 @@ def go_syntax_error(body: bytes, error: orjson.JSONDecodeError) -> str:
         return "unexpected end of JSON input"
     if re.search(r"end of (data|file)|EOF|unexpected end", error.msg):
         return "unexpected end of JSON input"
-    return f"invalid character '{text[error.pos]}' looking for beginning of value"
+    at = error.pos + ("trailing comma" in error.msg)
+    rest = text[at:].lstrip()
+    return f"invalid character '{rest[:1]}' {_expectation(text[:at])}"
+
+
+def _expectation(valid: str) -> str:
+    """Where Go's scanner is after this valid beginning of a document."""
+    opened: list[str] = []
+    before = last = ""
+    for token in re.finditer(r'"(?:\\.|[^"\\])*+"?|[^\s{}\[\]:,"]+|\S', valid):
+        before, last = last, token[0]
+        if last in "{[":
+            opened.append(last)
+        elif last in "}]":
+            del opened[-1:]
+    in_object = opened[-1:] == ["{"]
+    if last in ("", ":", "[", "{", ","):
+        wanted = "object key string" if in_object and last != ":" else "value"
+        return f"looking for beginning of {wanted}"
+    if not in_object:
+        return "after array element" if opened else "after top-level value"
+    is_key = last.startswith('"') and before != ":"
+    return "after object key" if is_key else "after object key:value pair"
 
 
 def _parse_yaml(
@@ -359,7 +382,7 @@ def _decode_protobuf(body: bytes, expected: Kind | Expected) -> Decoded:
         _check_kind(said, expected, body)
         type_ = type_of_gvk(expected.group, expected.version, expected.kind)
         if type_ is None:
-            raise unsupported_media_type()
+            raise unknown_format((JSON, YAML))
         raw = protobuf.read_object(type_, envelope.raw)
     except protobuf.ProtobufError as error:
         raise bad_request(f"the object provided is unrecognized: {error}") from None

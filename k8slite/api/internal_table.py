@@ -178,6 +178,8 @@ PersistentVolumeSource: GCEPersistentDisk:*GCEPersistentDiskVolumeSource
 
 SecretReference: Name:s Namespace:s
 
+EventSource: Component:s Host:s
+
 ObjectReference: Kind:s Namespace:s Name:s UID:s APIVersion:s ResourceVersion:s FieldPath:s
 
 HostPathVolumeSource: Path:s Type:-

@@ -1,8 +1,9 @@
 """Converts a decoded body to the form in which kube-apiserver would hold the object.
 
 In one pass over the type: reports wrong types with the messages of Go's JSON decoder, prunes and
-reports unknown fields, drops nulls, empty lists and maps, and zeros that Go omits, and converts
-quantities and times to canonical form. Does not apply defaults and does not validate.
+reports unknown fields, drops nulls, empty lists and maps, and zeros that Go omits, adds those that
+it always writes, and converts quantities and times to canonical form.
+Does not apply defaults and does not validate.
 """
 
 from __future__ import annotations
@@ -128,8 +129,9 @@ def _struct(type_: Type, value: Obj, path: str, unknown: list[str] | None) -> Ob
         except WrongType as error:
             error.enter(field)
             raise
-    for name, zero in type_.zeros:
-        out.setdefault(name, zero)
+    for field in type_.zeros:
+        if field.name not in out:
+            out[field.name] = field.zero()
     return out
 
 
@@ -153,6 +155,10 @@ def _container(
         ]
     if type(value) is not dict:
         raise WrongType(_describe(value), _go_type(field, shape))
+    if field.code == "q" and field.owner.name.startswith("core."):
+        return {
+            k: quantity.in_thousandths(_quantity(0 if v is None else v)) for k, v in value.items()
+        }
     return {k: _element(field, inner, v, f"{path}.{k}", unknown) for k, v in value.items()}
 
 
@@ -161,7 +167,7 @@ def _element(field: Field, inner: str, item: Any, path: str, unknown: list[str] 
         return [] if item is None else _container(field, inner, item, path, unknown)
     if field.code == "@":
         if item is None:
-            return {}
+            return field.type.zero()
         if type(item) is not dict:
             raise WrongType(_describe(item), f"{field.type.version}.{field.type.go_name}")
         return _struct(field.type, item, path, unknown)

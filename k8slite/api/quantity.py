@@ -7,7 +7,7 @@ Results are cached, since a cluster uses few distinct values.
 from __future__ import annotations
 
 import re
-from decimal import ROUND_CEILING, Context, Decimal
+from decimal import ROUND_CEILING, ROUND_UP, Context, Decimal
 from functools import lru_cache
 
 BINARY = {"Ki": 1, "Mi": 2, "Gi": 3, "Ti": 4, "Pi": 5, "Ei": 6}
@@ -60,6 +60,13 @@ def canonical(text: str) -> str:
     """
     number, family = _split(text)
     return _format(number, family)
+
+
+@lru_cache(maxsize=1024)
+def in_thousandths(text: str) -> str:
+    """Round a canonical quantity up to thousandths, as is done in lists of resources."""
+    rounded = parse(text).quantize(Decimal("0.001"), ROUND_UP, _EXACT)
+    return text if rounded == parse(text) else like(rounded, text)
 
 
 def add(a: str, b: str) -> str:

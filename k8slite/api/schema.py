@@ -29,6 +29,7 @@ GO_TYPES = {
     "x": "int32",
     "a": "map[string]interface {}",
 }
+_ZEROS = {"s": "", "i": 0, "l": 0, "n": 0, "x": 0, "b": False, "q": "0"}
 
 
 _KEEP_EMPTY = {
@@ -55,6 +56,7 @@ class Field:
 
     __slots__ = (
         "_type",
+        "always_written",
         "code",
         "embedded",
         "keeps_empty",
@@ -84,6 +86,7 @@ class Field:
         self.numbers: tuple[int, ...] = tuple(row[1])
         self.embedded: tuple[str, ...] = tuple(extras.get("E", ()))
         self.keeps_zero: bool = bool(extras.get("p"))
+        self.always_written: bool = bool(extras.get("z"))
         self.keeps_empty: bool = name in _KEEP_EMPTY.get(owner.name, ())
         self.list_type: str = extras.get("lt", "atomic" if self.shape[:1] == "[" else "")
         self.map_keys: tuple[str, ...] = tuple(extras.get("mk", ()))
@@ -100,6 +103,16 @@ class Field:
             if kept is not None:
                 self._type = self._type.keeping_empty(kept)
         return self._type
+
+    @property
+    def required(self) -> bool:
+        return self.name in self.owner.required
+
+    def zero(self) -> Any:
+        """Go's zero value as JSON: null for lists, maps, bytes, times and pointers to text."""
+        if self.shape or (self.code == "s" and self.keeps_zero and not self.required):
+            return None
+        return self.type.zero() if self.code == "@" else _ZEROS.get(self.code)
 
     @property
     def go_type(self) -> str:
@@ -129,15 +142,11 @@ class Type:
         self.atomic: bool = "m" in entry  # has one owner, as a whole
         self.open_api_name: str = entry.get("n") or f"io.k8s.api.{name}"
         self.fields: dict[str, Field] = {n: Field(self, n, row) for n, row in entry["f"].items()}
-        # Go adds empty strings to conditions and statuses; in a spec validation must report them
-        # missing.
-        told = name.endswith(("Condition", "Status")) and self.go_name != "MatchCondition"
-        zeros = {"i": 0, "l": 0, "b": False} | ({"s": ""} if told else {})
-        self.zeros: tuple[tuple[str, int | bool | str | None], ...] = tuple(
-            (n, zeros[self.fields[n].code])
-            for n in self.required
-            if n in self.fields and not self.fields[n].shape and self.fields[n].code in zeros
-        ) + tuple((n, None) for n, row in entry["f"].items() if len(row) > 2 and "v" in row[2])
+        self.zeros = tuple(field for field in self.fields.values() if field.always_written)
+
+    def zero(self) -> dict[str, Any]:
+        """A new value of this type as Go writes it, without any field set."""
+        return {field.name: field.zero() for field in self.zeros}
 
     def keeping_empty(self, fields: tuple[str, ...]) -> Type:
         """A copy of this type that keeps empty lists and maps in these fields."""

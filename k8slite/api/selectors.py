@@ -183,7 +183,7 @@ def _requirement(tokens: list[str], i: int) -> tuple[Requirement, int]:
     if operator in ("<", ">"):
         if re.fullmatch(r"[+-]?[0-9]+", value) is None:
             raise SelectorError(
-                f'unable to parse requirement: values[0][{key}]: Invalid value: "{value}": for'
+                f'unable to parse requirement: values[0]: Invalid value: "{value}": for'
                 " 'Gt', 'Lt' operators, the value must be an integer"
             )
         return Requirement(key, LESS if operator == "<" else GREATER, (value,)), i + 1
@@ -209,7 +209,7 @@ def _value_list(tokens: list[str], i: int) -> tuple[list[str], int]:
                 values.append("")
             expect_value = True
         elif not found or found in _SPECIAL or not expect_value:
-            raise _parse_error(found, "',', ')' or identifier")
+            raise _parse_error(found, "',', ')' or identifier" if expect_value else "',' or ')'")
         else:
             values.append(found)
             expect_value = False
@@ -272,6 +272,14 @@ def _escape(value: str) -> str:
 ALL_FIELDS = FieldSelector()
 
 
+def _unescape(found: re.Match[str]) -> str:
+    if found[0] == "=":
+        raise SelectorError(f"invalid field selector: unescaped character in value: {ord('=')}")
+    if found[0][1:] not in ("\\", ",", "="):
+        raise SelectorError(f"invalid field selector: invalid escape sequence: {found[0]}")
+    return found[0][1]
+
+
 def parse_fields(text: str) -> FieldSelector:
     """Parse "spec.nodeName=n1,status.phase!=Running". Raises SelectorError."""
     terms: list[FieldTerm] = []
@@ -281,7 +289,7 @@ def parse_fields(text: str) -> FieldSelector:
         match = re.match(r"((?:\\.|[^\\=!])*)(==|!=|=)(.*)", part, re.DOTALL)
         if match is None:
             raise SelectorError(f"invalid selector: '{text}'; can't understand '{part}'")
-        value = re.sub(r"\\([\\,=])", r"\1", match[3])
+        value = re.sub(r"\\.?|=", _unescape, match[3])
         terms.append(FieldTerm(match[1], value, match[2] != "!="))
     return FieldSelector(tuple(terms))
 
@@ -318,16 +326,16 @@ SELECTABLE_FIELDS: dict[str, Sequence[str]] = {
     ),
     "certificatesigningrequests.certificates.k8s.io": ("spec.signerName",),
     "resourceslices.resource.k8s.io": ("spec.nodeName", "spec.driver"),
-    "ipaddresses.networking.k8s.io": ("spec.parentRef.resource",),
 }
 
 
 def check_fields(kind: Kind, selector: FieldSelector) -> None:
     """Raises ApiError 400 if the kind does not support a field."""
     allowed = kind.selectable or SELECTABLE_FIELDS.get(kind.resource, ())
+    by_namespace = kind.namespaced or (kind.resource in KIND and not allowed)
     for term in selector.terms:
         known = term.path in allowed or term.path == "metadata.name"
-        if not known and not (term.path == "metadata.namespace" and kind.namespaced):
+        if not known and not (term.path == "metadata.namespace" and by_namespace):
             raise ApiError(400, "BadRequest", _not_selectable(kind, term.path))
 
 

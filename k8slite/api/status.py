@@ -40,8 +40,6 @@ _CAUSE_REASONS = {
 }
 OMITTED = object()
 """An invalid value that is not shown."""
-NULL = object()
-"""An empty map or list, which is shown as null without quotes."""
 _WITHOUT_VALUE = frozenset((REQUIRED, FORBIDDEN, TOO_LONG, INTERNAL))
 
 
@@ -131,8 +129,6 @@ def _quoted(char: str) -> str:
 
 def _show(value: Any) -> str:
     if value is None:
-        return '"null"'
-    if value is NULL:
         return "null"
     if value is True or value is False:
         return "true" if value else "false"
@@ -403,7 +399,7 @@ def unsupported_media_type() -> ApiError:
     return ApiError(415, "UnsupportedMediaType", "415: Unsupported Media Type", {})
 
 
-def unsupported_patch_type(accepted: Sequence[str]) -> ApiError:
+def unknown_format(accepted: Sequence[str]) -> ApiError:
     message = (
         "the body of the request was in an unknown format - accepted media types include: "
         + ", ".join(accepted)

@@ -41,6 +41,7 @@ __all__ = [
     "integer",
     "is_dry_run",
     "list_options",
+    "resource_version",
 ]
 
 NOT_OLDER_THAN = "NotOlderThan"
@@ -125,7 +126,7 @@ def list_options(call: Call, kind: Kind, *, watch: bool = False) -> ListOptions:
     problems = _check(options, param("resourceVersion"), watch=watch)
     if problems:
         raise invalid_kind("ListOptions", _GROUP, "", problems)
-    version = _resource_version(param("resourceVersion"), watch=watch)
+    version = resource_version(param("resourceVersion"), of_list=not watch)
     if version == 0 and not options.continue_:
         options = options._replace(limit=0)  # Kubernetes ignores the limit here
     return options._replace(resource_version=version)
@@ -140,22 +141,23 @@ def asks_for_watch_list(call: Call) -> bool:
 def _check(options: ListOptions, version: str, *, watch: bool) -> list[FieldError]:
     field, match = "resourceVersionMatch", options.match
     problems: list[FieldError] = []
-    if options.send_initial_events is not None:
-        if not match:
-            problems.append(
-                forbidden_field(field, f"{field} is required when sendInitialEvents is provided")
-            )
-        elif match != NOT_OLDER_THAN:
+    initial = options.send_initial_events is not None
+    if watch:
+        if initial and match != NOT_OLDER_THAN:
+            detail = f"sendInitialEvents requires setting {field} to {NOT_OLDER_THAN}"
+            problems.append(forbidden_field(field, detail))
+        if match and not initial:
+            detail = f"{field} is forbidden for watch unless sendInitialEvents is provided"
+            problems.append(forbidden_field(field, detail))
+        if match not in ("", NOT_OLDER_THAN):
             problems.append(not_supported(field, match, [NOT_OLDER_THAN]))
-        if not watch:
-            problems.append(
-                forbidden_field("sendInitialEvents", "sendInitialEvents is forbidden for list")
-            )
         return problems
+    if initial:
+        problems.append(
+            forbidden_field("sendInitialEvents", "sendInitialEvents is forbidden for list")
+        )
     if not match:
         return problems
-    if watch:
-        return [forbidden_field(field, f"{field} is forbidden for watch")]
     if not version:
         problems.append(
             forbidden_field(field, f"{field} is forbidden unless resourceVersion is provided")
@@ -191,7 +193,8 @@ def _boolean(request: Request, name: str) -> bool | None:
     return values[0].lower() not in ("false", "0")
 
 
-def _resource_version(text: str, *, watch: bool) -> int | None:
+def resource_version(text: str, *, of_list: bool = False) -> int | None:
+    """None if it is empty. Raises ApiError 400 for a list, otherwise 500."""
     if not text:
         return None
     why = "invalid syntax"
@@ -203,7 +206,7 @@ def _resource_version(text: str, *, watch: bool) -> int | None:
         f'resourceVersion: Invalid value: "{_shown(text)}": '
         f'strconv.ParseUint: parsing "{_shown(text)}": {why}'
     )
-    if watch:
+    if not of_list:
         raise plain_internal(message)
     raise bad_request(f"invalid resource version: {message}")
 
@@ -250,7 +253,7 @@ def check_write_options(call: Call) -> None:
         return
     problems: list[FieldError] = []
     dry_run = query.get("dryRun", [])
-    if any(value != "All" for value in dry_run if value):
+    if any(value != "All" for value in dry_run):
         problems.append(not_supported("dryRun", dry_run, ["All"]))
     validation = call.param("fieldValidation")
     if validation not in _FIELD_VALIDATION:

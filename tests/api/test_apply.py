@@ -117,9 +117,9 @@ class Store:
 
     def apply(self, manager: str, sent: Obj, *, force: bool = False) -> Obj:
         self.time += 1
-        body = codec.from_parsed(copy(sent), self.kind).obj
         now = f"2026-01-01T00:00:{self.time:02}Z"
-        obj = server_side_apply(self.kind, self.live, body, manager, now, force=force, sent=sent)
+        obj = server_side_apply(self.kind, self.live, copy(sent), manager, now, force=force)
+        obj = codec.from_parsed(obj, self.kind).obj
         defaults.apply_defaults(self.kind, obj)
         self.live = obj
         return obj

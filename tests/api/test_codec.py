@@ -35,7 +35,7 @@ def test_every_persisted_kind_has_a_type() -> None:
     assert [k.resource for k in kinds.KINDS if schema.type_of(k) is None] == []
 
 
-def test_what_go_omits_vanishes() -> None:
+def test_what_go_omits_vanishes_and_what_it_always_writes_appears() -> None:
     body = {
         "metadata": {"name": "x", "labels": {}, "creationTimestamp": None},
         "spec": {"hostNetwork": False, "containers": [{"name": "c", "stdin": False, "env": []}]},
@@ -45,21 +45,23 @@ def test_what_go_omits_vanishes() -> None:
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {"name": "x"},
-        "spec": {"containers": [{"name": "c"}]},
+        "spec": {"containers": [{"name": "c", "resources": {}}]},
+        "status": {},
     }
 
 
 def test_zeros_behind_pointers_stay() -> None:
     body = {"spec": {"replicas": 0, "template": {"spec": {"automountServiceAccountToken": False}}}}
     spec = codec.decode(orjson.dumps(body), "", DEPLOYMENTS).obj["spec"]
-    assert spec == body["spec"]
+    assert spec["replicas"] == 0
+    assert spec["template"]["spec"]["automountServiceAccountToken"] is False
 
 
 def test_unknown_fields_are_pruned_and_reported() -> None:
     body = orjson.dumps({"metadata": {}, "spec": {"containers": [{"name": "c", "imagee": "x"}]}})
     decoded = codec.decode(body, "", PODS)
     assert decoded.warnings == ['unknown field "spec.containers[0].imagee"']
-    assert decoded.obj["spec"]["containers"] == [{"name": "c"}]
+    assert decoded.obj["spec"]["containers"] == [{"name": "c", "resources": {}}]
     assert codec.decode(body, "", PODS, codec.IGNORE).warnings == []
     strict = 'strict decoding error: unknown field "spec.containers[0].imagee"'
     assert refusal(body, PODS, codec.STRICT).endswith(strict)
@@ -224,7 +226,7 @@ def test_protobuf_reads_what_was_written() -> None:
     assert type_ is not None
     body = envelope("apps/v1", "Deployment", write(type_, DEPLOYMENT))
     obj = codec.decode(body, codec.PROTOBUF, DEPLOYMENTS).obj
-    assert obj == DEPLOYMENT
+    assert obj == codec.decode(orjson.dumps(DEPLOYMENT), "", DEPLOYMENTS).obj
 
 
 def test_protobuf_of_other_bodies() -> None:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import trio.testing
 import yaml
 
 from k8slite.api.kinds import KIND, Kind
@@ -83,7 +84,8 @@ def other(status: Any) -> Any:
 async def create(session: Session, sample: Sample, name: str, **more: Any) -> Obj:
     status, made = await session.call("POST", sample.path, {**sample.named(name), **more})
     assert status == 201, (sample.kind.resource, made["message"])
-    return made
+    await trio.testing.wait_all_tasks_blocked()  # the server itself adds a status to some kinds
+    return (await session.call("GET", f"{sample.path}/{made['metadata']['name']}"))[1]
 
 
 async def test_put_creates(session: Session) -> None:

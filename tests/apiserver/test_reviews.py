@@ -19,7 +19,7 @@ HEALTH = {"verb": "get", "path": "/healthz"}
     ("path", "spec", "why"),
     [
         (SELF, {"resourceAttributes": PODS}, ""),
-        (SELF, {}, 'spec.resourceAttributes: Invalid value: "null": exactly one of'),
+        (SELF, {}, "spec.resourceAttributes: Invalid value: null: exactly one of"),
         (SELF, {"resourceAttributes": PODS, "nonResourceAttributes": HEALTH}, "in combination"),
         (OTHERS, {"resourceAttributes": PODS, "groups": ["a"]}, ""),
         (OTHERS, {"nonResourceAttributes": HEALTH}, "at least one of user or group"),

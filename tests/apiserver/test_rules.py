@@ -121,7 +121,7 @@ CREATES: list[tuple[dict[str, Any], str]] = [
     (
         {"low": "x"},
         '[spec.low: Invalid value: "string": spec.low in body must be of type integer: "string", '
-        '<nil>: Invalid value: "null": some validation rules were not checked because the object '
+        '<nil>: Invalid value: null: some validation rules were not checked because the object '
         "was invalid; correct the existing errors to complete validation]",
     ),
 ]  # fmt: skip

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from k8slite.api.apply.shapes import GRANULAR, Shape, element_key
+from k8slite.api.apply.shapes import ATOM, GRANULAR, Shape, element_key
 from k8slite.api.meta import Obj
 
 Path = tuple[str, ...]
@@ -93,7 +93,13 @@ def _children(shape: Shape, value: Any, path: Path) -> list[tuple[Path, Any, Sha
         return []
     if shape.kind == GRANULAR:
         return [((*path, "f:" + n), v, shape.child(n)) for n, v in value.items()]
-    return [((*path, element_key(shape, v)), v, shape.item()) for v in value]
+    by_key: dict[str, list[Any]] = {}
+    for item in value:
+        by_key.setdefault(element_key(shape, item), []).append(item)
+    return [  # items with the same key are owned together, as a whole
+        ((*path, key), items[0], shape.item()) if len(items) == 1 else ((*path, key), items, ATOM)
+        for key, items in by_key.items()
+    ]
 
 
 def fields_of_new(shape: Shape, value: Any, base: Any) -> Obj | None:
@@ -134,8 +140,7 @@ def _items(shape: Shape, value: list[Any], fields: Obj) -> Obj:
     found: Obj = {}
     for item in value:
         key = element_key(shape, item)
-        inner = _all_fields(shape.item(), item)
-        found[key] = {**found[key], **inner} if key in found else inner
+        found[key] = {} if key in found else _all_fields(shape.item(), item)
     for key in sorted(found):
         fields[key] = found[key]
     return fields

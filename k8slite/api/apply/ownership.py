@@ -20,12 +20,11 @@ from k8slite.api.apply.fields import (
     contains,
     fields_of_new,
     from_fields_v1,
-    paths_of,
     to_fields_v1,
 )
 from k8slite.api.apply.shapes import Shape, shape_of
 from k8slite.api.kinds import Kind
-from k8slite.api.meta import Obj, copy
+from k8slite.api.meta import Obj
 from k8slite.api.recent import Recent
 from k8slite.api.schema import type_of
 
@@ -49,36 +48,6 @@ _STRIPPED = frozenset(
     + [("f:metadata", f"f:{name}") for name in _SERVERS]
 )
 """Fields without owners."""
-
-_POD: Obj = {"containers": None}
-_TEMPLATE: Obj = {"metadata": {}, "spec": _POD}
-EMPTY: dict[str, Obj] = {
-    "pods": {"spec": _POD},
-    "podtemplates": {"template": _TEMPLATE},
-    "deployments.apps": {"spec": {"template": _TEMPLATE, "strategy": {}}},
-    "replicasets.apps": {"spec": {"template": _TEMPLATE}},
-    "daemonsets.apps": {"spec": {"template": _TEMPLATE, "updateStrategy": {}}},
-    "statefulsets.apps": {"spec": {"template": _TEMPLATE, "updateStrategy": {}}},
-    "jobs.batch": {"spec": {"template": _TEMPLATE}},
-    "cronjobs.batch": {"spec": {"jobTemplate": {"metadata": {}, "spec": {"template": _TEMPLATE}}}},
-    "services": {"status": {"loadBalancer": {}}},
-    "roles.rbac.authorization.k8s.io": {"rules": None},
-    "clusterroles.rbac.authorization.k8s.io": {"rules": None},
-    "rolebindings.rbac.authorization.k8s.io": {"roleRef": {}},
-    "clusterrolebindings.rbac.authorization.k8s.io": {"roleRef": {}},
-    "endpointslices.discovery.k8s.io": {"endpoints": None, "ports": None},
-    "persistentvolumeclaims": {"spec": {"resources": {}}},
-    "networkpolicies.networking.k8s.io": {"spec": {"podSelector": {}}},
-    "flowschemas.flowcontrol.apiserver.k8s.io": {"spec": {"priorityLevelConfiguration": {}}},
-    "customresourcedefinitions.apiextensions.k8s.io": {"spec": {"names": {}}},
-    "events": {
-        **dict.fromkeys(("firstTimestamp", "lastTimestamp", "eventTime")),
-        "source": {},
-        "reportingComponent": "",
-        "reportingInstance": "",
-    },
-}
-"""What Go objects contain from the start. Here only the contents count as new."""
 
 
 class Owner(NamedTuple):
@@ -180,14 +149,10 @@ def without_owners(o: Obj) -> Obj:
 
 
 def _empty(kind: Kind, o: Obj) -> Obj:
-    base: Obj = {"metadata": {}}
-    if type_of(kind) is None:
-        return base
-    for field in ("spec", "status"):
-        if field in o:
-            base[field] = {}
-    given = copy(EMPTY.get(kind.resource, {}))
-    return {**base, **{k: v for k, v in given.items() if k in o or v is None}}
+    """What a Go object contains from the start. Only what `o` adds to that counts as new."""
+    type_ = type_of(kind)
+    zero = {} if type_ is None else type_.zero()
+    return {"metadata": {}, **{name: value for name, value in zero.items() if name in o}}
 
 
 def track_update(
@@ -215,15 +180,16 @@ def track_update(
     taken = (changed.added | changed.modified) - ignored(
         kind, subresource, changed.added | changed.modified
     )
+    removed = changed.removed - ignored(kind, subresource, changed.removed)
     owner = Owner(manager, UPDATE, kind.api_version, subresource)
-    is_known = not changed.removed and not elsewhere
+    is_known = not removed and not elsewhere
     if old is not None and is_known and (not taken or _own_already(old, owner, taken)):
         write_entries(new, old["metadata"].get("managedFields") or [])
         return
     owners = read_owners(old) if old is not None else {}
     mine, time = owners.pop(owner, (set(), now))
-    owners = lose(owners, taken | changed.removed, elsewhere)
-    gained = (mine | taken) - changed.removed
+    owners = lose(owners, taken | removed, elsewhere)
+    gained = (mine | taken) - removed
     owners[owner] = (gained, now if gained != mine else time)
     _merge_oldest(owners)
     write_owners(new, owners)
@@ -357,7 +323,8 @@ def owners_before(shape: Shape, kind: Kind, live: Obj | None) -> Owners:
         return {}
     owners = read_owners(live)
     if not owners:
-        paths = paths_of(shape, without_owners(live))
+        added, modified, _ = compare(shape, _empty(kind, live), without_owners(live))
+        paths = added | modified
         paths -= ignored(kind, "", paths)
         entry = Owner(BEFORE_FIRST_APPLY, UPDATE, kind.api_version, "")
         owners[entry] = (paths, live["metadata"].get("creationTimestamp", ""))

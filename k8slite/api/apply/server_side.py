@@ -10,6 +10,7 @@ be converted to compare them: `apply_in_versions` yields objects to convert.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Collection, Generator
 from collections.abc import Set as AbstractSet
 from typing import Any, NamedTuple, TypeVar
@@ -58,13 +59,12 @@ def server_side_apply(
     force: bool = False,
     subresource: str = "",
     schema: Obj | None = None,
-    sent: Obj | None = None,
 ) -> Obj:
     """The object after this apply, including managedFields. `live` None creates it.
 
-    `configuration`: as sent by the client, normalised but without defaults. `sent`: the same before
-    normalisation, so that empty maps and zeros also get an owner. The caller applies defaults,
-    admission and validation. Raises ApiError (400 managedFields set, 409 conflicts).
+    `configuration`: as sent by the client, and not normalised: that would drop empty maps and
+    zeros, which get an owner too, and add fields that the client does not want to own. The caller
+    normalises the result. Raises ApiError (400 managedFields set, 409 conflicts).
     """
     try:
         next(
@@ -77,7 +77,6 @@ def server_side_apply(
                 force=force,
                 subresource=subresource,
                 schema=schema,
-                sent=sent,
             )
         )
     except StopIteration as end:
@@ -96,17 +95,15 @@ def apply_in_versions(
     force: bool = False,
     subresource: str = "",
     schema: Obj | None = None,
-    sent: Obj | None = None,
     differing: Collection[str] = (),
 ) -> Steps[Obj]:
     """Like `server_side_apply`. `differing`: other versions of the kind with different fields."""
-    said = configuration if sent is None else sent
-    if (said.get("metadata") or {}).get("managedFields") is not None:
+    if (configuration.get("metadata") or {}).get("managedFields") is not None:
         raise bad_request("metadata.managedFields must be nil")
     shape = shape_of(kind, schema)
     owners = owners_before(shape, kind, live)
     owner = Owner(manager, APPLY, kind.api_version, subresource)
-    applied = paths_of(shape, said)
+    applied = paths_of(shape, configuration)
     applied -= ignored(kind, subresource, applied)
     before = next((o for o in owners if o._replace(api_version=owner.api_version) == owner), owner)
     last, time = owners.pop(before, (set(), ""))
@@ -148,7 +145,7 @@ def apply_in_versions(
     owners[owner] = (applied, time if merged == base else now)
     write_owners(merged, owners)
     if manager == KUBECTL:
-        say(merged, said)
+        say(merged, configuration)
     return merged
 
 
@@ -243,7 +240,9 @@ def _with_parents(shape: Shape, paths: AbstractSet[Path]) -> set[Path]:
 
 
 def merge(shape: Shape, old: Any, new: Any) -> Any:
-    """Merge `new` into a copy of `old`. List items keep the order of `old`, new ones follow."""
+    """Merge `new` into a copy of `old`. A null removes nothing from a merged map or list."""
+    if new is None and old and not shape.is_leaf(old):
+        return copy(old)
     if shape.is_leaf(old) or shape.is_leaf(new):
         return copy(new)
     if shape.kind == GRANULAR:
@@ -252,12 +251,25 @@ def merge(shape: Shape, old: Any, new: Any) -> Any:
             child = shape.child(name)
             out[name] = merge(child, old[name], value) if name in old else copy(value)
         return out
-    given = {element_key(shape, v): v for v in new}
-    items: list[Any] = []
-    for item in old:
-        key = element_key(shape, item)
-        items.append(merge(shape.item(), item, given.pop(key)) if key in given else copy(item))
-    return items + [copy(v) for v in given.values()]
+    return _merge_items(shape, old, new)
+
+
+def _merge_items(shape: Shape, old: list[Any], new: list[Any]) -> list[Any]:
+    """The items of `new` get their order in `new`. Others keep their places between them."""
+    live = [(element_key(shape, item), item) for item in old]
+    before = dict(live)
+    given = {element_key(shape, item): item for item in new}
+    merged = [merge(shape.item(), before.get(key), item) for key, item in given.items()]
+    shared = deque((key, end) for end, key in enumerate(given, 1) if key in before)
+    items, taken = [], 0
+    for key, item in live:
+        if key not in given:
+            items.append(copy(item))
+        elif shared and shared[0][0] == key:
+            end = shared.popleft()[1]
+            items += merged[taken:end]
+            taken = end
+    return items + merged[taken:]
 
 
 def _remove(shape: Shape, value: Any, path: Path) -> None:

@@ -7,6 +7,7 @@ or, without a schema, from the value itself.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from functools import cache
 from typing import Any
 
@@ -18,8 +19,31 @@ from k8slite.api.schema import Field, Type, get_type, type_of
 
 LEAF, GRANULAR, KEYED_LIST, SET = "leaf", "granular", "keyed list", "set"
 
-KEY_DEFAULTS: dict[str, Any] = {"protocol": "TCP"}
-"""Defaults for keys of list items that clients may omit."""
+Keys = Mapping[str, Any]
+"""The key fields of list items in sorted order, each with its default or None."""
+NO_KEYS: Keys = {}
+
+
+def keys_of_field(field: Field) -> Keys:
+    return {name: _key_default(field.type.fields[name]) for name in sorted(field.map_keys)}
+
+
+def _key_default(key: Field) -> Any:
+    if key.name == "protocol":
+        return "TCP"
+    has_default = key.always_written or key.owner.go_name == "LocalObjectReference"
+    return key.zero() if has_default else None
+
+
+def keys_of_schema(schema: Obj) -> Keys:
+    properties = (schema.get("items") or {}).get("properties") or {}
+    names = sorted(schema.get("x-kubernetes-list-map-keys") or ())
+    return {name: (properties.get(name) or {}).get("default") for name in names}
+
+
+def key_values(keys: Keys, item: Obj) -> Obj:
+    """The keys that identify an item. Those without a value and a default are left out."""
+    return {k: v for k, default in keys.items() if (v := item.get(k, default)) is not None}
 
 
 class Shape:
@@ -27,7 +51,7 @@ class Shape:
 
     __slots__ = ("keys", "kind")
 
-    def __init__(self, kind: str, keys: tuple[str, ...] = ()) -> None:
+    def __init__(self, kind: str, keys: Keys = NO_KEYS) -> None:
         self.kind = kind
         self.keys = keys
 
@@ -87,7 +111,7 @@ class _Container(Shape):
 
     __slots__ = ("element",)
 
-    def __init__(self, kind: str, keys: tuple[str, ...], element: Shape) -> None:
+    def __init__(self, kind: str, keys: Keys, element: Shape) -> None:
         super().__init__(kind, keys)
         self.element = element
 
@@ -105,13 +129,13 @@ def _of_field(field: Field, remaining: str) -> Shape:
     if not remaining:
         if field.code == "@":
             return _of_type(field.type)
-        return DEDUCED if field.code == "a" and field.name == "data" else ATOM
+        return ATOM
     if remaining[0] == "{":
-        return _Container(GRANULAR, (), _of_field(field, remaining[1:]))
+        return _Container(GRANULAR, NO_KEYS, _of_field(field, remaining[1:]))
     if field.list_type == "map":
-        return _Container(KEYED_LIST, field.map_keys, _of_field(field, remaining[1:]))
+        return _Container(KEYED_LIST, keys_of_field(field), _of_field(field, remaining[1:]))
     if field.list_type == "set":
-        return _Container(SET, (), ATOM)
+        return _Container(SET, NO_KEYS, ATOM)
     return ATOM
 
 
@@ -126,11 +150,11 @@ class _Structural(Shape):
     __slots__ = ("schema",)
 
     def __init__(self, schema: Obj) -> None:
-        kind, keys = GRANULAR, ()
+        kind, keys = GRANULAR, NO_KEYS
         if schema.get("type") == "array":
             list_type = schema.get("x-kubernetes-list-type", "atomic")
             kind = {"map": KEYED_LIST, "set": SET}.get(list_type, LEAF)
-            keys = tuple(schema.get("x-kubernetes-list-map-keys") or ())
+            keys = keys_of_schema(schema)
         elif schema.get("x-kubernetes-map-type") == "atomic":
             kind = LEAF
         super().__init__(kind, keys)
@@ -173,6 +197,4 @@ def element_key(shape: Shape, item: Any) -> str:
     """The path element of a list item in FieldsV1: `k:{"name":"c"}` or `v:"x"`."""
     if shape.kind == SET or not isinstance(item, dict):
         return "v:" + orjson.dumps(item).decode()
-    keys = {k: item.get(k, KEY_DEFAULTS.get(k)) for k in sorted(shape.keys)}
-    found = {k: v for k, v in keys.items() if v is not None}
-    return "k:" + orjson.dumps(found).decode()
+    return "k:" + orjson.dumps(key_values(shape.keys, item)).decode()

@@ -10,7 +10,7 @@ from typing import Any
 
 import orjson
 
-from k8slite.api.apply.shapes import KEY_DEFAULTS
+from k8slite.api.apply.shapes import Keys, key_values, keys_of_field, keys_of_schema
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.api.schema import Field, Type, get_type, type_of
@@ -109,7 +109,7 @@ def _field(field: Field, shape: str, value: Any, path: str, found: Problems) -> 
                 _field(field, shape[1:], inner, f"{path}.{key}", found)
     elif shape[:1] == "[":
         if _is_list(value, path, found):
-            keys = field.map_keys if field.list_type == "map" else ()
+            keys = keys_of_field(field)
             for at, inner in _items(value, field.list_type, keys, path, found):
                 _field(field, shape[1:], inner, at, found)
     elif field.code == "@":
@@ -119,7 +119,7 @@ def _field(field: Field, shape: str, value: Any, path: str, found: Problems) -> 
 
 
 def _items(
-    values: list[Any], list_type: str, keys: tuple[str, ...], path: str, found: Problems
+    values: list[Any], list_type: str, keys: Keys, path: str, found: Problems
 ) -> list[tuple[str, Any]]:
     """The items that can be identified, with their paths."""
     items: list[tuple[str, Any]] = []
@@ -130,16 +130,15 @@ def _items(
             continue
         name = f"[={orjson.dumps(value).decode()}]"
         if list_type == "map":
-            given = value if isinstance(value, dict) else {}
-            named = {k: given.get(k, KEY_DEFAULTS.get(k)) for k in sorted(keys)}
-            missing = next((k for k, v in named.items() if v is None), None)
-            if missing is not None and not any(named.values()):
+            named = key_values(keys, value if isinstance(value, dict) else {})
+            if keys and not named:
                 found.append(
                     f"{path}: element {i}: associative list with keys has an element that omits"
-                    f' key field "{missing}" (and doesn\'t have default value)'
+                    f" all key fields [{' '.join(map(_go, keys))}] (and doesn't have default values"
+                    " for any key fields)"
                 )
                 continue
-            pairs = (f"{k}={orjson.dumps(v).decode()}" for k, v in named.items() if v is not None)
+            pairs = (f"{k}={orjson.dumps(v).decode()}" for k, v in named.items())
             name = f"[{','.join(pairs)}]"
         if name in seen:
             found.append(f"{path}: duplicate entries for key {name}")
@@ -158,7 +157,7 @@ def _structural(schema: Obj, value: Any, path: str, found: Problems) -> None:
     if type_ == "array":
         if _is_list(value, path, found):
             list_type = schema.get("x-kubernetes-list-type", "atomic")
-            keys = tuple(schema.get("x-kubernetes-list-map-keys") or ())
+            keys = keys_of_schema(schema)
             for at, inner in _items(value, list_type, keys, path, found):
                 _structural(schema.get("items") or _ANYTHING, inner, at, found)
     elif type_ in _STRUCTURAL:

@@ -32,7 +32,7 @@ from k8slite.api.status import (
 )
 from k8slite.api.validation.definitions.embedded import validate_embedded
 
-_VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")
+_VERBS = ("delete", "deletecollection", "get", "list", "patch", "create", "update", "watch")
 _SUB_VERBS = ("get", "patch", "update")
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from fractions import Fraction
 from typing import Any
 
 from k8slite.api.cel.program import matches
@@ -49,11 +50,11 @@ def _has_type(value: Any, type_: str) -> bool:
 
 
 def _validate(schema: Obj, value: Any, path: str, errors: list[FieldError]) -> None:
-    if value is None and schema.get("nullable"):
+    is_allowed_null = value is None and schema.get("nullable")
+    if not is_allowed_null and not _check_type(schema, value, path, errors):
         return
-    if not _check_type(schema, value, path, errors):
-        return
-    _validate_combinations(schema, value, path, errors)
+    if not is_allowed_null:
+        _validate_combinations(schema, value, path, errors)
     if isinstance(value, str):
         _validate_string(schema, value, path, errors)
     elif isinstance(value, (int, float)) and not isinstance(value, bool):
@@ -82,14 +83,13 @@ def _check_type(schema: Obj, value: Any, path: str, errors: list[FieldError]) ->
 
 
 def _validate_string(schema: Obj, value: str, path: str, errors: list[FieldError]) -> None:
-    longest, shortest = schema.get("maxLength"), schema.get("minLength")
+    longest, shortest, pattern = map(schema.get, ("maxLength", "minLength", "pattern"))
     if longest is not None and len(value) > longest:
         errors.append(FieldError(TOO_LONG, path, value, f"may not be more than {longest} bytes"))
-    if shortest is not None and len(value) < shortest:
+    elif shortest is not None and len(value) < shortest:
         detail = f"{path} in body should be at least {shortest} chars long"
         errors.append(invalid_value(path, value, detail))
-    pattern = schema.get("pattern")
-    if pattern is not None and not matches(pattern, value):
+    elif pattern is not None and not matches(pattern, value):
         errors.append(invalid_value(path, value, f"{path} in body should match '{pattern}'"))
     form = schema.get("format", "")
     if form and not has_format(form, value):
@@ -126,7 +126,7 @@ def _validate_number(schema: Obj, value: float, path: str, errors: list[FieldErr
             text = "greater than" if strict else "greater than or equal to"
             errors.append(invalid_value(path, value, f"{path} in body should be {text} {low}"))
     step = schema.get("multipleOf")
-    if step and value % step:
+    if step and Fraction(str(value)) % Fraction(str(step)):  # 0.3 is three times 0.1
         errors.append(invalid_value(path, value, f"{path} in body should be a multiple of {step}"))
 
 

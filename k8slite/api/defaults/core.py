@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import base64
+
 from k8slite.api.defaults.pods import default_legacy_volume
 from k8slite.api.meta import Obj
 
@@ -51,13 +53,13 @@ def default_endpoint_slice(o: Obj) -> None:
     for port in o.get("ports") or ():
         port.setdefault("name", "")
         port.setdefault("protocol", "TCP")
-    for endpoint in o.setdefault("endpoints", None) or ():
-        endpoint.setdefault("conditions", {})
-    o.setdefault("ports", None)
 
 
 def default_secret(o: Obj) -> None:
+    """Also encodes the write-only field stringData into data, before admission sees the Secret."""
     o.setdefault("type", "Opaque")
+    for key, text in (o.pop("stringData", None) or {}).items():
+        o.setdefault("data", {})[key] = base64.b64encode(text.encode()).decode()
 
 
 def default_namespace(o: Obj) -> None:
@@ -74,25 +76,6 @@ def default_node(o: Obj) -> None:
     status = o.setdefault("status", {})
     if "capacity" in status:
         status.setdefault("allocatable", dict(status["capacity"]))
-    status.setdefault("daemonEndpoints", {"kubeletEndpoint": {"Port": 0}})
-    status.setdefault(
-        "nodeInfo",
-        dict.fromkeys(
-            (
-                "machineID",
-                "systemUUID",
-                "bootID",
-                "kernelVersion",
-                "osImage",
-                "containerRuntimeVersion",
-                "kubeletVersion",
-                "kubeProxyVersion",
-                "operatingSystem",
-                "architecture",
-            ),
-            "",
-        ),
-    )
 
 
 def default_persistent_volume(o: Obj) -> None:
@@ -103,15 +86,6 @@ def default_persistent_volume(o: Obj) -> None:
     if "hostPath" in spec:
         spec["hostPath"].setdefault("type", "")
     default_legacy_volume(spec)
-
-
-def default_event(o: Obj) -> None:
-    o.setdefault("source", {})
-    o.setdefault("firstTimestamp", None)
-    o.setdefault("lastTimestamp", None)
-    o.setdefault("eventTime", None)
-    o.setdefault("reportingComponent", "")
-    o.setdefault("reportingInstance", "")
 
 
 def default_limit_range(o: Obj) -> None:
@@ -130,8 +104,3 @@ def default_limit_range(o: Obj) -> None:
             request.setdefault(name, amount)
         if request:
             item["defaultRequest"] = request
-
-
-def default_resource_quota(o: Obj) -> None:
-    o.setdefault("spec", {})
-    o.setdefault("status", {})

@@ -7,10 +7,6 @@ from k8slite.api.meta import Obj
 RBAC = "rbac.authorization.k8s.io"
 
 
-def default_role(o: Obj) -> None:
-    o.setdefault("rules", None)
-
-
 def default_role_binding(o: Obj) -> None:
     o.setdefault("roleRef", {}).setdefault("apiGroup", RBAC)
     for subject in o.get("subjects") or ():
@@ -27,19 +23,6 @@ def default_network_policy(o: Obj) -> None:
                 port.setdefault("protocol", "TCP")
     if not spec.get("policyTypes"):
         spec["policyTypes"] = ["Ingress"] + (["Egress"] if spec.get("egress") else [])
-
-
-def default_ingress(o: Obj) -> None:
-    o.setdefault("spec", {})
-    o.setdefault("status", {}).setdefault("loadBalancer", {})
-    for rule in o["spec"].get("rules") or ():
-        for path in (rule.get("http") or {}).get("paths") or ():
-            service = (path.get("backend") or {}).get("service")
-            if service is not None:
-                service.setdefault("port", {})
-    default = o["spec"].get("defaultBackend") or {}
-    if "service" in default:
-        default["service"].setdefault("port", {})
 
 
 def default_ingress_class(o: Obj) -> None:
@@ -64,10 +47,6 @@ def default_csi_driver(o: Obj) -> None:
     spec.setdefault("seLinuxMount", False)
     if not spec.get("volumeLifecycleModes"):
         spec["volumeLifecycleModes"] = ["Persistent"]
-
-
-def default_volume_attachment(o: Obj) -> None:
-    o.setdefault("status", {}).setdefault("attached", False)
 
 
 CPU_UTILIZATION = 80
@@ -103,15 +82,13 @@ def default_autoscaler_v2(o: Obj) -> None:
         spec["metrics"] = [{"type": "Resource", "resource": {"name": "cpu", "target": target}}]
     behavior = spec.get("behavior")
     if behavior is not None:
-        up, down = behavior.get("scaleUp"), behavior.get("scaleDown")
-        if up is not None or down is not None:
-            up = behavior.setdefault("scaleUp", {})
-            up.setdefault("stabilizationWindowSeconds", 0)
-            up.setdefault("selectPolicy", "Max")
-            up.setdefault("policies", [dict(p) for p in _UP_POLICIES])
-            down = behavior.setdefault("scaleDown", {})
-            down.setdefault("selectPolicy", "Max")
-            down.setdefault("policies", [dict(p) for p in _DOWN_POLICIES])
+        up = behavior.setdefault("scaleUp", {})
+        up.setdefault("stabilizationWindowSeconds", 0)
+        up.setdefault("selectPolicy", "Max")
+        up.setdefault("policies", [dict(p) for p in _UP_POLICIES])
+        down = behavior.setdefault("scaleDown", {})
+        down.setdefault("selectPolicy", "Max")
+        down.setdefault("policies", [dict(p) for p in _DOWN_POLICIES])
     status = o.setdefault("status", {})
     status.setdefault("desiredReplicas", 0)
     status.setdefault("currentMetrics", None)
@@ -205,11 +182,6 @@ def default_priority_level(o: Obj) -> None:
     if exempt is not None:
         exempt.setdefault("nominalConcurrencyShares", 0)
         exempt.setdefault("lendablePercent", 0)
-
-
-def default_certificate_request(o: Obj) -> None:
-    o.setdefault("spec", {})
-    o.setdefault("status", {})
 
 
 def default_resource_claim(o: Obj) -> None:

@@ -85,8 +85,8 @@ def default_stateful_set(o: Obj) -> None:
     spec.setdefault("revisionHistoryLimit", 10)
     default_pod_template(spec.setdefault("template", {}))
     for claim in spec.get("volumeClaimTemplates") or ():
-        claim.setdefault("apiVersion", "v1")
-        claim.setdefault("kind", "PersistentVolumeClaim")
+        claim["apiVersion"] = "v1"
+        claim["kind"] = "PersistentVolumeClaim"
         default_claim(claim)
     status = o.setdefault("status", {})
     status.setdefault("replicas", 0)

@@ -1,4 +1,5 @@
-"""Lists which scalars are pointers in Go, so that `0`, `false` and `""` are kept.
+"""Lists which scalars are pointers in Go, so that `0`, `false` and `""` are kept, and which fields
+Go writes even if they were not sent.
 
 Other optional scalars are `omitempty`: kube-apiserver drops explicit zeros. Neither the OpenAPI
 document nor the protobuf files contain this information, so this table does, from the Go types of
@@ -159,7 +160,8 @@ POINTER_STRINGS: dict[str, str] = {
     "networking.v1.NetworkPolicyPort": "protocol",
     "policy.v1.PodDisruptionBudgetSpec": "unhealthyPodEvictionPolicy",
     "resource.v1.DeviceAttribute": "string version",
-    "resource.v1.DeviceConstraint": "matchAttribute",
+    "resource.v1.DeviceClassSpec": "extendedResourceName",
+    "resource.v1.DeviceConstraint": "distinctAttribute matchAttribute",
     "resource.v1.DeviceSelector": "deviceClassName",
     "resource.v1.ResourceSliceSpec": "nodeName",
     "scheduling.v1.PriorityClass": "preemptionPolicy",
@@ -169,27 +171,105 @@ POINTER_STRINGS: dict[str, str] = {
 }
 
 
-VALUE_TIMES: dict[str, str] = {
+ALWAYS_WRITTEN: dict[str, str] = {
+    "apiextensions.v1.CustomResourceDefinitionCondition": "lastTransitionTime",
+    "apiextensions.v1.CustomResourceDefinitionStatus": "acceptedNames conditions storedVersions",
+    "apiregistration.v1.APIServiceCondition": "lastTransitionTime",
     "apps.v1.DaemonSetCondition": "lastTransitionTime",
+    "apps.v1.DaemonSetSpec": "updateStrategy",
     "apps.v1.DeploymentCondition": "lastTransitionTime lastUpdateTime",
+    "apps.v1.DeploymentSpec": "strategy",
     "apps.v1.ReplicaSetCondition": "lastTransitionTime",
+    "apps.v1.ReplicaSetSpec": "template",
     "apps.v1.StatefulSetCondition": "lastTransitionTime",
+    "apps.v1.StatefulSetOrdinals": "start",
+    "apps.v1.StatefulSetSpec": "serviceName updateStrategy",
+    "apps.v1.StatefulSetStatus": "availableReplicas",
+    "authentication.v1.SelfSubjectReviewStatus": "userInfo",
+    "authentication.v1.TokenReviewStatus": "user",
     "autoscaling.v2.HorizontalPodAutoscalerCondition": "lastTransitionTime",
+    "autoscaling.v2.HorizontalPodAutoscalerStatus": "currentMetrics",
     "batch.v1.JobCondition": "lastProbeTime lastTransitionTime",
+    "batch.v1.JobTemplateSpec": "metadata spec",
     "certificates.v1.CertificateSigningRequestCondition": "lastTransitionTime lastUpdateTime",
+    "core.v1.Container": "resources",
+    "core.v1.ContainerImage": "names",
     "core.v1.ContainerStateRunning": "startedAt",
     "core.v1.ContainerStateTerminated": "finishedAt startedAt",
+    "core.v1.ContainerStatus": "lastState state",
+    "core.v1.EphemeralContainer": "resources",
+    "core.v1.Event": (
+        "eventTime firstTimestamp lastTimestamp reportingComponent reportingInstance source"
+    ),
+    "core.v1.EventSeries": "lastObservedTime",
     "core.v1.NamespaceCondition": "lastTransitionTime",
     "core.v1.NodeCondition": "lastHeartbeatTime lastTransitionTime",
+    "core.v1.NodeDaemonEndpoints": "kubeletEndpoint",
+    "core.v1.NodeRuntimeHandler": "name",
+    "core.v1.NodeStatus": "daemonEndpoints nodeInfo",
     "core.v1.PersistentVolumeClaimCondition": "lastProbeTime lastTransitionTime",
+    "core.v1.PersistentVolumeClaimSpec": "resources",
+    "core.v1.PersistentVolumeClaimTemplate": "metadata",
     "core.v1.PodCondition": "lastProbeTime lastTransitionTime",
+    "core.v1.PodTemplate": "template",
+    "core.v1.PodTemplateSpec": "metadata spec",
+    "core.v1.ProjectedVolumeSource": "sources",
     "core.v1.ReplicationControllerCondition": "lastTransitionTime",
+    "core.v1.ResourceFieldSelector": "divisor",
+    "core.v1.ServiceStatus": "loadBalancer",
+    "core.v1.TypedLocalObjectReference": "apiGroup",
+    "core.v1.TypedObjectReference": "apiGroup",
+    "discovery.v1.Endpoint": "conditions",
+    "discovery.v1.EndpointSlice": "endpoints ports",
+    "events.v1.Event": (
+        "deprecatedFirstTimestamp deprecatedLastTimestamp deprecatedSource regarding"
+    ),
+    "flowcontrol.v1.FlowSchemaCondition": "lastTransitionTime",
+    "flowcontrol.v1.LimitedPriorityLevelConfiguration": "limitResponse",
+    "flowcontrol.v1.PriorityLevelConfigurationCondition": "lastTransitionTime",
+    "networking.v1.IngressServiceBackend": "port",
+    "networking.v1.IngressStatus": "loadBalancer",
+    "networking.v1.NetworkPolicySpec": "podSelector",
+    "policy.v1.PodDisruptionBudgetStatus": (
+        "currentHealthy desiredHealthy disruptionsAllowed expectedPods"
+    ),
+    "rbac.v1.ClusterRole": "rules",
+    "rbac.v1.Role": "rules",
+    "resource.v1.AllocationResult": "devices",
+    "resource.v1.DeviceClaim": "requests",
+    "resource.v1.ResourceClaimSpec": "devices",
+    "resource.v1.ResourceClaimTemplateSpec": "metadata",
+    "scheduling.v1.PriorityClass": "value",
+    "storage.v1.CSINodeDriver": "topologyKeys",
+    "storage.v1.VolumeError": "time",
 }
-"""Times that are no pointers in Go: absent ones are shown as null."""
+"""Optional fields that Go writes even if they are not set: structs and times that are no pointers,
+and fields without `omitempty`.
+"""
+
+REQUIRED_BUT_OMITTED: dict[str, str] = {
+    "admissionregistration.v1.MutatingWebhook": "sideEffects",
+    "admissionregistration.v1.ValidatingAdmissionPolicyBindingSpec": "policyName validationActions",
+    "admissionregistration.v1.ValidatingWebhook": "sideEffects",
+    "apps.v1.DaemonSetSpec": "selector",
+    "apps.v1.DeploymentSpec": "selector",
+    "apps.v1.ReplicaSetSpec": "selector",
+    "apps.v1.StatefulSetSpec": "selector",
+    "authentication.v1.TokenReviewSpec": "token",
+    "core.v1.ScaleIOPersistentVolumeSource": "secretRef",
+    "core.v1.ScaleIOVolumeSource": "secretRef",
+    "networking.v1.HTTPIngressPath": "pathType",
+    "networking.v1.IPAddressSpec": "parentRef",
+    "resource.v1.CapacityRequestPolicyRange": "min",
+}
+"""Required fields that are pointers or have `omitempty`."""
 
 
-def is_value_time(type_name: str, field: str) -> bool:
-    return field in VALUE_TIMES.get(type_name, "").split()
+def is_always_written(type_name: str, field: str, *, required: bool) -> bool:
+    """Whether the field has its zero value in an object that was sent without it."""
+    if required:
+        return field not in REQUIRED_BUT_OMITTED.get(type_name, "").split()
+    return field in ALWAYS_WRITTEN.get(type_name, "").split()
 
 
 def is_pointer(type_name: str, field: str, form: str) -> bool:

@@ -107,7 +107,7 @@ def _index(node: list[Any], step: str, maximum: int) -> int:
         raise rejected_patch()
     index = int(step)
     if index < 0:
-        index += len(node)
+        index += maximum + 1
     if not 0 <= index <= maximum:
         raise rejected_patch()
     return index
@@ -157,10 +157,8 @@ def _replace(holder: Any, operation: Obj) -> None:
     node, last = _find(holder, operation["path"])
     if isinstance(node, list):
         node[_index(node, last, len(node) - 1)] = _value(operation)
-    elif last in node:
+    else:  # unlike in the RFC, the field need not exist
         node[last] = _value(operation)
-    else:
-        raise rejected_patch()
 
 
 def _move(holder: Any, operation: Obj) -> None:

@@ -8,18 +8,20 @@ of a subresource, the server first restores what the subresource may not change.
 
 from __future__ import annotations
 
-import base64
 from collections.abc import Callable
 
 from k8slite.api.defaults import apply_defaults
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj, copy
+from k8slite.api.schema import type_of
 from k8slite.api.strategies.pods import create_pod, update_pod, update_pod_status
 from k8slite.api.strategies.services import create_service, update_service
 
 WITH_GENERATION = frozenset(
     (
         "pods",
+        "deviceclasses.resource.k8s.io",
+        "resourceslices.resource.k8s.io",
         "replicationcontrollers",
         "deployments.apps",
         "replicasets.apps",
@@ -82,13 +84,9 @@ def settle(kind: Kind, obj: Obj) -> None:
 def _reset_status(kind: Kind, obj: Obj) -> None:
     if kind.resource == "nodes":
         return
-    obj["status"] = {}
+    type_ = type_of(kind)
+    obj["status"] = {} if type_ is None else type_.fields["status"].zero()
     apply_defaults(kind, obj)
-    if not obj["status"] and kind.resource in _STATUS_OPTIONAL:
-        del obj["status"]
-
-
-_STATUS_OPTIONAL = frozenset(("resourceclaims.resource.k8s.io", "servicecidrs.networking.k8s.io"))
 
 
 def prepare_for_update(kind: Kind, new: Obj, old: Obj) -> None:
@@ -164,7 +162,9 @@ def prepare_for_status_update(kind: Kind, new: Obj, old: Obj) -> None:
     was = old["metadata"].get("generation")
     if was is not None:
         new["metadata"]["generation"] = was
-    if kind.resource == "pods":
+    if kind.resource == "nodes":
+        new["status"].pop("config", None)  # of the dynamic kubelet configuration, which is gone
+    elif kind.resource == "pods":
         update_pod_status(new.setdefault("status", {}), old.get("status") or {})
 
 
@@ -216,6 +216,7 @@ def _update_definition(new: Obj, _old: Obj) -> None:
 
 
 def _create_node(o: Obj) -> None:
+    o["status"].pop("config", None)
     _clean_node(o)
     taints = o["spec"].setdefault("taints", [])
     if not any(t.get("key") == "node.kubernetes.io/not-ready" for t in taints):
@@ -242,6 +243,7 @@ def _create_claim(o: Obj) -> None:
 
 def _create_volume(o: Obj) -> None:
     _protect(o, "kubernetes.io/pv-protection")
+    o["status"]["lastPhaseTransitionTime"] = o["metadata"].get("creationTimestamp")
 
 
 def _protect(o: Obj, finalizer: str) -> None:
@@ -304,21 +306,10 @@ def _create_namespace(o: Obj) -> None:
         finalizers.append("kubernetes")
 
 
-def _fold_string_data(o: Obj) -> None:
-    """Encode the write-only field stringData into data."""
-    text = o.pop("stringData", None)
-    if text:
-        data = o.setdefault("data", {})
-        for key, value in text.items():
-            data[key] = base64.b64encode(value.encode()).decode()
-
-
-def _fold_string_data_update(new: Obj, _old: Obj) -> None:
-    _fold_string_data(new)
-
-
-def _create_certificate_request(o: Obj) -> None:
-    o["status"] = {}
+def _drop_topology(endpoint_slice: Obj, _old: Obj | None = None) -> None:
+    """Only v1beta1 could write it."""
+    for endpoint in endpoint_slice.get("endpoints") or ():
+        endpoint.pop("deprecatedTopology", None)
 
 
 def _update_namespace(new: Obj, old: Obj) -> None:
@@ -336,8 +327,7 @@ _CREATE: dict[str, Callable[[Obj], None]] = {
     "pods": create_pod,
     "statefulsets.apps": _create_stateful_set,
     "namespaces": _create_namespace,
-    "secrets": _fold_string_data,
-    "certificatesigningrequests.certificates.k8s.io": _create_certificate_request,
+    "endpointslices.discovery.k8s.io": _drop_topology,
 }
 _UPDATE: dict[str, Callable[[Obj, Obj], None]] = {
     "services": update_service,
@@ -348,5 +338,5 @@ _UPDATE: dict[str, Callable[[Obj, Obj], None]] = {
     "pods": update_pod,
     "statefulsets.apps": _update_stateful_set,
     "namespaces": _update_namespace,
-    "secrets": _fold_string_data_update,
+    "endpointslices.discovery.k8s.io": _drop_topology,
 }

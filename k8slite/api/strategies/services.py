@@ -37,9 +37,6 @@ def update_service(new: Obj, old: Obj) -> None:
                     spec[field] = was[field][:1]  # only the policy has changed
     if type_ != "ExternalName" and spec.get("clusterIP") and not spec.get("clusterIPs"):
         spec["clusterIPs"] = [spec["clusterIP"]]
-    kept_name = spec.get("externalName") == was.get("externalName")
-    if before == "ExternalName" and type_ != before and kept_name:
-        spec.pop("externalName", None)
     if _gets_node_ports(spec) and _gets_node_ports(was):
         _keep_node_ports(spec, was)
     if _checks_health(spec) and _checks_health(was) and not spec.get("healthCheckNodePort"):

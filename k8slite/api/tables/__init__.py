@@ -133,8 +133,8 @@ def to_table(
             row["conditions"] = [done]
         if include_object == "Object":
             row["object"] = {"kind": kind.kind, "apiVersion": kind.api_version, **o}
-        elif include_object != "None":
-            row["object"] = partial_metadata(o)
+        else:
+            row["object"] = None if include_object == "None" else partial_metadata(o)
         rows.append(row)
     return {
         "kind": "Table",

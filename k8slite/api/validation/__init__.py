@@ -18,6 +18,7 @@ from k8slite.api.validation import (
     devices,
     disruption,
     endpoint_slices,
+    events,
     extensions,
     flow,
     networking,
@@ -46,8 +47,8 @@ CREATE: dict[str, Callable[[Obj], list[FieldError]]] = {
     "endpointslices.discovery.k8s.io": endpoint_slices.validate_endpoint_slice,
     "nodes": core.validate_node,
     "namespaces": core.validate_namespace,
-    "events": core.validate_event,
-    "events.events.k8s.io": core.validate_event,
+    "events": events.validate_core_event,
+    "events.events.k8s.io": events.validate_event,
     "configmaps": core.validate_config_map,
     "secrets": core.validate_secret,
     "leases.coordination.k8s.io": core.validate_lease,
@@ -112,8 +113,7 @@ UPDATE: dict[str, Callable[[Obj, Obj], list[FieldError]]] = {
     "endpointslices.discovery.k8s.io": endpoint_slices.validate_endpoint_slice_update,
     "nodes": core.validate_node_update,
     "namespaces": core.validate_namespace_update,
-    "events": core.validate_event_update,
-    "events.events.k8s.io": core.validate_event_update,
+    "events.events.k8s.io": events.validate_event_update,
     "configmaps": core.validate_config_map_update,
     "secrets": core.validate_secret_update,
     "leases.coordination.k8s.io": core.validate_lease_update,
@@ -156,6 +156,14 @@ UPDATE: dict[str, Callable[[Obj, Obj], list[FieldError]]] = {
     "resourceslices.resource.k8s.io": devices.validate_slice_update,
 }
 """Kinds without an entry are validated on update like on creation."""
+_BOTH = frozenset(
+    (
+        "storageclasses.storage.k8s.io",
+        "csistoragecapacities.storage.k8s.io",
+        "ipaddresses.networking.k8s.io",
+    )
+)
+"""Kinds whose updates must pass the checks of a creation first."""
 
 
 def validate_create(kind: Kind, obj: Obj) -> list[FieldError]:
@@ -172,6 +180,8 @@ def validate_update(kind: Kind, new: Obj, old: Obj) -> list[FieldError]:
     errors = validate_kept_meta(kind, new) + 2 * validate_meta_update(new, old)
     check = UPDATE.get(kind.resource)
     if check is not None:
+        if kind.resource in _BOTH:
+            errors += CREATE[kind.resource](new)
         return errors + check(new, old)
     fallback = CREATE.get(kind.resource)
     return errors + fallback(new) if fallback is not None else errors

@@ -10,7 +10,6 @@ from k8slite.api import names
 from k8slite.api.internal_types import difference
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
-    NULL,
     FieldError,
     duplicate,
     forbidden_field,
@@ -62,7 +61,7 @@ def validate_certificate_request(o: Obj) -> list[FieldError]:
     spec = o.get("spec") or {}
     problem = _request_problem(spec.get("request") or "")
     if problem:
-        errors.append(invalid_value("spec.request", spec.get("request") or NULL, problem))
+        errors.append(invalid_value("spec.request", spec.get("request") or None, problem))
     usages = spec.get("usages") or []
     if not usages:
         errors.append(required("spec.usages"))

@@ -17,7 +17,13 @@ from k8slite.api.status import (
 )
 from k8slite.api.validation.common import Errors, check_all
 from k8slite.api.validation.conditions import validate_conditions
-from k8slite.api.validation.devices import configuration, known_requests, reference, references
+from k8slite.api.validation.devices import (
+    binding_conditions,
+    configuration,
+    known_requests,
+    reference,
+    references,
+)
 from k8slite.api.validation.objectmeta import IMMUTABLE
 from k8slite.api.validation.pods import scheduling
 from k8slite.api.validation.pods.volumes import csi_driver_name
@@ -101,6 +107,7 @@ def _allocation(allocation: Obj, requests: dict[Any, list[Any]], errors: Errors)
         where = f"{at}.results[{i}]"
         reference(result.get("request", ""), requests, f"{where}.request", errors)
         _place(result, where, errors)
+        binding_conditions(result, where, errors)
     if len(configurations) > _MOST_CONFIGURATIONS:
         errors.append(too_many(f"{at}.config", len(configurations), _MOST_CONFIGURATIONS))
     for i, config in enumerate(configurations[:_MOST_CONFIGURATIONS]):

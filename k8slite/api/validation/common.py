@@ -71,7 +71,9 @@ def domain_prefixed_path(text: str, path: str, errors: Errors) -> None:
         return
     check_all(names.check_dns_subdomain(domain), path, domain, errors)
     if re.fullmatch(_PATH, rest) is None:
-        errors.append(invalid_value(path, rest, names.regex_error("Invalid path", _PATH, "")))
+        errors.append(
+            invalid_value(path, rest, f"Invalid path (regex used for validation is '{_PATH}')")
+        )
 
 
 def label_selector(selector: Obj, path: str, errors: Errors) -> None:

@@ -43,9 +43,9 @@ def _condition(condition: Obj, path: str, errors: Errors) -> None:
         detail = "must be greater than or equal to zero"
         errors.append(invalid_value(f"{path}.observedGeneration", generation, detail))
     if not condition.get("lastTransitionTime"):
-        errors.append(required(f"{path}.lastTransitionTime", "must be set"))
+        errors.append(required(f"{path}.lastTransitionTime"))
     if not reason:
-        errors.append(required(f"{path}.reason", "must be set"))
+        errors.append(required(f"{path}.reason"))
     elif re.fullmatch(_REASON, reason) is None:
         errors.append(invalid_value(f"{path}.reason", reason, _REASON_MESSAGE))
     if len(reason.encode()) > _LONGEST_REASON:

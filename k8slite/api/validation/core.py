@@ -21,7 +21,6 @@ from k8slite.api.validation.common import (
     Errors,
     check_all,
     not_negative,
-    one_of,
     positive,
 )
 from k8slite.api.validation.ips import check_range
@@ -120,6 +119,8 @@ def validate_node_update(new: Obj, old: Obj) -> list[FieldError]:
         changed = sum(mine != theirs for mine, theirs in zip(ranges, before, strict=True))
     else:
         changed = int(bool(before))
+    if not before:
+        _pod_cidrs(spec, errors)
     detail = 'node updates may not change podCIDR except from "" to valid'
     errors += [forbidden_field("spec.podCIDRs", detail)] * changed
     if was.get("providerID") and spec.get("providerID") != was["providerID"]:
@@ -141,46 +142,6 @@ def validate_namespace(o: Obj) -> list[FieldError]:
 def validate_namespace_update(_new: Obj, _old: Obj) -> list[FieldError]:
     """Finalizers are changed through a subresource."""
     return []
-
-
-def validate_event(o: Obj) -> list[FieldError]:
-    """core/v1 is lenient for historical reasons; events.k8s.io has required fields."""
-    errors: Errors = []
-    regarding = o.get("involvedObject") or o.get("regarding") or {}
-    space, own = regarding.get("namespace", ""), o["metadata"].get("namespace", "")
-    at = "involvedObject.namespace"
-    if not space:
-        if own != "default":  # the namespace for Events about cluster-scoped objects
-            errors.append(invalid_value(at, space, "does not match event.namespace"))
-    elif space != own:
-        errors.append(invalid_value(at, space, "does not match event.namespace"))
-    if o.get("apiVersion") == "events.k8s.io/v1":
-        _new_event(o, errors)
-    return errors
-
-
-def _new_event(o: Obj, errors: Errors) -> None:
-    if not o.get("eventTime"):
-        errors.append(required("eventTime"))
-    for field, longest in (
-        ("reportingController", 0),
-        ("reportingInstance", 128),
-        ("action", 128),
-        ("reason", 128),
-    ):
-        value = o.get(field, "")
-        if not value:
-            errors.append(required(field))
-        elif longest and len(value) > longest:
-            errors.append(invalid_value(field, "", f"can have at most {longest} characters"))
-    if o.get("reportingController"):
-        value = o["reportingController"]
-        check_all(names.check_qualified_name(value), "reportingController", value, errors)
-    one_of(o.get("type", ""), ("Normal", "Warning"), "type", errors)
-
-
-def validate_event_update(new: Obj, _old: Obj) -> list[FieldError]:
-    return validate_event(new)
 
 
 def validate_config_map(o: Obj) -> list[FieldError]:

@@ -32,6 +32,7 @@ _EXPRESSION_MAX_BYTES = 10 * 1024
 _PARAMETERS_MAX_BYTES = 10 * 1024
 _ID_MAX = 32
 _VALUE_MAX = 64
+_CONDITIONS_MAX = 4
 _DEVICES_MAX = 128
 _ATTRIBUTES_MAX = 32
 
@@ -175,7 +176,7 @@ def _selector(selector: Obj, path: str, errors: Errors) -> None:
     try:
         compile_expression(source, ("device",))
     except CompileError as error:
-        errors.append(invalid_value(at, source, f"compilation failed: {error}"))
+        errors.append(invalid_value(at, source, str(error)))
 
 
 def _toleration(o: Obj, path: str, errors: Errors) -> None:
@@ -298,13 +299,23 @@ def validate_slice(o: Obj) -> list[FieldError]:
     spec = o.get("spec") or {}
     csi_driver_name(spec.get("driver", ""), "spec.driver", errors)
     _pool(spec.get("pool") or {}, errors)
-    _places(spec, errors)
+    _places(spec, _PLACES, "spec", errors)
     devices = spec.get("devices") or []
     if devices and spec.get("sharedCounters"):
         detail = "only one of `sharedCounters` or `devices` is allowed"
         errors.append(invalid_value("spec", "", detail))
     if _each(devices, _DEVICES_MAX, "spec.devices", errors, _device):
         _distinct([d.get("name", "") for d in devices], "spec.devices", errors)
+    for i, device in enumerate(devices[:_DEVICES_MAX]):
+        if spec.get("perDeviceNodeSelection"):
+            _places(device, _PLACES[:-1], f"spec.devices[{i}]", errors)
+        elif device.keys() & _PLACES:
+            detail = (
+                "`nodeName`, `nodeSelector` and `allNodes` can only be set if"
+                " `perDeviceNodeSelection` is set to true in the ResourceSlice spec"
+            )
+            errors.append(invalid_value(f"spec.devices[{i}]", None, detail))
+    _counter_sets(spec.get("sharedCounters") or [], "name", "spec.sharedCounters", errors)
     return errors
 
 
@@ -323,11 +334,11 @@ def _pool(pool: Obj, errors: Errors) -> None:
         errors.append(invalid_value("spec.pool.generation", generation, detail))
 
 
-def _places(spec: Obj, errors: Errors) -> None:
-    """Exactly one field must specify the nodes of a slice."""
+def _places(spec: Obj, fields: tuple[str, ...], path: str, errors: Errors) -> None:
+    """Exactly one field must specify the nodes of a slice or device."""
     given = []
-    for field in _PLACES:
-        value, at = spec.get(field), f"spec.{field}"
+    for field in fields:
+        value, at = spec.get(field), f"{path}.{field}"
         if value is None:
             continue
         if field == "nodeSelector":
@@ -343,12 +354,12 @@ def _places(spec: Obj, errors: Errors) -> None:
         elif field == "nodeName":
             check_all(names.check_dns_subdomain(value), at, value, errors)
         given.append(f"`{field}`")
-    detail = f"exactly one of {', '.join(f'`{f}`' for f in _PLACES)} is required"
+    detail = f"exactly one of {', '.join(f'`{f}`' for f in fields)} is required"
     if not given:
-        errors.append(required("spec", detail))
+        errors.append(required(path, detail))
     elif len(given) > 1:
         shown = f"{{{', '.join(given)}}}"
-        errors.append(invalid_value("spec", shown, f"{detail}, but multiple fields are set"))
+        errors.append(invalid_value(path, shown, f"{detail}, but multiple fields are set"))
 
 
 def _device(device: Obj, path: str, errors: Errors) -> None:
@@ -370,7 +381,38 @@ def _device(device: Obj, path: str, errors: Errors) -> None:
     for i, taint in enumerate(device.get("taints") or ()):
         at, key = f"{path}.taints[{i}]", taint.get("key", "")
         check_all(names.check_qualified_name(key), f"{at}.key", key, errors)
+        text = taint.get("value", "")
+        check_all(names.check_label_value(text), f"{at}.value", text, errors)
         _effect(taint.get("effect", ""), f"{at}.effect", errors)
+    consumed = device.get("consumesCounters") or []
+    _counter_sets(consumed, "counterSet", f"{path}.consumesCounters", errors)
+    binding_conditions(device, path, errors)
+
+
+def _counter_sets(sets: list[Obj], name_field: str, path: str, errors: Errors) -> None:
+    for i, each in enumerate(sets):
+        at, name = f"{path}[{i}]", each[name_field]
+        errors += [required(f"{at}.{f}") for f in (name_field, "counters") if not each.get(f)]
+        if name:
+            check_all(names.check_dns_label(name), f"{at}.{name_field}", name, errors)
+        for counter in each.get("counters") or ():
+            check_all(names.check_dns_label(counter), f"{at}.counters[{counter}]", counter, errors)
+    _distinct([each[name_field] for each in sets], path, errors)
+
+
+def binding_conditions(device: Obj, path: str, errors: Errors) -> None:
+    """Conditions for success and for failure can only be used together."""
+
+    def check(type_: str, at: str, errors: Errors) -> None:
+        check_all(names.check_qualified_name(type_), at, type_, errors)
+
+    fields = ("bindingConditions", "bindingFailureConditions")
+    for field, other in (fields, fields[::-1]):
+        at, types = f"{path}.{field}", device.get(field) or []
+        if _each(types, _CONDITIONS_MAX, at, errors, check):
+            _distinct(types, at, errors)
+        if device.get(other) and not types:
+            errors.append(invalid_value(at, None, f"{field} are required to use {other}"))
 
 
 _VERSION = re.compile(

@@ -13,11 +13,11 @@ from k8slite.api.status import (
 )
 from k8slite.api.validation.common import Errors, check_all, one_of
 from k8slite.api.validation.ips import check_ip, family
-from k8slite.api.validation.objectmeta import IMMUTABLE, validate_labels
+from k8slite.api.validation.objectmeta import IMMUTABLE
 from k8slite.api.validation.services import PROTOCOLS, not_special
 
 _MOST_ADDRESSES, _MOST_ENDPOINTS, _MOST_PORTS = 100, 1000, 20000
-_MOST_HINTS, _MOST_LABELS = 8, 16
+_MOST_HINTS = 8
 
 
 def validate_endpoint_slice(o: Obj) -> list[FieldError]:
@@ -47,10 +47,6 @@ def _endpoint(endpoint: Obj, type_: str, path: str, errors: Errors) -> None:
     if endpoint.get("nodeName") is not None:
         value = endpoint["nodeName"]
         check_all(names.check_dns_subdomain(value), f"{path}.nodeName", value, errors)
-    topology = endpoint.get("deprecatedTopology") or {}
-    if len(topology) > _MOST_LABELS:
-        errors.append(too_many(f"{path}.deprecatedTopology", len(topology), _MOST_LABELS))
-    validate_labels(topology, f"{path}.deprecatedTopology", errors)
     if endpoint.get("hostname") is not None:
         value = endpoint["hostname"]
         check_all(names.check_dns_label(value), f"{path}.hostname", value, errors)

@@ -108,8 +108,12 @@ def validate_api_service(o: Obj) -> list[FieldError]:
     if o["metadata"].get("name") != wanted:
         detail = f'must be `spec.version+"."+spec.group`: "{wanted}"'
         errors.append(invalid_value("metadata.name", o["metadata"].get("name", ""), detail))
-    if not version:
-        errors.append(required("spec.version"))
+    if group:
+        check_all(names.check_dns_subdomain(group), "spec.group", group, errors)
+    elif version != "v1":
+        detail = "only v1 may have an empty group and it better be legacy kube"
+        errors.append(required("spec.group", detail))
+    check_all(names.check_dns_1035_label(version), "spec.version", version, errors)
     low, high = spec.get("groupPriorityMinimum", 0), spec.get("versionPriority", 0)
     if not 0 < low <= 20000:
         detail = "must be positive and less than 20000"

@@ -23,6 +23,8 @@ _PATH_NAMES = (
     "clusterroles.rbac.authorization.k8s.io",
     "clusterrolebindings.rbac.authorization.k8s.io",
     "apiservices.apiregistration.k8s.io",
+    "events",
+    "poddisruptionbudgets.policy",
 )
 NAME_CHECKS: dict[str, names.Check] = {
     "namespaces": names.check_dns_label,
@@ -113,7 +115,7 @@ def _validate_owners(owners: list[Obj], path: str, errors: list[FieldError]) -> 
     controller = ""
     for owner in owners:
         group, _, version = owner.get("apiVersion", "").rpartition("/")
-        if not version:
+        if not version or "/" in group:
             errors.append(
                 invalid_value(
                     f"{path}.apiVersion", owner.get("apiVersion", ""), "version must not be empty"

@@ -8,7 +8,6 @@ from k8slite.api import names, quantity
 from k8slite.api.internal_types import internal
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
-    NULL,
     FieldError,
     duplicate,
     forbidden_field,
@@ -92,7 +91,7 @@ def _scope(
 def _opposites(scopes: list[str], path: str, shown: Any, errors: Errors) -> None:
     for pair in _OPPOSITES:
         if pair <= set(scopes):
-            errors.append(invalid_value(path, shown or NULL, "conflicting scopes"))
+            errors.append(invalid_value(path, shown or None, "conflicting scopes"))
 
 
 def _scope_selector(spec: Obj, counted: list[str], errors: Errors) -> None:
@@ -132,7 +131,7 @@ def validate_resource_quota_update(new: Obj, old: Obj) -> list[FieldError]:
     errors = validate_resource_quota(new)
     now, was = ((o.get("spec") or {}).get("scopes") or [] for o in (new, old))
     if set(now) != set(was):
-        errors.append(invalid_value("spec.scopes", now or NULL, IMMUTABLE))
+        errors.append(invalid_value("spec.scopes", now or None, IMMUTABLE))
     return errors
 
 

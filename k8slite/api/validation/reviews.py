@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from k8slite.api import names
 from k8slite.api.meta import Obj
-from k8slite.api.status import FieldError, invalid_value
+from k8slite.api.status import FieldError, invalid_value, required
+from k8slite.api.validation.common import Errors, check_all
 
 __all__ = ["validate_access_review"]
 
@@ -15,12 +17,13 @@ def validate_access_review(
     errors: list[FieldError] = []
     spec = review.get("spec") or {}
     resource, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes")
+    shown = {field.title(): (path or {}).get(field, "") for field in ("path", "verb")}
     if resource is not None and path is not None:
         detail = "cannot be specified in combination with resourceAttributes"
-        errors.append(invalid_value("spec.nonResourceAttributes", path, detail))
+        errors.append(invalid_value("spec.nonResourceAttributes", shown, detail))
     if resource is None and path is None:
         detail = "exactly one of nonResourceAttributes or resourceAttributes must be specified"
-        errors.append(invalid_value("spec.resourceAttributes", "null", detail))
+        errors.append(invalid_value("spec.resourceAttributes", None, detail))
     if about_others and not spec.get("user") and not spec.get("groups"):
         detail = "at least one of user or group must be specified"
         errors.append(invalid_value("spec.user", "", detail))
@@ -35,5 +38,25 @@ def validate_access_review(
         )
     if namespace and path is not None:
         detail = "disallowed on this kind of request"
-        errors.append(invalid_value("spec.nonResourceAttributes", path, detail))
+        errors.append(invalid_value("spec.nonResourceAttributes", shown, detail))
+    for field in ("fieldSelector", "labelSelector"):
+        if field in (resource or {}):
+            _selector(spec["resourceAttributes"][field], f"spec.resourceAttributes.{field}", errors)
     return errors
+
+
+def _selector(selector: Obj, path: str, errors: Errors) -> None:
+    """Unknown operators are allowed: they may be those of a newer client."""
+    raw, requirements = selector.get("rawSelector"), selector.get("requirements") or ()
+    if raw and requirements:
+        detail = "may not specified at the same time as requirements"
+        errors.append(invalid_value(f"{path}.rawSelector", raw, detail))
+    elif not raw and not requirements:
+        detail = f"when {path} is specified, requirements or rawSelector is required"
+        errors.append(required(f"{path}.requirements", detail))
+    for i, requirement in enumerate(requirements):
+        at, key = f"{path}.requirements[{i}].key", requirement["key"]
+        if path.endswith("labelSelector"):
+            check_all(names.check_qualified_name(key), at, key, errors)
+        elif not key:
+            errors.append(required(at, "must be specified"))

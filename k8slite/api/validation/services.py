@@ -8,7 +8,6 @@ from k8slite.api import names
 from k8slite.api.defaults.core import externally_accessible
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
-    NULL,
     FieldError,
     duplicate,
     forbidden_field,
@@ -295,7 +294,7 @@ def _kept_ips(spec: Obj, was: Obj, errors: Errors) -> None:
     at, now, before = "spec.clusterIPs", spec.get("clusterIPs") or [], was.get("clusterIPs") or []
     if before and not now:
         detail = "primary clusterIP can not be unset"
-        errors.append(invalid_value(f"{at}[0]", NULL, detail))
+        errors.append(invalid_value(f"{at}[0]", None, detail))
     kept = len(before) if len(before) == len(now) else min(1, len(before), len(now))
     for i in range(kept):
         if now[i] != before[i]:
@@ -308,7 +307,7 @@ def _kept_families(spec: Obj, was: Obj, errors: Errors) -> None:
     kept = len(before) if len(before) == len(now) else min(1, len(before), len(now))
     for i in range(kept):
         if now[i] != before[i]:
-            shown = now if len(before) == len(now) else spec.get("clusterIPs") or NULL
+            shown = now if len(before) == len(now) else spec.get("clusterIPs") or None
             errors.append(invalid_value("spec.ipFamilies[0]", shown, _ONCE))
     _released(spec, len(before) > len(now) == 1, "ipFamily", errors)
 

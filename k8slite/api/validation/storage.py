@@ -6,7 +6,6 @@ from k8slite.api import names, quantity
 from k8slite.api.internal_types import difference, internal
 from k8slite.api.meta import Obj, copy
 from k8slite.api.status import (
-    NULL,
     FieldError,
     forbidden_field,
     invalid_value,
@@ -110,7 +109,7 @@ def validate_persistent_volume(o: Obj) -> list[FieldError]:
     if not capacity:
         errors.append(required("spec.capacity"))
     if set(capacity) != {"storage"}:
-        errors.append(not_supported("spec.capacity", capacity or NULL, ("storage",)))
+        errors.append(not_supported("spec.capacity", capacity or None, ("storage",)))
     for name, text in capacity.items():
         at = f"spec.capacity[{name}]"
         if quantity.parse(text) <= 0:

@@ -6,7 +6,6 @@ from k8slite.api import names, selectors
 from k8slite.api.internal_types import internal
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
-    NULL,
     FieldError,
     forbidden_field,
     invalid_value,
@@ -46,7 +45,7 @@ def _template_for_selector(template: Obj, selector: Obj | None, errors: Errors) 
     empty = not selector or not (selector.get("matchLabels") or selector.get("matchExpressions"))
     if selector is None or (not empty and not selector_matches(selector, labels or {})):
         detail = "`selector` does not match template `labels`"
-        errors.append(invalid_value("spec.template.metadata.labels", labels or NULL, detail))
+        errors.append(invalid_value("spec.template.metadata.labels", labels or None, detail))
 
 
 def _restart_always(template: Obj, errors: Errors, owner: str = "ReplicaSet") -> None:
@@ -168,7 +167,7 @@ def validate_replication_controller(o: Obj) -> list[FieldError]:
     labels = (template.get("metadata") or {}).get("labels") or {}
     if spec.get("selector") and not selectors.from_map(spec["selector"]).matches(labels):
         detail = "`selector` does not match template `labels`"
-        errors.append(invalid_value("spec.template.metadata.labels", labels or NULL, detail))
+        errors.append(invalid_value("spec.template.metadata.labels", labels or None, detail))
     validate_pod_template(template, "spec.template", errors)
     _restart_always(template, errors, "ReplicationController")
     return errors
@@ -188,7 +187,7 @@ def validate_daemon_set(o: Obj) -> list[FieldError]:
     ok = _selector_ok(selector)
     if ok and (spec.get("selector") is None or not selector_matches(selector, labels or {})):
         detail = "`selector` does not match template `labels`"
-        errors.append(invalid_value("spec.template.metadata.labels", labels or NULL, detail))
+        errors.append(invalid_value("spec.template.metadata.labels", labels or None, detail))
     if spec.get("selector") is not None and not any(selector.values()):
         detail = "empty selector is invalid for daemonset"
         errors.append(invalid_value("spec.selector", selector, detail))

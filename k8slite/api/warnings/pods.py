@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from k8slite.api.internal_types import internal
 from k8slite.api.meta import Obj
 from k8slite.api.recent import Recent
 from k8slite.api.status import quote
@@ -189,6 +190,11 @@ def _ports(spec: Obj, path: str) -> Warnings:
     for container, at in _containers(spec, path):
         for i, port in enumerate(container.get("ports") or ()):
             where = f"{at}.ports[{i}]"
+            if port.get("hostIP") and not port.get("hostPort"):
+                shown = " ".join(
+                    f"{k}:{v}" for k, v in (internal("ContainerPort", port) or {}).items()
+                )
+                yield f"{where}: hostIP set without hostPort: {{{shown}}}"
             others = alike.setdefault((port["containerPort"], port.get("protocol", "TCP")), [])
             for there, other in others:
                 if what := _clash(port, other):

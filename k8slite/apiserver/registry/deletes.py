@@ -1,7 +1,7 @@
 """delete and deletecollection: preconditions, grace periods, finalizers, propagation.
 
 An object with a grace period or finalizers is only marked. The update that clears the last of these
-removes it (`writes.modify`).
+removes it (`modify`).
 """
 
 from __future__ import annotations
@@ -64,6 +64,8 @@ class DeleteOptions(NamedTuple):
     policy: str | None = None
     uid: str | None = None
     resource_version: str | None = None
+    orphans: bool | None = None
+    """The deprecated `orphanDependents`, which `policy` already takes into account."""
 
 
 class Deletion(NamedTuple):
@@ -112,6 +114,7 @@ def options_of(body: Obj, call: Call) -> DeleteOptions:
         policy,
         conditions.get("uid"),
         conditions.get("resourceVersion"),
+        orphans,
     )
 
 
@@ -121,6 +124,8 @@ async def delete(call: Call) -> Response:
     options = delete_options(call)
     _warn(call, options)
     done = await delete_object(call, call.namespace, call.info.name, options)
+    if options.orphans is False and not done.gone:
+        return writes.answer(call, 202, done.obj)
     return deletion_answer(call, done)
 
 
@@ -191,15 +196,17 @@ async def _attempt(call: Call, entry: Entry, options: DeleteOptions, *, admitted
         if metadata.get("generation"):
             new["metadata"]["generation"] = metadata["generation"] + 1
         strategy.mark_deleted(new)
-    new["metadata"]["deletionGracePeriodSeconds"] = grace
+    if kind.resource != "namespaces":
+        new["metadata"]["deletionGracePeriodSeconds"] = grace
     if finalizers:
         new["metadata"]["finalizers"] = finalizers
     else:
         new["metadata"].pop("finalizers", None)
     if grace or finalizers or not strategy.is_finished(new):
         return Deletion(await commit(call, strategy, new, entry), False)
-    await remove(call, strategy, new, entry)
-    return Deletion(new, True)
+    last = new if kind.resource == "pods" else obj  # only pods are marked before they go at once
+    last["metadata"]["resourceVersion"] = str(await remove(call, strategy, new, entry))
+    return Deletion(last, True)
 
 
 def check_preconditions(call: Call, obj: Obj, options: DeleteOptions) -> None:

@@ -23,8 +23,9 @@ from k8slite.apiserver.admission.chain import admit_part
 from k8slite.apiserver.call import Call
 from k8slite.apiserver.forms import read
 from k8slite.apiserver.http.message import Response, json_response
-from k8slite.apiserver.registry import deletes, writes
+from k8slite.apiserver.registry import deletes
 from k8slite.apiserver.registry.commits import ATTEMPTS_MAX
+from k8slite.apiserver.registry.modify import modify
 from k8slite.apiserver.registry.pods import DONE
 from k8slite.apiserver.watching.cache import Entry
 
@@ -138,7 +139,7 @@ async def _charge(call: Call, budget: str, pod: str) -> None:
     info = type(call.info)(
         call.info.path, "update", kind.group, kind.version, call.namespace, kind.plural, budget
     )
-    await writes.modify(Call(call.core, call.request, info, call.user, kind), transform, part="raw")
+    await modify(Call(call.core, call.request, info, call.user, kind), transform, part="raw")
 
 
 def _check(budget: Obj, status: Obj) -> None:
@@ -176,7 +177,7 @@ async def _mark_disrupted(call: Call, options: deletes.DeleteOptions) -> deletes
         set_condition(old.setdefault("status", {}), condition, now)
         return old
 
-    change = await writes.modify(call, transform, part="raw")
+    change = await modify(call, transform, part="raw")
     if options.resource_version is None:
         return options
     return options._replace(resource_version=change.obj["metadata"]["resourceVersion"])

@@ -47,7 +47,7 @@ async def pod_log(call: Call) -> Response | StreamResponse | UpgradeResponse:
     container = container_of(call, pod)
     node = (pod.get("spec") or {}).get("nodeName", "")
     if not node:
-        return Response(200, b"", b"text/plain")
+        return Response(204, b"", b"")
     headers = call.request.headers
     agreed = choose(headers) if is_websocket(headers) else None
     address = kubelet_address(call, node)

@@ -16,7 +16,15 @@ from k8slite.api.apply import track_update
 from k8slite.api.apply.ownership import Elsewhere, is_entry
 from k8slite.api.apply.server_side import apply_in_versions, change_elsewhere
 from k8slite.api.apply.typed import typed_problems
-from k8slite.api.codec import IGNORE, STRICT, WARN, check_depth, from_parsed, repetitions
+from k8slite.api.codec import (
+    IGNORE,
+    STRICT,
+    WARN,
+    check_depth,
+    from_parsed,
+    media_type,
+    repetitions,
+)
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj, copy, format_time
 from k8slite.api.status import (
@@ -33,9 +41,9 @@ from k8slite.apiserver.requestinfo import is_true
 from k8slite.apiserver.versions.custom import answer_steps, differing
 
 __all__ = [
-    "APPLY_PATCH",
     "Configuration",
     "check_apply_options",
+    "is_apply",
     "keep_times",
     "manager_of",
     "track",
@@ -74,8 +82,6 @@ async def track(call: Call, new: Obj, old: Obj | None, subresource: str) -> None
     if not call.core.config.track_field_owners:
         return
     if old is not None and not old["metadata"].get("managedFields"):
-        return
-    if subresource == "scale" and old is not None and not _owned(old, "f:spec", "f:replicas"):
         return
     kind = call.kind
     versions = differing(kind, old) if old is not None else ()
@@ -147,20 +153,17 @@ def track_answer(call: Call, obj: Obj, subresource: str = "") -> None:
     track_update(kind, None, obj, manager, now, subresource=subresource)
 
 
-def _owned(obj: Obj, *path: str) -> bool:
-    """Whether any manager owns this field."""
-    for entry in obj["metadata"]["managedFields"]:
-        fields: Obj | None = entry.get("fieldsV1")
-        for element in path:
-            fields = None if fields is None else fields.get(element)
-        if fields is not None:
-            return True
-    return False
+def is_apply(call: Call) -> bool:
+    """Whether the request is a server-side apply."""
+    return (
+        call.info.verb == "patch"
+        and media_type(call.request.header(b"content-type")) == APPLY_PATCH
+    )
 
 
-def check_apply_options(call: Call, *, apply: bool) -> None:
+def check_apply_options(call: Call) -> None:
     """Raises ApiError 422 if fieldManager is missing, or if force is given without apply."""
-    problems = []
+    problems, apply = [], is_apply(call)
     if apply and not call.param("fieldManager"):
         problems.append(required("fieldManager", "is required for apply patch"))
     if not apply and "force" in call.request.query:

@@ -14,8 +14,8 @@ from k8slite.api.schema import type_of
 from k8slite.api.status import (
     ApiError,
     bad_request,
+    unknown_format,
     unsupported_media_type,
-    unsupported_patch_type,
 )
 
 __all__ = ["JSON_PATCH", "STRATEGIC_PATCH", "apply_patch", "strict_problems"]
@@ -33,7 +33,7 @@ def apply_patch(kind: Kind, media: str, body: bytes, of: Kind | None = None) -> 
     Raises ApiError 400, 415 or 422; so does the function.
     """
     if type_of(of or kind) is None and media not in (JSON_PATCH, MERGE_PATCH):
-        raise unsupported_patch_type((JSON_PATCH, MERGE_PATCH, "application/apply-patch+yaml"))
+        raise unknown_format((JSON_PATCH, MERGE_PATCH, "application/apply-patch+yaml"))
     if media not in (JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH):
         raise unsupported_media_type()
     try:

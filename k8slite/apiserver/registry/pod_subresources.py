@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from functools import partial
 
 from k8slite.api.codec import BINDING, decode
 from k8slite.api.defaults import apply_defaults
@@ -21,6 +21,8 @@ from k8slite.apiserver.admission.pods import topology_of
 from k8slite.apiserver.call import Call
 from k8slite.apiserver.http.message import Response, json_response
 from k8slite.apiserver.registry import writes
+from k8slite.apiserver.registry.modify import Transform, modify
+from k8slite.apiserver.registry.ownership import Configuration, check_apply_options, is_apply
 
 __all__ = [
     "bind",
@@ -78,6 +80,7 @@ async def bind(call: Call) -> Response:
         if spec.get("schedulingGates"):
             message = f"pod {name} has non-empty .spec.schedulingGates"
             raise conflict(call.kind, name, message, subresource="binding")
+        metadata["resourceVersion"] = binding["metadata"].get("resourceVersion")  # a precondition
         spec["nodeName"] = target["name"]
         for key in ("annotations", "labels"):
             given = binding["metadata"].get(key)
@@ -88,7 +91,7 @@ async def bind(call: Call) -> Response:
         old["status"].pop("nominatedNodeName", None)  # no longer needed
         return old
 
-    await writes.modify(call, transform, part="raw")
+    await modify(call, transform, part="raw")
     return json_response(201, _CREATED)
 
 
@@ -108,8 +111,7 @@ async def ephemeral_containers(call: Call) -> Response:
 
 async def patch_ephemeral(call: Call) -> Response:
     """PATCH pods/NAME/ephemeralcontainers."""
-    transform = writes.patch_transform(call, call.kind)
-    return await _only(call, transform, EPHEMERAL, ("ephemeralContainers",))
+    return await _only(call, _patch(call, EPHEMERAL), EPHEMERAL, ("ephemeralContainers",))
 
 
 async def resize(call: Call) -> Response:
@@ -120,17 +122,24 @@ async def resize(call: Call) -> Response:
 
 async def patch_resize(call: Call) -> Response:
     """PATCH pods/NAME/resize."""
-    transform = writes.patch_transform(call, call.kind)
-    return await _only(call, transform, RESIZE, RESIZED)
+    return await _only(call, _patch(call, RESIZE), RESIZE, RESIZED)
 
 
-async def _only(
-    call: Call, transform: Callable[[Obj], Obj], part: str, fields: tuple[str, ...]
-) -> Response:
+def _patch(call: Call, part: str) -> Transform:
+    check_apply_options(call)
+    if is_apply(call):
+        return partial(
+            Configuration(call, writes.validation_level(call)).apply_to, subresource=part
+        )
+    return writes.patch_transform(call, call.kind)
+
+
+async def _only(call: Call, transform: Transform, part: str, fields: tuple[str, ...]) -> Response:
     """Apply a change, but only to these fields of the spec."""
 
-    def limited(old: Obj) -> Obj:
-        new: Obj = copy(transform(copy(old)))
+    async def limited(old: Obj) -> Obj:
+        made = transform(copy(old))
+        new = copy(made if isinstance(made, dict) else await made)
         apply_defaults(call.kind, new)
         result = copy(old)
         if part == RESIZE:
@@ -140,10 +149,9 @@ async def _only(
                 result["spec"][field] = new["spec"][field]
             else:
                 result["spec"].pop(field, None)
-        version = new["metadata"].get("resourceVersion")
-        if version:
-            result["metadata"]["resourceVersion"] = version
+        for field in new["metadata"].keys() & {"resourceVersion", "managedFields"}:
+            result["metadata"][field] = new["metadata"][field]
         return result
 
-    change = await writes.modify(call, limited, part=part)
+    change = await modify(call, limited, part=part, applied=is_apply(call))
     return writes.answer(call, 200, change.obj)

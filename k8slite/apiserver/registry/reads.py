@@ -25,6 +25,7 @@ from k8slite.apiserver.options import (
     decode_continue,
     encode_continue,
     list_options,
+    resource_version,
 )
 from k8slite.apiserver.store.base import prefix_end
 from k8slite.apiserver.versions.custom import prepare
@@ -63,8 +64,7 @@ async def find(call: Call, *, version: int | None = None) -> Entry:
 async def get(call: Call) -> Response:
     """GET of one object, or of its status."""
     form = negotiate(call)
-    options = list_options(call, call.kind)
-    entry = await find(call, version=options.resource_version)
+    entry = await find(call, version=resource_version(call.param("resourceVersion")))
     await prepare(call.core, call.kind, (entry,))
     return form.response(200, form.object(call.kind, entry, call.core.now()))
 

@@ -7,10 +7,10 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from k8slite.api.apply import give_owners_back, take_owners
+from k8slite.api.apply import give_owners_back, take_owners, track_update
 from k8slite.api.codec import SCALE, decode, from_parsed, media_type
 from k8slite.api.kinds import Kind
-from k8slite.api.meta import Obj, copy
+from k8slite.api.meta import Obj, copy, format_time
 from k8slite.api.selectors import SelectorError, from_object
 from k8slite.api.status import bad_request, invalid_kind, invalid_value
 from k8slite.apiserver.admission.chain import admit_part
@@ -20,10 +20,12 @@ from k8slite.apiserver.http.message import Response
 from k8slite.apiserver.kind_table import is_custom
 from k8slite.apiserver.options import check_write_options
 from k8slite.apiserver.registry import writes
+from k8slite.apiserver.registry.modify import Transform, modify
 from k8slite.apiserver.registry.ownership import (
-    APPLY_PATCH,
     Configuration,
     check_apply_options,
+    is_apply,
+    manager_of,
 )
 from k8slite.apiserver.registry.patches import apply_patch
 from k8slite.apiserver.registry.reads import find
@@ -113,15 +115,15 @@ async def put_scale(call: Call) -> Response:
     """PUT .../scale"""
     check_write_options(call)
     given = decode(call.request.body, call.request.header(b"content-type"), SCALE).obj
-    return await _change(call, lambda scale: given)
+    return await _change(call, lambda scale: copy(given))
 
 
 async def patch_scale(call: Call) -> Response:
     """PATCH .../scale"""
     check_write_options(call)
     media = media_type(call.request.header(b"content-type"))
-    check_apply_options(call, apply=media == APPLY_PATCH)
-    if media == APPLY_PATCH:
+    check_apply_options(call)
+    if is_apply(call):
         wanted = Configuration(call, writes.validation_level(call), SCALE_KIND)
         return await _change(call, lambda scale: wanted.apply_to(scale, "scale"), applied=True)
     apply = apply_patch(SCALE_KIND, media, call.request.body, call.kind)
@@ -133,15 +135,15 @@ async def patch_scale(call: Call) -> Response:
     return await _change(call, transform)
 
 
-async def _change(call: Call, transform: writes.Transform, *, applied: bool = False) -> Response:
+async def _change(call: Call, transform: Transform, *, applied: bool = False) -> Response:
     kind, paths = call.kind, _paths(call)
     replicas_field = tuple(f"f:{name}" for name in paths.wanted.strip(".").split("."))
 
     async def scaled(old: Obj) -> Obj:
         before = to_scale(kind, old, paths)
-        if applied:
-            take_owners(before, old, replicas_field)
-        made = transform(copy(before))
+        owned = copy(before)
+        take_owners(owned, old, replicas_field)
+        made = transform(copy(owned if applied else before))
         scale = await made if isinstance(made, Awaitable) else made
         await admit_part(call, SCALE, scale, before, operation="UPDATE")
         name = scale["metadata"].get("name", "")
@@ -154,8 +156,10 @@ async def _change(call: Call, transform: writes.Transform, *, applied: bool = Fa
         if replicas < 0:
             problem = invalid_value("spec.replicas", replicas, "must be greater than or equal to 0")
             raise invalid_kind("Scale", "autoscaling", call.info.name, [problem])
-        if applied:
-            give_owners_back(scale, old, replicas_field, kind.api_version)
+        if not applied and owned["metadata"].get("managedFields"):
+            manager, now = manager_of(call), format_time(call.core.now())
+            track_update(SCALE_KIND, owned, scale, manager, now, subresource="scale")
+        give_owners_back(scale, old, replicas_field, kind.api_version)
         *parents, last = paths.wanted.strip(".").split(".")
         inner = old
         for name in parents:
@@ -166,5 +170,5 @@ async def _change(call: Call, transform: writes.Transform, *, applied: bool = Fa
                 old["metadata"][field] = scale["metadata"][field]
         return old
 
-    change = await writes.modify(call, scaled, part="scale", applied=applied)
+    change = await modify(call, scaled, part="scale", applied=True)
     return _answer(call, change.obj)

@@ -15,7 +15,7 @@ from k8slite.apiserver.registry.strategy import Strategy
 __all__ = [
     "CertificateStrategy",
     "ConfirmedStrategy",
-    "DeploymentStrategy",
+    "ConfirmedGivesBackStrategy",
     "GivesBackStrategy",
 ]
 
@@ -32,14 +32,8 @@ class ConfirmedStrategy(Strategy):
     unconditional_update = False
 
 
-class DeploymentStrategy(Strategy):
-    """Changes of annotations increase the generation, as they are copied to the ReplicaSets."""
-
-    def prepare_update(self, call: Call, new: Obj, old: Obj) -> None:
-        super().prepare_update(call, new, old)
-        was, now = old["metadata"], new["metadata"]
-        if was.get("annotations") != now.get("annotations"):
-            now["generation"] = was.get("generation", 0) + 1
+class ConfirmedGivesBackStrategy(ConfirmedStrategy, GivesBackStrategy):
+    """Both of these."""
 
 
 class CertificateStrategy(Strategy):

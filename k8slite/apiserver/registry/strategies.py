@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from k8slite.api.kinds import Kind
+from k8slite.api.kinds import KIND, Kind
 from k8slite.apiserver.kind_table import is_custom
 from k8slite.apiserver.registry.custom import CustomStrategy, DefinitionStrategy
 from k8slite.apiserver.registry.namespaces import NamespaceStrategy
@@ -10,8 +10,8 @@ from k8slite.apiserver.registry.pods import PodStrategy
 from k8slite.apiserver.registry.services import ServiceStrategy
 from k8slite.apiserver.registry.simple import (
     CertificateStrategy,
+    ConfirmedGivesBackStrategy,
     ConfirmedStrategy,
-    DeploymentStrategy,
     GivesBackStrategy,
 )
 from k8slite.apiserver.registry.strategy import Strategy
@@ -27,7 +27,6 @@ _STRATEGIES: dict[str, Strategy] = {
     "pods": PodStrategy(),
     "services": ServiceStrategy(),
     "namespaces": NamespaceStrategy(),
-    "deployments.apps": DeploymentStrategy(),
     "certificatesigningrequests.certificates.k8s.io": CertificateStrategy(),
     "leases.coordination.k8s.io": _CONFIRMED,
     "podtemplates": _GIVES_BACK,
@@ -36,10 +35,16 @@ _STRATEGIES: dict[str, Strategy] = {
     "persistentvolumes": _GIVES_BACK,
     "persistentvolumeclaims": _GIVES_BACK,
     "storageclasses.storage.k8s.io": _GIVES_BACK,
-    "volumeattachments.storage.k8s.io": _GIVES_BACK,
-    "csinodes.storage.k8s.io": _GIVES_BACK,
-    "csidrivers.storage.k8s.io": _GIVES_BACK,
-    "endpointslices.discovery.k8s.io": _CONFIRMED,
+    "volumeattachments.storage.k8s.io": ConfirmedGivesBackStrategy(),
+    "csinodes.storage.k8s.io": ConfirmedGivesBackStrategy(),
+    "csidrivers.storage.k8s.io": ConfirmedGivesBackStrategy(),
+    "volumeattributesclasses.storage.k8s.io": _GIVES_BACK,
+    "deviceclasses.resource.k8s.io": _GIVES_BACK,
+    "resourceclaims.resource.k8s.io": _GIVES_BACK,
+    "resourceclaimtemplates.resource.k8s.io": _GIVES_BACK,
+    "resourceslices.resource.k8s.io": _GIVES_BACK,
+    "csistoragecapacities.storage.k8s.io": _CONFIRMED,
+    **{name: _CONFIRMED for name in KIND if name.endswith(".admissionregistration.k8s.io")},
     "poddisruptionbudgets.policy": _CONFIRMED,
     "runtimeclasses.node.k8s.io": _CONFIRMED,
     "apiservices.apiregistration.k8s.io": _CONFIRMED,

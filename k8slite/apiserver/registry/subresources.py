@@ -14,6 +14,7 @@ from k8slite.apiserver.registry import reads, writes
 from k8slite.apiserver.registry.connections import connecting
 from k8slite.apiserver.registry.evictions import evict
 from k8slite.apiserver.registry.logs import pod_log
+from k8slite.apiserver.registry.modify import modify
 from k8slite.apiserver.registry.scale import get_scale, patch_scale, put_scale
 from k8slite.apiserver.registry.tokens import create_token
 from k8slite.apiserver.streaming.pods import attach_pod, exec_pod, forward_ports
@@ -50,7 +51,7 @@ async def finalize(call: Call) -> Response:
             new["spec"].pop("finalizers", None)
         return new
 
-    change = await writes.modify(call, transform, part="finalize")
+    change = await modify(call, transform, part="finalize")
     return writes.answer(call, 200, change.obj)
 
 

@@ -119,7 +119,7 @@ values and rules:
   rows:
     - [{n: 10, s: a, port: http}, {n: 10, s: a, port: http}]
     - [{n: 50}, "n: Invalid value: 50: n in body should be less than or equal to 10"]
-    - [{n: five}, ['n: Invalid value: "string": n in body must be of type integer: "string"', &unchecked '<nil>: Invalid value: "null": some validation rules were not checked because the object was invalid; correct the existing errors to complete validation']]
+    - [{n: five}, ['n: Invalid value: "string": n in body must be of type integer: "string"', &unchecked '<nil>: Invalid value: null: some validation rules were not checked because the object was invalid; correct the existing errors to complete validation']]
     - [{o: {a: x}}, 'o: Invalid value: "object": no x']
     - - {o: {}}
       - ["o.a: Required value", *unchecked]
@@ -144,7 +144,7 @@ what was so before:
     - [{<<: *was, other: x}, {<<: *was, other: x}]
     - [{n: 4}, "n: Invalid value: 4: n in body should be greater than or equal to 10"]
     - [{l: [{k: b}, {k: a, v: long}]}, {l: [{k: b}, {k: a, v: long}]}]
-    - [{l: [{k: b, v: x}, {k: a, v: long}]}, ["l: Too many: 2: must have at most 1 item", &unchecked_too '<nil>: Invalid value: "null": some validation rules were not checked because the object was invalid; correct the existing errors to complete validation']]
+    - [{l: [{k: b, v: x}, {k: a, v: long}]}, ["l: Too many: 2: must have at most 1 item", &unchecked_too '<nil>: Invalid value: null: some validation rules were not checked because the object was invalid; correct the existing errors to complete validation']]
     - [{l: [{k: a, v: longer}]}, ["l[0].v: Too long: may not be more than 2 bytes", *unchecked_too]]
     - [{l: [{k: a, v: long}]}, {l: [{k: a, v: long}]}]
     - [{plain: [{a: x}, {a: y}]}, {plain: [{a: x}, {a: y}]}]

@@ -25,7 +25,7 @@
       - "aggregationRule.clusterRoleSelectors: Required value: at least one clusterRoleSelector required if aggregationRule is non-nil"
     - - {"aggregationRule": {"clusterRoleSelectors": [{"matchLabels": {"a b": "c"}}]}}
       - "aggregationRule.clusterRoleSelectors[0].matchLabels: Invalid value: \"a b\": name part must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for validation is '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]')"
-      - "aggregationRule.clusterRoleSelectors[0]: Invalid value: \"null\": invalid label selector."
+      - "aggregationRule.clusterRoleSelectors[0]: Invalid value: null: invalid label selector."
 - path: /apis/rbac.authorization.k8s.io/v1/namespaces/d/rolebindings
   object: {"metadata": {"name": "r"}, "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": "r"}, "subjects": [{"kind": "User", "name": "a", "apiGroup": "rbac.authorization.k8s.io"}]}
   create:

@@ -120,8 +120,8 @@
   status:
     - - {status: {conditions: [{type: A, status: "Yes"}, {type: A, status: "True", reason: 1st, lastTransitionTime: "2020-01-01T00:00:00Z"}]}}
       - 'status.conditions[0].status: Unsupported value: "Yes": supported values: "False", "True", "Unknown"'
-      - "status.conditions[0].lastTransitionTime: Required value: must be set"
-      - "status.conditions[0].reason: Required value: must be set"
+      - "status.conditions[0].lastTransitionTime: Required value"
+      - "status.conditions[0].reason: Required value"
       - 'status.conditions[1].type: Duplicate value: "A"'
       - "status.conditions[1].reason: Invalid value: \"1st\": a condition reason must start with alphabetic character, optionally followed by a string of alphanumeric characters or '_,:', and must end with an alphanumeric character or '_' (e.g. 'my_name',  or 'MY_NAME',  or 'MyName',  or 'ReasonA,ReasonB',  or 'ReasonA:ReasonB', regex used for validation is '[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?')"
 

@@ -51,8 +51,8 @@
     - - {"spec": {"replicas": 3}}
     - - {"metadata": {"generation": 77}}
     - - {"metadata": {"creationTimestamp": null}}
-      - "metadata.creationTimestamp: Invalid value: \"null\": field is immutable"
-      - "metadata.creationTimestamp: Invalid value: \"null\": field is immutable"
+      - "metadata.creationTimestamp: Invalid value: null: field is immutable"
+      - "metadata.creationTimestamp: Invalid value: null: field is immutable"
     - - {"metadata": {"deletionTimestamp": "2020-01-01T00:00:00Z"}}
       - "metadata.deletionTimestamp: Invalid value: \"2020-01-01T00:00:00Z\": field is immutable"
       - "metadata.deletionTimestamp: Invalid value: \"2020-01-01T00:00:00Z\": field is immutable"
@@ -220,7 +220,7 @@
     - - {"spec": {"selector": null}}
       - "spec.selector: Required value"
       - "spec.template.metadata.labels: Invalid value: {\"batch.kubernetes.io/controller-uid\":\"00000000-0000-0000-0000-000000000000\",\"batch.kubernetes.io/job-name\":\"j\",\"controller-uid\":\"00000000-0000-0000-0000-000000000000\",\"job-name\":\"j\"}: `selector` does not match template `labels`"
-      - "spec.selector: Invalid value: \"null\": field is immutable"
+      - "spec.selector: Invalid value: null: field is immutable"
     - - {"spec": {"backoffLimit": 3}}
     - - {"spec": {"podFailurePolicy": {"rules": [{"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget"}]}]}}}
       - "spec.podReplacementPolicy: Unsupported value: \"TerminatingOrFailed\": supported values: \"Failed\""
@@ -290,7 +290,7 @@
     - - {"spec": {"completionMode": "Indexed", "completions": 5, "successPolicy": {"rules": [{"succeededIndexes": "1-2", "succeededCount": 4}]}}}
       - "spec.successPolicy.rules[0].succeededCount: Invalid value: 4: must be less than or equal to 2 (the number of indexes in the specified succeededIndexes field)"
     - - {"spec": {"managedBy": "a.b/c d"}}
-      - "spec.managedBy: Invalid value: \"c d\": Invalid path (e.g. '', regex used for validation is '[A-Za-z0-9/\\-._~%!$&'()*+,;=:]+')"
+      - "spec.managedBy: Invalid value: \"c d\": Invalid path (regex used for validation is '[A-Za-z0-9/\\-._~%!$&'()*+,;=:]+')"
     - - {"metadata": {"name": "a.b"}, "spec": {"completionMode": "Indexed"}}
       - "metadata.name: Invalid value: \"a.b\": will not able to create pod with invalid DNS label: a.b-0"
   status:

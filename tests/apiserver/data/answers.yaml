@@ -230,7 +230,7 @@ parts of pods:
     - 422
     - "PodLogOptions \"a\" is invalid: : Forbidden: at most one of `sinceTime` or `sinceSeconds` may be specified"
   - ["GET pods/a/log?container=x", null, 400, "container x is not valid for pod a"]
-  - ["GET pods/a/log", null, 200, ""]
+  - ["GET pods/a/log", null, 204, ""]
   - ["GET pods/a/log?tailLines=x", null, 400, "strconv.ParseInt: parsing \"x\": invalid syntax"]
   - ["GET pods/a/exec?command=x", null, 400, "you must specify at least 1 of stdin, stdout, stderr"]
   - ["GET pods/a/portforward", null, 400, "pod a does not have a host assigned"]

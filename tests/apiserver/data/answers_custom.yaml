@@ -41,7 +41,7 @@ custom resources:
   - - "POST /apis/x.io/v1/namespaces/default/as"
     - {"apiVersion": "x.io/v1", "kind": "A", "metadata": {"name": "a"}, "spec": {"a": 7, "s": "bbbb", "l": ["a", "b"], "set": ["a", "a"], "o": {}}}
     - 422
-    - "A.x.io \"a\" is invalid: [spec.a: Invalid value: 7: spec.a in body should be less than or equal to 5, spec.a: Unsupported value: 7: supported values: \"1\", \"2\", \"9\", spec.s: Too long: may not be more than 3 bytes, spec.s: Invalid value: \"bbbb\": spec.s in body should match '^a', spec.l: Too many: 2: must have at most 1 item, <nil>: Invalid value: \"\": \"spec.o\" must validate one and only one schema (oneOf). Found none valid, spec.o.p: Required value, spec.set[1]: Duplicate value: \"a\"]"
+    - "A.x.io \"a\" is invalid: [spec.a: Invalid value: 7: spec.a in body should be less than or equal to 5, spec.a: Unsupported value: 7: supported values: \"1\", \"2\", \"9\", spec.s: Too long: may not be more than 3 bytes, spec.l: Too many: 2: must have at most 1 item, <nil>: Invalid value: \"\": \"spec.o\" must validate one and only one schema (oneOf). Found none valid, spec.o.p: Required value, spec.set[1]: Duplicate value: \"a\"]"
   - - "POST /apis/x.io/v1/namespaces/default/as"
     - {"apiVersion": "x.io/v1", "kind": "A", "metadata": {"name": "a"}, "spec": {"a": "7", "s": 1, "l": "x", "o": {"p": "1", "q": "2"}}}
     - 422

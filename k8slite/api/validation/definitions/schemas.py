@@ -154,7 +154,7 @@ def _supported(schema: Obj, path: str, place: _Place, errors: Errors) -> None:
     if schema.get("default") is not None and place.no_default:
         errors.append(forbidden_field(f"{path}.default", f"must not be set {place.no_default}"))
     for key in _UNSUPPORTED:
-        if schema.get(key):
+        if schema.get(key) not in (None, [], {}):
             errors.append(forbidden_field(f"{path}.{key}", f"{key} is not supported"))
     if type_ == "null":
         detail = "type cannot be set to null, use nullable as an alternative"

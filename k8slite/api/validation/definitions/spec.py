@@ -12,7 +12,6 @@ from urllib.parse import urlsplit
 from k8slite.api import names
 from k8slite.api.meta import Obj, condition_is
 from k8slite.api.status import (
-    NULL,
     FieldError,
     duplicate,
     forbidden_field,
@@ -34,8 +33,6 @@ __all__ = ["validate_definition_status", "validate_definition_update", "validate
 _STORAGE = "must have exactly one version marked as storage version"
 _COLUMN_TYPES = ("boolean", "date", "integer", "number", "string")
 _COLUMN_FORMATS = (
-    "binary",
-    "bool",
     "byte",
     "date",
     "date-time",
@@ -161,7 +158,7 @@ def _versions(spec: Obj, old: Obj | None, errors: Errors) -> None:
         detail = "must contain unique version names"
         errors.append(invalid_value("spec.versions", _go_versions(versions), detail))
     if sum(bool(v.get("storage")) for v in versions) != 1:
-        shown = _go_versions(versions) if versions else NULL
+        shown = _go_versions(versions) if versions else None
         errors.append(invalid_value("spec.versions", shown, _STORAGE))
 
 
@@ -356,7 +353,7 @@ def _status(o: Obj, errors: Errors) -> None:
     stored = status.get("storedVersions")
     if not stored:
         detail = "must have at least one stored version"
-        errors.append(invalid_value("status.storedVersions", NULL, detail))
+        errors.append(invalid_value("status.storedVersions", None, detail))
         return
     versions = (o.get("spec") or {}).get("versions") or []
     for version in versions:

@@ -9,7 +9,6 @@ from k8slite.api import names
 from k8slite.api.internal_types import internal
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
-    NULL,
     OMITTED,
     FieldError,
     duplicate,
@@ -80,7 +79,7 @@ def _exit_codes(codes: Obj, path: str, containers: set[str], errors: Errors) -> 
         detail = "must be one of the container or initContainer names in the pod template"
         errors.append(invalid_value(f"{path}.containerName", container, detail))
     if not values:
-        shown = NULL if codes.get("values") is None else []
+        shown = codes.get("values")
         errors.append(invalid_value(at, shown, "at least one value is required"))
     elif len(values) > CODES_MAX:
         errors.append(too_many(at, len(values), CODES_MAX))

@@ -8,7 +8,6 @@ from k8slite.api import names
 from k8slite.api.internal_types import internal
 from k8slite.api.meta import Obj, copy
 from k8slite.api.status import (
-    NULL,
     FieldError,
     invalid_value,
     not_supported,
@@ -86,7 +85,7 @@ def _whole_spec(spec: Obj, errors: Errors) -> None:
     labels = ((spec.get("template") or {}).get("metadata") or {}).get("labels") or {}
     if selector is None or not selector_matches(selector, labels):
         detail = "`selector` does not match template `labels`"
-        shown: Any = dict(sorted(labels.items())) or NULL
+        shown: Any = dict(sorted(labels.items())) or None
         errors.append(invalid_value("spec.template.metadata.labels", shown, detail))
 
 

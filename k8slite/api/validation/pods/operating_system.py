@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from k8slite.api.meta import Obj
-from k8slite.api.status import forbidden_field, required
+from k8slite.api.status import forbidden_field, invalid_value, required
 from k8slite.api.validation.common import Errors, one_of
 
 _NOT_ON_WINDOWS = "cannot be set for a windows pod"
@@ -58,6 +58,28 @@ def _contexts(spec: Obj, path: str) -> list[tuple[str, Obj]]:
         for field in ("initContainers", "containers", "ephemeralContainers")
         for i, container in enumerate(spec.get(field) or ())
     ]
+
+
+def host_processes(spec: Obj, path: str, errors: Errors) -> None:
+    """Windows' hostProcess containers cannot be mixed with others, and use the host's network."""
+    general = ((spec.get("securityContext") or {}).get("windowsOptions") or {}).get("hostProcess")
+    found = []
+    for at, context in _contexts(spec, path):
+        own = (context.get("windowsOptions") or {}).get("hostProcess", general)
+        if general not in (None, own):
+            detail = "pod hostProcess value must be identical if both are specified, was "
+            detail += str(general).lower()
+            errors.append(invalid_value(f"{at}.windowsOptions.hostProcess", own, detail))
+        found.append(own)
+    if any(found) and not all(found):
+        detail = (
+            "If pod contains any hostProcess containers then all containers must be"
+            " HostProcess containers"
+        )
+        errors.append(invalid_value(path, "", detail))
+    if any(found) and not spec.get("hostNetwork"):
+        detail = "hostNetwork must be true if pod contains any hostProcess containers"
+        errors.append(invalid_value(f"{path}.hostNetwork", False, detail))
 
 
 def _windows(spec: Obj, path: str, errors: Errors) -> None:

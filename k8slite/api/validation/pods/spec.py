@@ -27,7 +27,7 @@ from k8slite.api.validation.pods.containers import (
     validate_images,
     validate_init_containers,
 )
-from k8slite.api.validation.pods.operating_system import operating_system
+from k8slite.api.validation.pods.operating_system import host_processes, operating_system
 from k8slite.api.validation.pods.probes import PodFacts
 from k8slite.api.validation.pods.volumes import validate_volumes
 from k8slite.api.validation.resources import (
@@ -195,6 +195,7 @@ def _validate_pod_spec(spec: Obj, path: str, errors: Errors) -> None:
     security.pod_security(spec, f"{path}.securityContext", errors)
     _scheduling(spec, path, errors)
     _identity(spec, path, errors)
+    host_processes(spec, path, errors)
     _rest(spec, path, errors)
 
 
@@ -283,8 +284,8 @@ def _identity(spec: Obj, path: str, errors: Errors) -> None:
         scheduling.tolerations(spec["tolerations"], f"{path}.tolerations", errors)
     for i, alias in enumerate(spec.get("hostAliases") or ()):
         check_ip(alias.get("ip", ""), f"{path}.hostAliases[{i}].ip", errors)
-        for hostname in alias.get("hostnames") or ():
-            at = f"{path}.hostAliases[{i}].hostnames"
+        for j, hostname in enumerate(alias.get("hostnames") or ()):
+            at = f"{path}.hostAliases[{i}].hostnames[{j}]"
             check_all(names.check_dns_subdomain(hostname), at, hostname, errors)
 
 

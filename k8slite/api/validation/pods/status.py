@@ -8,7 +8,6 @@ from k8slite.api import names
 from k8slite.api.meta import Obj
 from k8slite.api.restarts import may_restart_all, should_restart
 from k8slite.api.status import (
-    NULL,
     FieldError,
     duplicate,
     forbidden_field,
@@ -39,6 +38,8 @@ def validate_pod_status(new: Obj, old: Obj) -> list[FieldError]:
         errors.append(invalid_value("status.qosClass", now.get("qosClass"), IMMUTABLE))
     _states(now, was, spec, errors)
     _resource_claims(now.get("resourceClaimStatuses") or [], spec, errors)
+    if "extendedResourceClaimStatus" in now:
+        _extended_claim(now["extendedResourceClaimStatus"], spec, errors)
     _addresses(now, was, "podIP", errors)
     _addresses(now, was, "hostIP", errors)
     if (spec.get("os") or {}).get("name") != "windows":
@@ -52,7 +53,7 @@ def validate_pod_status(new: Obj, old: Obj) -> list[FieldError]:
 def _conditions(conditions: list[Obj], errors: Errors) -> None:
     for i, condition in enumerate(conditions):
         type_, seen = condition.get("type", ""), condition.get("observedGeneration", 0)
-        at = f"metadata.conditions[{i}]"  # the path in the original
+        at = f"status.conditions[{i}]"
         if seen < 0:
             errors.append(invalid_value(f"{at}.observedGeneration", seen, _NOT_COUNTED))
         if type_ not in _SYSTEM_CONDITIONS:
@@ -118,12 +119,37 @@ def _resource_claims(statuses: list[Obj], spec: Obj, errors: Errors) -> None:
             check_all(names.check_dns_subdomain(claim), f"{at}.resourceClaimName", claim, errors)
 
 
+def _extended_claim(status: Obj, spec: Obj, errors: Errors) -> None:
+    """The claim that the scheduler made for extended resources, and which container uses what."""
+    path, mappings = "status.extendedResourceClaimStatus", status["requestMappings"] or ()
+    if not mappings:
+        errors.append(
+            required(f"{path}.requestMappings", "at least one request mapping is required")
+        )
+    containers = [c["name"] for of in ("initContainers", "containers") for c in spec.get(of) or ()]
+    for i, mapping in enumerate(mappings):
+        container, request = mapping["containerName"], mapping["requestName"]
+        if container not in containers:
+            at = f"{path}.requestMappings[{i}].containerName"
+            detail = (
+                "must match the name of an entry in spec.initContainers.name or"
+                " spec.containers.name"
+            )
+            errors.append(invalid_value(at, container, detail))
+        check_all(names.check_dns_label(request), f"{path}.requestName", request, errors)
+    at, claim = f"{path}.resourceClaimName", status["resourceClaimName"]
+    if claim:
+        check_all(names.check_dns_subdomain(claim), at, claim, errors)
+    else:
+        errors.append(required(at))
+
+
 def _addresses(now: Obj, was: Obj, one: str, errors: Errors) -> None:
     """`podIP` must be the first of `podIPs`, with one address per family; the same for the host."""
     at = f"status.{one}s"
     given, before = ([each.get("ip", "") for each in s.get(f"{one}s") or ()] for s in (now, was))
     first = now.get(one, "")
-    shown = [{"IP": ip} for ip in given] or NULL
+    shown = [{"IP": ip} for ip in given] or None
     if one == "hostIP" and given and first != given[0]:
         errors.append(invalid_value(f"{at}[0].ip", given[0], f"must be equal to `{one}`"))
     good = [check_ip(ip, f"{at}[{i}]", errors, before) for i, ip in enumerate(given)]

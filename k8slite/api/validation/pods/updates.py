@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from k8slite.api.internal_types import difference, internal
 from k8slite.api.meta import Obj, copy
-from k8slite.api.status import NULL, FieldError, forbidden_field, invalid_value, required
+from k8slite.api.status import FieldError, forbidden_field, invalid_value, required
 from k8slite.api.validation.common import Errors
 from k8slite.api.validation.pods.scheduling import REQUIRED_TERMS, tolerations
 from k8slite.api.validation.pods.spec import pod_annotation_updates, validate_whole
@@ -130,7 +130,7 @@ def _node_choice(spec: Obj, before: Obj, errors: Errors) -> None:
     new, old = spec.get("nodeSelector") or {}, before.get("nodeSelector") or {}
     if not old.items() <= new.items():
         detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)"
-        errors.append(invalid_value("spec.nodeSelector", new or NULL, detail))
+        errors.append(invalid_value("spec.nodeSelector", new or None, detail))
     put_back(spec, before, ("nodeSelector",))
     affinity, was = spec.get("affinity") or {}, before.get("affinity") or {}
     if affinity.get("nodeAffinity") == was.get("nodeAffinity"):
@@ -148,7 +148,7 @@ def _node_affinity(new: Obj, old: Obj, errors: Errors) -> None:
     now = (new.get(REQUIRED_TERMS) or {}).get("nodeSelectorTerms") or []
     at = f"spec.affinity.nodeAffinity.{REQUIRED_TERMS}.nodeSelectorTerms"
     if was and len(was) != len(now):
-        shown = [internal("NodeSelectorTerm", term) for term in now] or NULL
+        shown = [internal("NodeSelectorTerm", term) for term in now] or None
         detail = "no additions/deletions to non-empty NodeSelectorTerms list are allowed"
         errors.append(invalid_value(at, shown, detail))
         return

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import re
 from typing import Any, NamedTuple
 
@@ -23,7 +22,6 @@ from k8slite.apiserver.watching.cache import Entry
 
 __all__ = ["Evaluation", "Invocation", "invocations"]
 
-log = logging.getLogger(__name__)
 
 VALUE_MAX = 1024 * 1024
 """Variables with a longer text have no value, since concatenations could grow without limit."""
@@ -148,6 +146,7 @@ class Evaluation:
         self._patches = patches
         bindings.with_namespace()
         self._known: Obj = {}
+        self._failed: dict[str, str] = {}
         bindings.values.update(params=parameter, variables=self._known)
         self._pending = {v["name"]: v["expression"] for v in spec.get("variables") or ()}
 
@@ -174,7 +173,14 @@ class Evaluation:
     def value(self, source: str, result: str) -> Any:
         """Evaluate an expression. Raises CompileError, EvaluationError."""
         self._prepare(source)
-        return self._bindings.run(self._compile(source.strip(), result))
+        try:
+            return self._bindings.run(self._compile(source.strip(), result))
+        except EvaluationError as error:
+            name = str(error).removeprefix("no such key: ")
+            if name not in self._failed:
+                raise
+            text = f'composited variable "{name}" fails to evaluate: {self._failed[name]}'
+            raise EvaluationError(text) from None
 
     def holds(self, source: str) -> bool:
         """Whether an expression is true. Raises CompileError, EvaluationError."""
@@ -194,7 +200,7 @@ class Evaluation:
             try:
                 value = self.value(expression, ANY)
             except (CompileError, EvaluationError) as error:
-                log.debug("variable=%s has no value: %s", name, error)
+                self._failed[name] = str(error)
                 continue
             if not isinstance(value, (str, bytes)) or len(value) <= VALUE_MAX:
                 self._known[name] = value
