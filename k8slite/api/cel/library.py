@@ -7,8 +7,11 @@ so that `==` compares them.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
+from functools import cache
+from itertools import permutations
 from typing import Any
 
+import orjson
 from cel_expr_python import cel
 from cel_expr_python.ext import ext_optional
 from google.protobuf import (
@@ -214,6 +217,34 @@ def _each(parameters: str) -> Iterable[str]:
     return [parameters.replace("?", code) for code in "bidsyte"]
 
 
+@cache
+def _with_mixed_comparisons() -> Any:
+    """A configuration that allows `1 < 1.5`, which the evaluator knows but the checker does not.
+
+    A standard function cannot be extended, only left out and declared anew.
+    """
+    operators = {"_<_": "less", "_<=_": "less_equals", "_>_": "greater", "_>=_": "greater_equals"}
+    numbers = {"int64": "int", "uint64": "uint", "double": "double"}
+    ordered = numbers | {t: t for t in ("bool", "string", "bytes", "timestamp", "duration")}
+    pairs = [*((t, t) for t in ordered), *permutations(numbers, 2)]
+
+    def overload(word: str, pair: tuple[str, str]) -> dict[str, Any]:
+        return {
+            "id": "_".join((word, *dict.fromkeys(pair))),  # the standard ones, which costs refer to
+            "args": [{"type_name": ordered[each]} for each in pair],
+            "return": {"type_name": "bool"},
+        }
+
+    config = {
+        "stdlib": {"exclude_functions": [{"name": name} for name in operators]},
+        "functions": [
+            {"name": name, "overloads": [overload(word, pair) for pair in pairs]}
+            for name, word in operators.items()
+        ],
+    }
+    return cel.NewEnvConfigFromYaml(orjson.dumps(config).decode())
+
+
 def new_environment(
     variables: tuple[str, ...],
     *,
@@ -233,6 +264,7 @@ def new_environment(
         declared["authorizer.requestResource"] = _KINDS["R"]
     return cel.NewEnv(
         _POOL if messages is None else _make_pool(messages),
+        config=_with_mixed_comparisons(),
         variables=declared,
         extensions=[ext_optional.ExtOptional()],
         functions=_functions((*_TABLES, _PATCHES) if patches else _TABLES) if functions else (),

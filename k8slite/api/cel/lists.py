@@ -1,13 +1,17 @@
-"""List functions of Kubernetes and of CEL's sets extension. Pure."""
+"""List functions of Kubernetes and of CEL's sets and lists extensions. Pure."""
 
 from __future__ import annotations
 
 import datetime
 from collections.abc import Callable
 from itertools import pairwise
+from operator import itemgetter
 from typing import Any
 
-__all__ = ["FUNCTIONS"]
+__all__ = ["FUNCTIONS", "SORT_PAIRS"]
+
+SORT_PAIRS = "__sortPairs"
+"""For the macro `sortBy`: sorts pairs of key and item, and returns the items."""
 
 
 def _same(left: Any, right: Any) -> bool:
@@ -59,18 +63,62 @@ def _last_index(values: list[Any], wanted: Any) -> int:
 
 
 COMPARISONS_MAX = 1_000_000
+RANGE_COST = 1_000
+"""Per item. Each iteration of a loop can make a range, so ranges must be short."""
+
+
+def _charge(comparisons: int) -> None:
+    if comparisons > COMPARISONS_MAX:
+        raise ValueError("operation cancelled: actual cost limit exceeded")
 
 
 def _contains(whole: list[Any], part: list[Any]) -> bool:
-    if len(whole) * len(part) > COMPARISONS_MAX:
-        raise ValueError("operation cancelled: actual cost limit exceeded")
+    _charge(len(whole) * len(part))
     return all(_index(whole, value) >= 0 for value in part)
 
 
 def _intersects(left: list[Any], right: list[Any]) -> bool:
-    if len(left) * len(right) > COMPARISONS_MAX:
-        raise ValueError("operation cancelled: actual cost limit exceeded")
+    _charge(len(left) * len(right))
     return any(_index(right, value) >= 0 for value in left)
+
+
+def _sorted(values: list[Any], key: Callable[[Any], Any] = lambda value: value) -> list[Any]:
+    types = {type(key(value)) for value in values}
+    if len(types) > 1:
+        raise ValueError("list elements must have the same type")
+    if types & {list, dict, type(None)}:
+        raise ValueError("list elements must be comparable")
+    return sorted(values, key=key)
+
+
+def _distinct(values: list[Any]) -> list[Any]:
+    _charge(len(values) ** 2)
+    return [value for i, value in enumerate(values) if _index(values, value) == i]
+
+
+def _flatten(values: list[Any], depth: int = 1) -> list[Any]:
+    if depth < 0:
+        raise ValueError("level must be non-negative")
+    flat: list[Any] = []
+    for value in values:
+        flat += _flatten(value, depth - 1) if depth and isinstance(value, list) else [value]
+    return flat
+
+
+def _slice(values: list[Any], start: int, end: int) -> list[Any]:
+    for wrong, why in (
+        (min(start, end) < 0, "negative indexes not supported"),
+        (start > end, "start index must be less than or equal to end index"),
+        (end > len(values), f"list is length {len(values)}"),
+    ):
+        if wrong:
+            raise ValueError(f"cannot slice({start}, {end}), {why}")
+    return values[start:end]
+
+
+def _range(count: int) -> list[int]:
+    _charge(count * RANGE_COST)
+    return list(range(count))
 
 
 FUNCTIONS: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (
@@ -80,6 +128,14 @@ FUNCTIONS: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (
     (".max", "L", "*", _extreme(max, "max")),
     (".indexOf", "L?", "i", _index),
     (".lastIndexOf", "L?", "i", _last_index),
+    (".sort", "L", "L", _sorted),
+    (SORT_PAIRS, "L", "L", lambda pairs: [pair[1] for pair in _sorted(pairs, itemgetter(0))]),
+    (".distinct", "L", "L", _distinct),
+    (".flatten", "L", "L", _flatten),
+    (".flatten", "Li", "L", _flatten),
+    (".reverse", "L", "L", lambda values: values[::-1]),
+    (".slice", "Lii", "L", _slice),
+    ("lists.range", "i", "L", _range),
     ("sets.contains", "LL", "b", _contains),
     ("sets.equivalent", "LL", "b", lambda a, b: _contains(a, b) and _contains(b, a)),
     ("sets.intersects", "LL", "b", _intersects),

@@ -11,6 +11,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
+from k8slite.api.cel.lists import SORT_PAIRS
 from k8slite.api.cel.syntax import children, nodes
 
 __all__ = [
@@ -102,7 +103,7 @@ class _Builder:
 
 
 def expand(tree: Any) -> bool:
-    """Expand all two-variable macros in a parsed tree. Returns whether there were any."""
+    """Expand `sortBy` and two-variable macros in a parsed tree. Returns whether it had any."""
     builder = _Builder(tree.expr)
     found = False
     for node in reversed(list(nodes(tree.expr))):  # inner ones first, since they are copied
@@ -119,13 +120,15 @@ def _is_macro(node: Any) -> bool:
     wanted = _MACROS.get(call.function)
     if wanted is None or len(call.args) not in wanted[0]:
         return False
-    return all(arg.HasField("ident_expr") for arg in call.args[:2])
+    return all(arg.HasField("ident_expr") for arg in call.args[:-1][:2])
 
 
 def _become_loop(builder: _Builder, node: Any) -> None:
     call = type(node.call_expr)()
     call.CopyFrom(node.call_expr)
     first, second, *rest = call.args
+    if call.function == "sortBy":  # a loop over items and their unused indexes
+        first, second, rest = builder.ident("@index"), first, [builder.list(second, first)]
     if call.function == "transformMap":
         rest = [first, *rest]
     begin, condition, step, result = _MACROS[call.function][1](builder, *rest)
@@ -167,6 +170,11 @@ def _transform_list(b: _Builder, *rest: Any) -> _Parts:
     return _filtered(b, b.list(), grown, rest)
 
 
+def _sort_by(b: _Builder, key_and_item: Any) -> _Parts:
+    begin, condition, step, pairs = _transform_list(b, key_and_item)
+    return begin, condition, step, b.call(SORT_PAIRS, pairs)
+
+
 def _transform_map(b: _Builder, key: Any, *rest: Any) -> _Parts:
     return _transform_entry(b, *rest[:-1], b.map((key, rest[-1])))
 
@@ -185,6 +193,7 @@ _MACROS: dict[str, tuple[tuple[int, ...], _Make]] = {
     "all": ((3,), _all),
     "exists": ((3,), _exists),
     "existsOne": ((3,), _exists_one),
+    "sortBy": ((2,), _sort_by),
     "transformList": ((3, 4), _transform_list),
     "transformMap": ((3, 4), _transform_map),
     "transformMapEntry": ((3, 4), _transform_entry),

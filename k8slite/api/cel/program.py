@@ -157,7 +157,7 @@ def expand_macros(env: Any, source: str, variables: Iterable[str]) -> Any:
 
 _NAMED_EVERYWHERE = (
     "int", "uint", "double", "bool", "string", "bytes", "list", "map", "null_type", "type", "sets",
-    "format", "strings", "optional", "google", "jsonpatch",
+    "format", "strings", "optional", "google", "jsonpatch", "lists", "ip",
 )  # fmt: skip
 """Names of types, and prefixes of function names."""
 
