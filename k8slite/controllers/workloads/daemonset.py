@@ -119,6 +119,8 @@ def fits(daemon_set: Obj, node: Obj) -> tuple[bool, bool]:
 def new_pod(daemon_set: Obj, node_name: str) -> Obj:
     pod = pod_from_template(daemon_set["spec"]["template"], DAEMON_SETS, daemon_set)
     pod["metadata"].setdefault("labels", {})[HASH_LABEL] = revision_hash(daemon_set)
+    if counted := meta.annotations(daemon_set).get("deprecated.daemonset.template.generation"):
+        pod["metadata"]["labels"]["pod-template-generation"] = counted
     spec = pod["spec"]
     spec["tolerations"] = tolerations_of(daemon_set)
     here = {"key": "metadata.name", "operator": "In", "values": [node_name]}

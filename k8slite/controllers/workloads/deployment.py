@@ -167,7 +167,8 @@ class _Step:
         if meta.annotations(self._deployment).get(REVISION) != told:
             patch = {"metadata": {"annotations": {REVISION: told}}}
             own = self._deployment
-            self.actions.append(Patch(DEPLOYMENTS, namespace(own), name(own), patch))
+            # Through the status, or it would count as a new generation.
+            self.actions.append(Patch(DEPLOYMENTS, namespace(own), name(own), patch, "status"))
             self._touched = True
         if has_deadline(self._deployment) and not _has_progress(self.status):
             message = f'Found new replica set "{name(new)}"'

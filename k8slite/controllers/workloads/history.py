@@ -11,13 +11,14 @@ from collections.abc import Sequence
 import orjson
 
 from k8slite.api.kinds import CONTROLLER_REVISIONS, Kind
-from k8slite.api.meta import Obj, labels, name, namespace, owner_reference
+from k8slite.api.meta import Obj, name, namespace, owner_reference
 from k8slite.controllers.actions import Action, Create, Update, delete
 from k8slite.controllers.workloads.revisions import carried_annotations, template_hash
 
 __all__ = ["HASH_LABEL", "plan_history", "revision_hash"]
 
 HASH_LABEL = "controller-revision-hash"
+_REVISION_LABELS = {"DaemonSet": HASH_LABEL, "StatefulSet": "controller.kubernetes.io/hash"}
 HISTORY_LIMIT = 10
 
 
@@ -36,7 +37,7 @@ def plan_history(
     """
     digest = revision_hash(owner)
     newest = max((r.get("revision", 0) for r in revisions), default=0)
-    present = next((r for r in revisions if labels(r).get(HASH_LABEL) == digest), None)
+    present = next((r for r in revisions if _hash_of(r) == digest), None)
     actions: list[Action] = []
     if present is None:
         actions.append(Create(CONTROLLER_REVISIONS, _revision(kind, owner, digest, newest + 1)))
@@ -47,10 +48,14 @@ def plan_history(
     old = [
         r
         for r in sorted(revisions, key=lambda r: int(r.get("revision", 0)))
-        if r is not present and labels(r).get(HASH_LABEL) not in live
+        if r is not present and _hash_of(r) not in live
     ]
     surplus = max(0, len(old) - limit)
     return [*actions, *(delete(CONTROLLER_REVISIONS, r) for r in old[:surplus])]
+
+
+def _hash_of(revision: Obj) -> str:
+    return name(revision).rpartition("-")[2]
 
 
 def _revision(kind: Kind, owner: Obj, digest: str, number: int) -> Obj:
@@ -64,7 +69,7 @@ def _revision(kind: Kind, owner: Obj, digest: str, number: int) -> Obj:
         "metadata": {
             "name": f"{name(owner)}-{digest}",
             "namespace": namespace(owner),
-            "labels": {**of_template, HASH_LABEL: digest},
+            "labels": {**of_template, _REVISION_LABELS[kind.kind]: digest},
             "annotations": carried_annotations(owner),
             "ownerReferences": [owner_reference(kind, owner)],
         },

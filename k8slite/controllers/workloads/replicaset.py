@@ -105,7 +105,9 @@ def status_of(replica_set: Obj, pods: Sequence[Obj], failure: Obj | None, now: f
     ]
     if kept:
         status["conditions"] = kept
-    if failure is not None:
+    # The first message stays. Later ones may name another pod, and each write of the status would
+    # cause the next attempt at once.
+    if failure is not None and not any(c["type"] == failure["type"] for c in kept):
         set_condition(status, failure, format_time(now))
     return status
 

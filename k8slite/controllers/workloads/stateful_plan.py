@@ -263,7 +263,6 @@ def _new_pod(stateful_set: Obj, number: int, templates: Mapping[str, Obj]) -> Ob
     pod = pod_from_template(template, STATEFUL_SETS, stateful_set)
     own = f"{name(stateful_set)}-{number}"
     metadata, spec = pod["metadata"], pod["spec"]
-    del metadata["generateName"]
     metadata["name"] = own
     metadata.setdefault("labels", {}).update(_identity(own, number), **{HASH_LABEL: revision})
     spec["hostname"] = own
