@@ -26,6 +26,11 @@ def name(o: Obj) -> str:
     return o["metadata"].get("name", "")  # type: ignore[no-any-return]  # the shape is the API's
 
 
+def shown_name(o: Obj) -> str:
+    """The name for messages; the prefix, if the name is yet to be generated."""
+    return str(o["metadata"].get("name") or o["metadata"].get("generateName", ""))
+
+
 def namespace(o: Obj) -> str:
     return o["metadata"].get("namespace", "")  # type: ignore[no-any-return]  # the shape is the API's
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import partial
+from pathlib import Path
 
 import pytest
 import trio
@@ -22,7 +24,9 @@ from k8slite.apiserver.http.message import (
     chunk,
 )
 from k8slite.apiserver.http.parser import BadRequest, RequestParser
+from raftkv.tls import TlsStream
 from tests.apiserver.support import Answer
+from tests.certificates import Authority
 
 LIMIT = 1000
 Answers = Response | StreamResponse | UpgradeResponse
@@ -302,3 +306,46 @@ async def test_draining_answers_what_is_at_work(autojump_clock: trio.testing.Moc
         assert await answers(pairs[0][0], 1) == [(200, b"done")]
         assert not await pairs[1][0].receive_some(10)
     assert crowd.open == 0
+
+
+@pytest.mark.parametrize("start", [b"GET /", b"GET / HTTP/1.1\r\nA", b"GET / HTTP/1.1\r\nA: "])
+def test_a_line_without_an_end_is_refused(start: bytes) -> None:
+    parser = RequestParser(Peer(None, None), LIMIT)
+    parser.feed(start + b"a" * 200_000)
+    with pytest.raises(BadRequest, match="431"):
+        parser.feed(b"a" * 100_000)
+
+
+@pytest.mark.parametrize("secure", [False, True])
+async def test_answers_keep_their_order_when_the_socket_is_full(
+    secure: bool, tmp_path: Path
+) -> None:
+    tls = Authority(tmp_path).tls("test")
+    plain, theirs = map(trio.SocketStream, trio.socket.socketpair())
+    ours = TlsStream(plain, tls.client, "127.0.0.1") if secure else plain
+    serve = partial(serve_connection, tls=tls.server if secure else None, body_bytes_max=LIMIT)
+    async with trio.open_nursery() as nursery, ours:
+        nursery.start_soon(serve, theirs, echo)
+        for number in range(5):  # each arrives while earlier answers are still being sent
+            await ours.send_all(b"GET /big HTTP/1.1\r\n\r\nGET /%d HTTP/1.1\r\n\r\n" % number)
+            await trio.testing.wait_all_tasks_blocked()
+        await plain.send_eof()
+        received = b"".join([data async for data in ours])
+    bodies = [each.partition(b"\r\n\r\n")[2] for each in received.split(b"HTTP/1.1 200")[1:]]
+    assert bodies == [body for n in range(5) for body in (b"x" * 200_000, b"GET /%d  " % n)]
+
+
+async def test_a_stream_ends_when_its_client_closes_tls(tmp_path: Path) -> None:
+    """asyncio sends close_notify, and leaves the socket open until the server has reacted."""
+    tls = Authority(tmp_path).tls("test")
+    plain, theirs = map(trio.SocketStream, trio.socket.socketpair())
+    ours = trio.SSLStream(plain, tls.client, server_hostname="127.0.0.1")
+    async with plain, trio.open_nursery() as nursery:
+        nursery.start_soon(
+            partial(serve_connection, theirs, echo, tls=tls.server, body_bytes_max=1)
+        )
+        await ours.send_all(b"GET /forever HTTP/1.1\r\n\r\n")
+        while b"first" not in await ours.receive_some():
+            pass
+        with trio.fail_after(20), pytest.raises(trio.BrokenResourceError):
+            await ours.unwrap()

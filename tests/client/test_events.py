@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import trio
 
 from k8slite.api.kinds import EVENTS
@@ -86,3 +88,20 @@ async def test_when_the_outbox_is_full_events_are_dropped_and_counted() -> None:
     for _ in range(OUTBOX_EVENTS_MAX + 3):
         recorder.event(POD, "Normal", "R", "m")
     assert recorder.dropped == 3
+
+
+async def test_a_backlog_is_written_in_batches_with_the_original_times(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    class SlowApi(FakeApi):
+        async def create(self, *arguments: Any, **options: Any) -> Obj:
+            await trio.sleep(1)
+            return await super().create(*arguments, **options)
+
+    api = SlowApi()
+    async with open_event_recorder(api, MemoryHost(), "c") as recorder:
+        for number in range(3000):
+            recorder.event_for({"kind": "Pod", "name": f"p{number // 2}"}, "Normal", "R", "m")
+        await trio.sleep(200)
+    written = [(each["count"], each["lastTimestamp"]) for each in api.all(EVENTS)]
+    assert written == [(2, "2023-11-14T22:13:20Z")] * 1500

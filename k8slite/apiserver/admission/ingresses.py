@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from k8slite.api.kinds import INGRESS_CLASSES
-from k8slite.api.meta import Obj
+from k8slite.api.meta import Obj, shown_name
 from k8slite.api.status import forbidden
 from k8slite.apiserver.call import Call
 
@@ -27,6 +27,6 @@ async def default_ingress_class(call: Call, new: Obj, old: Obj | None) -> None:
     ]
     if len(found) > 1:
         why = f"{len(found)} default IngressClasses were found, only 1 allowed"
-        raise forbidden(call.kind, metadata.get("name", ""), f"Internal error occurred: {why}")
+        raise forbidden(call.kind, shown_name(new), f"Internal error occurred: {why}")
     if found:
         spec["ingressClassName"] = found[0]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from k8slite.api.kinds import NAMESPACES
-from k8slite.api.meta import Obj
+from k8slite.api.meta import Obj, shown_name
 from k8slite.api.status import ApiError, forbidden, not_found
 from k8slite.apiserver.call import Call
 
@@ -30,7 +30,7 @@ async def namespace_lifecycle(call: Call, new: Obj, old: Obj | None) -> None:
     if namespace["metadata"].get("deletionTimestamp"):
         error = forbidden(
             call.kind,
-            new["metadata"].get("name", ""),
+            shown_name(new),
             f"unable to create new content in namespace {name} because it is being terminated",
         )
         cause = {

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from k8slite.api.kinds import NAMESPACES
-from k8slite.api.meta import Obj
+from k8slite.api.meta import Obj, shown_name
 from k8slite.api.selectors import SelectorError, parse_labels
 from k8slite.api.status import ApiError, forbidden
 from k8slite.api.validation.resources import is_extended
@@ -65,7 +65,7 @@ async def selector_of_namespace(call: Call, new: Obj, old: Obj | None) -> None:
     own = new["spec"].get("nodeSelector") or {}
     if any(own.get(key, value) != value for key, value in wanted.items()):
         why = "pod node label selector conflicts with its namespace node label selector"
-        raise forbidden(call.kind, new["metadata"].get("name", ""), why)
+        raise forbidden(call.kind, shown_name(new), why)
     if wanted:
         new["spec"]["nodeSelector"] = {**wanted, **own}
 
@@ -92,4 +92,4 @@ async def no_external_ips(call: Call, new: Obj, old: Obj | None) -> None:
     more = {*(new["spec"].get("externalIPs") or ())}
     if more - {*((old or {"spec": {}})["spec"].get("externalIPs") or ())}:
         why = "Use of external IPs is denied by admission control"
-        raise forbidden(call.kind, new["metadata"].get("name", ""), why)
+        raise forbidden(call.kind, shown_name(new), why)

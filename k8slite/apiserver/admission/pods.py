@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from k8slite.api.kinds import KIND, NODES, PRIORITY_CLASSES, RUNTIME_CLASSES, SERVICE_ACCOUNTS
-from k8slite.api.meta import Obj
+from k8slite.api.meta import Obj, shown_name
 from k8slite.api.quantity import parse
 from k8slite.api.status import forbidden, plain_internal
 from k8slite.apiserver.call import Call
@@ -68,7 +68,7 @@ async def account_of(call: Call, pod: Obj) -> Obj:
             f"error looking up service account {call.namespace}/{name}: "
             f'serviceaccount "{name}" not found'
         )
-        raise forbidden(call.kind, pod["metadata"].get("name", ""), message)
+        raise forbidden(call.kind, shown_name(pod), message)
     return entry.parsed()
 
 
@@ -123,7 +123,7 @@ async def priority(call: Call, new: Obj, old: Obj | None) -> None:
         entry = await _look_up(call, PRIORITY_CLASSES.resource, "", name)
         if entry is None:
             message = f"no PriorityClass with name {name} was found"
-            raise forbidden(call.kind, new["metadata"].get("name", ""), message)
+            raise forbidden(call.kind, shown_name(new), message)
         chosen = entry.parsed()
     else:
         chosen = _default_priority(call)
@@ -134,7 +134,7 @@ async def priority(call: Call, new: Obj, old: Obj | None) -> None:
     if spec.get("priority") is not None and spec["priority"] != value:
         raise forbidden(
             call.kind,
-            new["metadata"].get("name", ""),
+            shown_name(new),
             f"the integer value of priority ({spec['priority']}) must not be provided in pod "
             f"spec; priority admission controller computed {value} from the given PriorityClass "
             "name",
@@ -143,7 +143,7 @@ async def priority(call: Call, new: Obj, old: Obj | None) -> None:
     if spec.get("preemptionPolicy") not in (None, policy):
         raise forbidden(
             call.kind,
-            new["metadata"].get("name", ""),
+            shown_name(new),
             f"the string value of PreemptionPolicy ({spec['preemptionPolicy']}) must not be "
             f"provided in pod spec; priority admission controller computed {policy} from the "
             "given PriorityClass name",
@@ -162,7 +162,7 @@ async def one_default_priority(call: Call, new: Obj, old: Obj | None) -> None:
     """Refuse a second default PriorityClass. Raises ApiError 403."""
     if not new.get("globalDefault"):
         return
-    default, name = _default_priority(call), new["metadata"].get("name", "")
+    default, name = _default_priority(call), shown_name(new)
     if default and (old is None or default["metadata"]["name"] != name):
         message = (
             f"PriorityClass {default['metadata']['name']} is already marked as default. "
@@ -198,7 +198,7 @@ async def runtime_class(call: Call, new: Obj, old: Obj | None) -> None:
     """Apply overhead and scheduling of the RuntimeClass. Raises ApiError 403."""
     spec = new.setdefault("spec", {})
     name = spec.get("runtimeClassName")
-    pod = new["metadata"].get("name", "")
+    pod = shown_name(new)
     if old is not None:
         return
     if name is None:
@@ -247,7 +247,7 @@ async def overhead_has_class(call: Call, new: Obj, old: Obj | None) -> None:
     if entry is None or not (entry.parsed().get("overhead") or {}).get("podFixed"):
         raise forbidden(
             call.kind,
-            new["metadata"].get("name", ""),
+            shown_name(new),
             "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead",
         )
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from k8slite.apiserver.bootstrap.roles import EVENTS, READ, RuleRow
 
-__all__ = ["CONTROLLERS"]
+__all__ = ["CONTROLLERS", "IN_KUBE_SYSTEM"]
 
 CONTROLLERS: dict[str, tuple[RuleRow, ...]] = {
     "attachdetach-controller": (
@@ -35,7 +35,7 @@ CONTROLLERS: dict[str, tuple[RuleRow, ...]] = {
         ("create delete get list patch update watch", "batch", "jobs"),
         ("update", "batch", "cronjobs/status"),
         ("update", "batch", "cronjobs/finalizers"),
-        ("delete list", "-", "pods"),
+        ("delete list watch", "-", "pods"),
         EVENTS,
     ),
     "daemon-set-controller": (
@@ -76,14 +76,14 @@ CONTROLLERS: dict[str, tuple[RuleRow, ...]] = {
     ),
     "endpoint-controller": (
         (READ, "-", "pods services"),
-        ("create delete get list update", "-", "endpoints"),
+        ("create delete get list update watch", "-", "endpoints"),
         ("create", "-", "endpoints/restricted"),
         EVENTS,
     ),
     "endpointslice-controller": (
         (READ, "-", "nodes pods services"),
         ("update", "-", "services/finalizers"),
-        ("create delete get list update", "discovery.k8s.io", "endpointslices"),
+        ("create delete get list update watch", "discovery.k8s.io", "endpointslices"),
         ("create", "discovery.k8s.io", "endpointslices/restricted"),
         EVENTS,
     ),
@@ -91,7 +91,7 @@ CONTROLLERS: dict[str, tuple[RuleRow, ...]] = {
         (READ, "-", "endpoints services"),
         ("update", "-", "services/finalizers"),
         ("update", "-", "endpoints/finalizers"),
-        ("create delete get list update", "discovery.k8s.io", "endpointslices"),
+        ("create delete get list update watch", "discovery.k8s.io", "endpointslices"),
         ("create", "discovery.k8s.io", "endpointslices/restricted"),
         EVENTS,
     ),
@@ -116,10 +116,10 @@ CONTROLLERS: dict[str, tuple[RuleRow, ...]] = {
         (READ, "autoscaling", "horizontalpodautoscalers"),
         ("update", "autoscaling", "horizontalpodautoscalers/status"),
         ("get update", "*", "*/scale"),
-        ("list", "-", "pods"),
-        ("list", "metrics.k8s.io", "pods"),
-        ("get list", "custom.metrics.k8s.io", "*"),
-        ("get list", "external.metrics.k8s.io", "*"),
+        ("list watch", "-", "pods"),
+        ("list watch", "metrics.k8s.io", "pods"),
+        ("get list watch", "custom.metrics.k8s.io", "*"),
+        ("get list watch", "external.metrics.k8s.io", "*"),
         EVENTS,
     ),
     "job-controller": (
@@ -136,13 +136,13 @@ CONTROLLERS: dict[str, tuple[RuleRow, ...]] = {
     "namespace-controller": (
         ("delete get list watch", "-", "namespaces"),
         ("update", "-", "namespaces/finalize namespaces/status"),
-        ("delete deletecollection get list", "*", "*"),
+        ("delete deletecollection get list watch", "*", "*"),
     ),
     "node-controller": (
-        ("delete get list patch update", "-", "nodes"),
+        ("delete get list patch update watch", "-", "nodes"),
         ("patch update", "-", "nodes/status"),
         ("patch update", "-", "pods/status"),
-        ("delete get list", "-", "pods"),
+        ("delete get list watch", "-", "pods"),
         EVENTS,
     ),
     "persistent-volume-binder": (
@@ -152,12 +152,13 @@ CONTROLLERS: dict[str, tuple[RuleRow, ...]] = {
         ("update", "-", "persistentvolumeclaims/status"),
         ("create delete get list watch", "-", "pods"),
         (READ, "storage.k8s.io", "storageclasses"),
-        ("get", "-", "nodes"),
+        (READ, "-", "nodes"),
+        ("watch", "-", "events"),
         EVENTS,
     ),
     "pod-garbage-collector": (
         ("delete list watch", "-", "pods"),
-        ("get list", "-", "nodes"),
+        ("get list watch", "-", "nodes"),
         ("patch", "-", "pods/status"),
     ),
     "pv-protection-controller": (
@@ -209,7 +210,6 @@ CONTROLLERS: dict[str, tuple[RuleRow, ...]] = {
         EVENTS,
     ),
     "service-account-controller": (("create", "-", "serviceaccounts"), EVENTS),
-    "service-ca-cert-publisher": (("create update", "-", "configmaps"), EVENTS),
     "service-cidrs-controller": (
         ("get list patch update watch", "networking.k8s.io", "servicecidrs"),
         ("patch update", "networking.k8s.io", "servicecidrs/finalizers"),
@@ -230,7 +230,8 @@ CONTROLLERS: dict[str, tuple[RuleRow, ...]] = {
         ("update", "apps", "statefulsets/finalizers"),
         ("create delete get patch update", "-", "pods"),
         ("create delete get list patch update watch", "apps", "controllerrevisions"),
-        ("create get", "-", "persistentvolumeclaims"),
+        ("create delete get list update watch", "-", "persistentvolumeclaims"),
+        ("update", "-", "pods/finalizers"),
         EVENTS,
     ),
     "ttl-after-finished-controller": (("delete get list watch", "batch", "jobs"), EVENTS),
@@ -249,4 +250,9 @@ CONTROLLERS: dict[str, tuple[RuleRow, ...]] = {
         (READ, "-", "persistentvolumeclaims persistentvolumes"),
         EVENTS,
     ),
+}
+IN_KUBE_SYSTEM: dict[str, tuple[RuleRow, ...]] = {
+    "bootstrap-signer": ((READ, "-", "secrets"),),
+    "cloud-provider": (("create get list watch", "-", "configmaps"),),
+    "token-cleaner": (("delete get list watch", "-", "secrets"), EVENTS),
 }

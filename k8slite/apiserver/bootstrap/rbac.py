@@ -46,6 +46,7 @@ _EXTRA_ROLES: dict[str, tuple[roles.RuleRow, ...]] = {
     ),
 }
 
+_LEASES = ("create get list update watch", "coordination.k8s.io", "leases leasecandidates")
 _NAMESPACED: tuple[tuple[str, str, tuple[roles.RuleRow, ...], tuple[str, ...]], ...] = (
     (
         "kube-system",
@@ -59,14 +60,26 @@ _NAMESPACED: tuple[tuple[str, str, tuple[roles.RuleRow, ...], tuple[str, ...]], 
         (
             ("watch", "-", "configmaps"),
             ("get update", "-", "configmaps", "kube-controller-manager"),
+            _LEASES,
         ),
-        ("User system:kube-controller-manager",),
+        (
+            "User system:kube-controller-manager",
+            "ServiceAccount kube-system/kube-controller-manager",
+        ),
     ),
     (
         "kube-system",
         "system::leader-locking-kube-scheduler",
-        (("watch", "-", "configmaps"), ("get update", "-", "configmaps", "kube-scheduler")),
-        ("User system:kube-scheduler",),
+        (
+            ("watch", "-", "configmaps"),
+            ("get update", "-", "configmaps", "kube-scheduler"),
+            _LEASES,
+        ),
+        ("User system:kube-scheduler", "ServiceAccount kube-system/kube-scheduler"),
+    ),
+    *(
+        ("kube-system", f"system:controller:{name}", rows, (f"ServiceAccount kube-system/{name}",))
+        for name, rows in controller_roles.IN_KUBE_SYSTEM.items()
     ),
     (
         # A node's proxy process also serves DNS, and maintains the Service for it.
@@ -93,7 +106,7 @@ _NAMESPACED: tuple[tuple[str, str, tuple[roles.RuleRow, ...], tuple[str, ...]], 
 
 
 def _rule(row: roles.RuleRow) -> Obj:
-    if row[1].startswith("/"):
+    if len(row) == 2:
         return {"verbs": row[0].split(), "nonResourceURLs": row[1].split()}
     rule: Obj = {
         "verbs": row[0].split(),

@@ -15,7 +15,7 @@ WRITE = "create delete deletecollection patch update"
 EVENTS: RuleRow = ("create patch update", "- events.k8s.io", "events")
 
 ROLES: dict[str, tuple[RuleRow, ...]] = {
-    "cluster-admin": (("*", "*", "*"), ("*", "/*")),
+    "cluster-admin": (("*", "*", "*"), ("*", "*")),
     "system:discovery": (
         (
             "get",
@@ -29,6 +29,7 @@ ROLES: dict[str, tuple[RuleRow, ...]] = {
             "/flagz /healthz /healthz/* /livez /livez/* /metrics /metrics/slis /readyz /readyz/* "
             "/statusz",
         ),
+        ("get", "-", "nodes/metrics"),
     ),
     "system:public-info-viewer": (("get", "/healthz /livez /readyz /version /version/"),),
     "system:basic-user": (

@@ -9,11 +9,15 @@ from functools import lru_cache
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj, format_time
 
-__all__ = ["fill_created", "lasting_name", "new_name", "new_uid"]
+__all__ = ["clear_system_fields", "fill_created", "lasting_name", "new_name", "new_uid"]
 
 _ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 _SUFFIX = 5
 _NAME_MAX = 63
+_SYSTEM_FIELDS = {
+    "uid", "creationTimestamp", "generation", "deletionTimestamp", "deletionGracePeriodSeconds",
+    "selfLink",
+}  # fmt: skip
 
 
 def new_uid(rng: random.Random) -> str:
@@ -39,13 +43,19 @@ def lasting_name(prefix: str, owner: str) -> str:
     return prefix + suffix
 
 
-def fill_created(kind: Kind, obj: Obj, namespace: str, now: float, rng: random.Random) -> None:
-    """Set the system fields of a new object, replacing those of the client."""
+def clear_system_fields(kind: Kind, obj: Obj, namespace: str) -> None:
+    """Remove from a new object what only the server may set, and put it into its namespace."""
     metadata = obj["metadata"]
-    for name in ("selfLink", "deletionTimestamp", "deletionGracePeriodSeconds", "generation"):
-        metadata.pop(name, None)
+    for name in _SYSTEM_FIELDS & metadata.keys():
+        del metadata[name]
     if kind.namespaced:
         metadata["namespace"] = namespace
+
+
+def fill_created(kind: Kind, obj: Obj, namespace: str, now: float, rng: random.Random) -> None:
+    """Set the system fields of a new object, replacing those of clients and webhooks."""
+    clear_system_fields(kind, obj, namespace)
+    metadata = obj["metadata"]
     if not metadata.get("name") and metadata.get("generateName"):
         metadata["name"] = new_name(metadata["generateName"], rng)
     metadata["uid"] = new_uid(rng)

@@ -27,7 +27,7 @@ from k8slite.apiserver.objects import body_of, object_bytes
 from k8slite.apiserver.options import check_write_options
 from k8slite.apiserver.registry.commits import ATTEMPTS_MAX, Moved, commit
 from k8slite.apiserver.registry.escalation import refuse_escalation
-from k8slite.apiserver.registry.identity import fill_created, new_name
+from k8slite.apiserver.registry.identity import clear_system_fields, fill_created, new_name
 from k8slite.apiserver.registry.modify import modify, other_object, relevant_errors
 from k8slite.apiserver.registry.ownership import (
     Configuration,
@@ -108,17 +108,19 @@ async def create_object(call: Call, obj: Obj, *, applied: bool = False) -> Obj:
     """Store a new object. `applied`: it comes from server-side apply. Raises ApiError."""
     kind, core = call.kind, call.core
     metadata = obj["metadata"]
-    generated = not metadata.get("name") and bool(metadata.get("generateName"))
     call.check_namespace(metadata)
     if metadata.get("resourceVersion"):
         raise plain_internal("resourceVersion should not be set on objects to be created")
     strategy = strategy_of(kind)
-    fill_created(kind, obj, call.namespace, core.now(), core.host.rng)
+    clear_system_fields(kind, obj, call.namespace)
     strategy.defaults(call, obj)
     if not applied:
         metadata.pop("managedFields", None)
         await track(call, obj, None, "")
     await admit(call, obj, None)
+    metadata = obj["metadata"]  # a webhook may have replaced it
+    generated = not metadata.get("name") and bool(metadata.get("generateName"))
+    fill_created(kind, obj, call.namespace, core.now(), core.host.rng)
     await refuse_escalation(call, obj, None)
     strategy.prepare_create(call, obj)
     problems = relevant_errors(call, strategy.validate_create(call, obj))

@@ -286,6 +286,6 @@ applied twice said:
     - 400
     - "error strict decoding YAML: error converting YAML to JSON: yaml: unmarshal errors:\n  line 5: key \"a\" already set in map"
   - - "PATCH:apply configmaps/a?fieldManager=me"
-    - "apiVersion: v1\nkind: ConfigMap\ndata:\n  a: x\n  a: y\n"
+    - "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  a: x\n  a: y\n"
     - 201
     - ""

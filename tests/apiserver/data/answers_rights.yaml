@@ -91,3 +91,10 @@ a claim's status belongs to the scheduler and to drivers:
     - {"status": {"devices": [{"driver": "good.io", "pool": "p", "device": "d"}, {"driver": "bad.io", "pool": "p", "device": "d"}]}}
     - 422
     - "ResourceClaim.resource.k8s.io \"a\" is invalid: status.devices: Forbidden: changing status.devices requires resource=\"resourceclaims/driver\", verb=\"[arbitrary-node:patch]\" permission: resourceclaims.resource.k8s.io \"bad.io\" is forbidden: User \"alice\" cannot arbitrary-node:patch resource \"resourceclaims/driver\" in API group \"resource.k8s.io\" in the namespace \"default\""
+
+a right to one name is none to another:
+  - ["POST /apis/rbac.authorization.k8s.io/v1/namespaces/default/roles", {"metadata": {"name": "r"}, "rules": [{"apiGroups": [""], "resources": ["secrets"], "verbs": ["get"], "resourceNames": ["a"]}]}, 201, ""]
+  - ["POST /apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings", {"metadata": {"name": "r"}, "roleRef": {"kind": "Role", "name": "r"}, "subjects": [{"kind": "User", "name": "alice"}]}, 201, ""]
+  - ["GET secrets/a as alice", null, 404, ""]
+  - ["GET secrets/b as alice", null, 403, ""]
+  - ["GET secrets/a as alice", null, 404, ""]
