@@ -92,6 +92,8 @@ class KubeletConfig:
     """
     cdi_directories: tuple[Path, ...] = DIRECTORIES
     """Directories with CDI specifications of devices."""
+    gpu_root: Path | None = None
+    """The root of the machine's files, if this node offers its NVIDIA GPUs."""
     static_pod_path: str = ""
     """A directory with manifests, which may not exist; "": no static pods."""
     docker_config: str = ""

@@ -335,12 +335,14 @@ async def open_kubelet_with(
         storage: Storage = NoStorage()
         if config.device_plugins and runtime.features.real_processes:
             from k8slite.kubelet.devices.manager import open_device_manager
+            from k8slite.kubelet.devices.nvidia import Gpus
             from k8slite.kubelet.devices.pod_resources import PodResources
             from k8slite.kubelet.drivers import open_drivers
 
             directory = Path(config.root_dir) / "device-plugins"
+            gpus = Gpus(config.gpu_root, runtime.features.mounts) if config.gpu_root else None
             devices = plugins = await stack.enter_async_context(
-                open_device_manager(directory, config.cdi_directories)
+                open_device_manager(directory, config.cdi_directories, gpus)
             )
             dynamic, volumes = await open_drivers(api, config, nursery)
             claims, storage = dynamic, volumes

@@ -106,6 +106,19 @@ async def gone(mark: str) -> None:
 
 
 @ALL
+async def test_run(kind: str, tmp_path: Path) -> None:
+    async with running(kind, tmp_path) as node:
+        for method, rest, status, body in (
+            ("POST", "c?cmd=echo+a+b", 200, b"a b\n"),
+            ("POST", "c?cmd=false", 500, b"command 'false' exited with 1: \n"),
+            ("POST", "x?cmd=true", 404, b"container x not found in pod p\n"),
+            ("GET", "c?cmd=true", 404, b"404 page not found\n"),
+        ):
+            async with dialled(node, f"/run/default/p/{rest}", {}, method) as (_, answer):
+                assert (answer.status, answer.body) == (status, body)
+
+
+@ALL
 async def test_exec(kind: str, tmp_path: Path) -> None:
     async with running(kind, tmp_path) as node:
         async with executed(node, "sh", "-c", "echo out; echo err >&2; exit 3") as client:

@@ -100,6 +100,7 @@ def _kubelet_config(context: Context, root: Path, pod_cidr: str) -> KubeletConfi
         docker_config=docker_config_path(),
         static_pod_path=str(root / "manifests"),
         device_plugins=True,
+        gpu_root=Path("/") if number == 1 else None,  # no GPU may be offered twice
         # A user's disk is often nearly full, so pods are only evicted when no space is left.
         eviction=(
             *(each for each in HARD if each.signal == MEMORY),

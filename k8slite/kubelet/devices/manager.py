@@ -24,6 +24,8 @@ from k8slite.client.background import open_background
 from k8slite.kubelet.devices.cdi import DIRECTORIES, grant_of, read_specs
 from k8slite.kubelet.devices.grant import Grant
 from k8slite.kubelet.devices.ledger import Ledger, NoDevices
+from k8slite.kubelet.devices.nvidia import RESOURCE as GPU
+from k8slite.kubelet.devices.nvidia import Gpus
 from k8slite.kubelet.runtime.interface import ConfigFailure, Device, Mount
 
 __all__ = ["DeviceManager", "listen_in", "open_device_manager"]
@@ -49,7 +51,12 @@ class DeviceManager:
     """Created by `open_device_manager`. `changed`: called when devices have changed."""
 
     def __init__(
-        self, directory: Path, handle: _Handle, nursery: trio.Nursery, cdi: tuple[Path, ...]
+        self,
+        directory: Path,
+        handle: _Handle,
+        nursery: trio.Nursery,
+        cdi: tuple[Path, ...],
+        gpus: Gpus | None,
     ) -> None:
         self._directory = directory
         self._cdi = cdi
@@ -59,6 +66,11 @@ class DeviceManager:
         self.ledger = Ledger()
         """Read-only for others."""
         self.ledger.load(directory / CHECKPOINT)
+        found = {} if gpus is None else gpus.find()
+        self._gpus = gpus if found else None
+        """Allocated without a plugin, until one registers for them."""
+        if found:
+            self.ledger.devices[GPU] = dict.fromkeys(found, True)
         self.changed: Callable[[], None] = lambda: None
 
     def counts(self) -> dict[str, tuple[int, int]]:
@@ -84,9 +96,25 @@ class DeviceManager:
         grant = Grant()
         limits = (container.get("resources") or {}).get("limits") or {}
         for resource, amount in limits.items():
-            if resource in self.ledger.devices and value(str(amount)):
-                grant += await self._allocate(pod, container, resource, value(str(amount)))
+            count = value(str(amount)) if resource in self.ledger.devices else 0
+            if count and resource == GPU and (gpus := self._gpus) is not None:
+                uuids = self._take(pod, container, resource, count, [])
+                specs = await trio.to_thread.run_sync(read_specs, self._cdi)
+                grant += await trio.to_thread.run_sync(gpus.grant, uuids, specs)
+            elif count:
+                grant += await self._allocate(pod, container, resource, count)
         return grant
+
+    def _take(
+        self, pod: Obj, container: Obj, resource: str, amount: int, preferred: list[str]
+    ) -> tuple[str, ...]:
+        uid = pod["metadata"]["uid"]
+        try:
+            ids = self.ledger.take(uid, container["name"], resource, amount, preferred)
+        except NoDevices as error:
+            raise ConfigFailure(f"Allocate failed due to {error}, which is unexpected") from None
+        self.ledger.save(self._directory / CHECKPOINT)
+        return ids
 
     async def _allocate(self, pod: Obj, container: Obj, resource: str, amount: int) -> Grant:
         from k8slite.grpc.channel import open_channel, unix
@@ -99,11 +127,7 @@ class DeviceManager:
         uid, preferred = pod["metadata"]["uid"], list[str]()
         if plugin.prefers and not self.ledger.held(uid, container["name"], resource):
             preferred = await self._preferred(plugin, self.ledger.free(resource), amount)
-        try:
-            ids = self.ledger.take(uid, container["name"], resource, amount, preferred)
-        except NoDevices as error:
-            raise ConfigFailure(f"Allocate failed due to {error}, which is unexpected") from None
-        self.ledger.save(self._directory / CHECKPOINT)
+        ids = self._take(pod, container, resource, amount, preferred)
         request = MESSAGES["AllocateRequest"]()
         request.container_requests.add().devicesIDs.extend(ids)
         try:
@@ -200,6 +224,8 @@ class DeviceManager:
             request.options.get_preferred_allocation_available,
         )
         self._plugins[resource] = plugin
+        if resource == GPU:
+            self._gpus = None
         self._nursery.start_soon(self._follow, resource, plugin)
         log.info("device plugin registered resource=%s endpoint=%s", resource, request.endpoint)
         return MESSAGES["Empty"]()
@@ -265,13 +291,13 @@ async def listen_in(directory: Path) -> AsyncIterator[tuple[_Handle, trio.Socket
 
 @asynccontextmanager
 async def open_device_manager(
-    directory: Path, cdi: tuple[Path, ...] = DIRECTORIES
+    directory: Path, cdi: tuple[Path, ...] = DIRECTORIES, gpus: Gpus | None = None
 ) -> AsyncIterator[DeviceManager]:
     """Run a device manager with its socket in `directory`. `cdi`: see `KubeletConfig`.
 
     Raises OSError.
     """
     async with listen_in(directory) as (handle, listener), open_background() as nursery:
-        manager = DeviceManager(directory, handle, nursery, cdi)
+        manager = DeviceManager(directory, handle, nursery, cdi, gpus)
         nursery.start_soon(trio.serve_listeners, manager.serve, [listener])
         yield manager

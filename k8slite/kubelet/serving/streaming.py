@@ -3,6 +3,7 @@
     /exec/NAMESPACE/POD[/UID]/CONTAINER?command=...&input=1&output=1&error=1&tty=1
     /attach/NAMESPACE/POD[/UID]/CONTAINER?...
     /portForward/NAMESPACE/POD[/UID]?port=...
+    POST /run/NAMESPACE/POD[/UID]/CONTAINER?cmd=...
 
 An additional path, `/podDial/NAMESPACE/POD?port=...` with `Upgrade: tcp`, connects to the pod's
 address. It is for API servers without access to the pod network.
@@ -64,6 +65,8 @@ class Streaming:
         try:
             if parts[0] in ("exec", "attach") and len(parts) in (4, 5):
                 return await self._command(request, parts)
+            if parts[0] == "run" and len(parts) in (4, 5) and request.method == "POST":
+                return await self._run(request, parts)
             if parts[0] == "portForward" and len(parts) in (3, 4):
                 pod = self._pod(*parts[1:3], uid=parts[3] if len(parts) == 4 else "")
                 return await self._port_forward(request, pod)
@@ -74,6 +77,23 @@ class Streaming:
         except UpgradeRefused as refused:
             return Answer(refused.status, f"{refused.message}\n".encode())
         return None
+
+    async def _run(self, request: Request, parts: list[str]) -> Answer:
+        """Run a command without an upgrade. The response is its output."""
+        pod = self._pod(*parts[1:3], uid=parts[3] if len(parts) == 5 else "")
+        container_id = await self._container(pod, parts[-1])
+        line = next(iter(request.all("cmd")), "")
+        if not line:
+            raise Refused(400, 'query parameter "cmd" is required')
+        try:
+            with trio.fail_after(self.idle_seconds):
+                done = await self.runtime.exec_sync(container_id, tuple(line.split(" ")))
+        except (RuntimeFailure, OSError, trio.TooSlowError) as error:
+            raise Refused(500, str(error) or f"command '{line}' timed out") from None
+        if done.exit_code:
+            said = done.stderr.decode(errors="replace")
+            raise Refused(500, f"command '{line}' exited with {done.exit_code}: {said}")
+        return Answer(body=done.stdout + done.stderr)
 
     async def _command(self, request: Request, parts: list[str]) -> Takeover:
         wants = _wants(request)
