@@ -6,6 +6,7 @@ import os
 import shutil
 import signal
 import sys
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -33,8 +34,21 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--regenerate-traces",
         action="store_true",
-        help="write the golden traces of the Raft core anew (tests/raft/golden)",
+        help="write the golden files anew (tests/*/golden)",
     )
+
+
+@pytest.fixture
+def golden(request: pytest.FixtureRequest) -> Callable[[str, str], None]:
+    """Compares a text with the file `golden/NAME.txt` beside the test."""
+
+    def check(name: str, found: str) -> None:
+        path = request.path.parent / "golden" / f"{name}.txt"
+        if request.config.getoption("--regenerate-traces"):
+            path.write_text(found)
+        assert found.splitlines() == path.read_text().splitlines()
+
+    return check
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -15,13 +16,8 @@ STORIES = sorted((Path(__file__).parent / "golden").glob("*.txt"))
 
 
 @pytest.mark.parametrize("path", STORIES, ids=lambda path: path.stem)
-def test_golden(path: Path, pytestconfig: pytest.Config) -> None:
-    expected = path.read_text()
-    found = Story().run(expected)
-    if pytestconfig.getoption("--regenerate-traces"):
-        path.write_text(found)
-        return
-    assert found.splitlines() == expected.splitlines()
+def test_golden(path: Path, golden: Callable[[str, str], None]) -> None:
+    golden(path.stem, Story().run(path.read_text()))
 
 
 def test_there_are_stories() -> None:
