@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from k8slite.controllers.access.bootstrap_signer import run_bootstrap_signer
 from k8slite.controllers.access.bootstrap_tokens import run_token_cleaner
 from k8slite.controllers.access.certificates import (
     run_approving_controller,
@@ -102,6 +103,7 @@ CONTROLLERS: Final[dict[str, Entry]] = {
     "certificatesigningrequest-approving-controller": Entry(run_approving_controller, 1),
     "certificatesigningrequest-signing-controller": Entry(run_signing_controller, 1),
     "certificatesigningrequest-cleaner-controller": Entry(run_cleaning_controller, 1),
+    "bootstrap-signer-controller": Entry(run_bootstrap_signer, 1, default=False),
     "token-cleaner-controller": Entry(run_token_cleaner, 1, default=False),
     "legacy-serviceaccount-token-cleaner-controller": Entry(run_legacy_token_cleaner, 1),
     "service-cidr-controller": Entry(run_service_cidr_controller),

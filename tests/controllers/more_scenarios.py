@@ -34,7 +34,7 @@ from tests.controllers.objects import (
 from tests.controllers.storms import Scenario
 from tests.controllers.test_autoscale import asking
 from tests.controllers.test_disruption import budget
-from tests.controllers.test_small import READ, WRITE, role, token
+from tests.controllers.test_small import CLUSTER_INFO, READ, WRITE, role, signing_token, token
 
 __all__ = ["SCENARIOS"]
 
@@ -177,6 +177,13 @@ SCENARIOS = [
         arrange=_tokens,
         outcome=lambda api: api.all(SECRETS),
         settle_seconds=90.0,
+    ),
+    Scenario(
+        name="signatures",
+        controllers=("bootstrap-signer-controller",),
+        arrange=lambda api: api.add(CONFIG_MAPS, CLUSTER_INFO),
+        act=lambda api: api.add(SECRETS, signing_token()),
+        outcome=lambda api: api.read(CONFIG_MAPS, "kube-public/cluster-info")["data"],
     ),
     Scenario(
         name="garbage",

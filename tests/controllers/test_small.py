@@ -9,7 +9,7 @@ import pytest
 
 from k8slite.api.kinds import CLUSTER_ROLES, ENDPOINT_SLICES, PODS
 from k8slite.api.meta import Obj, name, owner_reference
-from k8slite.controllers.access import clusterrole_aggregation
+from k8slite.controllers.access import bootstrap_signer, clusterrole_aggregation
 from k8slite.controllers.access.bootstrap_tokens import expires_in
 from k8slite.controllers.actions import Create, Delete, Note, Update
 from k8slite.controllers.jobs import ttl_after_finished
@@ -156,3 +156,33 @@ def test_conditions_whose_time_nobody_has_told() -> None:
     rollout = {"conditions": [{"type": "Progressing", **told}], "replicas": 1}
     deployment = {"metadata": meta_of("d"), "spec": {"replicas": 2, "progressDeadlineSeconds": 9}}
     assert deployment_status.next_check(deployment, rollout, NOW) == 1.0
+
+
+CLUSTER_INFO = {
+    "metadata": {"name": "cluster-info", "namespace": "kube-public"},
+    "data": {"kubeconfig": "clusters: []", "jws-kubeconfig-gone": "of a deleted token"},
+}
+
+
+def signing_token(changes: dict[str, str] | None = None) -> Obj:
+    data = {"token-id": "abc", "token-secret": "secret", "usage-bootstrap-signing": "true"}
+    data |= changes or {}
+    return token("", data={k: base64.b64encode(v.encode()).decode() for k, v in data.items()})
+
+
+def test_cluster_info_is_signed_once_by_each_token() -> None:
+    by_openssl = "eyJhbGciOiJIUzI1NiIsImtpZCI6ImFiYyJ9..djZL-oV-G6yjuN2BVM_UOl2t6omI9l1QatKbwyw4244"
+    (signed,) = bootstrap_signer.plan(CLUSTER_INFO, [signing_token()], NOW)
+    assert isinstance(signed, Update)
+    assert signed.obj["data"] == {"kubeconfig": "clusters: []", "jws-kubeconfig-abc": by_openssl}
+    assert bootstrap_signer.plan(signed.obj, [signing_token()], NOW) == []
+
+
+@pytest.mark.parametrize(
+    "flaw",
+    [{"usage-bootstrap-signing": "no"}, {"token-id": "x"}, {"expiration": "2020-01-01T00:00:00Z"}],
+)
+def test_a_token_that_may_not_sign_does_not(flaw: dict[str, str]) -> None:
+    (cleaned,) = bootstrap_signer.plan(CLUSTER_INFO, [signing_token(flaw)], NOW)
+    assert isinstance(cleaned, Update)
+    assert cleaned.obj["data"] == {"kubeconfig": "clusters: []"}

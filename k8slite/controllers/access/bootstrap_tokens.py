@@ -12,7 +12,7 @@ from k8slite.controllers.actions import delete
 from k8slite.controllers.context import Context
 from k8slite.controllers.execute import carry_out
 
-__all__ = ["expires_in", "run_token_cleaner"]
+__all__ = ["NAMESPACE", "TYPE", "expires_in", "run_token_cleaner"]
 
 TYPE = "bootstrap.kubernetes.io/token"
 NAMESPACE = "kube-system"
