@@ -52,21 +52,28 @@ def choose(runtime: str, proxy: str, directory: Path) -> Choice:
             notice = f"{missing}: pods run as processes, Services use a relay in user space"
         elif confined:
             notice = _confinement()
+        else:
+            notice = _seclusion()
     if proxy == "auto":
         proxy = PROXIES.get(runtime, "none")
     return Choice(runtime, proxy, notice, confined and runtime == "oci")
 
 
-def _confinement() -> str:
-    """What containers in a user namespace lack."""
+def _seclusion() -> str:
+    """That pods cannot reach other machines, and why; "" if they can."""
     from k8slite.network.way_out import why_no_way_out
 
+    closed = why_no_way_out()
+    return closed and f"pods cannot reach other machines ({closed})"
+
+
+def _confinement() -> str:
+    """What containers in a user namespace lack."""
     words = "not root: nodes and containers run in a user namespace"
     if not delegated_group():
         words += ", without resource limits"
-    closed = why_no_way_out()
-    if closed:
-        words += f", and pods cannot reach other machines ({closed})"
+    if secluded := _seclusion():
+        words += f", and {secluded}"
     if user_namespace.has_other_ids():
         return words
     return (

@@ -70,9 +70,22 @@ class Rtnl:
 
     def index(self, name: str) -> int:
         """Raises OSError (ENODEV) if there is no such interface."""
+        return int(self._link(name)["index"])
+
+    def mtu(self, name: str) -> int:
+        return int(self._link(name).get("mtu"))
+
+    def _link(self, name: str) -> Any:
         with _trying(f"find the interface {name}"):
             (link,) = self._kernel.link("get", ifname=name)
-            return int(link["index"])
+            return link
+
+    def outward_mtus(self) -> list[int]:
+        """The MTUs of the interfaces with an IPv4 default route, in any routing table."""
+        with _trying("list the routes"):
+            routes = self._kernel.route("dump", family=socket.AF_INET)
+            used = {route.get("oif") for route in routes if not route["dst_len"]}
+            return [each.get("mtu") for each in self._kernel.link("dump") if each["index"] in used]
 
     def has_link(self, name: str) -> bool:
         try:
@@ -87,23 +100,26 @@ class Rtnl:
         self, name: str, peer: str, peer_namespace: str, *, bridge: str | None = None
     ) -> None:
         """Create a pair: one end here, up and optionally in a bridge, the other in another
-        namespace.
+        namespace. Both get the MTU of the bridge.
         """
-        port = {} if bridge is None else {"master": self.index(bridge)}
+        master = None if bridge is None else self._link(bridge)
+        size = {} if master is None else {"mtu": master.get("mtu")}
+        port = {} if master is None else {"master": master["index"], **size}
         fd = os.open(peer_namespace, os.O_RDONLY | os.O_CLOEXEC)
         try:
-            other = {"ifname": peer, "net_ns_fd": fd}
+            other = {"ifname": peer, "net_ns_fd": fd, **size}
             with _trying(f"make the link {name}"):
                 self._kernel.link("add", ifname=name, kind="veth", state="up", peer=other, **port)
         finally:
             os.close(fd)
 
-    def add_bridge(self, name: str, hardware_address: str) -> None:
-        """Create a bridge and set it up. Its fixed MAC address does not depend on its ports."""
+    def add_bridge(self, name: str, hardware_address: str, mtu: int) -> None:
+        """Create a bridge and set it up. Its MAC address and MTU do not depend on its ports."""
         with _trying(f"make the bridge {name}"):
             self._kernel.link(
                 "add", ifname=name, kind="bridge", state="up", address=hardware_address
             )
+            self._kernel.link("set", ifname=name, mtu=mtu)  # only a change makes it last
 
     def set_up(self, name: str) -> None:
         with _trying(f"set the interface {name} up"):

@@ -31,10 +31,12 @@ from k8slite.network.addresses import (
     second_subnet,
 )
 from k8slite.network.netlink import Rtnl
+from k8slite.network.way_out import close_way_out, open_way_out
 
 __all__ = [
     "NodeNetwork",
     "Switch",
+    "connect_switch",
     "create_node",
     "create_switch",
     "delete_cluster",
@@ -50,6 +52,9 @@ CLUSTER_CIDR_SIX: Final = "fd00:10:244::/48"
 SWITCH: Final = "switch"
 SWITCH_BRIDGE: Final = "br0"
 UPLINK: Final = "eth0"
+MTU_MIN: Final = 1280  # IPv6 needs this much
+MTU_MAX: Final = 1500
+"""All links of a cluster have the MTU of the machine's way out, such as a VPN, within these."""
 POD_BRIDGE: Final = "pods"
 FIRST_NODE_ADDRESS: Final = 10
 
@@ -73,13 +78,16 @@ SIX_SYSCTLS: Final = {
 
 @attrs.frozen
 class Switch:
-    """The switch that connects all nodes. `host_address`: the host's address on it."""
+    """The switch that connects all nodes. `host_address`: the host's address on it. `gateway`:
+    where nodes send packets that leave the cluster, if not to the host.
+    """
 
     cluster: str
     netns: str
     interface: str
     host_address: str
     subnet: str
+    gateway: str = ""
 
     def node_address(self, index: int) -> str:
         """The address of node 1, 2, ..."""
@@ -119,12 +127,13 @@ def create_switch(cluster: str, subnet: str | None = None) -> Switch:
             subnet = str(choose_subnet(cluster, taken))
         network = ipaddress.IPv4Network(subnet)
         address = str(network[1])
+        mtu = max(MTU_MIN, min([MTU_MAX, *host.outward_mtus()]))
         netns = namespaces.create(namespace_name(cluster, SWITCH))
         try:
             namespaces.set_sysctls(netns, {"bridge/bridge-nf-call-iptables": "0"})
             with Rtnl(netns) as switch:
                 switch.set_up("lo")
-                switch.add_bridge(SWITCH_BRIDGE, hardware_address(str(network[2])))
+                switch.add_bridge(SWITCH_BRIDGE, hardware_address(str(network[2])), mtu)
                 switch.add_veth("host", interface, namespaces.OWN, bridge=SWITCH_BRIDGE)
             host.set_up(interface)
             host.add_address(interface, f"{address}/{network.prefixlen}")
@@ -133,6 +142,17 @@ def create_switch(cluster: str, subnet: str | None = None) -> Switch:
             raise
     log.info("switch cluster=%s interface=%s subnet=%s", cluster, interface, subnet)
     return Switch(cluster, netns, interface, address, subnet)
+
+
+def connect_switch(switch: Switch, inner: Sequence[str]) -> Switch:
+    """Make the switch the nodes' router to other machines; `inner` as for `open_way_out`. Call it
+    before creating nodes. Raises OSError.
+    """
+    network = ipaddress.IPv4Network(switch.subnet)
+    open_way_out(switch.netns, inner)
+    with Rtnl(switch.netns) as rtnl:
+        rtnl.add_address(SWITCH_BRIDGE, f"{network[2]}/{network.prefixlen}")
+    return attrs.evolve(switch, gateway=str(network[2]))
 
 
 def create_node(
@@ -168,8 +188,8 @@ def create_node(
             rtnl.set_up("lo")
             rtnl.set_up(UPLINK)
             rtnl.add_address(UPLINK, f"{address}/{prefix}")
-            rtnl.set_route("0.0.0.0/0", gateway=switch.host_address)
-            rtnl.add_bridge(POD_BRIDGE, hardware_address(gateway))
+            rtnl.set_route("0.0.0.0/0", gateway=switch.gateway or switch.host_address)
+            rtnl.add_bridge(POD_BRIDGE, hardware_address(gateway), rtnl.mtu(UPLINK))
             prefix = ipaddress.IPv4Network(pod_cidr).prefixlen
             rtnl.add_address(POD_BRIDGE, f"{gateway}/{prefix}")
             for other in others:
@@ -302,6 +322,7 @@ def delete_cluster(cluster: str) -> None:
     for name in namespaces.names():
         if name.startswith(prefix):
             if namespaces.path_of(name) == switch:
+                close_way_out(switch)
                 _unplug(switch)
             namespaces.delete(name)
 

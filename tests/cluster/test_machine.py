@@ -50,7 +50,10 @@ def test_processes_are_still_to_be_had(user: pytest.MonkeyPatch) -> None:
 def test_root_needs_no_user_namespace(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.geteuid", lambda: 0)
     monkeypatch.setattr(machine, "why_no_containers", lambda directory: "")
+    monkeypatch.setattr("k8slite.network.way_out.why_no_way_out", lambda: "")
     assert choose("auto", "auto", Path("/root")) == ("oci", "iptables", "", False)
+    monkeypatch.setattr("k8slite.network.way_out.why_no_way_out", lambda: "no tunnel")
+    assert "other machines (no tunnel)" in choose("auto", "auto", Path("/root")).notice
 
 
 def test_ranges_of_ids_go_by_name_or_number(tmp_path: Path) -> None:

@@ -39,7 +39,7 @@ def there() -> Iterator[str]:
 
 def test_links_addresses_and_routes(here: str, there: str) -> None:
     with Rtnl(here) as near, Rtnl(there) as far:
-        near.add_bridge("bridge", MAC)
+        near.add_bridge("bridge", MAC, 1500)
         near.add_veth("near", "far", there, bridge="bridge")
         assert sorted(near.links()) == ["bridge", "lo", "near"]
         assert sorted(far.links()) == ["far", "lo"]
@@ -60,9 +60,9 @@ def test_links_addresses_and_routes(here: str, there: str) -> None:
 
 def test_errors_have_the_kernels_number_and_what_was_tried(here: str) -> None:
     with Rtnl(here) as rtnl:
-        rtnl.add_bridge("bridge", MAC)
+        rtnl.add_bridge("bridge", MAC, 1500)
         with pytest.raises(FileExistsError, match="can't make the bridge bridge"):
-            rtnl.add_bridge("bridge", MAC)
+            rtnl.add_bridge("bridge", MAC, 1500)
         with pytest.raises(OSError, match="can't find the interface nothing") as caught:
             rtnl.add_address("nothing", "10.1.2.3/24")
         assert caught.value.errno == errno.ENODEV

@@ -56,11 +56,14 @@ def _network(arguments: dict[str, Any]) -> dict[str, Any]:
     if arguments["port"]:
         machine = namespaces.keep_own(namespace_name(cluster, "machine"))
     switch = topology.create_switch(cluster, arguments["subnet"])
-    if outside is not None:
-        try:
-            open_way_out(outside, machine)
-        except OSError as error:  # the cluster works without it
-            log.warning("pods do not reach other machines: %s", error)
+    inner = [c for c in (topology.CLUSTER_CIDR, *arguments["service_cidrs"]) if ":" not in c]
+    try:
+        if outside is not None:
+            open_way_out(machine, inner, outside)
+        elif not why_no_way_out():
+            switch = topology.connect_switch(switch, inner)
+    except OSError as error:  # the cluster works without it
+        log.warning("pods do not reach other machines: %s", error)
     if arguments["port"]:
         with socket.create_server((switch.host_address, arguments["port"]), backlog=BACKLOG) as api:
             (asker,) = arguments["descriptors"]
