@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+from contextlib import suppress
 from pathlib import Path
 
 import attrs
@@ -124,9 +125,10 @@ async def test_leader_with_a_hung_disk_makes_way(tmp_path: Path) -> None:
                             await trio.sleep(0.01)
                     fault.hang = True
                     await kv.put(b"k", b"on the disks of the other two")
-                    with pytest.raises((UnknownOutcome, trio.TooSlowError, NotApplied)):
+                    with suppress(UnknownOutcome, trio.TooSlowError, NotApplied):
                         with trio.fail_after(1):
                             await kv.put(b"k", b"2")
+                        assert not hung.is_leader, "only a successor can have answered"
                     new = await cluster.wait_leader()
                     assert new.id != 1
                     assert hung.status()["role"] != "leader"

@@ -12,7 +12,7 @@ import pytest
 
 from k8slite.api.kinds import LEASES
 from k8slite.apiserver.call import Call
-from k8slite.apiserver.registry import commits, deletes, writes
+from k8slite.apiserver.registry import commits, deletes, modify, writes
 
 ROLES = {"controller-manager": "kube-controller-manager", "scheduler": "kube-scheduler"}
 LED = {**ROLES, "cloud": "cloud-controller-manager"}
@@ -71,7 +71,8 @@ def acts(monkeypatch: pytest.MonkeyPatch) -> Acts:
         noted.note(call, revision, obj)
         return revision
 
-    for module in (writes, deletes):
+    for module in (writes, modify, deletes):
         monkeypatch.setattr(module, "commit", noting_commit)
+    for module in (modify, deletes):
         monkeypatch.setattr(module, "remove", noting_remove)
     return noted
