@@ -20,7 +20,7 @@ from k8slite.api.meta import Obj
 from k8slite.api.normalise import BadValue, WrongType, normalise
 from k8slite.api.numbers import NotANumber, parse_int
 from k8slite.api.schema import Type, get_type, type_of_gvk
-from k8slite.api.status import ApiError, bad_request, unknown_format
+from k8slite.api.status import ApiError, bad_request, quote, unknown_format
 
 JSON = "application/json"
 YAML = "application/yaml"
@@ -105,7 +105,7 @@ def from_parsed(
         _check_kind(raw, expected, body)
         unknown: list[str] | None = None if field_validation == IGNORE else []
         obj = _normalised(type_, raw, expected, unknown)
-        problems.extend(f'unknown field "{path}"' for path in unknown or ())
+        problems.extend(f"unknown field {quote(path)}" for path in unknown or ())
         if len(problems) > 1 and body[:1] == b"{":
             problems[:] = in_order(body, problems)
         _check_numbers(obj, expected)
@@ -273,7 +273,7 @@ def repetitions(body: bytes, raw: Any) -> list[str]:
     """An error for each duplicate key in `body`. `raw`: the parsed body."""
     if not _may_repeat_keys(body, raw):
         return []
-    return [f'duplicate field "{path}"' for path in duplicate_fields(body)]
+    return [f"duplicate field {quote(path)}" for path in duplicate_fields(body)]
 
 
 def check_depth(raw: Any, body: bytes) -> None:
@@ -326,7 +326,7 @@ def in_order(body: bytes, problems: list[str]) -> list[str]:
     """Sort errors about unknown and duplicate fields by their position in the document."""
     places: dict[str, int] = {}
     for i, (path, again) in enumerate(_fields(body)):
-        places.setdefault(f'{"duplicate" if again else "unknown"} field "{path}"', i)
+        places.setdefault(f"{'duplicate' if again else 'unknown'} field {quote(path)}", i)
     return sorted(problems, key=lambda problem: places.get(problem, 0))
 
 

@@ -301,9 +301,23 @@ def invalid(kind: Kind, name: str, errors: Sequence[FieldError]) -> ApiError:
     return invalid_kind(kind.kind, kind.group, name, errors)
 
 
+REFUSAL_LENGTH_MAX = 1024 * 1024
+
+
+def _within_limit(errors: Sequence[FieldError]) -> Sequence[FieldError]:
+    """The first errors. Each error of a long list may show all of it, which would be gigabytes."""
+    length = 0
+    for count, error in enumerate(errors, 1):
+        length += len(error.message())
+        if length > REFUSAL_LENGTH_MAX:
+            return errors[:count]
+    return errors
+
+
 def invalid_kind(kind: str, group: str, name: str, errors: Sequence[FieldError]) -> ApiError:
     """Like `invalid`, for a kind that is not a resource: ("CreateOptions", "meta.k8s.io", "")."""
     qualified = f"{kind}.{group}" if group else kind
+    errors = _within_limit(errors)
     messages = list(dict.fromkeys(e.message() for e in errors))
     text = messages[0] if len(messages) == 1 else f"[{', '.join(messages)}]"
     details: Obj = {"name": name} if name else {}

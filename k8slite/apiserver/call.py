@@ -5,7 +5,10 @@ A Call lives as long as its request.
 
 from __future__ import annotations
 
+import re
+from bisect import bisect_left
 from collections.abc import Mapping
+from itertools import accumulate
 from typing import TYPE_CHECKING, NamedTuple
 
 from k8slite.api.kinds import Kind
@@ -19,6 +22,10 @@ if TYPE_CHECKING:
     from k8slite.apiserver.core import Core
 
 __all__ = ["ANONYMOUS", "SERVER", "Call", "User", "internal_call"]
+
+WARNINGS_LENGTH_MAX = 4096
+CUT_WARNING_LENGTH = 256
+_CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 
 
 class User(NamedTuple):
@@ -54,7 +61,7 @@ class Call:
         self.info = info
         self.user = user
         self.kind = kind
-        self.warnings: list[str] = []
+        self.warnings: dict[str, None] = {}
         self.written: Written | None = None
         self.annotations: dict[str, str] = {}
         """Audit annotations of admission (see `annotate`)."""
@@ -83,9 +90,9 @@ class Call:
         return (await self.core.authorizer.decide(self.user, asked)).allowed
 
     def warn(self, text: str) -> None:
-        """Add a Warning header to the response."""
-        if text not in self.warnings:
-            self.warnings.append(text)
+        """Add a Warning header to the response, unless the text has control characters."""
+        if not _CONTROL.search(text):
+            self.warnings[text] = None
 
     def annotate(self, key: str, value: str) -> None:
         """Set an audit annotation, replacing an earlier one with this key."""
@@ -94,10 +101,14 @@ class Call:
             self.request.audit.annotate(key, value)
 
     def headers(self) -> tuple[tuple[bytes, bytes], ...]:
-        """Extra headers of the response."""
+        """Extra headers of the response. Too many warnings are cut, as by kube-apiserver."""
+        texts = list(self.warnings)
+        if sum(map(len, texts)) > WARNINGS_LENGTH_MAX:
+            texts = [text[:CUT_WARNING_LENGTH] for text in texts]
+            del texts[bisect_left(list(accumulate(map(len, texts))), WARNINGS_LENGTH_MAX) + 1 :]
         return tuple(
             (b"Warning", b'299 - "%b"' % text.replace("\\", "\\\\").replace('"', '\\"').encode())
-            for text in self.warnings
+            for text in texts
         )
 
 

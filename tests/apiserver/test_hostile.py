@@ -21,7 +21,7 @@ from k8slite.api.cel import CompileError, EvaluationError, compile_expression
 from k8slite.api.kinds import PODS
 from k8slite.api.patch import json_patch, merge_patch, strategic_merge_patch
 from k8slite.api.selectors import fields_or_400, labels_or_400
-from k8slite.api.status import ApiError
+from k8slite.api.status import REFUSAL_LENGTH_MAX, ApiError
 from k8slite.apiserver.auth.jose import InvalidToken, read_token
 from k8slite.apiserver.http.message import Peer, Request
 from k8slite.apiserver.http.parser import BadRequest, RequestParser
@@ -114,6 +114,31 @@ async def test_queries_that_do_harm_are_refused(session: Session, name: str) -> 
     with trio.fail_after(PATIENCE_SECONDS):
         status, answer = await session.call("GET", f"{MAPS}?{QUERIES[name]}")
         assert 400 <= status < 500, answer
+
+
+async def test_a_body_cannot_write_headers_of_the_response(session: Session) -> None:
+    odd = "a\r\nSet-Cookie: b"
+    assert (await session.call("POST", MAPS, {"metadata": {"name": "m"}, odd: 1}))[0] == 201
+    assert "set-cookie" not in session.headers
+    assert "unknown field" in session.headers["warning"]
+    patch = [{"op": "add", "path": "/data", "value": {}, odd: 1}]
+    assert (await session.call("PATCH", PATCHED, patch, content_type=JSON_PATCH))[0] == 200
+    assert "set-cookie" not in session.headers
+
+
+async def test_long_warnings_are_cut(session: Session) -> None:
+    unknown = {f"{n:03}{'x' * 500}": 1 for n in range(100)}
+    assert (await session.call("POST", MAPS, {"metadata": {"name": "m"}, **unknown}))[0] == 201
+    warned = session.headers["warning"]
+    assert "015x" in warned
+    assert "016x" not in warned
+    assert "x" * 256 not in warned
+
+
+async def test_a_refusal_does_not_grow_with_the_square_of_the_request(session: Session) -> None:
+    quota = {"metadata": {"name": "q"}, "spec": {"scopes": ["unknown"] * 1500}}
+    assert (await session.call("POST", f"{NAMESPACE}/resourcequotas", quota))[0] == 422
+    assert len(session.text) < 4 * REFUSAL_LENGTH_MAX
 
 
 # --- parsers alone --------------------------------------------------------------------------------

@@ -18,7 +18,7 @@ from k8slite.api.status import (
     required,
     too_many,
 )
-from k8slite.api.validation.common import Errors, check_all, label_selector, one_of
+from k8slite.api.validation.common import Errors, check_all, label_selector, one_of, with_repeats
 from k8slite.api.validation.extensions import client_config, review_versions
 
 CONDITION_VARIABLES = ("object", "oldObject", "request", "authorizer", "namespaceObject")
@@ -116,9 +116,9 @@ _OPERATIONS = ("*", "CONNECT", "CREATE", "DELETE", "UPDATE")
 
 def _rule(rule: Obj, path: str, errors: Errors) -> None:
     taken = rule.get("resourceNames") or []
-    for i, name in enumerate(taken):
+    for i, name, again in with_repeats(taken):
         check_all(names.check_path_segment(name), f"{path}.resourceNames[{i}]", name, errors)
-        if name in taken[:i]:
+        if again:
             errors.append(duplicate(f"{path}.resourceNames[{i}]", name))
     operations = rule.get("operations") or []
     if not operations:
@@ -431,9 +431,9 @@ def _param_reference(reference: Obj, path: str, errors: Errors) -> None:
 
 
 def _actions(actions: list[str], path: str, errors: Errors) -> None:
-    for i, action in enumerate(actions):
+    for i, action, again in with_repeats(actions):
         one_of(action, ("Audit", "Deny", "Warn"), f"{path}[{i}]", errors)
-        if action in actions[:i]:
+        if again:
             errors.append(duplicate(f"{path}[{i}]", action))
     if {"Deny", "Warn"} <= set(actions):
         detail = (

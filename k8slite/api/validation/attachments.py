@@ -19,6 +19,7 @@ from k8slite.api.validation.common import (
     label_selector,
     not_negative,
     quantity_not_negative,
+    with_repeats,
 )
 from k8slite.api.validation.objectmeta import IMMUTABLE
 from k8slite.api.validation.others import class_parameters
@@ -51,10 +52,10 @@ def validate_csi_node(o: Obj) -> list[FieldError]:
 
 
 def _topology_keys(keys: list[str], path: str, errors: Errors) -> None:
-    for i, key in enumerate(keys):
+    for _, key, again in with_repeats(keys):
         if not key:
             errors.append(required(path))
-        if key in keys[:i]:
+        if again:
             errors.append(duplicate(path, key))
         check_all(names.check_qualified_name(key), path, key, errors)
 

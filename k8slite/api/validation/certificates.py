@@ -19,7 +19,7 @@ from k8slite.api.status import (
     required,
     too_long,
 )
-from k8slite.api.validation.common import Errors, check_all
+from k8slite.api.validation.common import Errors, check_all, with_repeats
 
 _USAGES = tuple(
     sorted(
@@ -68,8 +68,8 @@ def validate_certificate_request(o: Obj) -> list[FieldError]:
     for i, usage in enumerate(usages):
         if usage not in _USAGES:
             errors.append(not_supported(f"spec.usages[{i}]", usage, _USAGES))
-    for i, usage in enumerate(usages):
-        if usage in usages[:i]:
+    for i, usage, again in with_repeats(usages):
+        if again:
             errors.append(duplicate(f"spec.usages[{i}]", usage))
     signer = spec.get("signerName", "")
     if signer == _LEGACY:
@@ -170,7 +170,7 @@ def _certificate_problem(text: str) -> str:
 
 
 def _conditions(conditions: list[Obj], errors: Errors) -> None:
-    seen: list[str] = []
+    seen: set[str] = set()
     for i, condition in enumerate(conditions):
         at, type_ = f"status.conditions[{i}]", condition.get("type", "")
         if not type_:
@@ -181,12 +181,12 @@ def _conditions(conditions: list[Obj], errors: Errors) -> None:
             errors.append(required(f"{at}.status"))
         elif status not in known:
             errors.append(not_supported(f"{at}.status", status, known))
-        if type_ in _DECISIONS and {*_DECISIONS} - {type_} <= {*seen}:
+        if type_ in _DECISIONS and {*_DECISIONS} - {type_} <= seen:
             detail = "Approved and Denied conditions are mutually exclusive"
             errors.append(invalid_value("status.conditions", type_, detail))
         if type_ in seen:
             errors.append(duplicate(f"{at}.type", type_))
-        seen.append(type_)
+        seen.add(type_)
 
 
 def validate_certificate_request_update(new: Obj, old: Obj) -> list[FieldError]:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable
-from typing import Any
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
+from typing import Any, TypeVar
 
 from k8slite.api import names, quantity
 from k8slite.api.meta import Obj
@@ -18,9 +18,18 @@ from k8slite.api.status import (
 from k8slite.api.validation.objectmeta import validate_labels
 
 Errors = list[FieldError]
+T = TypeVar("T")
 
 NOT_NEGATIVE = "must be greater than or equal to 0"
 POSITIVE = "must be greater than 0"
+
+
+def with_repeats(
+    items: Iterable[T], key: Callable[[T], Hashable] = lambda item: item
+) -> Iterator[tuple[int, T, bool]]:
+    """Like `enumerate`, and whether the item was there before. Takes linear time."""
+    first: dict[Hashable, int] = {}
+    return ((i, item, first.setdefault(key(item), i) != i) for i, item in enumerate(items))
 
 
 def check_all(messages: Iterable[str], path: str, value: Any, errors: Errors) -> None:

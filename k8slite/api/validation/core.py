@@ -22,6 +22,7 @@ from k8slite.api.validation.common import (
     check_all,
     not_negative,
     positive,
+    with_repeats,
 )
 from k8slite.api.validation.ips import check_range
 from k8slite.api.validation.objectmeta import IMMUTABLE, check_finalizer
@@ -109,8 +110,8 @@ def validate_node_update(new: Obj, old: Obj) -> list[FieldError]:
     _node_resources(new, errors)
     _declared_features(new, errors)
     addresses = (new.get("status") or {}).get("addresses") or []
-    for i, address in enumerate(addresses):
-        if address in addresses[:i]:
+    for i, address, again in with_repeats(addresses, lambda each: frozenset(each.items())):
+        if again:
             shown = {"Type": address.get("type", ""), "Address": address.get("address", "")}
             errors.append(duplicate(f"status.addresses[{i}]", shown))
     spec, was = new.get("spec") or {}, old.get("spec") or {}

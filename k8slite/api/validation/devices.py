@@ -20,7 +20,7 @@ from k8slite.api.status import (
     too_long,
     too_many,
 )
-from k8slite.api.validation.common import Errors, check_all
+from k8slite.api.validation.common import Errors, check_all, with_repeats
 from k8slite.api.validation.objectmeta import IMMUTABLE, validate_annotations, validate_labels
 from k8slite.api.validation.pods import scheduling
 from k8slite.api.validation.pods.volumes import csi_driver_name
@@ -51,7 +51,7 @@ def _each(items: Iterable[Any], maximum: int, path: str, errors: Errors, check: 
 
 
 def _distinct(keys: list[str], path: str, errors: Errors) -> None:
-    errors += [duplicate(f"{path}[{i}]", k) for i, k in enumerate(keys) if k in keys[:i]]
+    errors += [duplicate(f"{path}[{i}]", k) for i, k, again in with_repeats(keys) if again]
 
 
 def validate_claim(o: Obj) -> list[FieldError]:

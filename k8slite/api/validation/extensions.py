@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 from k8slite.api import names
 from k8slite.api.meta import Obj
 from k8slite.api.status import FieldError, invalid_value, required
-from k8slite.api.validation.common import Errors, check_all
+from k8slite.api.validation.common import Errors, check_all, with_repeats
 
 _BAD_PORT = "port is not valid: must be between 1 and 65535, inclusive"
 
@@ -90,8 +90,8 @@ def review_versions(versions: list[str], missing: str, path: str, errors: Errors
     if not versions:
         errors.append(required(path, missing))
         return
-    for i, version in enumerate(versions):
-        if version in versions[:i]:
+    for i, version, again in with_repeats(versions):
+        if again:
             errors.append(invalid_value(f"{path}[{i}]", version, "duplicate version"))
         else:
             check_all(names.check_dns_1035_label(version), f"{path}[{i}]", version, errors)

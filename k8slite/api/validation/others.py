@@ -17,6 +17,7 @@ from k8slite.api.validation.common import (
     Errors,
     check_all,
     one_of,
+    with_repeats,
 )
 from k8slite.api.validation.objectmeta import IMMUTABLE
 from k8slite.api.validation.pods import scheduling
@@ -74,8 +75,8 @@ def _topologies(terms: list[Obj], errors: Errors) -> None:
             key, values = expression.get("key", ""), expression.get("values") or []
             if not values:
                 errors.append(required(f"{at}[{j}].values"))
-            for k, value in enumerate(values):
-                if value in values[:k]:
+            for k, value, again in with_repeats(values):
+                if again:
                     errors.append(duplicate(f"{at}[{j}].values[{k}]", value))
             check_all(names.check_qualified_name(key), f"{at}[{j}].key", key, errors)
             if key in seen:
@@ -152,7 +153,7 @@ def validate_runtime_class(o: Obj) -> list[FieldError]:
         check_all(names.check_dns_label(handler), "handler", handler, errors)
     fixed = (o.get("overhead") or {}).get("podFixed")
     if fixed:
-        resource_requirements({"limits": fixed}, [], "overhead", errors)
+        resource_requirements({"limits": fixed}, set(), "overhead", errors)
     place = o.get("scheduling") or {}
     if place.get("nodeSelector"):
         for key, value in place["nodeSelector"].items():
@@ -162,9 +163,8 @@ def validate_runtime_class(o: Obj) -> list[FieldError]:
     if place.get("tolerations"):
         given = place["tolerations"]
         scheduling.tolerations(given, "scheduling.tolerations", errors)
-        keys = [{**each, "tolerationSeconds": None} for each in given]
-        for i, each in enumerate(given):
-            if keys[i] in keys[:i]:
+        for i, each, again in with_repeats(given, scheduling.but_seconds):
+            if again:
                 shown = scheduling.toleration_go(each)
                 errors.append(duplicate(f"scheduling.tolerations[{i}]", shown))
     return errors

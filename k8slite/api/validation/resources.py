@@ -83,7 +83,7 @@ def quantity_value(name: str, text: str, path: str, errors: Errors) -> None:
 
 
 def resource_requirements(
-    resources: Obj, claim_names: list[str], path: str, errors: Errors, pod_level: bool = False
+    resources: Obj, claim_names: set[str], path: str, errors: Errors, pod_level: bool = False
 ) -> None:
     limits, requests = resources.get("limits") or {}, resources.get("requests") or {}
     for name, text in limits.items():
@@ -138,7 +138,11 @@ def _name_and_value(name: str, text: str, path: str, errors: Errors, pod_level: 
     quantity_value(name, text, path, errors)
 
 
-def resource_claims(claims: list[Obj], known: list[str], path: str, errors: Errors) -> None:
+def resource_claims(claims: list[Obj], known: set[str], path: str, errors: Errors) -> None:
+    if not claims:
+        return
+    detail = "must be one of the names in pod.spec.resourceClaims"
+    detail += f": {', '.join(sorted(known))}" if known else " which is empty"
     seen: set[str] = set()
     for i, claim in enumerate(claims):
         at, name = f"{path}[{i}]", claim.get("name", "")
@@ -153,9 +157,4 @@ def resource_claims(claims: list[Obj], known: list[str], path: str, errors: Erro
             errors.append(duplicate(at, key))
         seen.add(key)
         if name not in known:
-            detail = "must be one of the names in pod.spec.resourceClaims"
-            if not known:
-                detail += " which is empty"
-            else:
-                detail += ": " + ", ".join(sorted(known))
             errors.append(not_found_value(at, name, detail))

@@ -21,6 +21,7 @@ from k8slite.api.validation.common import (
     one_of,
     port_number,
     port_number_or_name,
+    with_repeats,
 )
 from k8slite.api.validation.ips import (
     check_ip,
@@ -144,9 +145,9 @@ def _affinity_timeout(spec: Obj, errors: Errors) -> None:
 
 def _cluster_ips(spec: Obj, was: Obj, type_: str, errors: Errors) -> None:
     families, policy = spec.get("ipFamilies") or [], spec.get("ipFamilyPolicy")
-    for i, name in enumerate(families):
+    for i, name, again in with_repeats(families):
         one_of(name, ("IPv4", "IPv6"), f"spec.ipFamilies[{i}]", errors)
-        if name in families[:i]:
+        if again:
             errors.append(duplicate(f"spec.ipFamilies[{i}]", name))
     if policy is not None:
         known = ("PreferDualStack", "RequireDualStack", "SingleStack")

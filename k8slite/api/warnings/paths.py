@@ -9,6 +9,8 @@ from k8slite.api.status import quote
 
 Place = tuple[str, str]
 """A path and its source (empty if the volume has a single one)."""
+COMPARED_PATHS_MAX = 100
+"""Of one volume. Comparing thousands in pairs would block the server."""
 
 
 def overlap_warnings(volumes: Sequence[Obj]) -> Iterator[str]:
@@ -51,7 +53,7 @@ def _projected(source: Obj) -> list[Place]:
 
 def _overlaps(places: list[Place]) -> Iterator[str]:
     before: list[Place] = []
-    for given, whose in places:
+    for given, whose in places[:COMPARED_PATHS_MAX]:
         path = given.rstrip("/")
         for other in before:
             mine, theirs = f"{path}/", f"{other[0]}/"

@@ -19,6 +19,9 @@ from k8slite.api.warnings.paths import overlap_warnings
 
 Warnings = Iterator[str]
 
+COMPARED_PORTS_MAX = 8
+"""Of those with the same number. Comparing thousands in pairs would block the server."""
+
 _ANNOTATIONS = {
     "scheduler.alpha.kubernetes.io/critical-pod": (
         'non-functional in v1.16+; use the "priorityClassName" field instead'
@@ -199,7 +202,8 @@ def _ports(spec: Obj, path: str) -> Warnings:
             for there, other in others:
                 if what := _clash(port, other):
                     yield f"{where}: {what} port definition with {there}"
-            others.append((where, port))
+            if len(others) < COMPARED_PORTS_MAX:
+                others.append((where, port))
     named: dict[str, str] = {}
     for container, at in _containers(spec, path):
         for i, port in enumerate(container.get("ports") or ()):

@@ -12,15 +12,15 @@ __all__ = ["drop_repeated_owners", "keep_field_owners"]
 def drop_repeated_owners(call: Call, obj: Obj, when: str = "") -> None:
     """Remove duplicate owner references."""
     metadata = obj["metadata"]
-    kept: list[Obj] = []
+    kept: dict[frozenset[object], Obj] = {}
     repeated: list[str] = []
     for owner in metadata.get("ownerReferences") or ():
-        if owner in kept:
+        if (fields := frozenset(owner.items())) in kept:
             repeated.append(owner.get("uid", ""))
         else:
-            kept.append(owner)
+            kept[fields] = owner
     if repeated:
-        metadata["ownerReferences"] = kept
+        metadata["ownerReferences"] = list(kept.values())
         call.warn(
             f".metadata.ownerReferences contains duplicate entries{when}; API server dedups owner "
             "references in 1.20+, and may reject such requests as early as 1.24; please fix your "

@@ -13,6 +13,7 @@ from k8slite.api.status import (
     FieldError,
     bad_request,
     invalid_value,
+    quote,
     resource_not_found,
 )
 from k8slite.api.validation.objectmeta import (
@@ -37,7 +38,7 @@ class CustomStrategy(Strategy):
         error = prune(_definition(call).schema, obj, unknown)
         if error is not None:
             raise _cannot_be_handled(call, error.message())
-        shown = [f'unknown field "{path}"' for path in unknown]
+        shown = [f"unknown field {quote(path)}" for path in unknown]
         if shown and level == "Strict":
             raise _cannot_be_handled(call, f"strict decoding error: {', '.join(shown)}")
         for problem in shown if level == "Warn" else ():

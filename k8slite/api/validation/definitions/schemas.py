@@ -22,7 +22,7 @@ from k8slite.api.status import (
     not_supported,
     required,
 )
-from k8slite.api.validation.common import Errors
+from k8slite.api.validation.common import Errors, with_repeats
 from k8slite.api.validation.definitions.structural import (
     inner_schemas,
     is_representable,
@@ -226,14 +226,14 @@ def _map_keys(schema: Obj, keys: list[str], path: str, errors: Errors) -> None:
         errors.append(invalid_value(f"{path}.items.type", items.get("type") or "", detail))
         return
     properties = items.get("properties") or {}
-    for i, key in enumerate(keys):
+    for _, key, again in with_repeats(keys):
         if key not in properties:
             errors.append(invalid_value(at, keys, "entries must all be names of item properties"))
         elif properties[key].get("type") in ("array", "object"):
             detail = "must be a scalar type if parent array's x-kubernetes-list-type is map"
             where = f"{path}.items.properties[{key}].type"
             errors.append(invalid_value(where, "object", detail))
-        if key in keys[:i]:
+        if again:
             errors.append(invalid_value(at, keys, "must not contain duplicate entries"))
 
 

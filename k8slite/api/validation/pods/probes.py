@@ -30,7 +30,7 @@ class PodFacts(NamedTuple):
     """What the checks of a container need to know about its pod."""
 
     volumes: dict[str, Obj]
-    claims: list[str]
+    claims: set[str]
     restart_policy: str
     grace_seconds: int
     host_network: bool

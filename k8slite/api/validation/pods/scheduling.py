@@ -194,6 +194,11 @@ def toleration_go(o: Obj) -> Obj:
     }
 
 
+def but_seconds(toleration: Obj) -> frozenset[object]:
+    """What identifies a toleration."""
+    return frozenset(item for item in toleration.items() if item[0] != "tolerationSeconds")
+
+
 def taint_effect(effect: str, path: str, errors: Errors) -> None:
     known = ("NoSchedule", "PreferNoSchedule", "NoExecute")
     if effect not in known:
@@ -202,6 +207,7 @@ def taint_effect(effect: str, path: str, errors: Errors) -> None:
 
 def spread_constraints(items: list[Obj], path: str, errors: Errors) -> None:
     pairs = [(c.get("topologyKey", ""), c.get("whenUnsatisfiable", "")) for c in items]
+    last = {pair: i for i, pair in enumerate(pairs)}
     for i, constraint in enumerate(items):
         at = f"{path}[{i}]"
         skew = constraint.get("maxSkew", 0)
@@ -211,7 +217,7 @@ def spread_constraints(items: list[Obj], path: str, errors: Errors) -> None:
         if not key:
             errors.append(required(f"{at}.topologyKey", "can not be empty"))
         one_of(when, ("DoNotSchedule", "ScheduleAnyway"), f"{at}.whenUnsatisfiable", errors)
-        if (key, when) in pairs[i + 1 :]:
+        if last[key, when] > i:
             shown = f"{{{key}, {when}}}"
             errors.append(duplicate(f"{at}.{{topologyKey, whenUnsatisfiable}}", shown))
         _spread_domains(constraint, at, errors)

@@ -328,8 +328,8 @@ def _rest(spec: Obj, path: str, errors: Errors) -> None:
 _CLAIM_SOURCES = "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`"
 
 
-def _resource_claims(claims: list[Obj], path: str, errors: Errors) -> list[str]:
-    seen: list[str] = []
+def _resource_claims(claims: list[Obj], path: str, errors: Errors) -> set[str]:
+    seen: set[str] = set()
     for i, claim in enumerate(claims):
         at, name = f"{path}[{i}]", claim.get("name", "")
         if not name:
@@ -338,7 +338,7 @@ def _resource_claims(claims: list[Obj], path: str, errors: Errors) -> list[str]:
             errors.append(duplicate(f"{at}.name", name))
         else:
             check_all(names.check_dns_label(name), f"{at}.name", name, errors)
-            seen.append(name)
+            seen.add(name)
         own, template = claim.get("resourceClaimName"), claim.get("resourceClaimTemplateName")
         shown = {"Name": name, "ResourceClaimName": own, "ResourceClaimTemplateName": template}
         if own is not None and template is not None:

@@ -8,7 +8,7 @@ from k8slite.api.internal_types import difference, internal
 from k8slite.api.meta import Obj, copy
 from k8slite.api.status import FieldError, forbidden_field, invalid_value, required
 from k8slite.api.validation.common import Errors
-from k8slite.api.validation.pods.scheduling import REQUIRED_TERMS, tolerations
+from k8slite.api.validation.pods.scheduling import REQUIRED_TERMS, but_seconds, tolerations
 from k8slite.api.validation.pods.spec import pod_annotation_updates, validate_whole
 
 _MAX_INT32 = 2**31 - 1
@@ -79,17 +79,11 @@ def _deadline(after: Obj, before: Obj, errors: Errors) -> bool:
 
 def _tolerations(after: Obj, before: Obj, errors: Errors) -> None:
     new, old = after.get("tolerations") or [], before.get("tolerations") or []
-    for toleration in old:
-        core = _but_seconds(toleration)
-        if toleration not in new and core not in map(_but_seconds, new):
-            detail = "existing toleration can not be modified except its tolerationSeconds"
-            errors.append(forbidden_field("spec.tolerations", detail))
-            return
-    tolerations(new, "spec.tolerations", errors)
-
-
-def _but_seconds(toleration: Obj) -> Obj:
-    return {k: v for k, v in toleration.items() if k != "tolerationSeconds"}
+    if {*map(but_seconds, old)} - {*map(but_seconds, new)}:
+        detail = "existing toleration can not be modified except its tolerationSeconds"
+        errors.append(forbidden_field("spec.tolerations", detail))
+    else:
+        tolerations(new, "spec.tolerations", errors)
 
 
 def _gates(after: Obj, before: Obj, errors: Errors) -> None:
