@@ -27,6 +27,7 @@ from k8slite.apiserver.config import (
     StaticToken,
     StoreConfig,
 )
+from k8slite.apiserver.features import enabled_by
 from k8slite.apiserver.server import open_apiserver
 from raftkv.host import parse_address
 from raftkv.os_host import OsHost
@@ -73,6 +74,7 @@ def _parser() -> argparse.ArgumentParser:
     add(
         "--admission-control-config-file", default="", metavar="FILE", help="AdmissionConfiguration"
     )
+    add("--feature-gates", default="", metavar="LIST", help="NAME=true,...")
     add("--enable-admission-plugins", default="", metavar="LIST", help="besides the default ones")
     add("--disable-admission-plugins", default="", metavar="LIST", help="default ones to disable")
     add("--encryption-provider-config", default="", metavar="FILE", help="EncryptionConfiguration")
@@ -155,6 +157,7 @@ def main() -> int:
             token_webhook=arguments.authentication_token_webhook_config_file,
             authorization_config=arguments.authorization_config,
             admission_config=arguments.admission_control_config_file,
+            features=enabled_by(arguments.feature_gates),
             enabled_plugins=names_in(arguments.enable_admission_plugins),
             disabled_plugins=names_in(arguments.disable_admission_plugins),
             encryption_config=arguments.encryption_provider_config,

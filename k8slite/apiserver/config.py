@@ -83,6 +83,9 @@ class ApiserverConfig:
     service_account_public_keys: tuple[bytes, ...] = ()
     service_account_issuer: str = "https://kubernetes.default.svc"
 
+    features: frozenset[str] = frozenset()
+    """The enabled feature gates (`features.py`)."""
+
     # admission
     enabled_plugins: tuple[str, ...] = ()
     disabled_plugins: tuple[str, ...] = ()

@@ -66,6 +66,8 @@ def route(kinds: KindTable, info: RequestInfo) -> tuple[Handler, Kind]:
             raise resource_not_found()
         raise _no_page()
     _check_scope(info, kind)
+    if "%" in info.name:
+        raise bad_request(f"Name parameter invalid: \"{info.name}\": may not contain '%'")
     if info.subresource:
         return _subresource(info, kind), kind
     if kind.resource in UNSTORED and info.verb == "create" and not info.name:

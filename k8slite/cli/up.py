@@ -126,6 +126,7 @@ def _new_spec(arguments: argparse.Namespace, directory: Path) -> ClusterSpec:
         ip_families=arguments.ip_families or "ipv4",
         scheduler_config=_absolute(arguments.scheduler_config),
         controllers=arguments.controllers or "",
+        feature_gates=arguments.feature_gates or "",
         enable_admission_plugins=arguments.enable_admission_plugins or "",
         disable_admission_plugins=arguments.disable_admission_plugins or "",
     )
@@ -167,6 +168,11 @@ def _check_components(arguments: argparse.Namespace) -> None:
                 from k8slite.apiserver.admission.plugins import check_names, names_in
 
                 check_names(names_in(given), ())
+        flag = "--feature-gates"
+        if arguments.feature_gates:
+            from k8slite.apiserver.features import enabled_by
+
+            enabled_by(arguments.feature_gates)
         flag = "--controllers"
         if arguments.controllers:
             from k8slite.controllers.table import selected
@@ -232,8 +238,9 @@ def _check_same(arguments: argparse.Namespace, spec: ClusterSpec, place: Place) 
             _absolute(arguments.scheduler_config) or None,
             spec.scheduler_config,
         ),
-        "--controllers": (arguments.controllers, spec.controllers),
     }
+    for setting in ("controllers", "feature_gates", *ADMISSION_PLUGINS):
+        wanted[flag_of(setting)] = (getattr(arguments, setting), getattr(spec, setting))
     for setting in (*APISERVER_FILES, *ETCD_FILES):
         given = _absolute(getattr(arguments, setting)) or None
         wanted[flag_of(setting)] = (given, getattr(spec, setting))

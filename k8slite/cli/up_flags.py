@@ -132,6 +132,7 @@ def _add_files(group: argparse._ArgumentGroup) -> None:
         add(flag_of(setting), type=Path, metavar="FILE", help=words)
     for setting, words in ADMISSION_PLUGINS.items():
         add(flag_of(setting), metavar="LIST", help=words)
+    add("--feature-gates", metavar="LIST", help="such as MaxUnavailableStatefulSet=true")
     add(
         "--scheduler-config",
         type=Path,

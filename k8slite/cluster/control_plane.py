@@ -61,6 +61,7 @@ async def open_raftkv(context: Context) -> AsyncIterator[Running]:
 async def open_apiserver(context: Context) -> AsyncIterator[Running]:
     from k8slite.apiserver.admission.plugins import names_in
     from k8slite.apiserver.config import COMPACT_SECONDS, ApiserverConfig, EtcdConfig, StoreConfig
+    from k8slite.apiserver.features import enabled_by
     from k8slite.apiserver.server import open_apiserver
     from k8slite.cluster.etcd import compaction_seconds, etcd_config
 
@@ -87,6 +88,7 @@ async def open_apiserver(context: Context) -> AsyncIterator[Running]:
         token_webhook=spec.authentication_token_webhook_config_file,
         authorization_config=spec.authorization_config,
         admission_config=spec.admission_control_config_file,
+        features=enabled_by(spec.feature_gates),
         enabled_plugins=names_in(spec.enable_admission_plugins),
         disabled_plugins=names_in(spec.disable_admission_plugins),
         audit_policy=spec.audit_policy_file,

@@ -134,6 +134,7 @@ class ClusterSpec:
     enable_admission_plugins: str = ""
     disable_admission_plugins: str = ""
     """Comma-separated names."""
+    feature_gates: str = ""
     audit_policy_file: str = ""
     """The audit policy of API servers. Events are in logs/NAME-audit.log. "": no audit log."""
     encryption_provider_config: str = ""

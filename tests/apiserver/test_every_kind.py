@@ -131,7 +131,12 @@ async def test_an_update_of_one_that_is_gone_makes_no_other(session: Session) ->
         assert (status, answer["reason"]) == (409, "Conflict"), path
         assert answer["message"].endswith(text), path
         assert (await session.call("GET", path))[0] == 404, path
-    assert waiting == ["namespaces", "persistentvolumeclaims", "persistentvolumes"]
+    assert waiting == [
+        "namespaces",
+        "persistentvolumeclaims",
+        "persistentvolumes",
+        "volumeattributesclasses",
+    ]
 
 
 async def test_names_are_generated(session: Session) -> None:

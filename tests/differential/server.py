@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import time
+
 import orjson
 
 from bench.cluster.clusters import Api
 from tests.differential.answers import facts
 from tests.differential.requests import Request
+
+PATIENCE_SECONDS = 60
+GET_CONDITIONS = ("/flowschemas", "/customresourcedefinitions")
 
 
 class Server:
@@ -24,7 +29,16 @@ class Server:
             version = stored["metadata"].get("resourceVersion")
             metadata = {"resourceVersion": version, **request.body.get("metadata", {})}
             request = request._replace(body={**request.body, "metadata": metadata})
-        return facts(*self._send(request))
+        answer = facts(*self._send(request))
+        if request.path.endswith(GET_CONDITIONS) and "status 201" in answer:
+            self._wait_for_conditions(f"{request.path}/{request.body['metadata']['name']}")
+        return answer
+
+    def _wait_for_conditions(self, path: str) -> None:
+        """The server adds them a moment later, and the next answers would depend on when."""
+        deadline = time.monotonic() + PATIENCE_SECONDS
+        while b'"conditions":[' not in self._send(Request("", "GET", path))[1]:
+            assert time.monotonic() < deadline, f"{path} gets no conditions"
 
     def _send(self, request: Request) -> tuple[int, bytes, list[str]]:
         _, method, path, body, media = request

@@ -246,6 +246,10 @@ def _create_volume(o: Obj) -> None:
     o["status"]["lastPhaseTransitionTime"] = o["metadata"].get("creationTimestamp")
 
 
+def _create_attributes_class(o: Obj) -> None:
+    _protect(o, "kubernetes.io/vac-protection")
+
+
 def _protect(o: Obj, finalizer: str) -> None:
     """Add a finalizer, which a controller removes when the storage is no longer used."""
     finalizers = o["metadata"].setdefault("finalizers", [])
@@ -286,18 +290,18 @@ def _update_service_account(new: Obj, _old: Obj) -> None:
     _create_service_account(new)
 
 
-def _rolling(stateful_set: Obj) -> Obj:
-    return (stateful_set["spec"].get("updateStrategy") or {}).get("rollingUpdate") or {}
+LOCAL: Obj = {
+    "type": "Available",
+    "status": "True",
+    "reason": "Local",
+    "message": "Local APIServices are always available",
+}
 
 
-def _create_stateful_set(o: Obj) -> None:
-    """Drop `maxUnavailable`, whose feature gate is disabled in 1.36."""
-    _rolling(o).pop("maxUnavailable", None)
-
-
-def _update_stateful_set(new: Obj, old: Obj) -> None:
-    if "maxUnavailable" not in _rolling(old):
-        _rolling(new).pop("maxUnavailable", None)
+def _create_api_service(o: Obj) -> None:
+    if not (o.get("spec") or {}).get("service"):
+        now = o["metadata"].get("creationTimestamp")
+        o["status"] = {"conditions": [{**LOCAL, "lastTransitionTime": now}]}
 
 
 def _create_namespace(o: Obj) -> None:
@@ -325,7 +329,8 @@ _CREATE: dict[str, Callable[[Obj], None]] = {
     "persistentvolumes": _create_volume,
     "serviceaccounts": _create_service_account,
     "pods": create_pod,
-    "statefulsets.apps": _create_stateful_set,
+    "volumeattributesclasses.storage.k8s.io": _create_attributes_class,
+    "apiservices.apiregistration.k8s.io": _create_api_service,
     "namespaces": _create_namespace,
     "endpointslices.discovery.k8s.io": _drop_topology,
 }
@@ -336,7 +341,6 @@ _UPDATE: dict[str, Callable[[Obj, Obj], None]] = {
     "nodes": _update_node,
     "serviceaccounts": _update_service_account,
     "pods": update_pod,
-    "statefulsets.apps": _update_stateful_set,
     "namespaces": _update_namespace,
     "endpointslices.discovery.k8s.io": _drop_topology,
 }

@@ -153,6 +153,11 @@ def _controller_revision(o: Obj, now: float) -> list[Any]:
     return [o["metadata"]["name"], controller, o.get("revision", 0), created(o, now)]
 
 
+def _scale(o: Obj, now: float) -> list[Any]:
+    replicas = (o[part].get("replicas", 0) for part in ("spec", "status"))
+    return [o["metadata"]["name"], *replicas, created(o, now)]
+
+
 def _autoscaler_v1(o: Obj, now: float) -> list[Any]:
     spec, status = o.get("spec") or {}, o.get("status") or {}
     wanted = spec.get("targetCPUUtilizationPercentage")
@@ -225,6 +230,7 @@ CELLS: dict[str, Callable[[Obj, float], list[Any]]] = {
     "controllerrevisions.apps": _controller_revision,
     "jobs.batch": _job,
     "cronjobs.batch": _cron_job,
+    "scales.autoscaling": _scale,
     "horizontalpodautoscalers.v1.autoscaling": _autoscaler_v1,
     "horizontalpodautoscalers.v2.autoscaling": _autoscaler_v2,
     "poddisruptionbudgets.policy": _disruption_budget,

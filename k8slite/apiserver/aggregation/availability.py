@@ -16,6 +16,7 @@ from k8slite.api.kinds import API_SERVICES, ENDPOINT_SLICES, SERVICES
 from k8slite.api.meta import Obj, copy, format_time, get_condition, set_condition
 from k8slite.api.openapi import v2_protobuf
 from k8slite.api.status import ApiError
+from k8slite.api.strategies import LOCAL
 from k8slite.apiserver.aggregation.proxy import AGGREGATOR, user_headers
 from k8slite.apiserver.aggregation.remotes import Heard, Service
 from k8slite.apiserver.backends import BackendError
@@ -28,7 +29,7 @@ from k8slite.apiserver.store.base import Changed, Write
 from k8slite.apiserver.watching.cache import Entry
 from raftkv.errors import KvError
 
-__all__ = ["LOCAL", "run_availability"]
+__all__ = ["run_availability"]
 
 log = logging.getLogger(__name__)
 
@@ -36,12 +37,6 @@ CHECK_SECONDS = 30.0
 RETRY_SECONDS = 2.0
 ANSWER_SECONDS = 6.0
 ATTEMPTS = 5
-LOCAL: Obj = {
-    "type": "Available",
-    "status": "True",
-    "reason": "Local",
-    "message": "Local APIServices are always available",
-}
 
 
 class _Unavailable(Exception):

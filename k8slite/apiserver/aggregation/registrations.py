@@ -14,7 +14,7 @@ from k8slite.api.discovery import priority_of
 from k8slite.api.kinds import API_SERVICES, CUSTOM_RESOURCE_DEFINITIONS, KINDS
 from k8slite.api.meta import Obj, condition_is, format_time, set_condition
 from k8slite.api.status import ApiError
-from k8slite.apiserver.aggregation.availability import LOCAL
+from k8slite.api.strategies import LOCAL
 from k8slite.apiserver.bootstrap.objects import new_object
 from k8slite.apiserver.core import Core
 from k8slite.apiserver.objects import encode, storage_key

@@ -9,7 +9,7 @@ import orjson
 
 from k8slite.api.apply import give_owners_back, take_owners, track_update
 from k8slite.api.codec import SCALE, decode, from_parsed, media_type
-from k8slite.api.kinds import Kind
+from k8slite.api.kinds import Column, Kind
 from k8slite.api.meta import Obj, copy, format_time
 from k8slite.api.selectors import SelectorError, from_object
 from k8slite.api.status import bad_request, invalid_kind, invalid_value
@@ -33,7 +33,18 @@ from k8slite.apiserver.versions.custom import prepare
 
 __all__ = ["get_scale", "patch_scale", "put_scale"]
 
-SCALE_KIND = Kind(group="autoscaling", version="v1", kind="Scale", plural="scales")
+SCALE_KIND = Kind(
+    group="autoscaling",
+    version="v1",
+    kind="Scale",
+    plural="scales",
+    columns=(
+        Column("Name", "string", "", 0),
+        Column("Desired", "integer", "", 0),
+        Column("Available", "integer", "", 0),
+        Column("Age", "string", "", 0),
+    ),
+)
 _PLAIN_SELECTOR = "replicationcontrollers"
 _COPIED = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 

@@ -10,6 +10,7 @@ from k8slite.api.validation.certificates import (
     validate_certificate_status,
 )
 from k8slite.apiserver.call import Call
+from k8slite.apiserver.features import MAX_UNAVAILABLE_STATEFUL_SET
 from k8slite.apiserver.registry.strategy import Strategy
 
 __all__ = [
@@ -17,6 +18,7 @@ __all__ = [
     "ConfirmedStrategy",
     "ConfirmedGivesBackStrategy",
     "GivesBackStrategy",
+    "StatefulSetStrategy",
 ]
 
 
@@ -66,3 +68,29 @@ class CertificateStrategy(Strategy):
         if call.info.subresource == "approval":
             return validate_certificate_approval(new, old)
         return validate_certificate_status(new, old)
+
+
+class StatefulSetStrategy(Strategy):
+    """`maxUnavailable` is dropped unless its feature gate is enabled, or the set has it already."""
+
+    def defaults(self, call: Call, obj: Obj) -> None:
+        super().defaults(call, obj)
+        if MAX_UNAVAILABLE_STATEFUL_SET in call.core.config.features:
+            _rolling(obj).setdefault("maxUnavailable", 1)
+
+    def prepare_create(self, call: Call, obj: Obj) -> None:
+        self._drop_disabled(call, obj)
+        super().prepare_create(call, obj)
+
+    def prepare_update(self, call: Call, new: Obj, old: Obj) -> None:
+        if "maxUnavailable" not in _rolling(old):
+            self._drop_disabled(call, new)
+        super().prepare_update(call, new, old)
+
+    def _drop_disabled(self, call: Call, obj: Obj) -> None:
+        if MAX_UNAVAILABLE_STATEFUL_SET not in call.core.config.features:
+            _rolling(obj).pop("maxUnavailable", None)
+
+
+def _rolling(stateful_set: Obj) -> Obj:
+    return (stateful_set["spec"].get("updateStrategy") or {}).get("rollingUpdate") or {}

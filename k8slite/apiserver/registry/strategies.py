@@ -13,6 +13,7 @@ from k8slite.apiserver.registry.simple import (
     ConfirmedGivesBackStrategy,
     ConfirmedStrategy,
     GivesBackStrategy,
+    StatefulSetStrategy,
 )
 from k8slite.apiserver.registry.strategy import Strategy
 
@@ -26,6 +27,7 @@ _CUSTOM = CustomStrategy()
 _STRATEGIES: dict[str, Strategy] = {
     "pods": PodStrategy(),
     "services": ServiceStrategy(),
+    "statefulsets.apps": StatefulSetStrategy(),
     "namespaces": NamespaceStrategy(),
     "certificatesigningrequests.certificates.k8s.io": CertificateStrategy(),
     "leases.coordination.k8s.io": _CONFIRMED,

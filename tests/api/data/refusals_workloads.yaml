@@ -100,6 +100,7 @@
     - - {"spec": {"updateStrategy": {"rollingUpdate": {"partition": -1}}}}
       - "spec.updateStrategy.rollingUpdate.partition: Invalid value: -1: must be greater than or equal to 0"
     - - {"spec": {"updateStrategy": {"rollingUpdate": {"maxUnavailable": 0}}}}
+      - "spec.updateStrategy.rollingUpdate.maxUnavailable: Invalid value: 0: cannot be 0"
     - - {"metadata": {"name": "a.b"}}
       - "metadata.name: Invalid value: \"a.b\": must not contain dots"
     - - {"spec": {"ordinals": {"start": -1}}}
