@@ -124,6 +124,11 @@ async def test_a_body_cannot_write_headers_of_the_response(session: Session) -> 
     patch = [{"op": "add", "path": "/data", "value": {}, odd: 1}]
     assert (await session.call("PATCH", PATCHED, patch, content_type=JSON_PATCH))[0] == 200
     assert "set-cookie" not in session.headers
+    assert "unknown field" in session.headers["warning"]
+    owner = {"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": odd}  # is told unquoted
+    twice = {"metadata": {"name": "n", "ownerReferences": [owner, owner]}}
+    assert (await session.call("POST", MAPS, twice))[0] == 201
+    assert "set-cookie" not in session.headers
 
 
 async def test_long_warnings_are_cut(session: Session) -> None:

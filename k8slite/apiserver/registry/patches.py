@@ -14,6 +14,7 @@ from k8slite.api.schema import type_of
 from k8slite.api.status import (
     ApiError,
     bad_request,
+    quote,
     unknown_format,
     unsupported_media_type,
 )
@@ -73,7 +74,7 @@ def strict_problems(media: str, body: bytes) -> list[str]:
     for i, operation in enumerate(given):
         if isinstance(operation, dict):
             unknown = (name for name in operation if name not in _OPERATION_FIELDS)
-            found += [f'unknown field "[{i}].{name}"' for name in unknown]
+            found += ["unknown field " + quote(f"[{i}].{name}") for name in unknown]
     return [f"json patch {each}" for each in found]
 
 
