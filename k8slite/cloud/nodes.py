@@ -30,9 +30,9 @@ log = logging.getLogger(__name__)
 
 UNINITIALIZED: Final = "node.cloudprovider.kubernetes.io/uninitialized"
 LOOK_SECONDS: Final = 2.0
+"""The interval between checks of the cloud when no Node changes."""
 PAUSE_SECONDS_PER_NODE: Final = 0.001
 """A round looks at all nodes, so in a large cluster changes gather between rounds."""
-"""The interval between checks of the cloud when no Node changes."""
 NOT_FOUND: Final = 404
 
 
