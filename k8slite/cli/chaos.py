@@ -24,7 +24,7 @@ PROCESSES: Final = {
 NETWORK: Final = {
     "partition": "cut it off from all others, or only from the other TARGETs",
     "drop": "drop a share of the packets from and to it",
-    "delay": "delay all packets from and to it",
+    "delay": "delay its connections to other components",
     "fill": "fill the disk of a store member or a node",
     "heal": "repair its network and disk; without a TARGET, everything",
 }

@@ -36,7 +36,7 @@ from k8slite.kubelet.runtime.interface import (
 from raftkv.os_host import OsHost
 from tests.kubelet.archives import directory, member, tar
 from tests.kubelet.registry import open_registry
-from tests.kubelet.test_runtimes import open_bench
+from tests.kubelet.runtime_bench import open_bench
 
 SANDBOX = SandboxConfig(
     "u1",

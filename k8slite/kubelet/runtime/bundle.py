@@ -212,6 +212,8 @@ def make_bundle(
         {"type": kind, "path": f"/proc/{namespaces_pid}/ns/{file}"} for kind, file in joined.items()
     ]
     namespaces.append({"type": "mount"})
+    if one_tree and not security.privileged:  # else it sees all groups, and cannot find its limits
+        namespaces.append({"type": "cgroup"})
     if pid_namespace:
         namespaces.append({"type": "pid", "path": pid_namespace})
     elif not host_pid:

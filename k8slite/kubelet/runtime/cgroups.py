@@ -14,7 +14,7 @@ import signal
 from pathlib import Path
 
 from k8slite.kubelet.ids import own_ids
-from k8slite.kubelet.runtime.delegated import delegated_group, find_groups
+from k8slite.kubelet.runtime.delegated import CONTROLLERS, delegated_group, find_groups
 from k8slite.kubelet.runtime.interface import Resources
 
 BASE = Path("/sys/fs/cgroup")
@@ -47,29 +47,33 @@ def trees() -> list[Path]:
     return []
 
 
-def can_make(parent: str) -> bool:
-    """Whether a group with this name can be created in every hierarchy. Removes it again."""
-    for tree in trees():
-        try:
-            (tree / parent).mkdir(exist_ok=True)
-            (tree / parent).rmdir()
-        except OSError:
-            return False
-    return bool(trees())
+def can_make(group: str) -> bool:
+    """Whether this user may create the group in every hierarchy."""
+    return bool(trees()) and all(os.access((tree / group).parent, os.W_OK) for tree in trees())
 
 
-def make_group(group: str, resources: Resources, base: Path = BASE) -> None:
-    """Create a group with limits for all its descendants. Raises OSError."""
-    if is_one_tree(base):
-        path = base
+def make_group(group: str, resources: Resources) -> None:
+    """Create a group with limits for all its descendants. Raises OSError.
+
+    They get no swap, as by the kubelet's default: with swap, a container beyond its memory limit
+    would only be slow.
+    """
+    if is_one_tree():
+        path = BASE
         for part in Path(group).parts:
-            _write(path / "cgroup.subtree_control", "+cpu +memory +pids")
+            control = path / "cgroup.subtree_control"
+            if not set(control.read_text().split()).issuperset(CONTROLLERS):  # it may not be ours
+                _write(control, " ".join(f"+{each}" for each in CONTROLLERS))
             path /= part
             path.mkdir(exist_ok=True)
+        swap = path / "memory.swap.max"
     else:
         for tree in ("cpu", "memory"):
-            (base / tree / group).mkdir(parents=True, exist_ok=True)
-    set_limits(group, resources, base)
+            (BASE / tree / group).mkdir(parents=True, exist_ok=True)
+        swap = BASE / "memory" / group / "memory.swappiness"
+    if swap.exists():
+        _write(swap, "0")
+    set_limits(group, resources)
 
 
 def oom_files(group: str) -> tuple[str, ...]:
@@ -111,9 +115,7 @@ def pids_of(group: Path) -> list[int]:
 
 
 def set_limits(group: str, resources: Resources, base: Path = BASE) -> None:
-    """Change the CPU and memory limits of a running group. Raises OSError (EBUSY: it uses more
-    memory than the new limit).
-    """
+    """Change the CPU and memory limits of a running group. Raises OSError."""
     if is_one_tree(base):
         quota = resources.cpu_quota_us or "max"
         _write(base / group / "cpu.max", f"{quota} {resources.cpu_period_us}")

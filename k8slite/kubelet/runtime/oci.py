@@ -7,13 +7,12 @@ host's. The cgroups are below one group for the cluster's directory.
 
 from __future__ import annotations
 
-import errno
 import os
 import shutil
 import subprocess
 import threading
-from collections.abc import AsyncGenerator, Iterator, Mapping
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import AsyncGenerator, Mapping
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final
 
@@ -43,7 +42,7 @@ from k8slite.kubelet.runtime.seccomp import filter_of
 from k8slite.kubelet.runtime.shim.launcher import PATH
 from k8slite.kubelet.runtime.shimmed import ShimRuntime, open_shim_runtime
 from k8slite.kubelet.runtime.unprivileged import adapt, check_identity
-from k8slite.kubelet.runtime.usage import of_group, of_shims
+from k8slite.kubelet.runtime.usage import check_fits, of_group, of_shims
 from k8slite.kubelet.runtime.users import identity_of
 from raftkv.host import Host
 
@@ -108,7 +107,7 @@ class OciBackend:
 
     def sandbox(self, directory: Path, config: SandboxConfig) -> dict[str, Any]:
         find_oci(config.handler)
-        if config.resources != Resources() and self.features.limits:
+        if self.features.limits:
             cgroups.make_group(f"{self._parent}/pod{config.pod_uid}", config.resources)
         users = {}
         if config.own_users:
@@ -249,13 +248,15 @@ class OciBackend:
 
     def update(self, directory: Path, pod_uid: str, resources: Resources) -> None:
         if self.features.limits:
-            with _explain_busy(resources):
-                cgroups.set_limits(f"{self._parent}/pod{pod_uid}/{directory.name}", resources)
+            group = f"{self._parent}/pod{pod_uid}/{directory.name}"
+            check_fits(of_group(group), resources)
+            cgroups.set_limits(group, resources)
 
     def update_pod(self, pod_uid: str, resources: Resources) -> None:
         if self.features.limits:
-            with _explain_busy(resources):
-                cgroups.make_group(f"{self._parent}/pod{pod_uid}", resources)
+            group = f"{self._parent}/pod{pod_uid}"
+            check_fits(of_group(group), resources)
+            cgroups.make_group(group, resources)
 
     def forget(self, directory: Path) -> None:
         spec = read_json(directory / "shim.json")
@@ -264,19 +265,6 @@ class OciBackend:
 
     def forget_pod(self, pod_uid: str) -> None:
         cgroups.remove_groups(f"{self._parent}/pod{pod_uid}")
-
-
-@contextmanager
-def _explain_busy(resources: Resources) -> Iterator[None]:
-    """Report EBUSY from the kernel as RuntimeFailure with a message. Raises OSError."""
-    try:
-        yield
-    except OSError as error:
-        if error.errno != errno.EBUSY:
-            raise
-        raise RuntimeFailure(
-            f"attempting to set memory limit ({resources.memory_bytes}) below current usage"
-        ) from None
 
 
 def _hidden(binary: str) -> list[str]:

@@ -15,15 +15,32 @@ from typing import Final
 import attrs
 
 from k8slite.kubelet.runtime.cgroups import BASE
-from k8slite.kubelet.runtime.interface import ContainerStatus, DiskUsage, Usage
+from k8slite.kubelet.runtime.interface import (
+    ContainerStatus,
+    DiskUsage,
+    Resources,
+    RuntimeFailure,
+    Usage,
+)
 from k8slite.kubelet.runtime.records import read_json
 
-__all__ = ["ProcessTable", "disk_usage", "of_group", "of_process", "of_shims"]
+__all__ = ["ProcessTable", "check_fits", "disk_usage", "of_group", "of_process", "of_shims"]
 
 TICK_NS: Final = 1_000_000_000 // os.sysconf("SC_CLK_TCK")
 PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 MICROSECOND_NS: Final = 1000
 BLOCK_BYTES: Final = 512
+
+
+def check_fits(usage: Usage | None, resources: Resources) -> None:
+    """Raises RuntimeFailure if a new memory limit is below the usage.
+
+    With version 2 the kernel would accept the limit, and kill the container.
+    """
+    if usage is not None and 0 < resources.memory_bytes < usage.working_set_bytes:
+        raise RuntimeFailure(
+            f"attempting to set memory limit ({resources.memory_bytes}) below current usage"
+        )
 
 
 def of_group(group: str, base: Path = BASE) -> Usage | None:

@@ -66,6 +66,7 @@ from k8slite.kubelet.runtime.interface import (
 from k8slite.kubelet.runtime.ports import connect_inside, socket_inside
 from k8slite.kubelet.runtime.records import read_json, write_json
 from k8slite.kubelet.runtime.shim.sandbox import set_loopback_up
+from k8slite.kubelet.runtime.usage import check_fits
 from raftkv.host import Host
 
 __all__ = ["CriRuntime"]
@@ -198,8 +199,8 @@ class CriRuntime:
         sandbox_id = answer.pod_sandbox_id
         record = {"ip": "", "connected": True, "netns": None}
         try:
-            if self._own is not None and config.resources != Resources():
-                cgroups.set_limits(f"{self._node}/pod{config.pod_uid}", config.resources)
+            if self._own is not None:
+                cgroups.make_group(f"{self._node}/pod{config.pod_uid}", config.resources)
             if not config.host_network:
                 record["netns"] = netns = await self._netns(sandbox_id)
                 await trio.to_thread.run_sync(_bring_loopback_up, netns)
@@ -302,6 +303,7 @@ class CriRuntime:
         self._changed((await self.container_status(container_id)).pod_uid)
 
     async def update_container(self, container_id: str, resources: Resources) -> None:
+        check_fits((await self.usage()).get(container_id), resources)
         await self._client.call(
             "UpdateContainerResources",
             container_id=container_id,
