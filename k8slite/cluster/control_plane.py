@@ -173,6 +173,7 @@ async def open_controller_manager(context: Context) -> AsyncIterator[Running]:
     from k8slite.cloud.machines import LocalMachines, RouteProvider
     from k8slite.cloud.provider import LocalBalancers
     from k8slite.cloud.service import Cloud, CloudConfig, open_cloud
+    from k8slite.cloud.volumes import LocalVolumes
     from k8slite.controllers.context import ControllerTimings, Signing
     from k8slite.controllers.manager import ControllerManagerConfig, open_controller_manager
 
@@ -192,7 +193,7 @@ async def open_controller_manager(context: Context) -> AsyncIterator[Running]:
         renew_seconds=renew,
         retry_seconds=retry,
         signing=Signing(authority, (pki / "ca.key").read_bytes()),
-        local_volumes=str(context.layout.volumes),
+        volumes=LocalVolumes(context.layout.volumes),
         metrics=METRICS,
         controllers=tuple(filter(None, context.spec.controllers.split(","))),
     )

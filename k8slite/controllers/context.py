@@ -18,6 +18,7 @@ from k8slite.client.informer import Informer, SharedInformers
 from k8slite.client.metrics import Metrics
 from k8slite.client.queue_metrics import watch_queue
 from k8slite.client.workqueue import K, WorkQueue
+from k8slite.controllers.volume_provider import VolumeProvider
 from raftkv.host import Host
 
 __all__ = ["Context", "Controller", "ControllerTimings", "Signing", "enqueue_to"]
@@ -78,7 +79,7 @@ class Context:
     """The cluster's CA certificate (PEM), published in every namespace."""
     workers: int = 5
     signing: Signing | None = None
-    local_volumes: str = ""
+    volumes: VolumeProvider | None = None
     metrics: Metrics = field(factory=Metrics)
     queues: dict[str, WorkQueue[Any]] = field(factory=dict)
     """All work queues by name, for metrics."""

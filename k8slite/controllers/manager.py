@@ -20,6 +20,7 @@ from k8slite.client.leader import LeaderElectionConfig, LeaderState, run_leader_
 from k8slite.client.metrics import Metrics, open_metrics_server
 from k8slite.controllers.context import Context, ControllerTimings, Signing
 from k8slite.controllers.table import CONTROLLERS, selected
+from k8slite.controllers.volume_provider import VolumeProvider
 from raftkv.host import Address, Host
 
 __all__ = [
@@ -52,8 +53,8 @@ class ControllerManagerConfig:
     """The address of the metrics endpoint."""
     signing: Signing | None = None
     """The CA for CertificateSigningRequests. Without it, they are not signed."""
-    local_volumes: str = ""
-    """The directory for provisioned volumes; "": none are provisioned."""
+    volumes: VolumeProvider | None = None
+    """The volumes of the cloud. Without it, none are provisioned."""
 
     def __attrs_post_init__(self) -> None:
         selected(self.controllers)
@@ -132,7 +133,7 @@ async def run_controllers(
             config.timings,
             root_ca=config.root_ca,
             signing=config.signing,
-            local_volumes=config.local_volumes,
+            volumes=config.volumes,
             metrics=metrics or Metrics(),
         )
         for name in selected(config.controllers):

@@ -50,6 +50,7 @@ from k8slite.controllers.storage.volume_protection import (
     run_volume_protection,
 )
 from k8slite.controllers.storage.volume_provisioner import run_local_provisioner
+from k8slite.controllers.storage.volume_snapshots import run_local_snapshotter
 from k8slite.controllers.workloads.daemonset import run_daemonset_controller
 from k8slite.controllers.workloads.deployment import run_deployment_controller
 from k8slite.controllers.workloads.disruption import run_disruption_controller
@@ -92,6 +93,7 @@ CONTROLLERS: Final[dict[str, Entry]] = {
     "volumeattributesclass-protection-controller": Entry(run_attributes_protection, 1),
     "ephemeral-volume-controller": Entry(run_ephemeral_volume_controller),
     "local-provisioner-controller": Entry(run_local_provisioner),
+    "local-snapshotter-controller": Entry(run_local_snapshotter),
     "persistentvolume-attach-detach-controller": Entry(run_attach_detach_controller),
     "persistentvolume-expander-controller": Entry(run_volume_expander),
     "resourceclaim-controller": Entry(run_resource_claim_controller, 10),

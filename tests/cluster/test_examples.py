@@ -104,13 +104,27 @@ def test_settings_and_secrets_arrive(kubectl: Kubectl) -> None:
     assert kubectl.logged("jane has a password of 13 letters\nmode 440, group 2000", "login")
 
 
-def test_a_volume_outlives_its_pod(kubectl: Kubectl) -> None:
+def test_a_volume_outlives_its_pod_and_is_restored_from_a_snapshot(kubectl: Kubectl) -> None:
     kubectl.ready("counter")
     assert eventually(lambda: "start number 1" in kubectl.must("logs", "counter"))
     kubectl.must("delete", "pod", "counter")
     kubectl.must("apply", "-f", str(next(path for path in EXAMPLES if path.stem == "volume")))
     kubectl.ready("counter")
     assert eventually(lambda: "start number 2" in kubectl.must("logs", "counter"))
+
+    snapshots = EXAMPLES[0].with_name("snapshots")
+    kubectl.must("apply", "-f", str(snapshots / "definitions.yaml"))
+    kubectl.must("wait", "--for=condition=Established", "crd", "--all")
+    kubectl.must("apply", "-f", str(snapshots / "restore.yaml"))
+    assert kubectl.logged("2", "restored")
+    assert kubectl.must("get", "vs", "--no-headers").split()[:4] == [
+        "count",
+        "true",
+        "count",
+        "1Gi",
+    ]
+    kubectl.must("delete", "-f", str(snapshots / "restore.yaml"))
+    assert eventually(lambda: not list(kubectl.made.layout.volumes.glob("*snapshot-*")))
 
 
 def test_members_keep_name_and_volume(kubectl: Kubectl) -> None:

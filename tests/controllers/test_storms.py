@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-import atexit
 import random
-import shutil
 import zlib
-from pathlib import Path
-from tempfile import mkdtemp
 from typing import Any
 
 import pytest
@@ -41,7 +37,9 @@ from tests.controllers import (
     test_attachments,
     test_claims_of_pods,
     test_housekeeping,
+    test_snapshots,
 )
+from tests.controllers.memory_volumes import MemoryVolumes
 from tests.controllers.objects import (
     deployment,
     meta_of,
@@ -295,10 +293,9 @@ SCENARIOS = [
         outcome=lambda api: api.read(RESOURCE_QUOTAS, "n/q")["status"],
     ),
 ]
-DIRECTORY = Path(mkdtemp(prefix="k8slite-test-"))
-atexit.register(shutil.rmtree, DIRECTORY, ignore_errors=True)
 SCENARIOS += [
-    volumes_scenario(DIRECTORY),
+    volumes_scenario(MemoryVolumes()),
+    test_snapshots.SCENARIO,
     test_claims_of_pods.SCENARIO,
     test_attachments.SCENARIO,
     test_housekeeping.SCENARIO,

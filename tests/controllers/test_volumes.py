@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -20,8 +19,10 @@ from k8slite.api.volume_match import best_volume
 from k8slite.controllers.actions import Note, Patch, Update
 from k8slite.controllers.storage.volume_binder import SELECTED_NODE, plan_claim, plan_volume
 from k8slite.controllers.storage.volume_protection import ATTRIBUTES_CLASSES, claims_of
-from k8slite.controllers.storage.volume_provisioner import NAME, plan_reclaim
+from k8slite.controllers.storage.volume_provisioner import plan_reclaim
+from k8slite.controllers.volume_provider import NAME
 from tests.client.fake_api import FakeApi
+from tests.controllers.memory_volumes import MemoryVolumes
 from tests.controllers.objects import meta_of, node, pod
 from tests.controllers.storms import Scenario, run_scenario
 
@@ -210,12 +211,12 @@ def test_what_a_volume_says_of_itself() -> None:
 
 def test_only_our_own_directories_are_removed() -> None:
     obj = volume("pvc-1", phase="Released", persistentVolumeReclaimPolicy="Delete")
-    assert plan_reclaim(obj, "/data") == ("", [])
+    source = {"hostPath": {"path": "/data/pvc-1"}}
+    assert plan_reclaim(obj, source) == (False, [])
     obj["metadata"]["annotations"] = {"pv.kubernetes.io/provisioned-by": NAME}
-    assert plan_reclaim(obj, "/data")[0] == "/data/pvc-1"
-    assert plan_reclaim(obj, "/other")[0] == ""
+    assert plan_reclaim(obj, source)[0]
     obj["spec"]["hostPath"]["path"] = "/data/../etc"
-    assert plan_reclaim(obj, "/data")[0] == ""
+    assert not plan_reclaim(obj, source)[0]
 
 
 def test_claims_of_a_pod() -> None:
@@ -266,23 +267,20 @@ def volumes_outcome(api: FakeApi) -> Any:
     )
 
 
-def listed(directory: Path) -> list[str]:
-    return sorted(path.name for path in directory.iterdir())
-
-
-def scenario(directory: Path) -> Scenario:
+def scenario(provider: MemoryVolumes) -> Scenario:
     return Scenario(
         name="volumes",
         controllers=BINDER,
         arrange=provisioned,
         act=release,
         outcome=volumes_outcome,
-        config={"local_volumes": str(directory)},
+        config={"volumes": provider},
     )
 
 
-async def test_claims_live_and_die(tmp_path: Path, autojump_clock: trio.testing.MockClock) -> None:
-    quiet = scenario(tmp_path)
+async def test_claims_live_and_die(autojump_clock: trio.testing.MockClock) -> None:
+    provider = MemoryVolumes()
+    quiet = scenario(provider)
     before = await run_scenario(
         Scenario(
             name="before",
@@ -291,9 +289,9 @@ async def test_claims_live_and_die(tmp_path: Path, autojump_clock: trio.testing.
             outcome=lambda api: (
                 volumes_outcome(api),
                 [name(c) for c in api.all(STORAGE_CLASSES)],
-                listed(tmp_path),
+                list(provider.data),
             ),
-            config={"local_volumes": str(tmp_path)},
+            config={"volumes": provider},
         )
     )
     (volumes, claims, attributes), classes, directories = before.outcome
@@ -307,4 +305,4 @@ async def test_claims_live_and_die(tmp_path: Path, autojump_clock: trio.testing.
     assert "plain" in dict(after.outcome[1]), "a pod uses it"
     assert "data" not in dict(after.outcome[1])
     assert after.outcome[2] == [], "the claim that had it is gone"
-    assert listed(tmp_path) == []
+    assert provider.data == {}

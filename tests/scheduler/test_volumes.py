@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import Any
-from unittest import mock
 
 import pytest
 import trio
@@ -19,14 +17,14 @@ from k8slite.api.kinds import (
 from k8slite.api.meta import Obj, get_condition
 from k8slite.client.client import ClientConfig
 from k8slite.controllers.manager import ControllerManagerConfig, run_controllers
-from k8slite.controllers.storage import volume_provisioner
-from k8slite.controllers.storage.volume_provisioner import NAME
+from k8slite.controllers.volume_provider import NAME
 from k8slite.scheduler.plugins.images import normalized
 from k8slite.scheduler.scheduler import SchedulerConfig, run_scheduling
 from k8slite.scheduler.storage import COMPLETED, SELECTED_NODE
 from raftkv.host import Address
 from tests.client.fake_api import FakeApi
 from tests.client.world import MemoryHost
+from tests.controllers.memory_volumes import MemoryVolumes
 from tests.scheduler.objects import node, pod
 
 CLIENT = ClientConfig(endpoints=(Address("x", 1),))
@@ -74,11 +72,11 @@ def using(own: str, *claims: str, **more: Any) -> Obj:
     return pod(own, "1", volumes=volumes, **more)
 
 
-async def run(api: FakeApi, directory: Path, nursery: trio.Nursery) -> None:
+async def run(api: FakeApi, nursery: trio.Nursery) -> None:
     manager = ControllerManagerConfig(
         client=CLIENT,
         identity="m",
-        local_volumes=str(directory),
+        volumes=MemoryVolumes(),
         controllers=("persistentvolume-binder-controller", "local-provisioner-controller"),
     )
     scheduler = SchedulerConfig(client=CLIENT, identity="s")
@@ -87,27 +85,15 @@ async def run(api: FakeApi, directory: Path, nursery: trio.Nursery) -> None:
     await trio.sleep(1)
 
 
-async def at_once(function: Any, *args: Any) -> None:
-    function(*args)
-
-
-@pytest.fixture(autouse=True)
-def _no_threads() -> Any:
-    with mock.patch.object(volume_provisioner, "in_thread", at_once):
-        yield
-
-
 def where(api: FakeApi, own: str) -> str:
     found: str = api.read(PODS, f"n/{own}")["spec"].get("nodeName", "")
     return found
 
 
-async def test_a_volume_is_made_where_the_pod_goes(
-    tmp_path: Path, autojump_clock: trio.testing.MockClock
-) -> None:
+async def test_a_volume_is_made_where_the_pod_goes(autojump_clock: trio.testing.MockClock) -> None:
     api = FakeApi()
     async with trio.open_nursery() as nursery:
-        await run(api, tmp_path, nursery)
+        await run(api, nursery)
         api.add(NODES, node("a", "1"))
         api.add(NODES, node("b", "8"))
         api.add(STORAGE_CLASSES, storage_class("late", NAME))
@@ -119,19 +105,17 @@ async def test_a_volume_is_made_where_the_pod_goes(
         assert where(api, "p") == "b"
         [volume] = api.all(PERSISTENT_VOLUMES)
         assert volume["status"]["phase"] == "Bound"
-        assert volume["spec"]["hostPath"]["path"].startswith(str(tmp_path))
+        assert volume["spec"]["hostPath"]["path"].startswith("/volumes/")
         api.add(PODS, using("q", "data"))
         await trio.sleep(5)
         assert where(api, "q") == "b", "where its volume is"
         nursery.cancel_scope.cancel()
 
 
-async def test_two_pods_do_not_get_one_free_volume(
-    tmp_path: Path, autojump_clock: trio.testing.MockClock
-) -> None:
+async def test_two_pods_do_not_get_one_free_volume(autojump_clock: trio.testing.MockClock) -> None:
     api = FakeApi()
     async with trio.open_nursery() as nursery:
-        await run(api, tmp_path, nursery)
+        await run(api, nursery)
         api.add(STORAGE_CLASSES, storage_class("local", "kubernetes.io/no-provisioner"))
         for own in ("a", "b", "c"):
             api.add(NODES, node(own))
@@ -153,11 +137,11 @@ async def test_two_pods_do_not_get_one_free_volume(
 
 
 async def test_a_volume_that_is_kept_for_a_claim_says_where_its_pod_goes(
-    tmp_path: Path, autojump_clock: trio.testing.MockClock
+    autojump_clock: trio.testing.MockClock,
 ) -> None:
     api = FakeApi()
     async with trio.open_nursery() as nursery:
-        await run(api, tmp_path, nursery)
+        await run(api, nursery)
         api.add(STORAGE_CLASSES, storage_class("local", "kubernetes.io/no-provisioner"))
         kept = local_volume("on-a", "a", "5Gi")
         kept["spec"]["claimRef"] = {"namespace": "n", "name": "data"}
@@ -175,11 +159,11 @@ async def test_a_volume_that_is_kept_for_a_claim_says_where_its_pod_goes(
 
 
 async def test_pods_that_share_a_claim_go_where_its_volume_is_made(
-    tmp_path: Path, autojump_clock: trio.testing.MockClock
+    autojump_clock: trio.testing.MockClock,
 ) -> None:
     api = FakeApi()
     async with trio.open_nursery() as nursery:
-        await run(api, tmp_path, nursery)
+        await run(api, nursery)
         for own in "abcd":
             api.add(NODES, node(own))
         api.add(STORAGE_CLASSES, storage_class("late", NAME))
@@ -250,11 +234,11 @@ async def test_a_node_that_goes_is_waited_for_no_longer(
     ],
 )
 async def test_why_a_pod_with_a_claim_waits(
-    claims: list[Obj], told: str, tmp_path: Path, autojump_clock: trio.testing.MockClock
+    claims: list[Obj], told: str, autojump_clock: trio.testing.MockClock
 ) -> None:
     api = FakeApi()
     async with trio.open_nursery() as nursery:
-        await run(api, tmp_path, nursery)
+        await run(api, nursery)
         api.add(NODES, node("a"))
         for each in claims:
             api.add(PERSISTENT_VOLUME_CLAIMS, each)

@@ -14,7 +14,7 @@ from k8slite.controllers.actions import Action, Note
 from k8slite.controllers.context import Context, enqueue_to
 from k8slite.controllers.execute import carry_out
 from k8slite.controllers.storage.volume_binder import PROVISIONED_BY
-from k8slite.controllers.storage.volume_provisioner import NAME
+from k8slite.controllers.volume_provider import NAME
 
 __all__ = ["plan", "run_volume_expander"]
 

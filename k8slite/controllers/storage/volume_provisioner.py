@@ -1,19 +1,15 @@
-"""Provisions volumes of the built-in storage class as directories on the machine.
+"""Provisions volumes of the built-in storage class from the cloud provider.
 
-`plan_provision` and `plan_reclaim` are pure. A volume's name contains the uid of its claim, so it
-is created only once. The kubelet mounts it as a hostPath. A volume created for a node has affinity
-to it, unless its class has `anyNode`, as the class `standard` does.
+Plans are pure. A volume's name contains the uid of its claim, so it is created only once. It is
+empty, or a copy of the claim's data source. A volume created for a node has affinity to it, unless
+its class has `anyNode`, as the class `standard` does.
 """
 
 from __future__ import annotations
 
 import re
-import shutil
-from pathlib import Path
 
-import trio
-
-from k8slite.api import meta
+from k8slite.api import meta, quantity
 from k8slite.api.kinds import (
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
@@ -23,15 +19,23 @@ from k8slite.api.kinds import (
 from k8slite.api.meta import Obj, deleting, labels, name, namespace, uid
 from k8slite.api.status import ApiError
 from k8slite.api.volume_match import claim_reference, class_of, requested
+from k8slite.client.api import Api
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Create, Note, Patch, delete, patch_metadata
 from k8slite.controllers.context import Context
 from k8slite.controllers.execute import carry_out
 from k8slite.controllers.storage.volume_binder import PROVISIONED_BY, PROVISIONER, SELECTED_NODE
+from k8slite.controllers.storage.volume_snapshots import (
+    SNAPSHOTS,
+    content_of,
+    find,
+    is_ours,
+    volume_of,
+)
+from k8slite.controllers.volume_provider import NAME, RETRY_SECONDS
 
-__all__ = ["NAME", "plan_expand", "plan_provision", "plan_reclaim", "run_local_provisioner"]
+__all__ = ["plan_expand", "plan_provision", "plan_reclaim", "run_local_provisioner"]
 
-NAME = "k8slite.io/local"
 HOSTNAME = "kubernetes.io/hostname"
 CONFLICT = 409
 ANY_NODE = "anyNode"
@@ -52,20 +56,29 @@ STANDARD: Obj = {
     "allowVolumeExpansion": True,
 }
 """Created if there is no class with this provisioner."""
-in_thread = trio.to_thread.run_sync
-"""Runs file operations. Simulations replace it, since their clock does not wait for threads."""
+DATA_SOURCES = (("", PERSISTENT_VOLUME_CLAIMS.kind), (SNAPSHOTS.group, SNAPSHOTS.kind))
+"""Claims with other sources are left to their volume populators."""
 _OUR_VOLUME = re.compile(r"pvc-[0-9a-z-]+")
 
 
+class BadSource(Exception):
+    """A claim's data source cannot be copied, at least not yet."""
+
+
 def plan_provision(
-    claim: Obj, storage_class: Obj | None, node: Obj | None, directory: str
+    claim: Obj, storage_class: Obj | None, node: Obj | None, source: Obj
 ) -> list[Action]:
-    """Create the volume for a waiting claim. `node`: the selected node, if it exists."""
+    """Create the volume for a waiting claim.
+
+    `node`: the selected node, if it exists. `source`: see `VolumeProvider.source`.
+    """
+    data = claim["spec"].get("dataSourceRef")
     if (
         storage_class is None
         or meta.annotations(claim).get(PROVISIONER) != NAME
         or claim["spec"].get("volumeName")
         or deleting(claim)
+        or (data and (data.get("apiGroup") or "", data["kind"]) not in DATA_SOURCES)
     ):
         return []
     chosen = meta.annotations(claim).get(SELECTED_NODE)
@@ -77,7 +90,7 @@ def plan_provision(
     if claim["spec"].get("volumeMode") == "Block":
         message = f"{NAME} makes file systems, and no block devices"
         return [Note(claim, "Warning", "ProvisioningFailed", message)]
-    volume = volume_for(claim, storage_class, node, directory)
+    volume = volume_for(claim, storage_class, node, source)
     message = f"Successfully provisioned volume {name(volume)}"
     return [
         Create(PERSISTENT_VOLUMES, volume),
@@ -85,7 +98,7 @@ def plan_provision(
     ]
 
 
-def volume_for(claim: Obj, storage_class: Obj, node: Obj | None, directory: str) -> Obj:
+def volume_for(claim: Obj, storage_class: Obj, node: Obj | None, source: Obj) -> Obj:
     own = f"pvc-{uid(claim)}"
     spec: Obj = {
         "capacity": {"storage": requested(claim)},
@@ -94,7 +107,7 @@ def volume_for(claim: Obj, storage_class: Obj, node: Obj | None, directory: str)
         "persistentVolumeReclaimPolicy": storage_class.get("reclaimPolicy", "Delete"),
         "storageClassName": class_of(claim),
         "volumeMode": "Filesystem",
-        "hostPath": {"path": f"{directory}/{own}", "type": "DirectoryOrCreate"},
+        **source,
     }
     if storage_class.get("mountOptions"):
         spec["mountOptions"] = storage_class["mountOptions"]
@@ -106,20 +119,17 @@ def volume_for(claim: Obj, storage_class: Obj, node: Obj | None, directory: str)
     return {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec}
 
 
-def plan_reclaim(volume: Obj, directory: str) -> tuple[str, list[Action]]:
-    """Returns the directory to remove for a released volume ("" if none), and further actions."""
+def plan_reclaim(volume: Obj, source: Obj) -> tuple[bool, list[Action]]:
+    """Returns whether to delete the data of a volume, and further actions."""
     spec = volume["spec"]
-    path = (spec.get("hostPath") or {}).get("path", "")
-    ours = meta.annotations(volume).get(PROVISIONED_BY) == NAME and _OUR_VOLUME.fullmatch(
-        name(volume)
-    )
+    ours = is_ours(volume) and _OUR_VOLUME.fullmatch(name(volume))
     released = (volume.get("status") or {}).get("phase") == "Released"
     if not ours or not released or spec.get("persistentVolumeReclaimPolicy") != "Delete":
-        return "", []
-    if path != f"{directory}/{name(volume)}":
-        message = f"{path} is not below {directory}: remove it and the volume by hand"
-        return "", [Note(volume, "Warning", "VolumeFailedDelete", message)]
-    return path, [] if deleting(volume) else [delete(PERSISTENT_VOLUMES, volume)]
+        return False, []
+    if any(spec.get(field) != value for field, value in source.items()):
+        message = "its data is not where this cluster keeps volumes: remove both by hand"
+        return False, [Note(volume, "Warning", "VolumeFailedDelete", message)]
+    return True, [] if deleting(volume) else [delete(PERSISTENT_VOLUMES, volume)]
 
 
 def plan_expand(claim: Obj, volume: Obj | None, storage_class: Obj | None) -> list[Action]:
@@ -128,7 +138,7 @@ def plan_expand(claim: Obj, volume: Obj | None, storage_class: Obj | None) -> li
     held, wanted = (status.get("capacity") or {}).get("storage"), requested(claim)
     if status.get("phase") != "Bound" or volume is None or held in (None, wanted):
         return []
-    if meta.annotations(volume).get(PROVISIONED_BY) != NAME:
+    if not is_ours(volume):
         return []
     if not (storage_class or {}).get("allowVolumeExpansion"):
         return []
@@ -145,9 +155,9 @@ def plan_expand(claim: Obj, volume: Obj | None, storage_class: Obj | None) -> li
 
 
 async def run_local_provisioner(context: Context) -> None:
-    """Run until cancelled. Returns at once if no directory is configured."""
-    directory = context.local_volumes
-    if not directory:
+    """Run until cancelled. Returns at once without a provider of volumes."""
+    provider = context.volumes
+    if provider is None:
         return
     queue: WorkQueue[tuple[str, str]] = WorkQueue()
     recorder = context.recorder(NAME)
@@ -164,37 +174,46 @@ async def run_local_provisioner(context: Context) -> None:
         if new is not None:
             queue.add(("volume", name(new)))
 
-    async def reconcile(item: tuple[str, str]) -> None:
-        which, where = item
-        if which == "class":
-            if not any(each["provisioner"] == NAME for each in classes.list()):
-                await _create_once(context, Create(STORAGE_CLASSES, STANDARD))
-            return
-        if which == "volume":
-            volume = volumes.get(where)
-            if volume is not None:
-                path, actions = plan_reclaim(volume, directory)
-                if path:
-                    await in_thread(_remove, Path(directory), Path(path))
-                await carry_out(context.api, recorder, actions)
-            return
-        claim = claims.get(where)
-        if claim is None:
-            return
-        storage_class = classes.get(class_of(claim))
+    async def reclaim(volume: Obj) -> None:
+        due, actions = plan_reclaim(volume, provider.source(name(volume)))
+        if due:
+            await provider.delete(name(volume))
+        await carry_out(context.api, recorder, actions)
+
+    async def provision(claim: Obj) -> None:
+        storage_class, own = classes.get(class_of(claim)), f"pvc-{uid(claim)}"
         bound = volumes.get(claim["spec"].get("volumeName") or "")
         await carry_out(context.api, recorder, plan_expand(claim, bound, storage_class))
-        if volumes.get(f"pvc-{uid(claim)}") is not None:
+        if volumes.get(own) is not None:
             return
         node = nodes.get(meta.annotations(claim).get(SELECTED_NODE, ""))
-        for action in plan_provision(claim, storage_class, node, directory):
+        for action in plan_provision(claim, storage_class, node, provider.source(own)):
             if isinstance(action, Create):
-                made = Path(action.obj["spec"]["hostPath"]["path"])
-                await in_thread(_make, made)
+                await provider.create(own, await _original(context.api, claim))
                 if not await _create_once(context, action):
                     return
             else:
                 await carry_out(context.api, recorder, [action])
+
+    steps = {
+        "claim": (claims, provision, "ProvisioningFailed"),
+        "volume": (volumes, reclaim, "VolumeFailedDelete"),
+    }
+
+    async def reconcile(item: tuple[str, str]) -> float | None:
+        which, where = item
+        if which == "class":
+            if not any(each["provisioner"] == NAME for each in classes.list()):
+                await _create_once(context, Create(STORAGE_CLASSES, STANDARD))
+            return None
+        informer, step, failure = steps[which]
+        if obj := informer.get(where):
+            try:
+                await step(obj)
+            except (OSError, BadSource) as error:
+                recorder.event(obj, "Warning", failure, str(error))
+                return RETRY_SECONDS
+        return None
 
     for informer in (claims, volumes, classes, nodes):
         await informer.wait_synced()
@@ -215,14 +234,24 @@ async def _create_once(context: Context, action: Create) -> bool:
     return True
 
 
-def _make(path: Path) -> None:
-    """Create a directory that all users can write to, as most containers do not run as root."""
-    path.mkdir(parents=True, exist_ok=True)
-    path.chmod(0o777)
-
-
-def _remove(root: Path, path: Path) -> None:
-    """Remove a directory directly below `root`, without following links."""
-    assert path.parent == root, f"{path} is not below {root}"
-    if path.is_dir() and not path.is_symlink():
-        shutil.rmtree(path)
+async def _original(api: Api, claim: Obj) -> str:
+    """The provider's volume that a claim wants a copy of; "" if none. Raises BadSource."""
+    data = claim["spec"].get("dataSourceRef")
+    if not data:
+        return ""
+    key, what = meta.make_key(namespace(claim), data["name"]), f'{data["kind"]} "{data["name"]}"'
+    if data["kind"] == SNAPSHOTS.kind:
+        snapshot = await find(api, SNAPSHOTS, key)
+        content = snapshot and await content_of(api, snapshot)
+        status = (content or {}).get("status") or {}
+        if not status.get("readyToUse") or not status.get("snapshotHandle"):
+            raise BadSource(f"{what} is not a ready snapshot of {NAME}")
+        original, size = status["snapshotHandle"], str(status.get("restoreSize", 0))
+    else:
+        volume = await volume_of(api, key)
+        if volume is None or not is_ours(volume):
+            raise BadSource(f"{what} is not bound to a volume of {NAME}")
+        original, size = name(volume), volume["spec"]["capacity"]["storage"]
+    if quantity.parse(requested(claim)) < quantity.parse(size):
+        raise BadSource(f"requested size {requested(claim)} is less than the size {size} of {what}")
+    return str(original)
