@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from ssl import SSLContext
 from typing import Any
-from urllib.parse import urlencode
+from urllib.parse import quote, urlencode
 
 import orjson
 import trio
@@ -21,7 +21,7 @@ from attrs import frozen
 from k8slite.api.claims import CLAIM_HEADER, Claim
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj, name, namespace
-from k8slite.api.status import ApiError, from_status
+from k8slite.api.status import ApiError, from_status, not_found
 from k8slite.client.api import ObjList
 from k8slite.client.dialler import Dialler
 from k8slite.client.errors import UnknownOutcome, Unreachable
@@ -107,7 +107,7 @@ class Client:
         subresource: str = "",
         resource_version: str | None = None,
     ) -> Obj:
-        path = kind.path(namespace, name, subresource)
+        path = _path(kind, namespace, name, subresource)
         return await self._objects("GET", with_query(path, {"resourceVersion": resource_version}))
 
     async def list(
@@ -130,7 +130,7 @@ class Client:
             "resourceVersion": resource_version,
             **(query or {}),
         }
-        page = await self._objects("GET", with_query(kind.path(namespace), parameters))
+        page = await self._objects("GET", with_query(_path(kind, namespace), parameters))
         items = page.get("items") or []
         for item in items:  # list items have no kind and apiVersion
             item.setdefault("apiVersion", kind.api_version)
@@ -148,11 +148,11 @@ class Client:
         subresource: str = "",
     ) -> Obj:
         where = namespace or obj.get("metadata", {}).get("namespace")
-        path = kind.path(where, name, subresource)
+        path = _path(kind, where, name, subresource)
         return await self._objects("POST", path, obj)
 
     async def update(self, kind: Kind, obj: Obj, *, subresource: str = "") -> Obj:
-        path = kind.path(namespace(obj), name(obj), subresource)
+        path = _path(kind, namespace(obj), name(obj), subresource)
         return await self._objects("PUT", path, obj)
 
     async def patch(
@@ -165,7 +165,7 @@ class Client:
         type: str = "merge",  # noqa: A002 - the API's own word
         subresource: str = "",
     ) -> Obj:
-        path = kind.path(namespace, name, subresource)
+        path = _path(kind, namespace, name, subresource)
         return await self._objects("PATCH", path, patch, content_type=PATCH_TYPES[type])
 
     async def delete(
@@ -180,7 +180,7 @@ class Client:
         resource_version: str | None = None,
     ) -> Obj:
         options = _delete_options(grace_period_seconds, propagation, uid, resource_version)
-        return await self._objects("DELETE", kind.path(namespace, name), options)
+        return await self._objects("DELETE", _path(kind, namespace, name), options)
 
     async def delete_collection(
         self,
@@ -192,7 +192,9 @@ class Client:
         grace_period_seconds: int | None = None,
         propagation: str | None = None,
     ) -> Obj:
-        path = with_query(kind.path(namespace), {"labelSelector": labels, "fieldSelector": fields})
+        path = with_query(
+            _path(kind, namespace), {"labelSelector": labels, "fieldSelector": fields}
+        )
         options = _delete_options(grace_period_seconds, propagation, None, None)
         return await self._objects("DELETE", path, options)
 
@@ -216,7 +218,7 @@ class Client:
             "allowWatchBookmarks": bookmarks,
             "timeoutSeconds": timeout_seconds,
         }
-        path = with_query(kind.path(namespace), query)
+        path = with_query(_path(kind, namespace), query)
         async with self.stream(
             "GET", path, silence_seconds_max=self._config.silence_seconds
         ) as stream:
@@ -393,6 +395,17 @@ def error_of(response: Response) -> ApiError:
             "code": response.status,
         }
     return from_status(status)
+
+
+def _path(kind: Kind, space: str | None, own: str = "", subresource: str = "") -> str:
+    """The encoded path. Names may be any text, as they come from references in users' objects.
+
+    Raises ApiError 404 for names that no object can have, which would lead to another path.
+    """
+    space = space or ""
+    if any("/" in part or part in (".", "..") for part in (space, own)):
+        raise not_found(kind, own)
+    return kind.path(quote(space, ":"), quote(own, ":"), subresource)
 
 
 def with_query(path: str, query: Mapping[str, str | int | bool | None]) -> str:

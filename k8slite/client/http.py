@@ -6,9 +6,11 @@ a time. It never retries, and does not interpret bodies.
 
 from __future__ import annotations
 
+import re
 from collections import deque
 from collections.abc import Sequence
 from typing import NamedTuple
+from urllib.parse import quote
 
 import httptools
 import trio
@@ -21,10 +23,12 @@ __all__ = [
     "Response",
     "ResponseHead",
     "encode_request",
+    "request_line",
     "response_parser",
 ]
 
 RECEIVE_BYTES = 64 * 1024
+UNPRINTABLE = re.compile(r"[^!-~]+")
 STREAM_ERRORS = (trio.BrokenResourceError, trio.ClosedResourceError, OSError)
 
 
@@ -51,6 +55,11 @@ class Response(NamedTuple):
     body: bytes
 
 
+def request_line(method: str, target: str) -> str:
+    """The first line of a request. Characters that it must not contain are percent-encoded."""
+    return f"{method} {UNPRINTABLE.sub(lambda found: quote(found[0]), target)} HTTP/1.1"
+
+
 def encode_request(
     method: str,
     target: str,
@@ -58,12 +67,16 @@ def encode_request(
     headers: Sequence[tuple[str, str]],
     body: bytes | None,
 ) -> bytes:
-    """Encode a request. `target`: the path with its query, percent-encoded."""
-    lines = [f"{method} {target} HTTP/1.1", f"Host: {host}"]
+    """Encode a request. `target`: the path with its query, percent-encoded.
+
+    Whatever the arguments contain, the result is one request with these headers.
+    """
+    lines = [request_line(method, target), f"Host: {host}"]
     lines += [f"{name}: {value}" for name, value in headers]
     if body is not None:
         lines.append(f"Content-Length: {len(body)}")
-    head = "\r\n".join(lines).encode("latin-1") + b"\r\n\r\n"
+    unbroken = [line.replace("\r", " ").replace("\n", " ") for line in lines]
+    head = "\r\n".join(unbroken).encode() + b"\r\n\r\n"
     return head + body if body else head
 
 

@@ -14,7 +14,7 @@ import trio
 
 from k8slite.api.status import ApiError
 from k8slite.apiserver.call import Call
-from k8slite.client.http import response_parser
+from k8slite.client.http import request_line, response_parser
 from k8slite.streaming.bytes import BROKEN, ByteStream, why
 from raftkv.host import Address
 
@@ -68,8 +68,8 @@ class Backend:
         self, method: str, target: str, headers: Iterable[Header], body: bytes = b""
     ) -> None:
         """Send the request and read the response's head. Raises BROKEN's errors."""
-        lines = [f"{method} {target} HTTP/1.1".encode("latin-1")]
-        lines += [b"%b: %b" % header for header in headers]
+        lines = [request_line(method, target).encode()]
+        lines += [b" ".join((b"%b: %b" % header).splitlines()) for header in headers]
         await self._stream.send_all(b"\r\n".join([*lines, b"", b""]) + body)
         while not self._has_head:
             if not await self.read():

@@ -56,7 +56,10 @@ async def http_get(host: Host, action: Obj, address: str, port: int, seconds: fl
             answer, location = await _ask(host, url, name, [*headers.values()])
             if answer.status not in REDIRECTS or not location:
                 return answer
-            target = urljoin(url, location)
+            try:
+                target = urljoin(url, location)
+            except ValueError:
+                raise NoAnswer(f'Get "{url}": failed to parse Location header') from None
             if urlsplit(target).hostname != urlsplit(url).hostname:
                 return answer
             if urlsplit(location).scheme:
@@ -72,8 +75,8 @@ async def _ask(
     host: Host, url: str, name: str, headers: list[tuple[str, str]]
 ) -> tuple[Answer, str]:
     """A single request; returns the response and the redirect's URL."""
-    parts = urlsplit(url)
     try:
+        parts = urlsplit(url)
         where = Address(parts.hostname or "", parts.port or PORTS[parts.scheme])
     except (KeyError, ValueError):
         raise NoAnswer(f'Get "{url}": unsupported URL') from None

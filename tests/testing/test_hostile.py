@@ -1,0 +1,28 @@
+"""Objects that the API server accepts must not harm the components that read them."""
+
+from __future__ import annotations
+
+import trio
+
+from k8slite.api.kinds import CONFIG_MAPS
+from k8slite.api.meta import name
+from k8slite.testing import SimCluster, run_cluster
+
+
+def test_a_name_cannot_add_a_request_of_the_garbage_collector() -> None:
+    """It looks up owners with an administrator's rights, and nothing validates their names."""
+    smuggled = "x HTTP/1.1\r\nHost: x\r\n\r\nDELETE /api/v1/namespaces/kube-system/configmaps/prey"
+
+    async def scenario(cluster: SimCluster) -> None:
+        api = cluster.client()
+        await api.create(CONFIG_MAPS, {"metadata": {"name": "prey", "namespace": "kube-system"}})
+        for number, owner in enumerate((smuggled, "x/proxy", "..", "?watch=1", "名")):
+            owners = [{"apiVersion": "v1", "kind": "Service", "name": owner, "uid": f"u{number}"}]
+            metadata = {"name": f"bait-{number}", "namespace": "default", "ownerReferences": owners}
+            await api.create(CONFIG_MAPS, {"metadata": metadata})
+            await trio.sleep(5)
+            left = [name(each) for each in (await api.list(CONFIG_MAPS)).items]
+            assert "prey" in left
+            assert metadata["name"] not in left, "its owner does not exist"
+
+    run_cluster(1, scenario)
