@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import random
 import socket
@@ -49,6 +50,8 @@ class TcpNet:
     async def open_stream(self, address: Address) -> trio.abc.Stream:
         try:
             return await trio.open_tcp_stream(address.host, address.port)
+        except ValueError:  # not a possible name, such as "a..b"
+            raise OSError(errno.EINVAL, "no such host") from None
         except OSError as error:
             cause = error.__cause__  # trio's own error says only that all attempts have failed
             if isinstance(cause, BaseExceptionGroup):

@@ -128,6 +128,8 @@ _CONTAINERS = (dict, list)
 
 
 ZERO_TIME = -62135596800.0
+LAST_TIME = 253402300799.0
+"""The end of the year 9999. A grace period or a timeout may reach beyond it."""
 
 
 def format_time(epoch: float) -> str:
@@ -138,7 +140,7 @@ def format_time(epoch: float) -> str:
 @lru_cache(maxsize=256)
 def _format_seconds(epoch: int) -> str:
     """Cached, since the same few times are formatted again and again."""
-    return datetime.fromtimestamp(epoch, UTC).isoformat()[:19] + "Z"
+    return datetime.fromtimestamp(max(ZERO_TIME, min(epoch, LAST_TIME)), UTC).isoformat()[:19] + "Z"
 
 
 def format_micro_time(epoch: float) -> str:

@@ -235,7 +235,7 @@ class Backends:
                 await trio.aclose_forcefully(stream)
             if isinstance(error, trio.TooSlowError):
                 raise BackendError(f"dial tcp {place.address}: i/o timeout") from None
-            if isinstance(error, (*BROKEN, ssl.SSLError)):
+            if isinstance(error, (*BROKEN, ssl.SSLError, ValueError)):  # an impossible name
                 raise BackendError(f"dial tcp {place.address}: {why(error)}") from None
             raise
 

@@ -65,7 +65,8 @@ EVICTION_GRACE_SECONDS = 1.0
 """The grace period after a hard eviction threshold was reached."""
 DEADLINE = "Pod was active on the node longer than the specified deadline"
 ENOUGH = 200  # the maximum number of planning rounds without a pause, in case they have no effect
-STEP_ERRORS = (RuntimeFailure, OSError, *REQUEST_ERRORS)
+STEP_ERRORS = (RuntimeFailure, OSError, ValueError, *REQUEST_ERRORS)
+"""Python raises ValueError instead of OSError for a path or argument with a zero byte."""
 
 
 @attrs.frozen

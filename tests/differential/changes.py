@@ -9,8 +9,9 @@ from k8slite.api.meta import Obj, copy
 from k8slite.api.schema import Field, Type
 
 Path = tuple[str | int, ...]
+Values = dict[str, tuple[Any, ...]]
 
-VALUES: dict[str, tuple[Any, ...]] = {
+VALUES: Values = {
     "s": ("a", "", "Not/valid/ ."),
     "i": (1, 0, -1, 2**31 - 1),
     "l": (1, 0, -1, 2**40),
@@ -28,7 +29,9 @@ SERVERS_OWN = {"apiVersion", "kind", "managedFields", "resourceVersion", "uid"}
 """Left alone at the top of an object and in its metadata."""
 
 
-def changes(type_: Type, base: Obj, seen: set[Field]) -> Iterator[tuple[Path, Any, Obj]]:
+def changes(
+    type_: Type, base: Obj, seen: set[Field], values: Values = VALUES
+) -> Iterator[tuple[Path, Any, Obj]]:
     """(path, value, changed object); the value None removes a field.
 
     Fields in `seen` are skipped and others added, so that pod templates are tried only once.
@@ -42,7 +45,7 @@ def changes(type_: Type, base: Obj, seen: set[Field]) -> Iterator[tuple[Path, An
                 continue
             path = (*above, name)
             present = value_at(obj, path)
-            for value in _values(field, present):
+            for value in _values(field, present, values):
                 yield path, value, with_value(obj, path, value)
             if field.code == "@" and len(field.shape) < 2:
                 filled = present or _wrapped(field.shape, _plausible(field))
@@ -52,11 +55,11 @@ def changes(type_: Type, base: Obj, seen: set[Field]) -> Iterator[tuple[Path, An
     return walk(type_, base, ())
 
 
-def _values(field: Field, present: Any) -> Iterator[Any]:
+def _values(field: Field, present: Any, values: Values) -> Iterator[Any]:
     if present is not None:
         yield None
     plausible = _plausible(field)
-    for value in VALUES.get(field.code) or ([{}, plausible] if plausible else [{}]):
+    for value in values.get(field.code) or ([{}, plausible] if plausible else [{}]):
         yield _wrapped(field.shape, value)
     if field.shape == "[":
         yield (present or [plausible]) * 2

@@ -157,7 +157,8 @@ def latest_due(
     schedule: Schedule, since: float, now: float, zone: tzinfo = UTC
 ) -> tuple[float | None, int]:
     """The last due time in (since, now], and approximately how many there were."""
-    first = schedule.next_after(since, zone)
+    # `since` is from a status, and may be at either end of the calendar.
+    first = schedule.next_after(max(since, 0), zone) if since < now else None
     if first is None or first > now:
         return None, 0
     second = schedule.next_after(first, zone)

@@ -47,6 +47,8 @@ async def run_command(how: Exec) -> ExecResult:
         )
     except OSError as error:
         raise RuntimeFailure(f'exec: "{how.argv[0]}": {error.strerror}') from None
+    except ValueError as error:  # a zero byte
+        raise RuntimeFailure(f"exec: invalid argument: {error}") from None
     output = {"stdout": bytearray(), "stderr": bytearray()}
 
     async def collect(stream: trio.abc.ReceiveStream | None, into: bytearray) -> None:

@@ -138,6 +138,8 @@ async def _open_process(
         )
     except OSError as error:
         raise RuntimeFailure(f'exec: "{how.argv[0]}": {error.strerror}') from None
+    except ValueError as error:  # a zero byte
+        raise RuntimeFailure(f"exec: invalid argument: {error}") from None
     try:
         yield process
     finally:
