@@ -123,7 +123,7 @@ def _plainly(entry: ServicePort) -> ServicePort:
         return entry
     ends = entry.endpoints, entry.local_endpoints
     endpoints, local = (
-        tuple(attrs.evolve(each, ip=_plain(each.ip)) for each in those) for those in ends
+        tuple(each._replace(ip=_plain(each.ip)) for each in those) for those in ends
     )
     return attrs.evolve(
         entry,

@@ -18,6 +18,7 @@ from __future__ import annotations
 import base64
 import hashlib
 from collections.abc import Collection, Iterable, Sequence
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 from k8slite.proxy.table import IPV4, Endpoint, Key, ServicePort, Table
@@ -32,6 +33,11 @@ Chains = dict[Name, tuple[str, ...]]
 MARK: Final = "0x4000"
 CANARY: Final = "KUBE-PROXY-CANARY"
 LARGE_ENDPOINTS: Final = 1000
+"""With more endpoints, their rules have no comments, like in kube-proxy."""
+HUGE_ENDPOINTS: Final = 10_000
+"""With more, endpoints have a chain only if they need one. Whenever a rule is added, the kernel
+checks all chains, which takes 3 microseconds for each.
+"""
 CHAINS_AT_ONCE: Final = 1000
 NODE_PORTS_NOTE: Final = (
     '"kubernetes service nodeports; NOTE: this must be the last rule in this chain"'
@@ -69,6 +75,13 @@ JUMPS: Final[tuple[tuple[str, str, str], ...]] = (
 """(table, built-in chain, rule): the jumps into our chains, inserted at the top."""
 
 
+class _Style(NamedTuple):
+    """What the size of the table allows."""
+
+    comments: bool = True
+    all_chains: bool = True
+
+
 class _Shared(NamedTuple):
     """The rules of one port in the chains that all Services share."""
 
@@ -92,8 +105,7 @@ class ChainBuilder:
     so their rules are the same objects as before.
 
     `cluster_cidr`: the pods' range. Packets from other sources to a cluster IP are masqueraded, as
-    the replies must pass this node. With very many endpoints, their rules have no comments, like in
-    kube-proxy.
+    the replies must pass this node.
     """
 
     def __init__(self, cluster_cidr: str, family: str = IPV4) -> None:
@@ -101,17 +113,18 @@ class ChainBuilder:
         self._family = family
         self._parts: dict[Key, _Part] = {}
         self._chains: Chains = {}
-        self._large = False
+        self._style = _Style()
         self.touched: set[Name] = set()
         """Chains that may differ between the last two results."""
 
     def build(self, table: Table) -> Chains:
         family = self._family
         own = {key: entry for key, entry in table.items() if key[2] == family}
-        large = sum([len(entry.endpoints) for entry in own.values()]) > LARGE_ENDPOINTS
+        size = sum([len(entry.endpoints) for entry in own.values()])
+        style = _Style(size <= LARGE_ENDPOINTS, size <= HUGE_ENDPOINTS)
         touched = self.touched = set[Name]()
-        if large != self._large:
-            self._large = large
+        if style != self._style:
+            self._style = style
             touched.update(self._chains)
             self._parts, self._chains = {}, {}
         parts = self._parts
@@ -144,7 +157,7 @@ class ChainBuilder:
 
     def _part(self, entry: ServicePort) -> _Part:
         chains: Chains = {}
-        _service_chains(entry, self._cluster_cidr, chains, not self._large)
+        _service_chains(entry, self._cluster_cidr, chains, self._style)
         shared = _Shared(
             tuple(_portals(entry)),
             tuple(_node_port(entry)),
@@ -189,9 +202,10 @@ def _fixed_chains(parts: Sequence[_Shared]) -> Chains:
     }
 
 
+@lru_cache(maxsize=1024)  # the rules of a port need the same names several times
 def _hash(*parts: str) -> str:
     digest = hashlib.sha256("".join(parts).encode()).digest()
-    return base64.b32encode(digest).decode()[:16]
+    return base64.b32encode(digest[:10]).decode()
 
 
 def _chain(prefix: str, entry: ServicePort) -> str:
@@ -285,7 +299,7 @@ def _external_rejects(entry: ServicePort) -> list[str]:
     return rules
 
 
-def _service_chains(entry: ServicePort, cluster_cidr: str, chains: Chains, comments: bool) -> None:
+def _service_chains(entry: ServicePort, cluster_cidr: str, chains: Chains, style: _Style) -> None:
     """The chains KUBE-SVC (all endpoints), KUBE-SVL (local ones), KUBE-EXT and KUBE-SEP."""
     if not entry.endpoints:
         return
@@ -301,13 +315,13 @@ def _service_chains(entry: ServicePort, cluster_cidr: str, chains: Chains, comme
     used: dict[Endpoint, None] = {}
     if needs_all:
         first = [] if entry.internal_local or not cluster_cidr else [outsiders]
-        chains["nat", _chain("SVC", entry)] = (*first, *_choose(entry, entry.endpoints, comments))
+        chains["nat", _chain("SVC", entry)] = (*first, *_choose(entry, entry.endpoints, style))
         used.update(dict.fromkeys(entry.endpoints))
     if needs_local:
         first = [outsiders] if entry.internal_local and cluster_cidr else []
         chains["nat", _chain("SVL", entry)] = (
             *first,
-            *_choose(entry, entry.local_endpoints, comments),
+            *_choose(entry, entry.local_endpoints, style),
         )
         used.update(dict.fromkeys(entry.local_endpoints))
     if external:
@@ -315,7 +329,23 @@ def _service_chains(entry: ServicePort, cluster_cidr: str, chains: Chains, comme
     if entry.balancer_ips and entry.source_ranges:
         chains["nat", _chain("FW", entry)] = tuple(_firewall_chain(entry))
     for endpoint in used:
-        chains["nat", _endpoint_chain(entry, endpoint)] = _endpoint_rules(entry, endpoint, comments)
+        if _has_chain(entry, endpoint, style):
+            rules = _endpoint_rules(entry, endpoint, style.comments)
+            chains["nat", _endpoint_chain(entry, endpoint)] = rules
+
+
+def _has_chain(entry: ServicePort, endpoint: Endpoint, style: _Style) -> bool:
+    """A chain is needed for affinity, and to masquerade a pod that connects to itself.
+
+    Pods of other nodes arrive here only through KUBE-EXT, which masquerades them anyway, unless the
+    policy is Local.
+    """
+    return (
+        style.all_chains
+        or not endpoint.remote
+        or bool(entry.affinity_seconds)
+        or entry.external_local
+    )
 
 
 def _external_chain(entry: ServicePort, cluster_cidr: str) -> Iterable[str]:
@@ -338,10 +368,11 @@ def _external_chain(entry: ServicePort, cluster_cidr: str) -> Iterable[str]:
         yield f"-j {_chain('SVL', entry)}"
 
 
-def _choose(entry: ServicePort, endpoints: Sequence[Endpoint], comments: bool) -> Iterable[str]:
+def _choose(entry: ServicePort, endpoints: Sequence[Endpoint], style: _Style) -> Iterable[str]:
     """Choose a random endpoint with equal probabilities. With session affinity, the client's
     previous endpoint comes first.
     """
+    comments = style.comments
     if entry.affinity_seconds:
         for endpoint in endpoints:
             chain = _endpoint_chain(entry, endpoint)
@@ -352,10 +383,13 @@ def _choose(entry: ServicePort, endpoints: Sequence[Endpoint], comments: bool) -
             )
     for index, endpoint in enumerate(endpoints):
         comment = _comment(f"{entry.key} -> {endpoint}") + " " if comments else ""
-        chain = _endpoint_chain(entry, endpoint)
         left = len(endpoints) - index
         chance = f"-m statistic --mode random --probability {1 / left:0.10f} " if left > 1 else ""
-        yield f"{comment}{chance}-j {chain}"
+        if _has_chain(entry, endpoint, style):
+            yield f"{comment}{chance}-j {_endpoint_chain(entry, endpoint)}"
+        else:
+            protocol = entry.protocol.lower()
+            yield f"{comment}{chance}-p {protocol} -j DNAT --to-destination {endpoint}"
 
 
 def _endpoint_rules(entry: ServicePort, endpoint: Endpoint, comments: bool) -> tuple[str, ...]:

@@ -60,13 +60,13 @@ def by_family(ranges: str) -> dict[str, str]:
     return {family_of(each): each.strip() for each in ranges.split(",")}
 
 
-@attrs.frozen(order=True)
-class Endpoint:
-    """An endpoint. `local`: whether it is on this node."""
+class Endpoint(NamedTuple):
+    """An endpoint. `local`: it is on this node; `remote`: it is known to be on another."""
 
     ip: str
     port: int
     local: bool = False
+    remote: bool = False
 
     def __str__(self) -> str:
         return f"[{self.ip}]:{self.port}" if ":" in self.ip else f"{self.ip}:{self.port}"
@@ -365,9 +365,12 @@ def _endpoints(
             conditions = endpoint.get("conditions") or {}
             is_ready = conditions.get("ready")
             still_serves = conditions.get("serving") is not False and conditions.get("terminating")
+            node = endpoint.get("nodeName")
             for number in numbers:
                 for ip in endpoint.get("addresses") or ():
-                    found = Endpoint(ip, number, endpoint.get("nodeName") == node_name)
+                    found = Endpoint(
+                        ip, number, node == node_name, bool(node) and node != node_name
+                    )
                     if is_ready is None or is_ready:
                         ready[ip, number] = found, endpoint.get("hints") or {}
                     elif still_serves:

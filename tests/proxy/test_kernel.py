@@ -126,6 +126,18 @@ async def test_a_pod_reaches_itself_through_its_service(lab: Lab, writers: list[
     assert lab.ask(netns("pod-one"), WEB, 80).startswith("one ")
 
 
+@pytest.mark.parametrize("kind", ["iptables"], indirect=True)
+async def test_a_huge_table_has_chains_only_for_local_endpoints(
+    lab: Lab, writers: list[Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("k8slite.proxy.rules.HUGE_ENDPOINTS", 1)
+    await sync(writers, [service(type="NodePort", ports=NODE_PORT)], BOTH)
+    assert lab.run(netns("node-1"), ["iptables-save"]).stdout.count(":KUBE-SEP-") == 1
+    for address, port in ((WEB, 80), (lab.nodes[1].address, 30080)):
+        answers = lab.ask_often(netns("pod-one"), address, port, 24)
+        assert {answer.split()[0] for answer in answers} == {"one", "two"}
+
+
 async def test_no_endpoints_refuses_at_once(lab: Lab, writers: list[Any]) -> None:
     await sync(writers, [service()], [])
     assert lab.ask(netns("pod-client-1"), WEB, 80) == "error 111"

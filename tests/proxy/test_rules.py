@@ -180,7 +180,7 @@ def test_changes_lead_from_any_world_to_any_other(worlds: list[Any], at_once: in
     builder, tables = ChainBuilder(PODS), TableBuilder("node-1")
     made: list[Any] = []
     ends: list[Any] = []
-    with mock.patch("k8slite.proxy.rules.CHAINS_AT_ONCE", at_once):
+    with mock.patch.multiple("k8slite.proxy.rules", CHAINS_AT_ONCE=at_once, HUGE_ENDPOINTS=2):
         for services, slices in worlds:
             new_made, new_ends = world(services, slices)
             made = keep(made, new_made)

@@ -30,7 +30,7 @@ def test_a_service_and_its_endpoints() -> None:
     assert entry.endpoints == (
         Endpoint("10.244.1.1", 8080, True),
         Endpoint("10.244.1.2", 8080, True),
-        Endpoint("10.244.2.2", 8080, False),
+        Endpoint("10.244.2.2", 8080, remote=True),
     )
 
 

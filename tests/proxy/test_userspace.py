@@ -241,9 +241,9 @@ async def test_who_serves_only_outside_moves_ports_that_are_for_root(
 @pytest.mark.skipif(not socket.has_ipv6, reason="the machine has no IPv6")
 async def test_ipv6(writer: UserspaceWriter) -> None:
     """IPv6 has only one loopback address for services."""
-    with socket.create_server(("::1", 0), family=socket.AF_INET6) as held:
-        port = held.getsockname()[1]
-    async with open_echo("::1", b"six") as six:
+    async with open_echo("::1", b"six") as six:  # first, or it could get the same port
+        with socket.create_server(("::1", 0), family=socket.AF_INET6) as held:
+            port = held.getsockname()[1]
         for protocol in ("TCP", "UDP"):
             whole = table(six, port=port, protocol=protocol)
             entries = [attrs.evolve(entry, cluster_ip="::1") for entry in whole.values()]
