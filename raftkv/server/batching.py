@@ -13,13 +13,17 @@ A single client never waits, as only one request is expected.
 
 from __future__ import annotations
 
-__all__ = ["Batching"]
+from math import inf
+
+__all__ = ["Batching", "CommitNews"]
 
 FLIGHT_SECONDS = 0.005
 IDLE_SECONDS = 0.002
 SHARE = 0.8
 """Share of the recently active clients to wait for."""
 ENOUGH = 1024
+NEWS_SECONDS = 0.001
+STEADY_SECONDS = 0.005
 
 
 class Batching:
@@ -48,3 +52,31 @@ class Batching:
         """`count` requests were proposed. The expected number rises at once and falls slowly."""
         self._since = None
         self._expected = max(float(count), (self._expected + count) / 2)
+
+
+class CommitNews:
+    """Decides when to send followers a commit index that no new entry has carried.
+
+    A message for each commit would cost them a third of their time. After a single write it is sent
+    within `NEWS_SECONDS`. While writes follow each other, the next one is awaited for longer.
+    """
+
+    __slots__ = ("_patience", "_since", "deadline")
+
+    def __init__(self) -> None:
+        self._patience = NEWS_SECONDS
+        self._since = -inf
+        self.deadline = inf
+
+    def due(self, now: float) -> bool:
+        """There is news. Returns whether to send it now."""
+        if self.deadline == inf:
+            self._since, self.deadline = now, now + self._patience
+        elif now >= self.deadline:
+            self.deadline = inf
+            return True
+        return False
+
+    def proposed(self, now: float) -> None:
+        self._patience = STEADY_SECONDS if now - self._since < STEADY_SECONDS else NEWS_SECONDS
+        self.deadline = inf

@@ -45,7 +45,7 @@ from raftkv.raft.messages import (
     SnapshotMeta,
 )
 from raftkv.raft.node import RaftNode
-from raftkv.server.batching import Batching
+from raftkv.server.batching import Batching, CommitNews
 from raftkv.server.catch_up import CatchUp
 from raftkv.server.comparing import CHECK, Comparing
 from raftkv.server.entries import entries_of, grows
@@ -64,7 +64,6 @@ __all__ = ["Replica"]
 
 log = logging.getLogger(__name__)
 
-NEWS_SECONDS = 0.001
 LEASE_COMMANDS = frozenset({"lease_grant", "lease_revoke", "lease_checkpoint"})
 NOTICED = LEASE_COMMANDS | {CHECK}
 """Commands whose result is also used by `leasing` or `comparing`."""
@@ -103,7 +102,7 @@ class Replica(ReplyTo):
         self._roster = roster
         self._flusher = flusher
         self._catch_up = CatchUp(node, step_back)
-        self._news_at = inf  # when to send the commit index if no entries have carried it
+        self._news = CommitNews()
         self._publishing: dict[int, None] = {}
         self._send = send
         self._leader_address = leader_address
@@ -144,7 +143,7 @@ class Replica(ReplyTo):
     async def _wait(self) -> None:
         """Wait for work; if proposals are gathering, only until their deadline."""
         inbox = self.inbox
-        deadline = self._news_at
+        deadline = self._news.deadline
         if inbox.proposals:
             deadline = min(deadline, self._batching.deadline)
             inbox.wanted = self._batching.wanted(self.pending.in_flight)
@@ -176,25 +175,15 @@ class Replica(ReplyTo):
             proposals, inbox.proposals = inbox.proposals, []
             self._propose(proposals)
             self._batching.proposed(len(proposals))
-            self._news_at = inf
-        elif node.commit_news_held and not inbox.proposals:
-            self._consider_news()
-        else:
-            self._news_at = inf
+            self._news.proposed(trio.current_time())
+        elif inbox.proposals or not node.commit_news_held:
+            self._news.deadline = inf
+        elif self._news.due(trio.current_time()):
+            node.send_commit()
         if inbox.reads:
             reads, inbox.reads = inbox.reads, []
             self._begin_reads(reads)
         inbox.emptied()
-
-    def _consider_news(self) -> None:
-        """Send the commit index after `NEWS_SECONDS` unless new entries carry it. A separate
-        message for each commit would cost followers a third of their time."""
-        now = trio.current_time()
-        if self._news_at == inf:
-            self._news_at = now + NEWS_SECONDS
-        elif now >= self._news_at:
-            self.node.send_commit()
-            self._news_at = inf
 
     def _enough(self, waiting: int) -> bool:
         """Whether to propose now. A follower does so at once, so that requests are refused."""

@@ -48,6 +48,8 @@ __all__ = ["WatchStreams"]
 log = logging.getLogger(__name__)
 
 WATCHES_PER_SESSION_MAX = 10_000
+FEW_WATCHES = 8
+"""So few get their events at once, in the same write as the replies. An API server has one."""
 RECEIVER_SECONDS = 0.0001
 """The pause after a round, per connection written to: 100 ms for a thousand."""
 PUSH_HEAD = b"\x95\x00"  # an array of 5 whose first item is 0
@@ -148,7 +150,7 @@ class WatchStreams:
     def notify(self, events: Sequence[Event]) -> None:
         """Add new events after applying them. Revisions are complete and in order."""
         self._news += events
-        if self._streams:
+        if len(self._streams) > FEW_WATCHES:
             self._news_came.set()
         else:
             self._tell()

@@ -22,8 +22,6 @@ from bisect import bisect_right
 from collections.abc import Sequence
 from typing import Any, Final
 
-import msgpack
-
 from raftkv.errors import StorageFailed, WrongCluster
 from raftkv.host import Disk, File
 from raftkv.raft.messages import Entry, HardState, Snapshot, SnapshotMeta
@@ -40,6 +38,7 @@ from raftkv.storage.replay import (
     replay,
     segment_name,
 )
+from raftkv.wire.framing import pack
 
 __all__ = ["SEGMENT_BYTES", "Wal"]
 
@@ -222,7 +221,7 @@ class Wal:
         assert self._flight is None, "a log has one writer"
         self._flight = self._pending_state, self._pending, meta
         self._pending_state, self._pending = None, []
-        record, self._chain = encode(msgpack.packb((BATCH, *self._flight)), self._chain)
+        record, self._chain = encode(pack((BATCH, *self._flight)), self._chain)
         try:
             self._file.append(record)
         except OSError as error:
@@ -356,7 +355,7 @@ async def _begin_segment(disk: Disk, state: Recovered, sequence: int, chain: int
         state.last_index,
         state.snapshot_metas,
     ]
-    record, after = encode(msgpack.packb(head), CHAIN_START)
+    record, after = encode(pack(head), CHAIN_START)
     await disk.replace(segment_name(sequence), record)
     state.segments.append(Segment(sequence, state.last_index))
     state.tail = state.tail._replace(offset=len(record), chain=after)

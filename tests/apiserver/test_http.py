@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
@@ -10,6 +11,8 @@ from pathlib import Path
 import pytest
 import trio
 import trio.testing
+from hypothesis import given, settings
+from hypothesis import strategies as st
 from trio.testing import memory_stream_pair
 
 from k8slite.apiserver.http.connection import serve_connection
@@ -218,6 +221,45 @@ def test_the_parser_refuses_endless_pipelines() -> None:
     parser = RequestParser(Peer(None, None), LIMIT)
     with pytest.raises(BadRequest):
         parser.feed(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n" * 100)
+
+
+PIECES = st.tuples(
+    st.sampled_from(
+        [b"GET /a", b"GET /b?c=%20", b"GET /%41", b"GET /?", b"GET //a#b", b"PUT /a", b""]
+    ),
+    st.sampled_from(
+        [
+            b" HTTP/1.1\r\nA: 1\r\na: 2\r\n\r\n",
+            b" HTTP/1.1\r\nAuthorization: other\r\n\r\n",
+            b" HTTP/1.1\r\nConnection: close\r\n\r\n",
+            b" HTTP/1.1\r\nContent-Length: 1\r\n\r\nx",
+            b" HTTP/1.1\r\nContent-Length: 40\r\n\r\n",
+            b" HTTP/1.1\r\n\r\nGET /c HTTP/1.1\r\n\r\n",
+            b" HTTP/1.1\r\n\r\nGET /d",
+        ]
+    ),
+).map(b"".join)
+
+
+@settings(max_examples=500)
+@given(st.lists(PIECES, max_size=4))
+def test_remembered_headers_change_nothing(pieces: list[bytes]) -> None:
+    """The twin gets each piece in two parts, so it never recognises one."""
+
+    def parsed(cut: int) -> list[object]:
+        parser, found = RequestParser(Peer(None, None), LIMIT), list[object]()
+        with contextlib.suppress(BadRequest):
+            for piece in pieces * 2:
+                parser.feed(piece[:cut])
+                parser.feed(piece[cut:])
+                found += [
+                    (r.method, r.path, r.query_string, r.headers, r.repeated, r.body)
+                    for r in parser.ready
+                ]
+                parser.ready.clear()
+        return found
+
+    assert parsed(0) == parsed(1)
 
 
 async def ended(stream: trio.abc.Stream) -> float:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftkv.server.batching import ENOUGH, FLIGHT_SECONDS, IDLE_SECONDS, Batching
+from raftkv.server.batching import ENOUGH, FLIGHT_SECONDS, IDLE_SECONDS, Batching, CommitNews
 
 
 def test_a_lone_client_never_waits() -> None:
@@ -43,3 +43,12 @@ def test_expectations_sink_when_the_crowd_has_gone() -> None:
         assert batching.enough(1, False, now)
         batching.proposed(1)
     assert waits < 10
+
+
+def test_commit_news_waits_longer_only_while_writes_follow_each_other() -> None:
+    news = CommitNews()
+    assert [news.due(now) for now in (1.0, 1.0011)] == [False, True]
+    news.proposed(1.002)
+    assert [news.due(now) for now in (1.003, 1.007, 1.0081)] == [False, False, True]
+    news.proposed(2.0)
+    assert [news.due(now) for now in (2.001, 2.0021)] == [False, True]

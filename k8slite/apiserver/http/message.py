@@ -94,7 +94,7 @@ class Request:
         method: str,
         path: str,
         query_string: str,
-        headers: dict[bytes, bytes],
+        headers: Mapping[bytes, bytes],
         body: bytes,
         peer: Peer,
         repeated: Mapping[bytes, list[bytes]] = _NONE,

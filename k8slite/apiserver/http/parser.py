@@ -6,6 +6,7 @@ size of head and body, and thereby the memory that a client can use.
 
 from __future__ import annotations
 
+import re
 from collections import deque
 from urllib.parse import unquote
 
@@ -17,7 +18,9 @@ __all__ = ["HEAD_BYTES_MAX", "BadRequest", "RequestParser"]
 
 HEAD_BYTES_MAX = 256 * 1024
 PIPELINE_MAX = 64
+TARGET_BYTES_MAX = 2048  # of a plain GET
 TOO_LARGE = "431 Request Header Fields Too Large"
+PLAIN_GET = re.compile(rb"GET (/[\w/.:-]*)(?:\?([\w%&+,.=-]*))?(?= )")
 
 
 class BadRequest(Exception):
@@ -53,9 +56,41 @@ class RequestParser:
         self._head_bytes = 0
         self._unfinished_bytes = 0
         self._problem: BadRequest | None = None
+        self._known: tuple[bytes, Request] | None = None
+        """The last GET that arrived in one piece, and its bytes after the target."""
 
     def feed(self, data: bytes | bytearray) -> None:
         """Parse data of the connection. After BadRequest the parser cannot be used any more."""
+        plain = (
+            None
+            if self.begun or self.ready or not self.keep_alive
+            else PLAIN_GET.match(data, 0, TARGET_BYTES_MAX)
+        )
+        if plain is None:
+            self._parse(data)
+            return
+        # Clients send the same headers again and again, and parsing takes a call for each.
+        rest = bytes(data[plain.end() :])
+        if self._known is not None and self._known[0] == rest:
+            path, query = plain.groups(b"")
+            known = self._known[1]
+            self.ready.append(
+                Request(
+                    "GET",
+                    path.decode(),
+                    query.decode(),
+                    known.headers,
+                    b"",
+                    self._peer,
+                    known.repeated,
+                )
+            )
+            return
+        self._parse(data)
+        if len(self.ready) == 1 and not (self.begun or self._body) and self.upgraded is None:
+            self._known = rest, self.ready[0]
+
+    def _parse(self, data: bytes | bytearray) -> None:
         # httptools collects a header line without any callback, however long it gets.
         self._unfinished_bytes += len(data)
         try:

@@ -16,6 +16,11 @@ TOLD_PER_LOOK = 4
 """How many watchers are served between checks of the elapsed time."""
 TURN_SECONDS_MIN = 0.3e-3
 TURN_SECONDS_MAX = 0.05
+REQUEST_SECONDS = 1e-3
+"""The time of a single request does not lengthen the next turn, which would delay its response."""
+TASKS_PER_REQUEST = 4
+IDLE_SECONDS = 50e-6
+"""If other tasks return sooner, they had nothing to do."""
 
 
 class Told(Protocol):
@@ -61,6 +66,16 @@ class Waker:
                     continue
                 ended = now()
                 if ended - begun >= turn:
-                    await trio.lowlevel.checkpoint()
+                    await _give_way()
                     begun = now()
-                    turn = min(max(TURN_SECONDS_MIN, begun - ended), TURN_SECONDS_MAX)
+                    owed = begun - ended - REQUEST_SECONDS
+                    turn = min(max(TURN_SECONDS_MIN, owed), TURN_SECONDS_MAX)
+
+
+async def _give_way() -> None:
+    """Let a request that has arrived pass through all its tasks, up to its wait for the store."""
+    for _ in range(TASKS_PER_REQUEST):
+        begun = trio.current_time()
+        await trio.lowlevel.checkpoint()
+        if trio.current_time() - begun < IDLE_SECONDS:
+            return
