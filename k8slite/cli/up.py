@@ -95,7 +95,8 @@ def _new_spec(arguments: argparse.Namespace, directory: Path) -> ClusterSpec:
             why = "cannot be read" if path.exists() else "does not exist"
             raise CommandFailed(f"{flag_of(setting)} {path}: the file {why}")
     _check_components(arguments)
-    runtime, _, endpoint = (arguments.runtime or "auto").partition("=")
+    default = "fake" if arguments.api_only else "auto"  # needs no network
+    runtime, _, endpoint = (arguments.runtime or default).partition("=")
     try:
         choice = choose(runtime, arguments.proxy or "auto", directory)
     except CannotHave as error:
@@ -106,7 +107,8 @@ def _new_spec(arguments: argparse.Namespace, directory: Path) -> ClusterSpec:
     spec = ClusterSpec(
         name=arguments.name,
         control_planes=_or(arguments.control_planes, 1 if store == "memory" else 3),
-        nodes=_or(arguments.nodes, 2),
+        nodes=_or(arguments.nodes, 0 if arguments.api_only else 2),
+        api_only=bool(arguments.api_only),
         zones=_or(arguments.zones, 1),
         runtime=choice.runtime,
         runtime_endpoint=endpoint,
@@ -222,6 +224,7 @@ def _check_same(arguments: argparse.Namespace, spec: ClusterSpec, place: Place) 
     wanted = {
         "--control-planes": (arguments.control_planes, spec.control_planes),
         "--nodes": (arguments.nodes, spec.nodes),
+        "--api-only": (arguments.api_only, spec.api_only),
         "--zones": (arguments.zones, spec.zones),
         "--runtime": (_unless_auto(arguments.runtime), spec.runtime_flag),
         "--proxy": (_unless_auto(arguments.proxy), spec.proxy),
@@ -327,8 +330,11 @@ def _print_ready(
         warning = colour("warning", "yellow", sys.stderr)
         _tell(f"{warning}: {notice}; the cluster works without it")
     what = f"{several(spec.control_planes, 'control plane')}, {several(spec.nodes, 'node')}"
+    what += f", {spec.runtime} pods, {spec.proxy} proxy"
+    if spec.api_only:
+        what = f"{several(spec.control_planes, 'API server')} without controllers"
     done = colour(f"Cluster {name!r} is ready", "green")
-    print(f"{done} after {seconds:.2f} s: {what}, {spec.runtime} pods, {spec.proxy} proxy.")
+    print(f"{done} after {seconds:.2f} s: {what}.")
     print(f"export KUBECONFIG={shlex.quote(str(layout.kubeconfig))}", flush=True)
 
 

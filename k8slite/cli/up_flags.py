@@ -59,6 +59,12 @@ def _add_size(group: argparse._ArgumentGroup) -> None:
         const=True,
         help="short leases and timeouts, so that failures are noticed after seconds, not minutes",
     )
+    add(
+        "--api-only",
+        action="store_const",
+        const=True,
+        help="only the store and API servers, like envtest: no controllers, scheduler or nodes",
+    )
 
 
 def _add_nodes(group: argparse._ArgumentGroup) -> None:

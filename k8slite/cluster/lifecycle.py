@@ -140,6 +140,9 @@ class Start:
         step(f"control plane: {_several(spec.control_planes, 'apiserver')}")
         supervisor.start("apiserver")
         await supervisor.wait_first("apiserver")
+        if spec.api_only:
+            await supervisor.wait_settled(*ROLES)
+            return
         supervisor.start("controller-manager", "scheduler", *NODE_ROLES)
         step(f"controllers, scheduler and {_several(spec.nodes, 'node')}")
         arguments = {"root": str(layout.root), "spec": spec.to_json(), "place": place.to_json()}

@@ -127,6 +127,8 @@ class ClusterSpec:
     etcd_prefix: str = "/registry"
     etcd_compaction_interval: str = "5m"
     fast: bool = False
+    api_only: bool = False
+    """Whether it has only a store and API servers, so that nothing but clients changes objects."""
     port: int = 0
     """The API servers' port on loopback; 0: chosen when the cluster is created."""
     token_auth_file: str = ""
@@ -163,6 +165,8 @@ class ClusterSpec:
         _at_most(self.control_planes, 1, CONTROL_PLANES_MAX, "--control-planes")
         most = FAKE_NODES_MAX if self.runtime == "fake" else NODES_MAX
         _at_most(self.nodes, 0, most, "--nodes")
+        if self.api_only and self.nodes:
+            raise InvalidSpec(f"--nodes {self.nodes}: with --api-only there are none")
         if self.fast and self.nodes > FAST_NODES_MAX:
             raise InvalidSpec(
                 f"--nodes {self.nodes}: with --fast at most {FAST_NODES_MAX}, since renewing their "
@@ -273,10 +277,10 @@ def components(spec: ClusterSpec) -> list[Component]:
     counts = {
         "raftkv": spec.raft_members,
         "apiserver": spec.control_planes,
-        "controller-manager": spec.control_planes,
+        "controller-manager": 0 if spec.api_only else spec.control_planes,
         "kubelet": 0 if spec.has_fleet else spec.nodes,
         "fleet": 1 if spec.has_fleet else 0,
-        "scheduler": spec.control_planes,
+        "scheduler": 0 if spec.api_only else spec.control_planes,
         "proxy": 0 if spec.proxy == "none" or spec.has_fleet else spec.nodes,
     }
     return [

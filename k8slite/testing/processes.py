@@ -122,6 +122,7 @@ def open_processes(
     runtime: str = "auto",
     proxy: str = "auto",
     fast: bool = True,
+    api_only: bool = False,
 ) -> Iterator[ProcessCluster]:
     """Start a cluster and wait until it is ready. The options are those of `k8slite up`.
 
@@ -131,13 +132,14 @@ def open_processes(
     name = name or f"test-{os.getpid()}-{next(_numbers)}"
     layout = find(name)
     try:
-        choice = choose(runtime, proxy, layout.root)
+        choice = choose("fake" if api_only else runtime, proxy, layout.root)
     except CannotHave as error:
         raise starting.CannotStart(str(error)) from error
     spec = ClusterSpec(
         name=name,
         control_planes=control_planes,
-        nodes=nodes,
+        nodes=0 if api_only else nodes,
+        api_only=api_only,
         runtime=choice.runtime,
         proxy=choice.proxy,
         user_namespace=choice.user_namespace,

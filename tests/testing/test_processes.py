@@ -28,6 +28,12 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     assert known() == []
 
 
+def test_api_servers_alone() -> None:
+    with open_processes(control_planes=1, api_only=True) as cluster:
+        assert list(cluster.status()["components"]) == ["raftkv-1", "apiserver-1"]
+        assert "created" in cluster.kubectl("create", "deployment", "web", "--image=web")
+
+
 def test_a_cluster_works_is_hurt_and_is_gone() -> None:
     with open_processes(nodes=0, runtime="fake") as cluster:
         cluster.kubectl("create", "configmap", "before", "--from-literal=is=there")
