@@ -192,6 +192,17 @@ def _item(kind: Kind, obj: Obj) -> Obj:
     return {k: v for k, v in obj.items() if k not in ("kind", "apiVersion")}
 
 
+def _check_shape(call: Call, style: str) -> None:
+    """Raises ApiError 406 if the metadata of one object are asked of a list, or vice versa."""
+    is_list = call.info.verb == "list"
+    if call.info.verb in ("get", "list") and is_list != style.endswith("List"):
+        go_type = f"*{call.kind.group.partition('.')[0] or 'core'}.{call.kind.kind}"
+        shape = f"a list ({go_type}List)" if is_list else f"not a list ({go_type})"
+        raise ApiError(
+            406, "NotAcceptable", f"you requested {style}, but the requested object is {shape}"
+        )
+
+
 def negotiate(call: Call) -> Form:
     """The first supported form in the Accept header. Raises ApiError 406."""
     request = call.request
@@ -220,6 +231,7 @@ def negotiate(call: Call) -> Form:
             columns = call.core.kinds.printer_columns(call.kind)
             return Form("table", params["v"], included, columns)
         if style in ("PartialObjectMetadata", "PartialObjectMetadataList"):
+            _check_shape(call, style)
             request.answer_type = media
             return Form("metadata", params["v"], binary=binary)
     raise not_acceptable(

@@ -227,11 +227,9 @@ def decode_continue(text: str) -> tuple[int, str]:
         token = orjson.loads(base64.urlsafe_b64decode(text + "=" * (-len(text) % 4)))
         revision, start = token["rv"], token["start"]
     except (ValueError, KeyError, TypeError, binascii.Error):
-        raise bad_request(
-            "continue key is not valid: encoded continue token is malformed"
-        ) from None
+        revision = start = None
     if type(revision) is not int or not NEWEST <= revision < 2**63 or not isinstance(start, str):
-        raise bad_request("continue key is not valid: encoded continue token is malformed")
+        raise bad_request("invalid continue token: continue key is not valid: it is malformed")
     return revision, start
 
 

@@ -90,13 +90,6 @@ def request_info(request: Request) -> RequestInfo:
         info.namespace = info.name
     if not info.name:
         _collection_verb(info, request)
-    elif (
-        info.verb == "get"
-        and not info.subresource
-        and request.query_string
-        and _wants_watch(request)
-    ):
-        info.verb = "watch"
     return info
 
 

@@ -123,8 +123,9 @@ async def test_an_update_of_one_that_is_gone_makes_no_other(session: Session) ->
         assert (status, answer["reason"]) == (409, "Conflict"), path
         text = "Precondition failed: UID in precondition: another, UID in object meta: "
         body = {"gracePeriodSeconds": 0, "propagationPolicy": "Background"}
-        assert (await session.call("DELETE", path, body))[0] == 200, path
-        if (await session.call("GET", path))[0] == 200:
+        status, deleted = await session.call("DELETE", path, body)
+        assert status == 200, path
+        if deleted["metadata"].get("finalizers") or (await session.call("GET", path))[0] == 200:
             waiting.append(sample.kind.plural)  # still there because of a finalizer
             continue
         status, answer = await session.call("PUT", path, made)
@@ -136,6 +137,7 @@ async def test_an_update_of_one_that_is_gone_makes_no_other(session: Session) ->
         "persistentvolumeclaims",
         "persistentvolumes",
         "volumeattributesclasses",
+        "customresourcedefinitions",
     ]
 
 

@@ -111,7 +111,10 @@ async def test_the_first_type_that_can_be_made(
         while (await session.call("GET", "/apis/x.io/v1/as"))[0] != 200:
             await trio.sleep(0.02)
     for path, expected in ((MAPS, built_in), ("/apis/x.io/v1/as", custom), (f"{MAPS}/b", refusal)):
-        status, _ = await session.call("GET", path, accept=accept)
+        of_list = accept.replace("ObjectMetadata;", "ObjectMetadataList;")
+        status, _ = await session.call(
+            "GET", path, accept=accept if path.endswith("/b") else of_list
+        )
         if expected == 406:
             assert status == 406
         else:

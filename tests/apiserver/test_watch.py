@@ -247,7 +247,7 @@ async def test_pages_are_of_one_revision(server: Apiserver, session: Session) ->
         ),
         ("resourceVersion=odd", 400, "invalid resource version: resourceVersion: Invalid value"),
         ("labelSelector=a%20b%20c", 400, "unable to parse requirement: found 'b'"),
-        ("continue=x", 400, "continue key is not valid"),
+        ("continue=x", 400, "invalid continue token: continue key is not valid"),
     ],
 )
 async def test_what_a_list_may_not_ask(

@@ -87,4 +87,5 @@ def _verbs(base: Obj, collection: str, own: str) -> Iterator[Request]:
     for field in ("metadata.namespace", "spec.unknown"):
         yield Request(field, "GET", f"{collection}?resourceVersion=0&fieldSelector={field}=none")
     yield Request("delete", "DELETE", own)
-    yield Request("finalize", "PATCH", own, {"metadata": {"finalizers": None}}, MEDIA["merge"])
+    if "/customresourcedefinitions/" not in own:  # it would race with the server's own clean-up
+        yield Request("finalize", "PATCH", own, {"metadata": {"finalizers": None}}, MEDIA["merge"])

@@ -148,7 +148,7 @@ def without_owners(o: Obj) -> Obj:
     return {**o, "metadata": metadata}
 
 
-def _empty(kind: Kind, o: Obj) -> Obj:
+def empty_object(kind: Kind, o: Obj) -> Obj:
     """What a Go object contains from the start. Only what `o` adds to that counts as new."""
     type_ = type_of(kind)
     zero = {} if type_ is None else type_.zero()
@@ -175,7 +175,7 @@ def track_update(
     if old is None and subresource != "status":
         _own_all(shape, kind, new, manager, now, subresource)
         return
-    was = without_owners(old) if old is not None else _empty(kind, new)
+    was = without_owners(old) if old is not None else empty_object(kind, new)
     changed = compare(shape, was, without_owners(new))
     taken = (changed.added | changed.modified) - ignored(
         kind, subresource, changed.added | changed.modified
@@ -232,11 +232,11 @@ def _fields_of_new(shape: Shape, kind: Kind, new: Obj, subresource: str) -> Obj:
         metadata[name] = dict.fromkeys(metadata[name], "")  # only the names matter
     rest["metadata"] = metadata
     if type_of(kind) is None:  # the schema of a custom kind may change
-        return fields_of_new(shape, rest, _empty(kind, rest)) or {}
+        return fields_of_new(shape, rest, empty_object(kind, rest)) or {}
     key = _fields_of_objects.key((kind.resource, kind.version, rest))
     known = _fields_of_objects.find(key)
     if known is None:
-        known = orjson.dumps(fields_of_new(shape, rest, _empty(kind, rest)) or {})
+        known = orjson.dumps(fields_of_new(shape, rest, empty_object(kind, rest)) or {})
         _fields_of_objects.keep(key, known)
     found: Obj = orjson.loads(known)
     return found
@@ -323,7 +323,7 @@ def owners_before(shape: Shape, kind: Kind, live: Obj | None) -> Owners:
         return {}
     owners = read_owners(live)
     if not owners:
-        added, modified, _ = compare(shape, _empty(kind, live), without_owners(live))
+        added, modified, _ = compare(shape, empty_object(kind, live), without_owners(live))
         paths = added | modified
         paths -= ignored(kind, "", paths)
         entry = Owner(BEFORE_FIRST_APPLY, UPDATE, kind.api_version, "")

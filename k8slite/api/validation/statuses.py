@@ -21,6 +21,7 @@ from k8slite.api.validation.common import (
     Errors,
     check_all,
     not_negative,
+    one_of,
 )
 from k8slite.api.validation.conditions import validate_conditions
 from k8slite.api.validation.definitions import spec as definitions
@@ -272,11 +273,20 @@ def _common_conditions(o: Obj) -> list[FieldError]:
     return errors
 
 
+def _api_service(new: Obj, _old: Obj) -> list[FieldError]:
+    errors: Errors = []
+    for i, condition in enumerate((new.get("status") or {}).get("conditions") or ()):
+        at = f"status.conditions[{i}].status"
+        one_of(condition.get("status", ""), ("True", "False", "Unknown"), at, errors)
+    return errors
+
+
 STATUS: dict[str, Check] = {
     **{resource: _counting(counts) for resource, counts in _COUNTS.items()},
     "poddisruptionbudgets.policy": _budget,
     "validatingadmissionpolicies.admissionregistration.k8s.io": _policy,
     "resourceclaims.resource.k8s.io": validate_claim_status,
+    "apiservices.apiregistration.k8s.io": _api_service,
     "pods": validate_pod_status,
     "jobs.batch": validate_job_status,
     "nodes": core.validate_node_update,

@@ -6,7 +6,7 @@ from k8slite.api import names
 from k8slite.api.custom.kinds import CustomKind, validate_custom
 from k8slite.api.custom.nested_schemas import normalise_schemas
 from k8slite.api.custom.shape import apply_schema_defaults, prune
-from k8slite.api.meta import Obj
+from k8slite.api.meta import Obj, set_condition
 from k8slite.api.normalise import BadValue, WrongType
 from k8slite.api.status import (
     ApiError,
@@ -103,9 +103,17 @@ class DefinitionStrategy(Strategy):
             raise _cannot_be_handled(call, str(error)) from error
 
     def deletion_finalizers(self, call: Call, obj: Obj) -> tuple[str, ...]:
-        spec = obj["spec"]
-        cache = call.core.mirror.raw_cache(spec["group"], spec["names"]["plural"])
-        return (CLEANUP,) if cache.entries else ()
+        return (CLEANUP,)
+
+    def mark_deleted(self, obj: Obj) -> None:
+        condition = {
+            "type": "Terminating",
+            "status": "True",
+            "reason": "InstanceDeletionPending",
+            "message": "CustomResourceDefinition marked for deletion; "
+            "CustomResource deletion will begin soon",
+        }
+        set_condition(obj.setdefault("status", {}), condition, obj["metadata"]["deletionTimestamp"])
 
 
 def _cannot_be_handled(call: Call, why: str) -> ApiError:

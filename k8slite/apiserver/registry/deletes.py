@@ -196,7 +196,7 @@ async def _attempt(call: Call, entry: Entry, options: DeleteOptions, *, admitted
         if metadata.get("generation"):
             new["metadata"]["generation"] = metadata["generation"] + 1
         strategy.mark_deleted(new)
-    if kind.resource != "namespaces":
+    if kind.resource not in ("namespaces", "customresourcedefinitions.apiextensions.k8s.io"):
         new["metadata"]["deletionGracePeriodSeconds"] = grace
     if finalizers:
         new["metadata"]["finalizers"] = finalizers

@@ -13,7 +13,7 @@ import orjson
 
 from k8slite.api import yaml_codec
 from k8slite.api.apply import track_update
-from k8slite.api.apply.ownership import Elsewhere, is_entry
+from k8slite.api.apply.ownership import Elsewhere, empty_object, is_entry
 from k8slite.api.apply.server_side import apply_in_versions, change_elsewhere
 from k8slite.api.apply.typed import typed_problems
 from k8slite.api.codec import (
@@ -79,6 +79,10 @@ async def track(call: Call, new: Obj, old: Obj | None, subresource: str) -> None
     """
     if old is not None:
         old = _with_owners(old, _take_managed_fields(call, new, old, subresource))
+    elif "managedFields" in new["metadata"]:  # as in objects from a backup
+        empty = empty_object(call.kind, new)
+        if said := _take_managed_fields(call, new, empty, subresource):
+            old = _with_owners(empty, said)
     if not call.core.config.track_field_owners:
         return
     if old is not None and not old["metadata"].get("managedFields"):

@@ -115,7 +115,6 @@ async def create_object(call: Call, obj: Obj, *, applied: bool = False) -> Obj:
     clear_system_fields(kind, obj, call.namespace)
     strategy.defaults(call, obj)
     if not applied:
-        metadata.pop("managedFields", None)
         await track(call, obj, None, "")
     await admit(call, obj, None)
     metadata = obj["metadata"]  # a webhook may have replaced it

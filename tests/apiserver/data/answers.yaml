@@ -114,7 +114,7 @@ options that do not fit:
   - - "GET configmaps?continue=abc"
     - null
     - 400
-    - "continue key is not valid: encoded continue token is malformed"
+    - "invalid continue token: continue key is not valid: it is malformed"
   - ["GET configmaps?labelSelector=a=b=c", null, 400, "found '=', expected: ',' or 'end of string'"]
   - - "GET configmaps?fieldSelector=data=c"
     - null
