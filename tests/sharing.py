@@ -25,6 +25,7 @@ MACHINE: Final = (
     "tests/network/",
     "tests/proxy/",
     "tests/streaming/",
+    "tests/test_virtual_machine.py",
     "tests/testing/test_processes.py",
 )
 """Namespaces, mounts, rules, control groups, processes that are looked for by name."""

@@ -1,8 +1,7 @@
-"""IPVS tests for machines whose kernel lacks it: they run on Debian's kernel in a virtual machine.
+"""Tests of what this machine's kernel may lack: IPVS, SCTP, control groups of version 2, swap.
 
-The machine boots from this machine's files and runs the quickest important tests of
-`test_kernel.py`. To run all of them: `.ci/kernel-vm .venv/bin/python -m pytest -q tests/proxy -k
-ipvs`.
+Debian's kernel boots from this machine's files in a virtual machine, and runs the quickest
+important ones. `docs/testing.md` says how to run all.
 """
 
 from __future__ import annotations
@@ -13,22 +12,21 @@ from pathlib import Path
 
 import pytest
 
-from k8slite.proxy.ipvs import BALANCER
-
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[1]
 PATIENCE_SECONDS = 900
-TESTS = "ipvs and (ipv6 or who_a_pod_sees)"
+FILES = ("tests/proxy/test_kernel.py", "tests/kubelet/test_limits.py")
+TESTS = "(ipvs and (ipv6 or who_a_pod_sees)) or (iptables and sctp) or runc"
 
 
 @pytest.mark.slow
 @pytest.mark.root
 @pytest.mark.tool("qemu-system-x86_64")
 @pytest.mark.tool("apt-get")
-@pytest.mark.skipif(BALANCER.exists(), reason="this kernel has IPVS: test_kernel.py has tried it")
-def test_services_by_ipvs() -> None:
+@pytest.mark.tool("runc")
+def test_on_a_stock_kernel() -> None:
     pytest_there = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--color=no"]
     done = subprocess.run(
-        [ROOT / ".ci/kernel-vm", *pytest_there, "tests/proxy/test_kernel.py", "-k", TESTS],
+        [ROOT / ".ci/kernel-vm", *pytest_there, *FILES, "-k", TESTS],
         cwd=ROOT,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
@@ -37,4 +35,4 @@ def test_services_by_ipvs() -> None:
         check=False,
     )
     assert done.returncode == 0, done.stdout
-    assert "2 passed" in done.stdout, done.stdout
+    assert "7 passed" in done.stdout, done.stdout

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import re
+
 import trio
 
 from k8slite.api.kinds import CONFIG_MAPS
 from k8slite.api.meta import name
 from k8slite.testing import SimCluster, run_cluster
+from tests.hostile.assault import cases, simulate
 
 
 def test_a_name_cannot_add_a_request_of_the_garbage_collector() -> None:
@@ -26,3 +29,9 @@ def test_a_name_cannot_add_a_request_of_the_garbage_collector() -> None:
             assert metadata["name"] not in left, "its owner does not exist"
 
     run_cluster(1, scenario)
+
+
+def test_times_at_the_ends_of_the_calendar() -> None:
+    """A sample of `python -m tests.hostile`."""
+    pattern = r"CronJob\.status\.last|Pod\.spec\.(terminationGrace|activeDeadline)"
+    assert simulate([case for case in cases() if re.match(pattern, case.title)]) >= 8

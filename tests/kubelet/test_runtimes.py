@@ -13,6 +13,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from k8slite.kubelet.cleanup import cleanup, leftovers
 from k8slite.kubelet.network import LoopbackNetwork
+from k8slite.kubelet.probes.prober import probe
 from k8slite.kubelet.runtime.interface import (
     ContainerConfig,
     ContainerNotFound,
@@ -22,6 +23,7 @@ from k8slite.kubelet.runtime.interface import (
     StartFailure,
 )
 from k8slite.kubelet.volumes.volume_files import mounts_below
+from raftkv.os_host import OsHost
 from tests.kubelet.runtime_bench import KINDS, OCI, REAL, Bench, open_bench, opener
 
 
@@ -252,6 +254,22 @@ async def test_cleanup_ends_everything_after_a_crash(kind: str, tmp_path: Path) 
     assert leftovers(tmp_path) == []
     await _gone("54321")
     await trio.to_thread.run_sync(cleanup, tmp_path)  # a second call is no error
+
+
+@pytest.mark.parametrize("kind", REAL[:2])
+async def test_impossible_probes_fail(kind: str, tmp_path: Path) -> None:
+    """The API server accepts them, and Python raises ValueError for them."""
+    async with open_bench(kind, tmp_path) as bench:
+        container = await bench.run(await bench.sandbox(), "sleep", "1000")
+        for handler in (
+            {"exec": {"command": ["echo", "\0"]}},
+            {"tcpSocket": {"host": "a..b", "port": 80}},
+            {"httpGet": {"host": "[", "port": 80}},
+        ):
+            good, *_ = await probe(
+                OsHost(), bench.runtime, {}, container, handler, pod_ip="", timeout=9
+            )
+            assert not good
 
 
 @pytest.mark.parametrize("kind", OCI)
