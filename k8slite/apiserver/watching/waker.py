@@ -74,8 +74,10 @@ class Waker:
 
 async def _give_way() -> None:
     """Let a request that has arrived pass through all its tasks, up to its wait for the store."""
+    begun = now = trio.current_time()
     for _ in range(TASKS_PER_REQUEST):
-        begun = trio.current_time()
+        before = now
         await trio.lowlevel.checkpoint()
-        if trio.current_time() - begun < IDLE_SECONDS:
+        now = trio.current_time()
+        if now - before < IDLE_SECONDS or now - begun > REQUEST_SECONDS:
             return
