@@ -121,7 +121,8 @@ class ChainBuilder:
         family = self._family
         own = {key: entry for key, entry in table.items() if key[2] == family}
         size = sum([len(entry.endpoints) for entry in own.values()])
-        style = _Style(size <= LARGE_ENDPOINTS, size <= HUGE_ENDPOINTS)
+        margin = 0 if self._style.all_chains else HUGE_ENDPOINTS // 10  # each switch takes seconds
+        style = _Style(size <= LARGE_ENDPOINTS, size <= HUGE_ENDPOINTS - margin)
         touched = self.touched = set[Name]()
         if style != self._style:
             self._style = style

@@ -1,4 +1,4 @@
-"""Decides when to propose the waiting requests as one log entry. Pure.
+"""Decides when to propose the waiting requests as one log entry, and to announce commits. Pure.
 
 An entry costs about the same with one command as with a hundred: a turn of every member, two or
 three syncs, a message in each direction. Proposing at once would produce small entries under load,

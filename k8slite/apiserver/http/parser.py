@@ -56,41 +56,29 @@ class RequestParser:
         self._head_bytes = 0
         self._unfinished_bytes = 0
         self._problem: BadRequest | None = None
-        self._known: tuple[bytes, Request] | None = None
-        """The last GET that arrived in one piece, and its bytes after the target."""
+        self._known: tuple[bytes, dict[bytes, bytes], dict[bytes, list[bytes]]] | None = None
+        """Of the last GET that arrived in one piece: the bytes after its target, its headers."""
 
     def feed(self, data: bytes | bytearray) -> None:
         """Parse data of the connection. After BadRequest the parser cannot be used any more."""
-        plain = (
-            None
-            if self.begun or self.ready or not self.keep_alive
-            else PLAIN_GET.match(data, 0, TARGET_BYTES_MAX)
-        )
+        data = bytes(data)
+        between = self.keep_alive and not (self.begun or self.ready)
+        plain = PLAIN_GET.match(data, 0, TARGET_BYTES_MAX) if between else None
         if plain is None:
             self._parse(data)
             return
         # Clients send the same headers again and again, and parsing takes a call for each.
-        rest = bytes(data[plain.end() :])
+        rest = data[plain.end() :]
         if self._known is not None and self._known[0] == rest:
-            path, query = plain.groups(b"")
-            known = self._known[1]
-            self.ready.append(
-                Request(
-                    "GET",
-                    path.decode(),
-                    query.decode(),
-                    known.headers,
-                    b"",
-                    self._peer,
-                    known.repeated,
-                )
-            )
+            path, query = map(bytes.decode, plain.groups(b""))
+            _, headers, repeated = self._known
+            self.ready.append(Request("GET", path, query, headers, b"", self._peer, repeated))
             return
         self._parse(data)
         if len(self.ready) == 1 and not (self.begun or self._body) and self.upgraded is None:
-            self._known = rest, self.ready[0]
+            self._known = rest, self._headers, self._repeated
 
-    def _parse(self, data: bytes | bytearray) -> None:
+    def _parse(self, data: bytes) -> None:
         # httptools collects a header line without any callback, however long it gets.
         self._unfinished_bytes += len(data)
         try:
