@@ -24,6 +24,8 @@ PREFIX: Final = "KUBE-"
 LOCK_SECONDS: Final = 10
 TOOLS: Final = {IPV4: "iptables", IPV6: "ip6tables"}
 TABLES: Final = ("filter", "nat")
+FIRST_CHAINS_AT_ONCE: Final = 100
+"""Until a jump leads into our chains, the kernel checks none, so small transactions are fastest."""
 
 
 class IptablesWriter:
@@ -77,7 +79,10 @@ class _Side:
         written, self.written = self.written, None  # unknown in case this fails
         if written is None:
             there, present = await self._read()
-            texts = changes(there, wanted)
+            if there:
+                texts = changes(there, wanted)
+            else:
+                texts = ["".join(changes({}, wanted, at_once=FIRST_CHAINS_AT_ONCE))]
             jumps = _jumps([jump for jump in JUMPS if jump not in present])
         else:
             texts, jumps = changes(written, wanted, self._builder.touched), ""

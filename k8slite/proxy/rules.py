@@ -406,7 +406,9 @@ def _endpoint_rules(entry: ServicePort, endpoint: Endpoint, comments: bool) -> t
     )
 
 
-def changes(old: Chains, new: Chains, names: Collection[Name] | None = None) -> list[str]:
+def changes(
+    old: Chains, new: Chains, names: Collection[Name] | None = None, at_once: int = CHAINS_AT_ONCE
+) -> list[str]:
     """Inputs for `iptables-restore --noflush` that turn the old chains into the new ones.
 
     `names`: chains that may differ; None: any. Only changed chains are written. Each input is one
@@ -422,13 +424,13 @@ def changes(old: Chains, new: Chains, names: Collection[Name] | None = None) -> 
     texts = []
     for table in ("filter", "nat"):
         own = _callees_first(table, changed)
-        while len(own) > CHAINS_AT_ONCE:
-            texts.append(_transaction(table, new, own[:CHAINS_AT_ONCE], []))
-            own = own[CHAINS_AT_ONCE:]
+        while len(own) > at_once:
+            texts.append(_transaction(table, new, own[:at_once], []))
+            own = own[at_once:]
         last = [chain for where, chain in gone if where == table]
         if own or last:
             texts.append(_transaction(table, new, own, last))
-    if len(changed) <= CHAINS_AT_ONCE:
+    if len(changed) <= at_once:
         texts = ["".join(texts)] if texts else []
     return texts
 

@@ -131,6 +131,7 @@ async def test_a_huge_table_has_chains_only_for_local_endpoints(
     lab: Lab, writers: list[Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("k8slite.proxy.rules.HUGE_ENDPOINTS", 1)
+    monkeypatch.setattr("k8slite.proxy.iptables.FIRST_CHAINS_AT_ONCE", 2)
     await sync(writers, [service(type="NodePort", ports=NODE_PORT)], BOTH)
     assert lab.run(netns("node-1"), ["iptables-save"]).stdout.count(":KUBE-SEP-") == 1
     for address, port in ((WEB, 80), (lab.nodes[1].address, 30080)):

@@ -180,7 +180,7 @@ def test_changes_lead_from_any_world_to_any_other(worlds: list[Any], at_once: in
     builder, tables = ChainBuilder(PODS), TableBuilder("node-1")
     made: list[Any] = []
     ends: list[Any] = []
-    with mock.patch.multiple("k8slite.proxy.rules", CHAINS_AT_ONCE=at_once, HUGE_ENDPOINTS=2):
+    with mock.patch("k8slite.proxy.rules.HUGE_ENDPOINTS", 2):
         for services, slices in worlds:
             new_made, new_ends = world(services, slices)
             made = keep(made, new_made)
@@ -189,7 +189,7 @@ def test_changes_lead_from_any_world_to_any_other(worlds: list[Any], at_once: in
             assert table == build_table(made, ends, "node-1")
             wanted = builder.build(table)
             assert wanted == build_chains(table, PODS)
-            for text in changes(written, wanted, builder.touched):
+            for text in changes(written, wanted, builder.touched, at_once):
                 carry_out(state, text)
             written = wanted
             assert {key: tuple(rules) for key, rules in state.items()} == wanted
