@@ -1,4 +1,4 @@
-"""Carries out the actions of a plan, in order or in waves."""
+"""Carries out the actions of a plan, in order or in waves, and reads objects past the caches."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 
 import trio
 
+from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
 from k8slite.client.api import Api
@@ -13,7 +14,7 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.events import EventRecorder
 from k8slite.controllers.actions import Action, Create, Delete, Note, Patch, Update
 
-__all__ = ["Done", "carry_out", "carry_out_together", "is_about_ending_namespace"]
+__all__ = ["Done", "carry_out", "carry_out_together", "find", "is_about_ending_namespace"]
 
 WAVE_MAX = 16
 NOT_FOUND = 404
@@ -50,6 +51,16 @@ async def carry_out_together(
             raise failures[0]
         start += wave
         wave = min(wave * 2, WAVE_MAX)
+
+
+async def find(api: Api, kind: Kind, namespace: str | None, name: str) -> Obj | None:
+    """The newest state of an object; None if there is none. Raises REQUEST_ERRORS."""
+    try:
+        return await api.get(kind, name, namespace or None) if name else None
+    except ApiError as error:
+        if error.code != NOT_FOUND:
+            raise
+        return None
 
 
 def is_about_ending_namespace(error: ApiError) -> bool:

@@ -12,11 +12,10 @@ from collections.abc import Iterable
 from k8slite.api import meta
 from k8slite.api.kinds import CONFIG_MAPS, PODS, SECRETS, SERVICE_ACCOUNTS
 from k8slite.api.meta import Obj, format_time, labels, make_key, name, namespace, parse_time, uid
-from k8slite.api.status import ApiError
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, delete, patch_metadata
 from k8slite.controllers.context import Context
-from k8slite.controllers.execute import carry_out
+from k8slite.controllers.execute import carry_out, find
 
 __all__ = ["plan", "run_legacy_token_cleaner"]
 
@@ -25,7 +24,6 @@ ACCOUNT, ACCOUNT_UID = "kubernetes.io/service-account.name", "kubernetes.io/serv
 LAST_USED = "kubernetes.io/legacy-token-last-used"
 INVALID_SINCE = "kubernetes.io/legacy-token-invalid-since"
 TRACKING = "kube-apiserver-legacy-service-account-token-tracking"
-NOT_FOUND = 404
 
 
 def day_of(text: str | None) -> float | None:
@@ -90,11 +88,8 @@ async def run_legacy_token_cleaner(context: Context) -> None:
 
     async def tracked_since() -> float | None:
         """Since when API servers record the use of tokens; None: they do not."""
-        try:
-            tracking = await context.api.get(CONFIG_MAPS, TRACKING, "kube-system")
-        except ApiError as error:
-            if error.code != NOT_FOUND:
-                raise
+        tracking = await find(context.api, CONFIG_MAPS, "kube-system", TRACKING)
+        if tracking is None:
             return None
         return day_of((tracking.get("data") or {}).get("since"))
 

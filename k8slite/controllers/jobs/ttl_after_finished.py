@@ -4,15 +4,12 @@ from __future__ import annotations
 
 from k8slite.api.kinds import JOBS
 from k8slite.api.meta import Obj, deleting, get_condition, name, namespace, parse_time, uid
-from k8slite.api.status import ApiError
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import delete
 from k8slite.controllers.context import Context, enqueue_to
-from k8slite.controllers.execute import carry_out
+from k8slite.controllers.execute import carry_out, find
 
 __all__ = ["expires_in", "run_ttl_after_finished_controller"]
-
-NOT_FOUND = 404
 
 
 def expires_in(job: Obj, now: float) -> float | None:
@@ -40,7 +37,7 @@ async def run_ttl_after_finished_controller(context: Context) -> None:
         if job is None or left is None or left > 0:
             return left
         # The TTL may have been extended meanwhile, so read the Job from the API server.
-        live = await _live(context, job)
+        live = await find(context.api, JOBS, namespace(job), name(job))
         if live is None or uid(live) != uid(job):
             return None
         left = expires_in(live, context.host.now())
@@ -52,12 +49,3 @@ async def run_ttl_after_finished_controller(context: Context) -> None:
     jobs.add_handler(enqueue_to(queue))
     await jobs.wait_synced()
     await context.run_workers("ttl-after-finished", queue, reconcile)
-
-
-async def _live(context: Context, job: Obj) -> Obj | None:
-    try:
-        return await context.api.get(JOBS, name(job), namespace(job))
-    except ApiError as error:
-        if error.code != NOT_FOUND:
-            raise
-        return None

@@ -20,6 +20,7 @@ from k8slite.client.informer import Informer, metadata_only
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.context import Context
 from k8slite.controllers.custom_kinds import CustomKinds, follow
+from k8slite.controllers.execute import find
 from k8slite.controllers.objects.ownership_graph import (
     ORPHAN,
     Decision,
@@ -137,7 +138,7 @@ class _Collector:
         space = dependent.identity.namespace if kind.namespaced else ""
         if kind.namespaced and not space:
             return OwnerState.SOLID  # an invalid reference, to be fixed by a user
-        live = await self._live(kind, space or None, reference["name"])
+        live = await find(self._api, kind, space, reference["name"])
         if live is None or uid(live) != reference["uid"]:
             self._note_absent(reference["uid"], space)
             return OwnerState.ABSENT
@@ -157,21 +158,13 @@ class _Collector:
             f'ownerRef {shown} does not exist in namespace "{space}"',
         )
 
-    async def _live(self, kind: Kind, space: str | None, name: str) -> Obj | None:
-        try:
-            return await self._api.get(kind, name, space)
-        except ApiError as error:
-            if error.code != NOT_FOUND:
-                raise
-            return None
-
     async def _change(self, seen: Node, decision: Decision) -> None:
         """Carry out a decision on the live object, as the decision was based on a cache."""
         where = seen.identity
         kind = self._custom.find(where.api_version, where.kind)
         if kind is None:
             return  # deleted with its definition
-        live = await self._live(kind, where.namespace or None, where.name)
+        live = await find(self._api, kind, where.namespace, where.name)
         if live is None or uid(live) != where.uid:
             return  # the deletion event has not arrived yet
         if [*owner_references(live)] != [*seen.owners]:

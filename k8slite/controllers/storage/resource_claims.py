@@ -29,7 +29,7 @@ from k8slite.api.status import ApiError
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Create, Note, Patch, Update, delete
 from k8slite.controllers.context import Context
-from k8slite.controllers.execute import carry_out
+from k8slite.controllers.execute import carry_out, find
 from k8slite.controllers.ownership import controller_key
 from k8slite.controllers.workloads.pods import is_terminal
 
@@ -43,7 +43,6 @@ FOR_RESOURCES = "resource.kubernetes.io/extended-resource-claim"
 FINALIZER = "resource.kubernetes.io/delete-protection"
 NAME_LENGTH = 63
 USERS_MAX = 256
-NOT_FOUND = 404
 Lookup = Callable[[str], Obj | None]
 
 
@@ -192,14 +191,8 @@ async def run_resource_claim_controller(context: Context) -> None:
         """The pod with this uid, from the API server if it is not in the cache; None if deleted."""
         pod = pods.get(where)
         if pod is None or uid(pod) != wanted_uid:
-            space, own = split_key(where)
-            try:
-                pod = await context.api.get(PODS, own, space)
-            except ApiError as error:
-                if error.code != NOT_FOUND:
-                    raise
-                return None
-        return pod if uid(pod) == wanted_uid else None
+            pod = await find(context.api, PODS, *split_key(where))
+        return pod if pod is not None and uid(pod) == wanted_uid else None
 
     async def reconcile(item: tuple[str, str]) -> None:
         what, where = item

@@ -17,7 +17,6 @@ from k8slite.api.kinds import (
     STORAGE_CLASSES,
 )
 from k8slite.api.meta import Obj, make_key, name, namespace, split_key, uid
-from k8slite.api.status import ApiError
 from k8slite.api.volume_match import (
     best_volume,
     capacity,
@@ -32,7 +31,7 @@ from k8slite.client.informer import Informer
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Note, Patch, Update
 from k8slite.controllers.context import Context
-from k8slite.controllers.execute import carry_out
+from k8slite.controllers.execute import carry_out, find
 from k8slite.controllers.storage.volume_protection import claim_index
 
 __all__ = ["BOUND_BY_US", "SELECTED_NODE", "plan_claim", "plan_volume", "run_volume_binder"]
@@ -44,7 +43,6 @@ SELECTED_NODE = "volume.kubernetes.io/selected-node"
 PROVISIONER = "volume.kubernetes.io/storage-provisioner"
 PROVISIONER_BETA = "volume.beta.kubernetes.io/storage-provisioner"
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
-NOT_FOUND = 404
 NOTHING_HELD: Obj = {"accessModes": None, "capacity": None}
 CONSUMER_SECONDS = 15.0
 """After this time without a node, a pod is named in the events of its pending claims."""
@@ -344,10 +342,4 @@ async def _claim_of(context: Context, volume: Obj, claims: Informer) -> Obj | No
     claim = claims.get(where)
     if claim is not None and uid(claim) == reference.get("uid"):
         return claim
-    space, own = split_key(where)
-    try:
-        return await context.api.get(PERSISTENT_VOLUME_CLAIMS, own, space)
-    except ApiError as error:
-        if error.code != NOT_FOUND:
-            raise
-        return None
+    return await find(context.api, PERSISTENT_VOLUME_CLAIMS, *split_key(where))

@@ -5,7 +5,7 @@ Claims of the built-in provisioner are expanded in `volume_provisioner`.
 
 from __future__ import annotations
 
-from k8slite.api import meta, quantity
+from k8slite.api import quantity
 from k8slite.api.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, STORAGE_CLASSES
 from k8slite.api.meta import Obj
 from k8slite.api.volume_match import class_of, requested
@@ -13,8 +13,7 @@ from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Note
 from k8slite.controllers.context import Context, enqueue_to
 from k8slite.controllers.execute import carry_out
-from k8slite.controllers.storage.volume_binder import PROVISIONED_BY
-from k8slite.controllers.volume_provider import NAME
+from k8slite.controllers.storage.volume_snapshots import is_ours
 
 __all__ = ["plan", "run_volume_expander"]
 
@@ -29,8 +28,7 @@ def plan(claim: Obj, volume: Obj | None, storage_class: Obj | None) -> list[Acti
         return []
     if quantity.parse(requested(claim)) <= quantity.parse(held):
         return []
-    ours = meta.annotations(volume).get(PROVISIONED_BY) == NAME
-    if ours or not (storage_class or {}).get("allowVolumeExpansion"):
+    if is_ours(volume) or not (storage_class or {}).get("allowVolumeExpansion"):
         return []
     return [Note(claim, "Normal", "ExternalExpanding", WAITING)]
 

@@ -23,12 +23,11 @@ from k8slite.client.api import Api
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Create, Note, Patch, delete, patch_metadata
 from k8slite.controllers.context import Context
-from k8slite.controllers.execute import carry_out
+from k8slite.controllers.execute import carry_out, find
 from k8slite.controllers.storage.volume_binder import PROVISIONED_BY, PROVISIONER, SELECTED_NODE
 from k8slite.controllers.storage.volume_snapshots import (
     SNAPSHOTS,
     content_of,
-    find,
     is_ours,
     volume_of,
 )
@@ -241,7 +240,7 @@ async def _original(api: Api, claim: Obj) -> str:
         return ""
     key, what = meta.make_key(namespace(claim), data["name"]), f'{data["kind"]} "{data["name"]}"'
     if data["kind"] == SNAPSHOTS.kind:
-        snapshot = await find(api, SNAPSHOTS, key)
+        snapshot = await find(api, SNAPSHOTS, namespace(claim), data["name"])
         content = snapshot and await content_of(api, snapshot)
         status = (content or {}).get("status") or {}
         if not status.get("readyToUse") or not status.get("snapshotHandle"):

@@ -19,13 +19,13 @@ import trio
 from k8slite.api import meta, quantity
 from k8slite.api.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, Kind
 from k8slite.api.meta import Obj, deleting, name, namespace, uid
-from k8slite.api.status import ApiError
 from k8slite.client.api import Api
 from k8slite.client.workqueue import WorkQueue
-from k8slite.controllers.actions import Action, Create, Update, delete, patch_metadata
+from k8slite.controllers.actions import Action, Create, Update, delete
 from k8slite.controllers.context import Context
 from k8slite.controllers.custom_kinds import CustomKinds, follow
-from k8slite.controllers.execute import NOT_FOUND, carry_out
+from k8slite.controllers.execute import carry_out, find
+from k8slite.controllers.storage import volume_protection
 from k8slite.controllers.storage.volume_binder import PROVISIONED_BY
 from k8slite.controllers.volume_provider import NAME, RETRY_SECONDS, VolumeProvider
 
@@ -34,7 +34,6 @@ __all__ = [
     "CONTENTS",
     "SNAPSHOTS",
     "content_of",
-    "find",
     "is_ours",
     "plan_binding",
     "plan_content",
@@ -71,7 +70,7 @@ def plan_content(snapshot: Obj, volume: Obj, classes: Sequence[Obj]) -> list[Act
         which = f'VolumeSnapshotClass "{wanted}"' if wanted else "one default VolumeSnapshotClass"
         return _failed(SNAPSHOTS, snapshot, f"needs {which} with the driver {NAME}")
     if not _is_held(snapshot):
-        return _hold(SNAPSHOTS, snapshot, held=True)
+        return _protect(SNAPSHOTS, snapshot)
     content = {
         "apiVersion": CONTENTS.api_version,
         "kind": CONTENTS.kind,
@@ -91,7 +90,7 @@ def plan_content(snapshot: Obj, volume: Obj, classes: Sequence[Obj]) -> list[Act
 def plan_binding(snapshot: Obj, content: Obj | None) -> list[Action]:
     """The next step for a snapshot and the content that `content_of` has found for it."""
     if deleting(snapshot):
-        release = _hold(SNAPSHOTS, snapshot, held=False)
+        release = _protect(SNAPSHOTS, snapshot)
         if content is not None and content["spec"]["deletionPolicy"] == "Delete":
             return [delete(CONTENTS, content), *release]
         return release
@@ -99,7 +98,7 @@ def plan_binding(snapshot: Obj, content: Obj | None) -> list[Action]:
         lost = _is_held(snapshot)
         return _failed(SNAPSHOTS, snapshot, "VolumeSnapshotContent is missing") if lost else []
     if not _is_held(snapshot):
-        return _hold(SNAPSHOTS, snapshot, held=True)
+        return _protect(SNAPSHOTS, snapshot)
     if not content["spec"]["volumeSnapshotRef"].get("uid"):
         spec = {**content["spec"], "volumeSnapshotRef": _reference(snapshot)}
         return [Update(CONTENTS, {**content, "spec": spec})]
@@ -152,11 +151,9 @@ def _is_held(obj: Obj) -> bool:
     return FINALIZER in (obj["metadata"].get("finalizers") or ())
 
 
-def _hold(kind: Kind, obj: Obj, *, held: bool) -> list[Action]:
-    if _is_held(obj) == held:
-        return []
-    others = [each for each in obj["metadata"].get("finalizers") or () if each != FINALIZER]
-    return [patch_metadata(kind, obj, {"finalizers": [*others, FINALIZER] if held else others})]
+def _protect(kind: Kind, obj: Obj) -> list[Action]:
+    """Add our finalizer, or remove it if the object is being deleted."""
+    return volume_protection.plan(kind, obj, FINALIZER, in_use=False)
 
 
 def _report(kind: Kind, obj: Obj, status: Obj) -> list[Action]:
@@ -170,30 +167,19 @@ def _failed(kind: Kind, obj: Obj, message: str) -> list[Action]:
     return _report(kind, obj, status)
 
 
-async def find(api: Api, kind: Kind, key: str) -> Obj | None:
-    """The newest state of an object; None if there is none. Raises REQUEST_ERRORS."""
-    space, own = meta.split_key(key)
-    try:
-        return await api.get(kind, own, space or None) if own else None
-    except ApiError as error:
-        if error.code != NOT_FOUND:
-            raise
-        return None
-
-
 async def volume_of(api: Api, claim_key: str) -> Obj | None:
     """The volume of a claim, if it is bound. Raises REQUEST_ERRORS."""
-    claim = await find(api, PERSISTENT_VOLUME_CLAIMS, claim_key)
+    claim = await find(api, PERSISTENT_VOLUME_CLAIMS, *meta.split_key(claim_key))
     if claim is None or (claim.get("status") or {}).get("phase") != "Bound":
         return None
-    volume = await find(api, PERSISTENT_VOLUMES, claim["spec"].get("volumeName", ""))
+    volume = await find(api, PERSISTENT_VOLUMES, None, claim["spec"].get("volumeName", ""))
     bound = volume is not None and (volume["spec"].get("claimRef") or {}).get("uid") == uid(claim)
     return volume if bound else None
 
 
 async def content_of(api: Api, snapshot: Obj) -> Obj | None:
     """The content of a snapshot, if it has one of our driver. Raises REQUEST_ERRORS."""
-    content = await find(api, CONTENTS, _content_name(snapshot))
+    content = await find(api, CONTENTS, None, _content_name(snapshot))
     ours = content is not None and content["spec"]["driver"] == NAME and _belongs(content, snapshot)
     return content if ours else None
 
@@ -231,7 +217,7 @@ class _Snapshotter:
 
     async def _reconcile(self, item: tuple[Kind, str]) -> float | None:
         kind, key = item
-        obj = await find(self._api, kind, key)
+        obj = await find(self._api, kind, *meta.split_key(key))
         if obj is None:
             return None
         actions, waits = await (self._snapshot if kind is SNAPSHOTS else self._content)(obj)
@@ -258,13 +244,13 @@ class _Snapshotter:
             return _failed(CONTENTS, content, f"{_handle(content)} is not a snapshot"), False
         try:
             if not deleting(content):
-                return _hold(CONTENTS, content, held=True) or await self._take(content), False
-            snapshot = await find(self._api, SNAPSHOTS, _snapshot_key(content))
+                return _protect(CONTENTS, content) or await self._take(content), False
+            snapshot = await find(self._api, SNAPSHOTS, *meta.split_key(_snapshot_key(content)))
             if snapshot is not None and _belongs(content, snapshot) and not deleting(snapshot):
                 return [], True
             if content["spec"]["deletionPolicy"] == "Delete":
                 await self._provider.delete(_handle(content))
-            return _hold(CONTENTS, content, held=False), False
+            return _protect(CONTENTS, content), False
         except OSError as error:
             return _failed(CONTENTS, content, str(error)), True
 
@@ -274,7 +260,7 @@ class _Snapshotter:
         status: Obj = {"readyToUse": True, "snapshotHandle": _handle(content)}
         if source := content["spec"]["source"].get("volumeHandle"):
             status["creationTime"] = int(self._context.host.now() * 1e9)
-            if volume := await find(self._api, PERSISTENT_VOLUMES, source):
+            if volume := await find(self._api, PERSISTENT_VOLUMES, None, source):
                 status["restoreSize"] = quantity.value(volume["spec"]["capacity"]["storage"])
             await self._provider.create(_handle(content), source)
         return _report(CONTENTS, content, status)
