@@ -30,17 +30,16 @@ class Exec:
     process: str = ""  # the OCI process file for `argv`, with a terminal
 
 
-async def run_command(how: Exec) -> ExecResult:
-    """Run a command in its own session. If cancelled, kill the whole session.
-
-    Keeps the first EXEC_OUTPUT_MAX bytes of each stream and discards the rest.
-    """
+async def start(
+    how: Exec, argv: tuple[str, ...], *, stdin: int, stdout: int, stderr: int
+) -> trio.Process:
+    """Start a command in its own session. Raises RuntimeFailure."""
     try:
-        process = await trio.lowlevel.open_process(
-            list(how.argv),
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
+        return await trio.lowlevel.open_process(
+            list(argv),
+            stdin=stdin,
+            stdout=stdout,
+            stderr=stderr,
             env=how.env,
             cwd=how.cwd,
             start_new_session=True,
@@ -49,6 +48,15 @@ async def run_command(how: Exec) -> ExecResult:
         raise RuntimeFailure(f'exec: "{how.argv[0]}": {error.strerror}') from None
     except ValueError as error:  # a zero byte
         raise RuntimeFailure(f"exec: invalid argument: {error}") from None
+
+
+async def run_command(how: Exec) -> ExecResult:
+    """Run a command in its own session. If cancelled, kill the whole session.
+
+    Keeps the first EXEC_OUTPUT_MAX bytes of each stream and discards the rest.
+    """
+    pipe = subprocess.PIPE
+    process = await start(how, how.argv, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe)
     output = {"stdout": bytearray(), "stderr": bytearray()}
 
     async def collect(stream: trio.abc.ReceiveStream | None, into: bytearray) -> None:

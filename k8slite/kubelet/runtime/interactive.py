@@ -25,7 +25,7 @@ from pathlib import Path
 import trio
 from attrs import define
 
-from k8slite.kubelet.runtime.execute import Exec
+from k8slite.kubelet.runtime.execute import Exec, start
 from k8slite.kubelet.runtime.interface import RuntimeFailure, Streams
 from k8slite.kubelet.runtime.sessions import kill_session, session_of
 
@@ -126,20 +126,7 @@ async def _open_process(
     how: Exec, argv: tuple[str, ...], *, stdin: int, stdout: int, stderr: int
 ) -> AsyncIterator[trio.Process]:
     """Run the command; on exit, it has ended."""
-    try:
-        process = await trio.lowlevel.open_process(
-            list(argv),
-            stdin=stdin,
-            stdout=stdout,
-            stderr=stderr,
-            env=how.env,
-            cwd=how.cwd,
-            start_new_session=True,
-        )
-    except OSError as error:
-        raise RuntimeFailure(f'exec: "{how.argv[0]}": {error.strerror}') from None
-    except ValueError as error:  # a zero byte
-        raise RuntimeFailure(f"exec: invalid argument: {error}") from None
+    process = await start(how, argv, stdin=stdin, stdout=stdout, stderr=stderr)
     try:
         yield process
     finally:
