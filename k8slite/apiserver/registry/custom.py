@@ -95,15 +95,13 @@ class DefinitionStrategy(Strategy):
     """A definition is removed after all of its custom resources."""
 
     unconditional_update = False
+    deletion_finalizers = (CLEANUP,)
 
     def decoded(self, call: Call, obj: Obj, level: str) -> None:
         try:
             normalise_schemas(obj)
         except (WrongType, BadValue) as error:
             raise _cannot_be_handled(call, str(error)) from error
-
-    def deletion_finalizers(self, call: Call, obj: Obj) -> tuple[str, ...]:
-        return (CLEANUP,)
 
     def mark_deleted(self, obj: Obj) -> None:
         condition = {

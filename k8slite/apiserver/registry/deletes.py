@@ -178,7 +178,7 @@ async def _attempt(call: Call, entry: Entry, options: DeleteOptions, *, admitted
     grace = strategy.grace_seconds(obj, options.grace_seconds)
     finalizers = _finalizers(kind, obj, options.policy)
     if not metadata.get("deletionTimestamp"):
-        finalizers += [f for f in strategy.deletion_finalizers(call, obj) if f not in finalizers]
+        finalizers += [f for f in strategy.deletion_finalizers if f not in finalizers]
     new = copy(obj)
     if metadata.get("deletionTimestamp"):
         if grace and grace >= metadata.get("deletionGracePeriodSeconds", 0):

@@ -31,6 +31,8 @@ class Strategy:
     unconditional_update = True
     returns_deleted = False
     has_companions = False
+    deletion_finalizers: tuple[str, ...] = ()
+    """Added when the deletion of an object begins."""
 
     def decoded(self, call: Call, obj: Obj, level: str) -> None:
         """Remove fields that the kind does not have, as `level` says."""
@@ -54,10 +56,6 @@ class Strategy:
     def validate_part(self, call: Call, part: str, new: Obj, old: Obj) -> list[FieldError]:
         """Errors of a change through another subresource."""
         return self.validate_update(call, new, old)
-
-    def deletion_finalizers(self, call: Call, obj: Obj) -> tuple[str, ...]:
-        """Finalizers that are added when the deletion of an object begins."""
-        return ()
 
     def prepare_create(self, call: Call, obj: Obj) -> None:
         """Reset fields that clients cannot set. Called after defaults and admission."""
