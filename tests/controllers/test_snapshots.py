@@ -127,7 +127,12 @@ async def test_a_claim_waits_rather_than_being_empty(
 
     api = await after(act)
     assert api.read(PERSISTENT_VOLUME_CLAIMS, "n/copy")["status"]["phase"] == "Pending"
-    assert warning in " ".join(each["message"] for each in api.all(EVENTS))
+    said = " ".join(
+        e["message"]
+        for e in api.all(EVENTS)
+        if e["reason"] == "ProvisioningFailed" and e["involvedObject"]["name"] == "copy"
+    )
+    assert warning in said if warning else not said
 
 
 async def test_a_retained_copy_can_be_imported(autojump_clock: MockClock) -> None:

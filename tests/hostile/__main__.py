@@ -31,7 +31,7 @@ def attempt(batch: Sequence[Case]) -> tuple[int, str]:
     signal.alarm(PATIENCE_SECONDS)
     try:
         return simulate(batch), ""
-    except Exception as error:
+    except Exception as error:  # any error is a finding: it is printed, and the exit code is 1
         while isinstance(error, ExceptionGroup):
             error = error.exceptions[0]
         where = "".join(traceback.format_tb(error.__traceback__)[-3:])

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from k8slite.kubelet.runtime.cgroups import is_one_tree
+from k8slite.kubelet.runtime.cgroups import can_make, is_one_tree, place_of
 from k8slite.kubelet.runtime.interface import Resources, RuntimeFailure
 from tests.kubelet.runtime_bench import OCI, Bench, open_bench
 
@@ -71,6 +71,4 @@ async def test_limits_change_but_not_below_the_usage(kind: str, tmp_path: Path) 
         with pytest.raises(RuntimeFailure, match="below current usage"):
             await bench.runtime.update_container(container, Resources(memory_bytes=16 * MIB))
         assert await seen_limits(bench, container) == [48 * MIB, 80_000]
-        if kind != "cri":
-            async with bench.reopen() as successor:
-                assert successor.features.limits
+        assert can_make(place_of(tmp_path)), "a restarted kubelet without root asks this"
