@@ -1,7 +1,8 @@
 """Watches of clients: sends new events, and history to watches that are behind.
 
 Owns: the streams and the `WatchHub`. New events gather (`notify`) and one task sends them in rounds
-(`tell`). Another task serves watches that are behind (`catch_up`).
+(`tell`), unless there are only a few watches. Another task serves those that are behind
+(`catch_up`).
 
 An event is encoded once, and each connection gets it once for all its watches. After a round there
 is a pause in proportion to the number of connections written to: writing to a thousand sockets
