@@ -15,7 +15,7 @@ from typing import Any, Protocol
 
 import trio
 
-from raftkv.tls import WRITE_BYTES, TlsStream
+from raftkv.tls import TlsStream
 from raftkv.wire.framing import encode, join_messages, pack
 
 __all__ = ["GONE", "Flusher", "Outbox", "Wakeup", "only_error", "receive", "secured", "send_nowait"]
@@ -282,11 +282,10 @@ def send_nowait(stream: trio.abc.SendStream, data: bytes) -> bytes | None:
     Otherwise the result must be given to `stream.send_all`, which also reports a broken
     connection. With TLS it may be empty, as the stream keeps what it has encrypted.
     """
+    if type(stream) is TlsStream:
+        return stream.send_nowait(data)
     try:
-        if type(stream) is TlsStream:
-            if stream.fileno() >= 0 and len(data) <= WRITE_BYTES:
-                return None if stream.try_send(data) else b""
-        elif (fd := plain_socket(stream)) >= 0:
+        if (fd := plain_socket(stream)) >= 0:
             return data[os.write(fd, data) :] or None
     except GONE:  # full or broken
         pass

@@ -16,7 +16,7 @@ import ssl
 
 import trio
 
-__all__ = ["WRITE_BYTES", "TlsStream", "explain", "unverified_context", "verifying_context"]
+__all__ = ["TlsStream", "explain", "unverified_context", "verifying_context"]
 
 READ_BYTES = 64 * 1024
 RECORD_BYTES = 16 * 1024
@@ -198,15 +198,15 @@ class TlsStream(trio.abc.Stream):
             except OSError as error:
                 raise trio.BrokenResourceError(str(error)) from error
 
-    def try_send(self, data: bytes) -> bool:
-        """Encrypt data and send what the socket accepts at once. False: `send_all(b"")` sends the
-        rest.
-
-        Raises BrokenResourceError.
-        """
-        if data:
-            self._encrypt(data)
-        return self._file >= 0 and self._write_now()
+    def send_nowait(self, data: bytes) -> bytes | None:
+        """See `streams.send_nowait`."""
+        if self._file < 0 or not self._shaken or len(data) > WRITE_BYTES:
+            return data
+        try:
+            self._tls.write(data)
+            return None if self._write_now() else b""
+        except (ssl.SSLError, trio.BrokenResourceError):
+            return data
 
     def _encrypt(self, data: bytes | bytearray | memoryview) -> None:
         try:

@@ -161,6 +161,13 @@ async def _watch(session: Session) -> None:
             await session.measure(load, "write", receiver, writers=writers)
 
 
+async def _nodes(session: Session) -> None:
+    await session.ask("enter", namespace="bench")
+    nodes = max(session.options.watchers)
+    load = f"create a pod, 32 clients, {nodes} nodes watching"
+    await session.measure(load, "create_beside", nodes=nodes, clients=32)
+
+
 async def _memory(session: Session) -> None:
     await session.ask("enter", namespace="bench")
     await session.ask("fill", count=STORED)
@@ -171,5 +178,6 @@ PARTS: dict[str, Callable[[Session], Awaitable[None]]] = {
     "create": _create,
     "read": _read,
     "watch": _watch,
+    "nodes": _nodes,
     "memory": _memory,
 }

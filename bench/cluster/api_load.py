@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import sys
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import orjson
@@ -93,14 +95,25 @@ class Load:
     def watch(self, namespace: str, watchers: int) -> Results:
         """Watch the pods of another process's `write`. Reports once when all watches have begun."""
         path = f"/api/v1/namespaces/{namespace}/pods?watch=1&resourceVersion=0"
-        with open_clients(self._target, watchers) as clients:
+        with self._watching([path] * watchers) as begun:
+            tell({"watchers": watchers})
+            return follow(begun)
+
+    def create_beside(self, nodes: int, clients: int, seconds: float) -> Results:
+        """Like `create`, while nodes watch for their own pods, as kubelets do."""
+        path = "/api/v1/pods?watch=1&resourceVersion=0&fieldSelector=spec.nodeName%3Dnode-"
+        with self._watching([f"{path}{number}" for number in range(nodes)]):
+            return self.create(clients, seconds)
+
+    @contextmanager
+    def _watching(self, paths: list[str]) -> Iterator[dict[Client, Watcher]]:
+        with open_clients(self._target, len(paths)) as clients:
             begun = {each: Watcher() for each in clients}
-            for client, watcher in begun.items():
+            for path, (client, watcher) in zip(paths, begun.items(), strict=True):
                 client.send(self._target.request("GET", path))
                 while not watcher.begun:
                     watcher.take(client.read(), 0)
-            tell({"watchers": watchers})
-            return follow(begun)
+            yield begun
 
 
 def pod(name: str, mode: str = "production") -> bytes:

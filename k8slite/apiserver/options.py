@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import binascii
+from collections.abc import Iterator
 from typing import NamedTuple
 
 import orjson
@@ -13,6 +14,7 @@ from k8slite.api.numbers import NotANumber, parse_int
 from k8slite.api.selectors import (
     ALL_FIELDS,
     EVERYTHING,
+    IN,
     FieldSelector,
     LabelSelector,
     fields_or_400,
@@ -31,6 +33,7 @@ from k8slite.api.status import (
 from k8slite.apiserver.call import Call
 from k8slite.apiserver.http.message import Request
 from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.watching.events import Attribute
 
 __all__ = [
     "ListOptions",
@@ -77,6 +80,15 @@ class Selection(NamedTuple):
             if (entry.field(path) == value) is not equal:
                 return False
         return labels.empty or labels.matches(entry.labels())
+
+    def required(self) -> Iterator[tuple[Attribute, str]]:
+        """Values that every selected object has."""
+        for path, value, equal in self.fields.terms:
+            if equal:
+                yield Attribute(path), value
+        for key, operator, values in self.labels.requirements:
+            if operator == IN and len(values) == 1:
+                yield Attribute(key, is_label=True), values[0]
 
 
 class ListOptions(NamedTuple):

@@ -13,7 +13,8 @@ from k8slite.apiserver.core import Core
 from k8slite.apiserver.objects import encode, storage_key
 from k8slite.apiserver.store.base import Changed, Write
 from k8slite.apiserver.watching.cache import Entry
-from k8slite.apiserver.watching.watchers import Subscription
+from k8slite.apiserver.watching.events import Interest
+from k8slite.apiserver.watching.subscription import Subscription
 from raftkv.errors import KvError
 
 __all__ = ["rewrite", "run_rounds"]
@@ -40,17 +41,12 @@ async def run_rounds(
     async def listen(kind: Kind) -> None:
         cache = core.mirror.cache(kind)
         while True:
-            subscription = Subscription(
-                core.mirror.waker, "", "", None, QUEUE_EVENTS_MAX, bookmarks=False
-            )
-            number = cache.add(subscription)
-            try:
+            subscription = Subscription(QUEUE_EVENTS_MAX)
+            with cache.audiences.joined(Interest(), subscription):
                 news.set()
                 while not subscription.closed:
                     await subscription.take()
                     news.set()
-            finally:
-                cache.remove(number)
 
     async with trio.open_nursery() as nursery:
         for kind in kinds:

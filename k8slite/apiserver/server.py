@@ -238,7 +238,7 @@ async def _bookmarks(core: Core) -> None:
     while True:
         await trio.sleep(core.config.bookmark_seconds)
         for cache in core.mirror.caches():
-            cache.bookmark(core.mirror.revision)
+            cache.audiences.bookmark(core.mirror.revision)
 
 
 async def _compact(core: Core) -> None:

@@ -46,7 +46,7 @@ class Shutdown:
         for listener in self._listeners:
             await listener.aclose()
         for cache in core.mirror.caches():
-            cache.close_all()
+            cache.audiences.close()
         with trio.move_on_after(drain_seconds) as patience:
             await core.crowd.drain()
         if patience.cancelled_caught:

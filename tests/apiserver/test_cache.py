@@ -15,9 +15,10 @@ from k8slite.apiserver.options import Selection
 from k8slite.apiserver.store.base import Batch, Item, Page, Unchanged, Watch, Write
 from k8slite.apiserver.store.memory import MemoryStore
 from k8slite.apiserver.watching.cache import KindCache
+from k8slite.apiserver.watching.events import ADDED, DELETED, Event, Interest, Written
 from k8slite.apiserver.watching.mirror import PATIENCE_SECONDS, Mirror
+from k8slite.apiserver.watching.subscription import Subscription
 from k8slite.apiserver.watching.waker import Waker
-from k8slite.apiserver.watching.watchers import ADDED, DELETED, Event, Subscription
 from raftkv.errors import Compacted
 
 CHANGES = st.lists(
@@ -46,18 +47,15 @@ def replay(state: dict[str, str], events: Sequence[tuple[str, Event]]) -> None:
 
 
 @given(CHANGES, st.integers(0, 30), st.sampled_from(["", "d/"]), st.sampled_from(["", "l=1"]))
-async def test_a_watcher_knows_what_a_list_says(
+def test_a_watcher_knows_what_a_list_says(
     changes: list[tuple[str, str, str | None]], join_at: int, prefix: str, labels: str
 ) -> None:
-    cache = KindCache("", "things", 1000)
+    cache = KindCache("", "things", 1000, Waker(), Written())
     twin: dict[str, str] = {}
     selection = Selection(parse_labels(labels), ALL_FIELDS) if labels else None
     seen: dict[str, str] = {}
-    subscription: Subscription | None = None
     for revision, (_, key, label) in enumerate(changes, start=1):
         if revision == join_at:
-            subscription = Subscription(Waker(), prefix, "", selection, 1000, bookmarks=False)
-            cache.add(subscription)
             seen = {
                 e.key: e.parsed()["metadata"]["labels"]["l"]
                 for e in cache.select(prefix)
@@ -74,9 +72,8 @@ async def test_a_watcher_knows_what_a_list_says(
     assert [e.key for e in cache.select(prefix)] == [
         k for k in sorted(twin) if k.startswith(prefix)
     ]
-    if subscription is not None and subscription.has_events:
-        replay(seen, await subscription.take())
-    if subscription is not None:
+    if 1 <= join_at <= len(changes):
+        replay(seen, Interest(prefix, selection).select(cache.history(join_at - 1) or ()))
         assert seen == wanted
 
 
@@ -84,7 +81,7 @@ async def test_a_watcher_knows_what_a_list_says(
 def test_history_is_whole_or_refused(
     changes: list[tuple[str, str, str | None]], since: int, kept: int
 ) -> None:
-    cache = KindCache("", "things", kept)
+    cache = KindCache("", "things", kept, Waker(), Written())
     happened: list[int] = []
     for revision, (_, key, label) in enumerate(changes, start=1):
         before = cache.entries.get(key)
@@ -151,10 +148,10 @@ async def test_lost_history_closes_watchers_and_lists_again(
         await mirror.synced.wait()
         cache = mirror.raw_cache("", "configmaps")
         assert list(cache.entries) == ["d/old"]
-        subscription = Subscription(mirror.waker, "", "", None, 10, bookmarks=False)
-        cache.add(subscription)
-        store.lose.set()
-        assert await subscription.take() == []
+        subscription = Subscription(10)
+        with cache.audiences.joined(Interest(), subscription):
+            store.lose.set()
+            assert await subscription.take() == []
         assert subscription.closed
         await mirror.wait_revision(10)
         assert list(cache.entries) == ["d/new"]

@@ -105,25 +105,6 @@ async def test_a_list_that_is_watched_is_no_table(server: Apiserver, session: Se
         assert await watch.brief() == ("ADDED", "a")
 
 
-async def test_idle_watches_get_bookmarks(autojump_clock: trio.testing.MockClock) -> None:
-    """Virtual time and an in-memory store: only the minute between bookmarks passes."""
-    from k8slite.apiserver.watching.mirror import Mirror
-    from k8slite.apiserver.watching.watchers import Subscription
-
-    store = MemoryStore()
-    mirror = Mirror(store, history_events=10, store_seconds=1)
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(mirror.run)
-        await mirror.synced.wait()
-        cache = mirror.raw_cache("", "configmaps")
-        subscription = Subscription(mirror.waker, "", "", None, 10, bookmarks=True)
-        cache.add(subscription)
-        cache.bookmark(7)
-        assert await subscription.take() == []
-        assert subscription.bookmark_due == 7
-        nursery.cancel_scope.cancel()
-
-
 async def test_timeouts_end_a_watch_cleanly(server: Apiserver) -> None:
     async with open_watch(server, f"{MAPS}?watch=1&timeoutSeconds=1") as watch:
         with trio.fail_after(10), pytest.raises(EOFError):
@@ -154,30 +135,12 @@ async def test_a_stuck_client_is_let_go() -> None:
             value = b"x" * 200_000
             raw = b'{"metadata":{"name":"c"},"data":{"k":"%b"}}' % value
             with trio.fail_after(20):
-                while not cache.watchers:
+                while not cache.audiences.members():
                     await trio.lowlevel.checkpoint()
-                while cache.watchers:
+                while cache.audiences.members():
                     revision = max(cache.changed_at, server.core.mirror.revision)
                     cache.apply("default/c", revision, raw)
                     await trio.lowlevel.checkpoint()
-
-
-async def test_slow_watchers_are_closed_and_others_are_not() -> None:
-    from k8slite.apiserver.watching.cache import KindCache
-    from k8slite.apiserver.watching.waker import Waker
-    from k8slite.apiserver.watching.watchers import Subscription
-
-    cache = KindCache("", "configmaps", 100)
-    slow = Subscription(Waker(), "", "", None, 2, bookmarks=False)
-    fast = Subscription(Waker(), "", "", None, 10, bookmarks=False)
-    cache.add(slow)
-    cache.add(fast)
-    for i in range(1, 5):
-        cache.apply(f"default/c{i}", i, b'{"metadata":{"name":"c"}}')
-    assert slow.closed
-    assert not fast.closed
-    assert cache.watchers == 1
-    assert len(await fast.take()) == 4
 
 
 async def test_pages_expire_though_nothing_has_changed() -> None:

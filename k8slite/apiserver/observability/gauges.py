@@ -31,9 +31,9 @@ def gauges_of(core: Core) -> dict[str, float]:
         labels = f'group="{cache.group}",resource="{cache.plural}"'
         gauges[f'apiserver_storage_objects{{resource="{resource}"}}'] = float(len(cache.entries))
         gauges[f"apiserver_resource_objects{{{labels}}}"] = float(len(cache.entries))
-        if cache.watchers:
+        if watchers := len(cache.audiences.members()):
             labels = f'component="apiserver",{labels},verb="WATCH"'
-            gauges[f"apiserver_longrunning_requests{{{labels}}}"] = cache.watchers
+            gauges[f"apiserver_longrunning_requests{{{labels}}}"] = watchers
     for level in core.flow.levels():
         label = f'{{priority_level="{level.name}"}}'
         gauges[f"apiserver_flowcontrol_current_executing_seats{label}"] = level.at_work

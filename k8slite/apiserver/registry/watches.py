@@ -6,7 +6,7 @@ is closed, and its client lists again.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 import orjson
 import trio
@@ -22,17 +22,10 @@ from k8slite.apiserver.forms import Form, negotiate
 from k8slite.apiserver.http.message import StreamResponse, Writer, chunk
 from k8slite.apiserver.options import ListOptions, list_options
 from k8slite.apiserver.versions.custom import prepare, with_current_schema
+from k8slite.apiserver.watching.audiences import pieces
 from k8slite.apiserver.watching.cache import Entry, KindCache
-from k8slite.apiserver.watching.watchers import (
-    ADDED,
-    DELETED,
-    MODIFIED,
-    SENT_BYTES_MAX,
-    Event,
-    Filter,
-    Subscription,
-    seen_as,
-)
+from k8slite.apiserver.watching.events import ADDED, DELETED, Event, Filter, Interest, Pair
+from k8slite.apiserver.watching.subscription import Connection, Subscription
 
 __all__ = ["watch"]
 
@@ -55,28 +48,12 @@ async def watch(call: Call) -> StreamResponse:
             await mirror.wait_fresh()
         elif version:
             await mirror.wait_at_least(version)
-    if call.info.name:
-        key = f"{call.namespace}/{call.info.name}" if call.kind.namespaced else call.info.name
-    else:
-        key = ""
-    prefix = f"{call.namespace}/" if call.namespace and call.kind.namespaced else ""
-    cache.check(key or prefix)
+    scope = _scope(call, options)
+    cache.check(scope)
     selection = None if options.selection.empty else options.selection
     late_selection = None
     if selection is not None and selection.converts is not None:
         selection, late_selection = None, selection
-    subscription = Subscription(
-        mirror.waker,
-        prefix,
-        key,
-        selection,
-        core.config.watch_queue_events_max,
-        bookmarks=options.bookmarks,
-    )
-    if selection is not None and prefix and not key:
-        name = selection.fields.required("metadata.name")
-        if name is not None:
-            subscription.key = prefix + name
     seconds = options.timeout_seconds
     if not seconds:
         low = core.config.watch_seconds_min
@@ -87,55 +64,49 @@ async def watch(call: Call) -> StreamResponse:
             return  # the server is shutting down
         # Subscribe only when the client has got the response's head, so that nothing leaks if it
         # left.
-        late = _seed(call, cache, subscription, options)
-        if late is not None:
-            status = too_old_resource_version(*late).to_status()
+        past = _past(call, cache, scope, options)
+        if past is None:
+            status = too_old_resource_version(version or 0, cache.floor).to_status()
             await writer.send(_frame(form, "ERROR", orjson.dumps(status)))
             return
+        subscription = Subscription(core.config.watch_queue_events_max, bookmarks=options.bookmarks)
+        subscription.after = version or 0
         stream = _Stream(core, form, call.kind, writer, subscription, late_selection)
-        if stream.shares_bytes:
-            number = cache.add_to_audience(subscription, stream.look)
-        else:
-            number = cache.add(subscription)
+        interest = Interest(scope, selection, stream.look)
         marks_end = mirror.revision if options.send_initial_events and options.bookmarks else 0
-        try:
-            await stream.run(marks_end, trio.current_time() + seconds)
-        finally:
-            cache.remove(number)
+        with cache.audiences.joined(interest, subscription):
+            await stream.run(interest.select(past), marks_end, trio.current_time() + seconds)
 
     core.metrics.watches_started += 1
     return StreamResponse(200, run, _BINARY if form.binary else b"application/json")
 
 
-def _seed(
-    call: Call, cache: KindCache, subscription: Subscription, options: ListOptions
-) -> tuple[int, int] | None:
-    """Queue the initial events. Returns (asked, oldest) revision if history is too short."""
-    version = options.resource_version
-    initial = options.send_initial_events
+def _scope(call: Call, options: ListOptions) -> str:
+    """See `Entry.scopes`."""
+    if call.kind.namespaced and not call.namespace:
+        return ""
+    prefix = f"{call.namespace}/" if call.kind.namespaced else ""
+    return prefix + (call.info.name or options.selection.fields.required("metadata.name") or "")
+
+
+def _past(call: Call, cache: KindCache, scope: str, options: ListOptions) -> Iterator[Event] | None:
+    """The events to begin with, not yet filtered. None if the history is too short."""
+    version, initial = options.resource_version, options.send_initial_events
     if initial or (initial is None and not version):
-        found: Iterable[Entry] = cache.select(subscription.prefix)
-        if subscription.key:
-            only = cache.entries.get(subscription.key)
-            found = () if only is None else (only,)
-        found = with_current_schema(call.core, call.kind, found)
-        events = [Event(ADDED, entry, None) for entry in found]
-        for event in events:
-            event.encoded = None  # these events are not shared
-        subscription.seed([(ADDED, event) for event in events if subscription.select(event)])
-        return None
-    if not version:
-        return None
-    if version > call.core.mirror.revision:
-        subscription.after = version
-        return None
-    history = cache.history(version)
-    if history is None:
-        return version, cache.floor
-    subscription.seed(
-        [(kind, event) for event in history if (kind := subscription.select(event)) is not None]
-    )
-    return None
+        return _as_added(call, cache, scope)
+    return cache.history(version) if version else iter(())
+
+
+def _as_added(call: Call, cache: KindCache, scope: str) -> Iterator[Event]:
+    found: Iterable[Entry] = ()
+    if not scope or scope.endswith("/"):
+        found = cache.select(scope)
+    elif scope in cache.entries:
+        found = (cache.entries[scope],)
+    for entry in with_current_schema(call.core, call.kind, found):
+        event = Event(ADDED, entry, None)
+        event.encoded = None  # no other watch gets it
+        yield event
 
 
 _BINARY = f"{PROTOBUF_TYPE};stream=watch".encode()
@@ -171,38 +142,32 @@ class _Stream:
         look: tuple[str | bool, ...] = (kind.group, kind.version, form.style, form.version)
         self.look = (*look, form.include_object, form.binary)
         """Watches with equal values share encoded events."""
-        self._keys = {type_: (self.look, type_) for type_ in (ADDED, MODIFIED, DELETED)}
         self._sending = False
 
-    @property
-    def shares_bytes(self) -> bool:
-        """Whether events can be shared: not with filters, conversion, or a table's first event."""
-        return not (self._subscription.filter or self._first or self._kind.stored_as)
-
-    async def run(self, marks_end: int, deadline: float) -> None:
+    async def run(self, initial: list[Pair], marks_end: int, deadline: float) -> None:
         """Send until the deadline (trio's clock) or until the subscription is closed.
 
         Raises BrokenResourceError if that happens in the middle of a write.
         """
         try:
             with trio.move_on_at(deadline):
-                await self._run(marks_end)
+                await self._run(initial, marks_end)
         except ApiError as error:  # a conversion webhook failed
             await self._writer.send(_frame(self._form, "ERROR", orjson.dumps(error.to_status())))
-        if self._sending:
+        if self._sending or self._subscription.unsent is not None:
             raise trio.BrokenResourceError("the watch timed out in the middle of a write")
 
-    async def _run(self, marks_end: int) -> None:
+    async def _run(self, initial: list[Pair], marks_end: int) -> None:
         subscription = self._subscription
-        events = await subscription.take() if subscription.has_events else []
-        await self._send_events(events)
+        await self._send_events(initial)
+        initial.clear()  # or these objects would stay in memory as long as the watch
         if marks_end:
-            marks_end = max(marks_end, events[-1][1].revision) if events else marks_end
             await self._send(self._bookmark(marks_end, initial=True))
-        if not self._kind.stored_as:
-            subscription.connection = self
+        connection = Connection(self._encode_all, self._writer.send_now)
         while not subscription.closed:
-            events = await subscription.take()
+            # A table's first event has the columns, and a conversion may have to wait.
+            shares_bytes = not (self._first or self._kind.stored_as)
+            events = await subscription.take(connection if shares_bytes else None)
             if subscription.unsent is not None:
                 rest, subscription.unsent = subscription.unsent, None
                 await self._send_rest(rest)
@@ -211,21 +176,14 @@ class _Stream:
             elif revision := subscription.take_bookmark():
                 await self._send(self._bookmark(revision))
 
-    async def _send_events(self, events: list[tuple[str, Event]]) -> None:
+    async def _send_events(self, events: list[Pair]) -> None:
         if self._kind.stored_as and events:
             events = await self._converted(events)
-        pieces, size = [], 0
-        for pair in events:
-            pieces.append(self._encode(*pair))
-            size += len(pieces[-1])
-            if size >= SENT_BYTES_MAX:
-                await self._send(b"".join(pieces))
-                await trio.lowlevel.checkpoint()
-                pieces, size = [], 0
-        if pieces:
-            await self._send(b"".join(pieces))
+        for piece in pieces(events):
+            await self._send(self._encode_all(piece))
+            await trio.lowlevel.checkpoint()
 
-    async def _converted(self, events: list[tuple[str, Event]]) -> list[tuple[str, Event]]:
+    async def _converted(self, events: list[Pair]) -> list[Pair]:
         """Convert the events' objects to the requested version, then apply selectors that need it.
 
         Raises ApiError 500.
@@ -235,7 +193,7 @@ class _Stream:
         late = self._late_selection
         if late is None:
             return events
-        return [(seen, event) for _, event in events if (seen := seen_as(late, event)) is not None]
+        return Interest(filter=late).select(event for _, event in events)
 
     async def _send(self, framed: bytes) -> None:
         """Write, but give up if the subscription is closed because the client is too slow."""
@@ -246,16 +204,6 @@ class _Stream:
         if rest is not None:
             await self._send_rest(rest)
 
-    def frame(self, events: list[tuple[str, Event]]) -> bytes:
-        """See `watchers.Connection`."""
-        if len(events) == 1:
-            return self._encode(*events[0])
-        return b"".join([self._encode(*pair) for pair in events])
-
-    def send_now(self, framed: bytes) -> bytes | None:
-        """See `watchers.Connection`."""
-        return self._writer.send_now(framed)
-
     async def _send_rest(self, rest: bytes) -> None:
         subscription = self._subscription
         self._sending = True
@@ -265,10 +213,13 @@ class _Stream:
         if subscription.sending.cancelled_caught:
             raise trio.BrokenResourceError("the watcher was too slow")
 
+    def _encode_all(self, events: list[Pair]) -> bytes:
+        return b"".join([self._encode(*pair) for pair in events])
+
     def _encode(self, type_: str, event: Event) -> bytes:
         with_columns = self._first
         self._first = False
-        key = self._keys[type_]
+        key = self.look, type_
         encoded = None if with_columns else event.encoded
         if encoded is not None and (found := encoded.get(key)) is not None:
             return found

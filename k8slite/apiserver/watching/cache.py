@@ -1,6 +1,6 @@
 """The cache of one resource: objects as bytes, recent events, and watchers.
 
-Owns entries in key order, a bounded history of events, subscriptions and audiences (`watchers`).
+Owns entries in key order, a bounded history of events, and the audiences.
 Only the mirror's task changes it, in the order of revisions.
 """
 
@@ -19,15 +19,9 @@ from k8slite.api.selectors import field_value
 from k8slite.api.status import ApiError, internal
 from k8slite.apiserver.objects import body_at, body_of, version_of
 from k8slite.apiserver.store.base import Sealed
-from k8slite.apiserver.watching.watchers import (
-    ADDED,
-    DELETED,
-    MODIFIED,
-    Audience,
-    Event,
-    Subscription,
-    Written,
-)
+from k8slite.apiserver.watching.audiences import Audiences
+from k8slite.apiserver.watching.events import ADDED, DELETED, MODIFIED, Event, Written
+from k8slite.apiserver.watching.waker import Waker
 
 __all__ = ["Entry", "KindCache"]
 
@@ -87,6 +81,11 @@ class Entry:
         return moved
 
     @property
+    def scopes(self) -> tuple[str, str, str]:
+        """What a watch names to see it: its key, its namespace with a slash, or "" for all."""
+        return self.key, f"{self.namespace}/", ""
+
+    @property
     def reshaped(self) -> bool:
         """Whether a newer schema has changed the object."""
         return bool(self.stored)
@@ -144,7 +143,7 @@ class KindCache:
     """See the module. The history is complete after revision `floor`."""
 
     def __init__(
-        self, group: str, plural: str, history_events: int, written: Written | None = None
+        self, group: str, plural: str, history_events: int, waker: Waker, written: Written
     ) -> None:
         self.group = group
         self.plural = plural
@@ -153,14 +152,10 @@ class KindCache:
         self.entries: SortedDict[str, Entry] = SortedDict()
         self.sealed: dict[str, str] = {}
         """Objects that could not be decrypted, and why."""
+        self.audiences = Audiences(waker)
         self._history: deque[Event] = deque()
         self._history_events = history_events
-        self._written = written or Written()
-        self._listeners: dict[str, dict[object, Subscription | Audience]] = {}
-        """Watchers by scope: an object's key, a namespace with a slash, or "" for all."""
-        self._found: dict[int, tuple[str, object]] = {}
-        """The keys in `_listeners` for each subscription."""
-        self._next_id = 0
+        self._written = written
 
     # --- reading --------------------------------------------------------------------------------
 
@@ -210,7 +205,7 @@ class KindCache:
         self.sealed[key] = why
         self._history.clear()
         self.floor = self.changed_at = revision
-        self.close_all()
+        self.audiences.close()
 
     def check(self, prefix: str) -> None:
         """Raises ApiError 500 if an object with this prefix could not be decrypted."""
@@ -241,18 +236,7 @@ class KindCache:
         event = Event(type_, entry, previous, self._written.size)
         self.changed_at = revision
         self._remember(event)
-        for watched in (key, f"{entry.namespace}/", ""):
-            if watched in self._listeners:
-                self._offer(event, watched)
-
-    def _offer(self, event: Event, watched: str) -> None:
-        listeners = self._listeners[watched]
-        overflowed = False
-        for listener in listeners.values():
-            listener.offer(event)
-            overflowed = overflowed or listener.closed
-        if overflowed:
-            self._listeners[watched] = {k: each for k, each in listeners.items() if not each.closed}
+        self.audiences.offer(event)
 
     def _remember(self, event: Event) -> None:
         history = self._history
@@ -269,65 +253,4 @@ class KindCache:
         self._history.clear()
         self.floor = floor
         self.changed_at = 0
-        self.close_all()
-
-    # --- watchers -------------------------------------------------------------------------------
-
-    @property
-    def watchers(self) -> int:
-        """The number of watchers."""
-        return sum(each.watchers for some in self._listeners.values() for each in some.values())
-
-    def subscriptions(self) -> list[Subscription]:
-        """All current subscriptions."""
-        found: list[Subscription] = []
-        for listeners in self._listeners.values():
-            for each in listeners.values():
-                found += each.members.values() if isinstance(each, Audience) else (each,)
-        return found
-
-    def add(self, subscription: Subscription) -> int:
-        """Add a subscription, which gets all later events. Returns a number for `remove`."""
-        self._next_id += 1
-        watched = subscription.key or subscription.prefix
-        self._listeners.setdefault(watched, {})[self._next_id] = subscription
-        self._found[self._next_id] = watched, self._next_id
-        return self._next_id
-
-    def add_to_audience(self, subscription: Subscription, form: object) -> int:
-        """Like `add`, for subscriptions without a filter. Those with equal `form` share bytes."""
-        self._next_id += 1
-        watched = subscription.key or subscription.prefix
-        listeners = self._listeners.setdefault(watched, {})
-        audience = listeners.get((form,))
-        if not isinstance(audience, Audience):
-            audience = listeners[form,] = Audience(subscription.waker)
-        audience.join(self._next_id, subscription)
-        self._found[self._next_id] = watched, (form,)
-        return self._next_id
-
-    def remove(self, number: int) -> None:
-        """Remove a subscription. It may already be closed."""
-        watched, place = self._found.pop(number, ("", None))
-        listeners = self._listeners.get(watched, {})
-        listener = listeners.get(place)
-        if isinstance(listener, Audience):
-            listener.leave(number)
-            if listener.members:
-                return
-        listeners.pop(place, None)
-        if not listeners:
-            self._listeners.pop(watched, None)
-
-    def bookmark(self, revision: int) -> None:
-        """Send a bookmark to all watchers that want them."""
-        for listeners in self._listeners.values():
-            for listener in listeners.values():
-                listener.offer_bookmark(revision)
-
-    def close_all(self) -> None:
-        """Close every watcher."""
-        for listeners in self._listeners.values():
-            for listener in listeners.values():
-                listener.close()
-        self._listeners = {}
+        self.audiences.close()

@@ -15,7 +15,7 @@ from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS
 from k8slite.apiserver.core import Core
 from k8slite.apiserver.rounds import run_rounds
 from k8slite.apiserver.watching.cache import Entry
-from k8slite.apiserver.watching.watchers import Subscription
+from k8slite.apiserver.watching.subscription import Subscription
 
 __all__ = ["end_former_watches"]
 
@@ -33,7 +33,7 @@ async def end_former_watches(core: Core) -> None:
             current = {entry.name: _served_by(entry) for entry in definitions.entries.values()}
             for name, (group, plural, *rest) in known.items():
                 if current.get(name) != (group, plural, *rest):
-                    watching = core.mirror.raw_cache(group, plural).subscriptions()
+                    watching = core.mirror.raw_cache(group, plural).audiences.members()
                     if watching:
                         nursery.start_soon(_end, watching)
             known.clear()

@@ -20,8 +20,8 @@ from k8slite.api.status import ApiError, too_large_resource_version
 from k8slite.apiserver.objects import ROOT, parse_key, storage_kind
 from k8slite.apiserver.store.base import Batch, Store, Watch, prefix_end
 from k8slite.apiserver.watching.cache import KindCache
+from k8slite.apiserver.watching.events import Written
 from k8slite.apiserver.watching.waker import Waker
-from k8slite.apiserver.watching.watchers import Written
 from raftkv.errors import Compacted, KvError
 
 __all__ = ["Mirror", "store_unavailable"]
@@ -61,7 +61,7 @@ class Mirror:
         self.compacted = 0
         """The revision up to which the store has deleted its history."""
         self.synced = trio.Event()
-        self.waker = Waker()
+        self._waker = Waker()
         self._written = Written()
         self._store = store
         self._history_events = history_events
@@ -89,7 +89,7 @@ class Mirror:
         """The cache for a group and a plural, even if no such kind exists."""
         cache = self._caches.get((group, plural))
         if cache is None:
-            cache = KindCache(group, plural, self._history_events, self._written)
+            cache = KindCache(group, plural, self._history_events, self._waker, self._written)
             cache.floor = self._floor
             self._caches[group, plural] = cache
         return cache
@@ -103,7 +103,7 @@ class Mirror:
     async def run(self) -> None:
         """Follow the store forever; list everything again if history is missing."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self.waker.run)
+            nursery.start_soon(self._waker.run)
             listed = False
             while True:
                 try:
