@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import cache, lru_cache
 from typing import Any
 
@@ -14,27 +14,41 @@ from k8slite.api.meta import Obj, parse_time
 from k8slite.api.protobuf import MAGIC, schema_parts
 from k8slite.api.schema import Field, Type, get_type, type_of_gvk
 
-__all__ = ["encode", "watch_frame", "write_message"]
+__all__ = ["encode", "enveloped", "message_type", "watch_frame", "write_list", "write_message"]
 
 _VARINT, _FIXED64, _BYTES = 0, 1, 2
 _META = "meta.k8s.io/"
+_CLOSING = b"\x1a\x00\x22\x00"
+"""The last fields of an envelope: no content encoding, no content type."""
 
 
 def encode(obj: Obj) -> bytes | None:
     """Encode an object, list or Status with its envelope; None if it has no message type."""
     api_version, kind = obj.get("apiVersion") or "", obj.get("kind") or ""
     body = _whole(obj, api_version, kind)
-    if body is None:
-        return None
-    types = _text(1, api_version) + _text(2, kind)
-    return MAGIC + _bytes(1, types) + _bytes(2, body) + _text(3, "") + _text(4, "")
+    return None if body is None else enveloped(api_version, kind, body)
 
 
-def watch_frame(event: str, obj: Obj) -> bytes | None:
-    """Encode a watch event for a stream: its length, then a WatchEvent without an envelope."""
-    body = encode(obj)
-    if body is None:
-        return None
+def enveloped(api_version: str, kind: str, message: bytes) -> bytes:
+    """A message in its envelope."""
+    return b"".join((_opening(api_version, kind), _varint(len(message)), message, _CLOSING))
+
+
+@cache
+def _opening(api_version: str, kind: str) -> bytes:
+    return MAGIC + _bytes(1, _text(1, api_version) + _text(2, kind)) + _tag(2)
+
+
+def write_list(metadata: Obj, items: Iterable[bytes]) -> bytes:
+    """The message of a list, from those of its items."""
+    out, tag = [_metadata({"metadata": metadata}, "ListMeta", 1)], _tag(2)
+    for item in items:
+        out += tag, _varint(len(item)), item
+    return b"".join(out)
+
+
+def watch_frame(event: str, body: bytes) -> bytes:
+    """An event of a stream: its length, then a WatchEvent with the enveloped object."""
     message = _text(1, event) + _bytes(2, _bytes(1, body))
     return len(message).to_bytes(4, "big") + message
 
@@ -48,17 +62,17 @@ def _whole(obj: Obj, api_version: str, kind: str) -> bytes | None:
         at = 2 if version == "v1" else 1  # the field numbers of the versions differ
         listed = b"".join(_bytes(at, _metadata(item, "ObjectMeta", 1)) for item in items)
         return _metadata(obj, "ListMeta", 3 - at) + listed
-    type_ = _message_type(group, version, kind)
+    type_ = message_type(group, version, kind)
     if type_ is not None:
         return write_message(type_, obj)
-    type_ = _message_type(group, version, kind.removesuffix("List"))
+    type_ = message_type(group, version, kind.removesuffix("List"))
     if type_ is None or items is None:
         return None
-    listed = b"".join([_bytes(2, write_message(type_, item)) for item in items])
-    return _metadata(obj, "ListMeta", 1) + listed
+    return write_list(obj.get("metadata") or {}, (write_message(type_, item) for item in items))
 
 
-def _message_type(group: str, version: str, kind: str) -> Type | None:
+@lru_cache(maxsize=512)
+def message_type(group: str, version: str, kind: str) -> Type | None:
     """The type, if it has a protobuf message, so that its fields have numbers."""
     type_ = type_of_gvk(group, version, kind)
     numbered = type_ is not None and any(field.numbers for field in type_.fields.values())
@@ -73,32 +87,11 @@ def _metadata(obj: Obj, type_name: str, number: int) -> bytes:
 
 def write_message(type_: Type, obj: Obj) -> bytes:
     """Encode the object's message. Unknown fields are omitted."""
-    out: list[bytes] = []
-    embedded: dict[int, list[tuple[tuple[int, ...], _Write, Any]]] = {}
-    writers = _writers(type_)
+    out, writers = b"", _writers(type_)
     for name, value in obj.items():
-        found = writers.get(name)
-        if found is None or value is None:
-            continue
-        above, write = found
-        if above:
-            embedded.setdefault(above[0], []).append((above[1:], write, value))
-        else:
-            out.append(write(value))
-    out += [_bytes(number, _embedded(rows)) for number, rows in embedded.items()]
-    return b"".join(out)
-
-
-def _embedded(rows: list[tuple[tuple[int, ...], _Write, Any]]) -> bytes:
-    """Structs that are inlined in JSON are separate messages here."""
-    deeper: dict[int, list[tuple[tuple[int, ...], _Write, Any]]] = {}
-    out = []
-    for above, write, value in rows:
-        if above:
-            deeper.setdefault(above[0], []).append((above[1:], write, value))
-        else:
-            out.append(write(value))
-    return b"".join([*out, *(_bytes(number, _embedded(more)) for number, more in deeper.items())])
+        if value is not None and name in writers:
+            out += writers[name](value)
+    return out
 
 
 _Write = Callable[[Any], bytes]
@@ -106,21 +99,24 @@ _Write = Callable[[Any], bytes]
 
 
 @cache
-def _writers(type_: Type) -> dict[str, tuple[tuple[int, ...], _Write]]:
-    """For each JSON name: the field numbers of the containing messages, and the encoder."""
+def _writers(type_: Type) -> dict[str, _Write]:
+    """The encoder for each JSON name."""
     return {
-        name: (field.numbers[:-1], _writer(field, field.numbers[-1], field.shape))
-        for name, field in type_.fields.items()
-        if field.numbers
+        name: _writer(each, each.numbers) for name, each in type_.fields.items() if each.numbers
     }
 
 
-def _writer(field: Field, number: int, shape: str) -> _Write:
+def _writer(field: Field, numbers: tuple[int, ...]) -> _Write:
+    number, shape = numbers[0], field.shape
+    if len(numbers) > 1:
+        # Structs that JSON inlines are messages here. Each field gets its own: readers merge them.
+        inner = _writer(field, numbers[1:])
+        return lambda value: _bytes(number, inner(value))
     if not shape:
         return _one(field, number)
     if shape[0] == "[":
         one = _one(field, number)
-        return lambda value: b"".join([one(item) for item in value])
+        return lambda value: b"".join(map(one, value))
     # A map of lists: the value is a message with repeated items.
     many = _one(field, 1) if len(shape) > 1 else None
     one = _one(field, 2)
@@ -140,13 +136,12 @@ def _writer(field: Field, number: int, shape: str) -> _Write:
 
 def _one(field: Field, number: int) -> _Write:
     """Encode a single value. None only occurs in lists and maps."""
-    code, tag = field.code, _varint(number << 3 | _BYTES)
+    code, tag = field.code, _tag(number)
     if code == "s":
 
         def text(value: str | None) -> bytes:
             data = (value or "").encode()
-            size = len(data)
-            return tag + (_SMALL[size] if size < _SMALL_MAX else _varint(size)) + data
+            return tag + _varint(len(data)) + data
 
         return text
     if code == "@":
@@ -154,8 +149,7 @@ def _one(field: Field, number: int) -> _Write:
 
         def message(value: Obj | None) -> bytes:
             data = write_message(type_, value) if value else b""
-            size = len(data)
-            return tag + (_SMALL[size] if size < _SMALL_MAX else _varint(size)) + data
+            return tag + _varint(len(data)) + data
 
         return message
     if code in "ilb":
@@ -206,13 +200,8 @@ _ENCODERS: dict[str, Callable[[Any], bytes]] = {
 }
 
 
-_SMALL_MAX = 0x80
-_SMALL = tuple(bytes((number,)) for number in range(_SMALL_MAX))
-
-
+@lru_cache(maxsize=4096)
 def _varint(number: int) -> bytes:
-    if 0 <= number < _SMALL_MAX:
-        return _SMALL[number]
     number &= 0xFFFFFFFFFFFFFFFF
     out = bytearray()
     while number >= 0x80:
@@ -220,6 +209,10 @@ def _varint(number: int) -> bytes:
         number >>= 7
     out.append(number)
     return bytes(out)
+
+
+def _tag(field: int) -> bytes:
+    return _varint(field << 3 | _BYTES)
 
 
 def _number(field: int, value: int) -> bytes:

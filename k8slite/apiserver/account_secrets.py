@@ -33,12 +33,10 @@ async def run_account_secrets(core: Core) -> None:
 async def _round(core: Core) -> bool:
     done = True
     accounts = core.mirror.cache(SERVICE_ACCOUNTS)
-    for entry in list(core.mirror.cache(SECRETS).entries.values()):
-        if TYPE.encode() not in entry.body:
-            continue
+    for entry in core.mirror.cache(SECRETS).having("type", TYPE):
         secret = entry.parsed()
         annotations = secret["metadata"].get("annotations") or {}
-        if secret.get("type") != TYPE or not annotations.get(NAME):
+        if not annotations.get(NAME):
             continue
         account = accounts.get(entry.namespace, annotations[NAME])
         known = None if account is None else account.parsed()

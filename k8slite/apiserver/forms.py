@@ -1,7 +1,7 @@
 """Content negotiation, and the encoding of objects as JSON, YAML, protobuf, Table or metadata only.
 
 If a kind is requested as JSON in its stored version, the response is built from the stored bytes.
-Everything else is decoded first.
+Its protobuf, which Go clients ask for, is kept beside them. Everything else is decoded first.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from attrs import frozen
 
 from k8slite.api.kinds import KIND, Kind
 from k8slite.api.meta import Obj, copy
-from k8slite.api.protobuf_writer import encode
+from k8slite.api.protobuf_writer import encode, message_type, write_message
 from k8slite.api.status import ApiError, bad_request, invalid_value, not_acceptable
 from k8slite.api.tables import to_table
 from k8slite.apiserver.accept import (
@@ -29,12 +29,21 @@ from k8slite.apiserver.accept import (
 )
 from k8slite.apiserver.call import Call
 from k8slite.apiserver.http.message import Request, Response, encoded
-from k8slite.apiserver.objects import decode_body, list_bytes, object_bytes
+from k8slite.apiserver.objects import decode_body, list_bytes, list_metadata, object_bytes
 from k8slite.apiserver.options import asks_for_watch_list
 from k8slite.apiserver.versions.conversion import from_stored, is_stored_version
 from k8slite.apiserver.watching.cache import Entry
 
-__all__ = ["JSON", "Form", "aside", "indented", "may_need_rewriting", "negotiate", "translated"]
+__all__ = [
+    "JSON",
+    "Form",
+    "aside",
+    "indented",
+    "may_need_rewriting",
+    "message",
+    "negotiate",
+    "translated",
+]
 
 ASIDE_BYTES = 256 * 1024
 T = TypeVar("T")
@@ -52,7 +61,16 @@ class Form:
     include_object: str = "Metadata"
     printer_columns: tuple[Obj, ...] = ()
     binary: bool = False
-    """Protobuf. Only watches encode it here; other responses are converted by `translated`."""
+    """Protobuf. The methods here return JSON all the same, which `translated` converts."""
+
+    def uses_messages(self, kind: Kind) -> bool:
+        """Whether responses can be put together from `message`s."""
+        return (
+            self.binary
+            and self.style == "json"
+            and is_stored_version(kind)
+            and message_type(kind.group, kind.version, kind.kind) is not None
+        )
 
     def object(self, kind: Kind, entry: Entry, now: float) -> bytes:
         """Encode one object."""
@@ -77,16 +95,11 @@ class Form:
         remaining: int = 0,
     ) -> bytes:
         """Encode a list of objects as of `revision`."""
+        metadata = list_metadata(revision, continue_, remaining)
         if self.style == "json" and is_stored_version(kind):
-            bodies = [entry.body for entry in entries]
-            return list_bytes(kind, revision, bodies, continue_, remaining)
-        metadata: Obj = {"resourceVersion": str(revision)}
-        if continue_:
-            metadata["continue"] = continue_
-            if remaining > 0:
-                metadata["remainingItemCount"] = remaining
+            return list_bytes(kind, metadata, [entry.body for entry in entries])
         if self.style == "table":
-            objects = [read(kind, entry) for entry in entries]
+            objects = (read(kind, entry) for entry in entries)
             return orjson.dumps(self._table(kind, objects, now, metadata))
         if self.style == "metadata":
             return orjson.dumps(
@@ -94,7 +107,7 @@ class Form:
                     "kind": "PartialObjectMetadataList",
                     "apiVersion": f"{_META}/{self.version}",
                     "metadata": metadata,
-                    "items": [self._metadata(entry.peek()) for entry in entries],
+                    "items": [_packed(self._metadata(entry.peek())) for entry in entries],
                 }
             )
         return orjson.dumps(
@@ -102,7 +115,7 @@ class Form:
                 "kind": kind.list_kind,
                 "apiVersion": kind.api_version,
                 "metadata": metadata,
-                "items": [_item(kind, read(kind, entry)) for entry in entries],
+                "items": [_packed(_item(kind, read(kind, entry))) for entry in entries],
             }
         )
 
@@ -162,6 +175,7 @@ class Form:
             metadata,
             self.include_object,
             printer_columns=self.printer_columns or None,
+            pack=_packed,
         )
         if self.version != "v1":
             table["apiVersion"] = f"{_META}/{self.version}"
@@ -183,6 +197,20 @@ def read(kind: Kind, entry: Entry) -> Obj:
         if (entry.version or kind.stored_as) != kind.api_version:
             raise ApiError(500, "", f"{kind.resource} {entry.key} is not converted yet")
     return from_stored(kind, decode_body(entry.body, kind))
+
+
+def message(kind: Kind, entry: Entry) -> bytes:
+    """The protobuf message of a built-in kind in its stored version. It is encoded only once."""
+    if not entry.message:
+        type_ = message_type(kind.group, kind.version, kind.kind)
+        assert type_ is not None
+        entry.message = write_message(type_, entry.peek())
+    return entry.message
+
+
+def _packed(item: Obj) -> orjson.Fragment:
+    """An item of a list, encoded at once: thousands of decoded ones cost much memory and time."""
+    return orjson.Fragment(orjson.dumps(item))
 
 
 def _item(kind: Kind, obj: Obj) -> Obj:

@@ -33,7 +33,7 @@ class KindTable:
 
     def __init__(self, mirror: Mirror) -> None:
         self._cache = mirror.cache(CUSTOM_RESOURCE_DEFINITIONS)
-        self._built_at = (-1, -1)
+        self._built_at = -1
         self._custom: dict[tuple[str, str, str], CustomKind] = {}
         self._group_versions: set[tuple[str, str]] = set()
         self._memo: dict[tuple[str, ...], Any] = {}
@@ -92,7 +92,7 @@ class KindTable:
         }
 
     def _refresh(self) -> None:
-        at = (self._cache.floor, self._cache.changed_at)
+        at = self._cache.revision
         if at == self._built_at:
             return
         self._built_at = at

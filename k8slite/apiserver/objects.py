@@ -29,6 +29,7 @@ __all__ = [
     "decode_body",
     "encode",
     "list_bytes",
+    "list_metadata",
     "object_bytes",
     "parse_key",
     "resource_prefix",
@@ -140,15 +141,17 @@ def _object_head(kind: Kind) -> bytes:
     return found
 
 
-def list_bytes(
-    kind: Kind, revision: int, bodies: list[bytes], continue_: str = "", remaining: int = 0
-) -> bytes:
-    """The JSON of a list. Items of built-in kinds have no apiVersion and kind."""
-    metadata: dict[str, Any] = {"resourceVersion": str(revision)}
+def list_metadata(revision: int, continue_: str = "", remaining: int = 0) -> Obj:
+    metadata: Obj = {"resourceVersion": str(revision)}
     if continue_:
         metadata["continue"] = continue_
         if remaining > 0:
             metadata["remainingItemCount"] = remaining
+    return metadata
+
+
+def list_bytes(kind: Kind, metadata: Obj, bodies: list[bytes]) -> bytes:
+    """The JSON of a list. Items of built-in kinds have no apiVersion and kind."""
     head = orjson.dumps(
         {"kind": kind.list_kind, "apiVersion": kind.api_version, "metadata": metadata}
     )

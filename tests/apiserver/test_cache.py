@@ -77,6 +77,25 @@ def test_a_watcher_knows_what_a_list_says(
         assert seen == wanted
 
 
+@given(CHANGES, st.integers(1, 5), st.integers(0, 30))
+def test_an_index_finds_what_a_scan_finds(
+    changes: list[tuple[str, str, str | None]], kept: int, reset_at: int
+) -> None:
+    """However rarely it is read, and however short the history is."""
+    cache = KindCache("", "things", kept, Waker(), Written())
+    for revision, (step, key, label) in enumerate(changes, start=1):
+        if revision == reset_at:
+            cache.reset(revision)
+            cache.load(key, revision, value(key, "1"))
+        else:
+            cache.apply(key, revision, None if label is None else value(key, label))
+        if step == "a":
+            scanned = [entry for entry in cache.select("") if entry.labels()["l"] == "1"]
+            assert cache.having("metadata.labels.l", "1") == scanned
+        for prefix in ("", "d/"):
+            assert cache.count(prefix, key) == len(list(cache.select(prefix, key)))
+
+
 @given(CHANGES, st.integers(0, 30), st.integers(1, 10))
 def test_history_is_whole_or_refused(
     changes: list[tuple[str, str, str | None]], since: int, kept: int

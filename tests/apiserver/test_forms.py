@@ -6,10 +6,13 @@ import pytest
 import trio
 import yaml
 
-from k8slite.api.kinds import CONFIG_MAPS
+from k8slite.api.kinds import CONFIG_MAPS, KINDS
 from k8slite.api.meta import Obj
 from k8slite.api.protobuf import read_envelope, read_object
+from k8slite.api.protobuf_writer import encode
 from k8slite.api.schema import get_type, type_of
+from k8slite.apiserver.forms import Form
+from k8slite.apiserver.objects import storage_kind
 from tests.apiserver.support import Session, config_map
 
 MAPS = "/api/v1/namespaces/default/configmaps"
@@ -40,6 +43,22 @@ async def test_protobuf(session: Session) -> None:
     status, body = await asked(session, MAPS)
     assert read_envelope(body).kind == "ConfigMapList"
     assert read_envelope(body).raw.count(b"kubernetes.io") == 0
+
+
+async def test_kept_messages_say_what_json_says(session: Session) -> None:
+    await session.call("POST", MAPS, config_map("b"))
+    for method, target, text in (("POST", MAPS, "old"), ("PUT", f"{MAPS}/a", "new")):
+        await session.call(method, target, {"metadata": {"name": "a"}, "data": {"k": text}})
+        for path in (f"{MAPS}/a", MAPS, f"{MAPS}?limit=1", f"{MAPS}?labelSelector=none"):
+            _, plain = await session.call("GET", path)
+            assert await asked(session, path) == (200, encode(plain))
+
+
+def test_an_entry_needs_only_one_message() -> None:
+    served = [
+        storage_kind(kind).resource for kind in KINDS if Form(binary=True).uses_messages(kind)
+    ]
+    assert len(served) == len(set(served)) > 50
 
 
 AGENT = "*/*\r\nUser-Agent: "

@@ -192,3 +192,20 @@ async def test_its_pods_are_known_as_they_come_and_go(node: Session) -> None:
     gone = f"{SHOP}/pods/late?gracePeriodSeconds=0"
     assert (await node.call("DELETE", gone, token="admin-token"))[0] == 200
     assert (await node.call("GET", path))[0] == 403
+
+
+async def test_access_moves_with_a_pod_that_is_replaced_elsewhere() -> None:
+    """As the pod of a StatefulSet is, under the same name."""
+    home = f"{CORE}/namespaces/default"
+    async with (
+        open_test_apiserver(tokens=(*TOKENS, NODE_USER)) as server,
+        open_session(server) as admin,
+        open_session(server, "node-token") as kubelet,
+    ):
+        await admin.call("POST", f"{home}/serviceaccounts", {"metadata": {"name": "default"}})
+        await admin.call("POST", f"{home}/secrets", {"metadata": {"name": "mounted"}})
+        for name, wanted in (("n1", 200), ("n2", 403), ("n1", 200)):
+            await admin.call("POST", f"{home}/pods", pod("db-0", name, volumes=VOLUMES))
+            assert (await admin.call("GET", f"{home}/pods/db-0"))[0] == 200
+            assert (await kubelet.call("GET", f"{home}/secrets/mounted"))[0] == wanted
+            await admin.call("DELETE", f"{home}/pods/db-0?gracePeriodSeconds=0")

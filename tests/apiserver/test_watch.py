@@ -138,7 +138,7 @@ async def test_a_stuck_client_is_let_go() -> None:
                 while not cache.audiences.members():
                     await trio.lowlevel.checkpoint()
                 while cache.audiences.members():
-                    revision = max(cache.changed_at, server.core.mirror.revision)
+                    revision = server.core.mirror.revision
                     cache.apply("default/c", revision, raw)
                     await trio.lowlevel.checkpoint()
 
@@ -332,3 +332,27 @@ async def test_watches_end_well_when_the_server_stops() -> None:
                 while not watch.ended:
                     with contextlib.suppress(EOFError):
                         await watch.next()
+
+
+@pytest.mark.parametrize("busy", [False, True], ids=["from the mirror", "from the store"])
+@pytest.mark.parametrize("selector", ["labelSelector=on=a", "fieldSelector=spec.nodeName=a"])
+async def test_selected_pages_keep_their_limit(session: Session, selector: str, busy: bool) -> None:
+    async def create(namespace: str, name: str, node: str) -> None:
+        home = f"/api/v1/namespaces/{namespace}"
+        await session.call("POST", f"{home}/serviceaccounts", {"metadata": {"name": "default"}})
+        spec = {"nodeName": node, "containers": [{"name": "c", "image": "i"}]}
+        body = {"metadata": {"name": name, "labels": {"on": node}}, "spec": spec}
+        assert (await session.call("POST", f"{home}/pods", body))[0] == 201
+
+    await create("kube-system", "other", "a")
+    for number, node in enumerate("aabaaa"):
+        await create("default", str(number), node)
+    path = f"/api/v1/namespaces/default/pods?{selector}&limit=2&continue="
+    pages = [(await session.call("GET", path))[1]]
+    if busy:
+        await create("default", "late", "a")
+        await session.call("GET", path)
+    while token := pages[-1]["metadata"].get("continue"):
+        pages.append((await session.call("GET", path + token))[1])
+    names = ["".join(item["metadata"]["name"] for item in page["items"]) for page in pages]
+    assert names == ["01", "34", "5"]

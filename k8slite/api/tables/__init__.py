@@ -117,13 +117,15 @@ def to_table(
     *,
     columns: bool = True,
     printer_columns: Sequence[Obj] | None = None,
+    pack: Callable[[Obj], object] = lambda row: row,
 ) -> Obj:
     """A meta.k8s.io/v1 Table. `now` in seconds since 1970; `include_object` Metadata, Object or
     None.
 
     `columns=False` leaves the definitions out, as every watch event but the first does.
+    `pack` returns what to keep of each row.
     """
-    rows: list[Obj] = []
+    rows = []
     if kind.plural == "flowschemas":  # by precedence
         objects = sorted(objects, key=_precedence)
     for o in objects:
@@ -135,7 +137,7 @@ def to_table(
             row["object"] = {"kind": kind.kind, "apiVersion": kind.api_version, **o}
         else:
             row["object"] = None if include_object == "None" else partial_metadata(o)
-        rows.append(row)
+        rows.append(pack(row))
     return {
         "kind": "Table",
         "apiVersion": "meta.k8s.io/v1",

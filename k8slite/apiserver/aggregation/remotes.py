@@ -76,7 +76,7 @@ class Remotes:
         self._host = host
         self._cache = mirror.cache(API_SERVICES)
         self._heard: dict[str, Heard] = {}
-        self._seen_at = (-1, -1)
+        self._seen_at = -1
 
     def find(self, group: str, version: str) -> Service | None:
         """The server for a group and version; None if it is this server."""
@@ -153,7 +153,7 @@ class Remotes:
 
     def refresh(self) -> None:
         """Clear cached documents if APIServices have changed."""
-        at = (self._cache.floor, self._cache.changed_at)
+        at = self._cache.revision
         if at != self._seen_at:
             self._seen_at = at
             self._kinds.memo.clear()

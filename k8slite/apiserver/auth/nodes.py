@@ -12,7 +12,6 @@ from k8slite.api.kinds import KIND, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES
 from k8slite.api.meta import Obj
 from k8slite.api.pod_references import references_of
 from k8slite.apiserver.auth.rbac import Attributes, Decision, Rule
-from k8slite.apiserver.watching.cache import Entry, KindCache
 from k8slite.apiserver.watching.mirror import Mirror
 
 __all__ = ["NodeAuthorizer"]
@@ -20,6 +19,7 @@ __all__ = ["NodeAuthorizer"]
 LEASES_NAMESPACE = "kube-node-lease"
 READS = frozenset(("get", "list", "watch"))
 OWN = frozenset(("get", "create", "update", "patch", "delete"))
+NODE_NAME = "spec.nodeName"
 NAMING_NODES = {
     "volumeattachments": KIND["volumeattachments.storage.k8s.io"],
     "resourceslices": KIND["resourceslices.resource.k8s.io"],
@@ -28,49 +28,12 @@ NAMING_NODES = {
 NO_RELATION = "no relationship found between node '{}' and this object"
 
 
-class _PodsOfNodes:
-    """Keys of pods by node, updated on demand."""
-
-    def __init__(self, cache: KindCache) -> None:
-        self._cache = cache
-        self._at = -1
-        self._keys: dict[str, set[str]] = {}
-
-    def of(self, node: str) -> list[Entry]:
-        self._refresh()
-        entries = self._cache.entries
-        return [entries[key] for key in self._keys.get(node, ()) if key in entries]
-
-    def _refresh(self) -> None:
-        cache = self._cache
-        now = max(cache.changed_at, cache.floor)
-        if now == self._at:
-            return
-        events = cache.history(self._at)
-        self._at = now
-        if events is None:
-            self._keys = {}
-            for entry in cache.entries.values():
-                self._add(entry)
-            return
-        for event in events:  # a pod is never moved to another node
-            self._add(event.entry)
-
-    def _add(self, entry: Entry) -> None:
-        node = entry.field("spec.nodeName")
-        if node and entry.key in self._cache.entries:
-            self._keys.setdefault(node, set()).add(entry.key)
-        elif node:
-            self._keys.get(node, set()).discard(entry.key)
-
-
 class NodeAuthorizer:
     """Decides for the group system:nodes. `rules` are those of the role system:node."""
 
     def __init__(self, mirror: Mirror, rules: Callable[[], Sequence[Rule]]) -> None:
         self._mirror = mirror
         self._rules = rules
-        self._pods = _PodsOfNodes(mirror.cache(PODS))
         self._ways: dict[tuple[str, str], Callable[[str, Attributes], str | None]] = {
             ("", "secrets"): self._read,
             ("", "configmaps"): self._read,
@@ -153,7 +116,7 @@ class NodeAuthorizer:
             return None
         if asked.verb in OWN:
             return self._related(node, asked)
-        if asked.fields.required("spec.nodeName") == node:
+        if asked.fields.required(NODE_NAME) == node:
             return None
         return "can only list/watch/deletecollection resourceslices with nodeName field selector"
 
@@ -175,7 +138,7 @@ class NodeAuthorizer:
             return None
         if asked.subresource or asked.verb not in READS:
             return ""
-        if asked.verb != "get" and asked.fields.required("spec.nodeName") == node:
+        if asked.verb != "get" and asked.fields.required(NODE_NAME) == node:
             return None
         if not asked.name:
             return "can only list/watch pods with spec.nodeName field selector"
@@ -194,11 +157,10 @@ class NodeAuthorizer:
         `resource`.
         """
         if resource in NAMING_NODES:
-            for entry in self._mirror.cache(NAMING_NODES[resource]).entries.values():
-                if entry.parsed()["spec"].get("nodeName") == node:
-                    yield resource, "", entry.name
+            for entry in self._mirror.cache(NAMING_NODES[resource]).having(NODE_NAME, node):
+                yield resource, "", entry.name
             return
-        for pod in self._pods.of(node):
+        for pod in self._mirror.cache(PODS).having(NODE_NAME, node):
             yield "pods", pod.namespace, pod.name
             for found, name in references_of(pod.parsed()):
                 yield found, pod.namespace, name

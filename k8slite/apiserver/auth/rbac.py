@@ -1,6 +1,6 @@
 """Role-based access control, with an index of the roles and bindings in the mirror.
 
-The index is rebuilt when one of the four kinds has changed. There are no deny rules.
+Decisions are cached until one of the four kinds has changed. There are no deny rules.
 """
 
 from __future__ import annotations
@@ -17,10 +17,15 @@ from k8slite.api.selectors import (
     from_object,
 )
 from k8slite.apiserver.call import User
+from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.watching.index import Index
 from k8slite.apiserver.watching.mirror import Mirror
 
 __all__ = ["Attributes", "Decision", "Rbac", "Rule"]
 
+DECISIONS_MAX = 20_000
+AGGREGATION_DEPTH = 3
+"""`view` is aggregated to `edit`, and `edit` to `admin`."""
 _KINDS = (CLUSTER_ROLES, CLUSTER_ROLE_BINDINGS, ROLES, ROLE_BINDINGS)
 _SERVICE_ACCOUNT = "system:serviceaccount:"
 
@@ -89,9 +94,8 @@ class _Grant(NamedTuple):
     """A binding, in the list of one of its subjects."""
 
     reason: str
-    role_kind: str
     role_name: str
-    namespace: str
+    role_namespace: str
 
 
 class Rbac:
@@ -99,18 +103,21 @@ class Rbac:
 
     def __init__(self, mirror: Mirror) -> None:
         self._caches = [mirror.cache(kind) for kind in _KINDS]
-        self._built_at: list[tuple[int, int]] = []
-        self._roles: dict[tuple[str, str], list[Rule]] = {}
-        self._grants: dict[tuple[str, str, str], list[_Grant]] = {}
+        cluster_roles, cluster_bindings, roles, bindings = self._caches
+        self._cluster_grants = Index(cluster_bindings, _grants_in)
+        self._grants = Index(bindings, _grants_in)
+        self._roles = Index(roles, lambda role: {role.key: _rules_in(role)})
+        self._names = Index(cluster_roles, _names_in), Index(roles, _names_in)
+        self._cluster_roles: dict[str, list[Rule]] = {}
         self._decisions: dict[tuple[object, ...], Decision] = {}
-        self._names: set[str] = set()
-        """The resourceNames of all rules."""
+        self._revisions = [-1]
 
     def decide(self, user: User, asked: Attributes) -> Decision:
         """Decide, with the binding as the reason."""
         self._refresh()
         verb, group, resource, subresource, namespace, name, path, _, _ = asked
-        named = name if name in self._names else None  # objects that no rule names are all alike
+        # Objects that no rule names are all alike.
+        named = name if name in self._names[0] or name in self._names[1] else None
         key = (user.name, user.groups, verb, group, resource, subresource, namespace, named, path)
         decision = self._decisions.get(key)
         if decision is None:
@@ -135,77 +142,71 @@ class Rbac:
     def role_rules(self, name: str, namespace: str = "") -> list[Rule]:
         """The rules of a Role, or of a ClusterRole without namespace; [] if it does not exist."""
         self._refresh()
-        return self._roles.get((namespace, name), [])
+        return self._role(name, namespace)
+
+    def _role(self, name: str, namespace: str) -> list[Rule]:
+        if not namespace:
+            return self._cluster_roles.get(name, [])
+        return next(iter(self._roles.get(f"{namespace}/{name}")), [])
 
     def _rules_of(self, grant: _Grant) -> list[Rule]:
-        namespace = grant.namespace if grant.role_kind == "Role" else ""
-        return self._roles.get((namespace, grant.role_name), [])
+        return self._role(grant.role_name, grant.role_namespace)
 
     def _grants_of(self, user: User, namespace: str) -> Iterator[_Grant]:
-        for scope in ("", namespace) if namespace else ("",):
-            yield from self._grants.get((scope, "User", user.name), ())
+        for scope, grants in (("", self._cluster_grants), (namespace, self._grants)):
+            yield from grants.get((scope, "User", user.name))
             for group in user.groups:
-                yield from self._grants.get((scope, "Group", group), ())
+                yield from grants.get((scope, "Group", group))
 
     def _refresh(self) -> None:
-        at = [(cache.floor, cache.changed_at) for cache in self._caches]
-        if at != self._built_at:
-            self._built_at = at
-            self._build()
-
-    def _build(self) -> None:
-        cluster_roles, cluster_bindings, roles, bindings = self._caches
-        self._roles, self._grants, self._decisions = {}, {}, {}
-        for cache in (cluster_roles, roles):
-            for entry in cache.entries.values():
-                rules = [Rule(raw) for raw in entry.parsed().get("rules") or ()]
-                self._roles[entry.namespace, entry.name] = rules
-        self._aggregate()
-        self._names = {n for rules in self._roles.values() for rule in rules for n in rule.names}
-        for cache, kind in ((cluster_bindings, "ClusterRoleBinding"), (bindings, "RoleBinding")):
-            for entry in cache.entries.values():
-                self._bind(kind, entry.namespace, entry.name, entry.parsed())
-
-    def _aggregate(self) -> None:
-        """Compute aggregated roles here, too, so that they work before the controller has run."""
-        given = [
-            (entry.name, entry.parsed(), list(self._roles["", entry.name]))
-            for entry in self._caches[0].entries.values()
-        ]
-        for _ in range(AGGREGATION_DEPTH):
-            for name, role, own in given:
-                selectors = (role.get("aggregationRule") or {}).get("clusterRoleSelectors")
-                if not selectors or own:
-                    continue
-                chosen = [from_object(selector) for selector in selectors]
-                self._roles["", name] = [
-                    rule
-                    for other, given_role, _ in given
-                    if other != name
-                    and any(s.matches(given_role["metadata"].get("labels")) for s in chosen)
-                    for rule in self._roles["", other]
-                ]
-
-    def _bind(self, kind: str, namespace: str, name: str, binding: dict[str, Any]) -> None:
-        role = binding["roleRef"]
-        shown = f"{name}/{namespace}" if namespace else name
-        for subject in binding.get("subjects") or ():
-            subject_kind, subject_name = subject["kind"], subject["name"]
-            told = subject_name
-            if subject_kind == "ServiceAccount":
-                space = subject.get("namespace") or namespace
-                told = f"{subject_name}/{space}"
-                key = (namespace, "User", f"{_SERVICE_ACCOUNT}{space}:{subject_name}")
-            else:
-                key = (namespace, subject_kind, subject_name)
-            reason = (
-                f'RBAC: allowed by {kind} "{shown}" of {role["kind"]} "{role["name"]}" '
-                f'to {subject_kind} "{told}"'
-            )
-            grant = _Grant(reason, role["kind"], role["name"], namespace)
-            self._grants.setdefault(key, []).append(grant)
+        revisions = [cache.revision for cache in self._caches]
+        if revisions != self._revisions:
+            if revisions[0] != self._revisions[0]:
+                self._cluster_roles = _aggregated(list(self._caches[0].entries.values()))
+            self._revisions, self._decisions = revisions, {}
 
 
-DECISIONS_MAX = 20_000
-AGGREGATION_DEPTH = 3
-"""`view` is aggregated to `edit`, and `edit` to `admin`."""
+def _rules_in(role: Entry) -> list[Rule]:
+    return [Rule(raw) for raw in role.parsed().get("rules") or ()]
+
+
+def _names_in(role: Entry) -> dict[str, None]:
+    return {name: None for rule in _rules_in(role) for name in rule.names}
+
+
+def _aggregated(roles: list[Entry]) -> dict[str, list[Rule]]:
+    """The rules of ClusterRoles. Aggregated ones work even before the controller has run."""
+    rules = {role.name: _rules_in(role) for role in roles}
+    parts: dict[str, list[str]] = {}
+    for role in roles:
+        selectors = (role.parsed().get("aggregationRule") or {}).get("clusterRoleSelectors")
+        if selectors and not rules[role.name]:
+            chosen = [from_object(selector) for selector in selectors]
+            parts[role.name] = [
+                other.name
+                for other in roles
+                if other is not role and any(each.matches(other.labels()) for each in chosen)
+            ]
+    for _ in range(AGGREGATION_DEPTH):
+        for name, others in parts.items():
+            # Each rule once: roles that select each other would otherwise double them every time.
+            rules[name] = list({rule: None for other in others for rule in rules[other]})
+    return rules
+
+
+def _grants_in(binding: Entry) -> dict[tuple[str, str, str], _Grant]:
+    """By the binding's namespace, and the kind and name of each subject."""
+    namespace, role = binding.namespace, binding.peek()["roleRef"]
+    shown = f'ClusterRoleBinding "{binding.name}"'
+    if namespace:
+        shown = f'RoleBinding "{binding.name}/{namespace}"'
+    grants = {}
+    for subject in binding.peek().get("subjects") or ():
+        kind, name = subject["kind"], subject["name"]
+        key = namespace, kind, name
+        if kind == "ServiceAccount":
+            space = subject.get("namespace") or namespace
+            key, name = (namespace, "User", f"{_SERVICE_ACCOUNT}{space}:{name}"), f"{name}/{space}"
+        reason = f'RBAC: allowed by {shown} of {role["kind"]} "{role["name"]}" to {kind} "{name}"'
+        grants[key] = _Grant(reason, role["name"], namespace if role["kind"] == "Role" else "")
+    return grants

@@ -99,9 +99,7 @@ class FlowControl:
 
     def _refresh(self) -> None:
         schemas, configurations = self._schemas, self._configurations
-        at = (
-            schemas.floor, schemas.changed_at, configurations.floor, configurations.changed_at,
-        )  # fmt: skip
+        at = schemas.revision, configurations.revision
         if at == self._built_at:
             return
         self._built_at, self._seats = at, {}

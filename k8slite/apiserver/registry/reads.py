@@ -13,15 +13,19 @@ from typing import NamedTuple
 
 import trio
 
+from k8slite.api.kinds import Kind
+from k8slite.api.protobuf_writer import enveloped, write_list
 from k8slite.api.status import ApiError, expired, not_found
+from k8slite.apiserver.accept import PROTOBUF_TYPE
 from k8slite.apiserver.call import Call
-from k8slite.apiserver.forms import negotiate
+from k8slite.apiserver.forms import Form, message, negotiate
 from k8slite.apiserver.http.message import Response
-from k8slite.apiserver.objects import resource_prefix, storage_kind
+from k8slite.apiserver.objects import list_metadata, resource_prefix, storage_kind
 from k8slite.apiserver.options import (
     EXACT,
     NEWEST,
     ListOptions,
+    Selection,
     decode_continue,
     encode_continue,
     list_options,
@@ -36,6 +40,7 @@ from raftkv.errors import Compacted, FutureRevision, KvError
 __all__ = ["Slice", "find", "get", "list_", "read_slice"]
 
 PAGE_ITEMS = 1_000
+ENCODED_PER_TURN = 50
 EXPIRED_CONTINUE = (
     "The provided continue parameter is too old to display a consistent list result. "
     "You can start a new list without the continue parameter, or use the continue token in this "
@@ -66,6 +71,10 @@ async def get(call: Call) -> Response:
     form = negotiate(call)
     entry = await find(call, version=resource_version(call.param("resourceVersion")))
     await prepare(call.core, call.kind, (entry,))
+    if _skips_json(call, form):
+        return _protobuf(
+            enveloped(call.kind.api_version, call.kind.kind, message(call.kind, entry))
+        )
     return form.response(200, form.object(call.kind, entry, call.core.now()))
 
 
@@ -84,10 +93,32 @@ async def list_(call: Call) -> Response:
     options = list_options(call, call.kind)
     part = await read_slice(call, options)
     await prepare(call.core, call.kind, part.entries)
+    if _skips_json(call, form):
+        return await _list_of_messages(call.kind, part)
     body = form.list(
         call.kind, part.entries, call.core.now(), part.revision, part.continue_, part.remaining
     )
     return form.response(200, body)
+
+
+def _skips_json(call: Call, form: Form) -> bool:
+    """Whether to answer in protobuf directly. An audit log may need the response as JSON."""
+    audit = call.request.audit
+    return form.uses_messages(call.kind) and not (audit and audit.decision.logs_response)
+
+
+async def _list_of_messages(kind: Kind, part: Slice) -> Response:
+    for count, entry in enumerate((each for each in part.entries if not each.message), 1):
+        message(kind, entry)
+        if count % ENCODED_PER_TURN == 0:
+            await trio.lowlevel.checkpoint()
+    metadata = list_metadata(part.revision, part.continue_, part.remaining)
+    listed = write_list(metadata, [entry.message for entry in part.entries])
+    return _protobuf(enveloped(kind.api_version, kind.list_kind, listed))
+
+
+def _protobuf(body: bytes) -> Response:
+    return Response(200, body, PROTOBUF_TYPE.encode())
 
 
 async def read_slice(call: Call, options: ListOptions) -> Slice:
@@ -131,7 +162,7 @@ async def read_slice(call: Call, options: ListOptions) -> Slice:
 
 def _has_passed(cache: KindCache, mirror: Mirror, revision: int) -> bool:
     """Whether the store must be read, because the mirror has newer state than `revision`."""
-    return max(cache.changed_at, cache.floor, mirror.compacted) > revision
+    return max(cache.revision, mirror.compacted) > revision
 
 
 def _prefix(call: Call) -> str:
@@ -148,13 +179,7 @@ def _mirrored(
     """
     cache.check(prefix)
     selection, limit = options.selection, options.limit
-    name = selection.fields.required("metadata.name")
-    found: Iterable[Entry]
-    if name is not None and prefix and not start:
-        entry = cache.entries.get(prefix + name)
-        found = () if entry is None else (entry,)
-    else:
-        found = cache.select(prefix, start)
+    found = _candidates(cache, selection, prefix, start)
     if selection.empty:
         if not limit:
             return Slice(list(found), revision)
@@ -162,7 +187,7 @@ def _mirrored(
         if len(entries) <= limit:
             return Slice(entries, revision)
         following = entries.pop()
-        remaining = sum(1 for _ in cache.select(prefix, following.key))
+        remaining = cache.count(prefix, following.key)
         return Slice(entries, revision, encode_continue(revision, following.key), remaining)
     matches = selection.matches
     chosen = (entry for entry in found if matches(entry))
@@ -174,6 +199,18 @@ def _mirrored(
     return Slice(entries, revision)
 
 
+def _candidates(cache: KindCache, selection: Selection, prefix: str, start: str) -> Iterable[Entry]:
+    """At least the selected entries, in key order."""
+    name = selection.fields.required("metadata.name")
+    if name is not None and prefix and not start:
+        entry = cache.entries.get(prefix + name)
+        return () if entry is None else (entry,)
+    if not cache.group and (node := selection.fields.required("spec.nodeName")):
+        pods = cache.having("spec.nodeName", node)
+        return (pod for pod in pods if pod.key.startswith(prefix) and pod.key >= start)
+    return cache.select(prefix, start)
+
+
 async def _stored(
     call: Call, cache: KindCache, options: ListOptions, prefix: str, start: str, revision: int
 ) -> Slice:
@@ -183,10 +220,12 @@ async def _stored(
     at, end = root + (start or prefix).encode(), prefix_end(root + prefix.encode())
     entries: list[Entry] = []
     limit = options.limit
+    # With a selector, a small limit could otherwise take a request for every few objects.
+    size = limit if limit and options.selection.empty else PAGE_ITEMS
     try:
         with trio.fail_after(call.core.config.store_seconds):
             while True:
-                page = await call.core.store.page(at, end, limit or PAGE_ITEMS, revision)
+                page = await call.core.store.page(at, end, size, revision)
                 for item in page.items:
                     key = item.key[len(root) :].decode()
                     entry = Entry.of(key, item.revision, item.value)
@@ -194,7 +233,7 @@ async def _stored(
                         await prepare(call.core, call.kind, (entry,))
                     if options.selection.empty or options.selection.matches(entry):
                         entries.append(entry)
-                if page.remaining <= 0:
+                if page.remaining <= 0 and not 0 < limit < len(entries):
                     return Slice(entries, revision)
                 at = page.items[-1].key + b"\0"
                 if limit and len(entries) >= limit:

@@ -13,12 +13,12 @@ import trio
 
 from k8slite.api.kinds import KIND, Kind
 from k8slite.api.meta import Obj
-from k8slite.api.protobuf_writer import watch_frame
+from k8slite.api.protobuf_writer import encode, enveloped, watch_frame
 from k8slite.api.status import ApiError, not_acceptable, too_old_resource_version
 from k8slite.apiserver.accept import JSON_TYPE, PROTOBUF_TYPE, YAML_TYPE
 from k8slite.apiserver.call import Call
 from k8slite.apiserver.core import Core
-from k8slite.apiserver.forms import Form, negotiate
+from k8slite.apiserver.forms import Form, message, negotiate
 from k8slite.apiserver.http.message import StreamResponse, Writer, chunk
 from k8slite.apiserver.options import ListOptions, list_options
 from k8slite.apiserver.versions.custom import prepare, with_current_schema
@@ -115,7 +115,7 @@ _BINARY = f"{PROTOBUF_TYPE};stream=watch".encode()
 def _frame(form: Form, type_: str, body: bytes) -> bytes:
     """Encode an event. `body` is the JSON of its object. Type ERROR ends the watch."""
     if form.binary:
-        return chunk(watch_frame(type_, orjson.loads(body)) or b"")
+        return chunk(watch_frame(type_, encode(orjson.loads(body)) or b""))
     return chunk(b'{"type":"%b","object":%b}\n' % (type_.encode(), body))
 
 
@@ -223,9 +223,13 @@ class _Stream:
         encoded = None if with_columns else event.encoded
         if encoded is not None and (found := encoded.get(key)) is not None:
             return found
-        form, kind = self._form, self._kind
-        body = form.event_object(kind, _shown(type_, event), self._now(), columns=with_columns)
-        framed = _frame(form, type_, body)
+        form, kind, entry = self._form, self._kind, _shown(type_, event)
+        if form.uses_messages(kind):
+            body = enveloped(kind.api_version, kind.kind, message(kind, entry))
+            framed = chunk(watch_frame(type_, body))
+        else:
+            body = form.event_object(kind, entry, self._now(), columns=with_columns)
+            framed = _frame(form, type_, body)
         if encoded is not None:
             encoded[key] = framed
         return framed

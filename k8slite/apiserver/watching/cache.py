@@ -21,6 +21,7 @@ from k8slite.apiserver.objects import body_at, body_of, version_of
 from k8slite.apiserver.store.base import Sealed
 from k8slite.apiserver.watching.audiences import Audiences
 from k8slite.apiserver.watching.events import ADDED, DELETED, MODIFIED, Event, Written
+from k8slite.apiserver.watching.index import Index
 from k8slite.apiserver.watching.waker import Waker
 
 __all__ = ["Entry", "KindCache"]
@@ -41,6 +42,7 @@ class Entry:
         "body",
         "converted",
         "key",
+        "message",
         "name",
         "namespace",
         "read_by",
@@ -61,6 +63,8 @@ class Entry:
         self.namespace, _, self.name = key.rpartition("/")
         self.revision = revision
         self.body = body
+        self.message = b""
+        """The same in protobuf, once a client has asked for that."""
         self._obj: dict[str, Any] | None = None
         self._selected = _NOTHING
         """What selectors have looked at, by path."""
@@ -135,6 +139,11 @@ def _decoded(body: bytes) -> dict[str, Any]:
     return obj
 
 
+def _end(prefix: str) -> str | None:
+    """The first key after all of a namespace, as "0" follows "/". None: there is no end."""
+    return prefix[:-1] + "0" if prefix else None
+
+
 def unreadable(why: str) -> ApiError:
     return internal(f"unable to transform key {why}")
 
@@ -143,12 +152,19 @@ class KindCache:
     """See the module. The history is complete after revision `floor`."""
 
     def __init__(
-        self, group: str, plural: str, history_events: int, waker: Waker, written: Written
+        self,
+        group: str,
+        plural: str,
+        history_events: int,
+        waker: Waker,
+        written: Written,
+        floor: int = 0,
     ) -> None:
         self.group = group
         self.plural = plural
-        self.floor = 0
-        self.changed_at = 0
+        self.floor = floor
+        self.revision = floor
+        """The revision of the last change, or of the list that filled the cache."""
         self.entries: SortedDict[str, Entry] = SortedDict()
         self.sealed: dict[str, str] = {}
         """Objects that could not be decrypted, and why."""
@@ -156,6 +172,7 @@ class KindCache:
         self._history: deque[Event] = deque()
         self._history_events = history_events
         self._written = written
+        self._indexes: dict[str, Index[str, str]] = {}
 
     # --- reading --------------------------------------------------------------------------------
 
@@ -173,11 +190,24 @@ class KindCache:
             return iter(())
         if not prefix and not start:
             return iter(self.entries.values())
-        first = max(prefix, start)
-        last = prefix[:-1] + "0" if prefix else None  # "0" is the character after "/"
         entries = self.entries
-        keys = entries.irange(first or None, last, inclusive=(True, False))
+        keys = entries.irange(max(prefix, start), _end(prefix), inclusive=(True, False))
         return map(entries.__getitem__, keys)
+
+    def count(self, prefix: str, start: str) -> int:
+        """The number of entries that `select` returns."""
+        entries, end = self.entries, _end(prefix)
+        after = len(entries) if end is None else entries.bisect_left(end)
+        return max(0, after - entries.bisect_left(max(prefix, start)))
+
+    def having(self, path: str, value: str) -> list[Entry]:
+        """Entries in key order with this value in a field, by an index.
+
+        Not for custom resources, whose fields can change with their schema.
+        """
+        if path not in self._indexes:
+            self._indexes[path] = Index(self, lambda entry: {entry.field(path): entry.key})
+        return [self.entries[key] for key in self._indexes[path].get(value)]
 
     def history(self, revision: int) -> Iterator[Event] | None:
         """Events after `revision`, oldest first; None if some are no longer in the history."""
@@ -204,7 +234,7 @@ class KindCache:
         self.entries.pop(key, None)
         self.sealed[key] = why
         self._history.clear()
-        self.floor = self.changed_at = revision
+        self.floor = self.revision = revision
         self.audiences.close()
 
     def check(self, prefix: str) -> None:
@@ -215,7 +245,7 @@ class KindCache:
 
     def apply(self, key: str, revision: int, value: bytes | None) -> None:
         """Apply a change from the store and send the event to watchers."""
-        assert revision >= self.changed_at, (revision, self.changed_at)
+        assert revision >= self.revision, (revision, self.revision)
         if isinstance(value, Sealed):
             self._seal(key, revision, value.why)
             return
@@ -234,7 +264,7 @@ class KindCache:
             type_ = ADDED if previous is None else MODIFIED
         self._written.size += len(entry.body)
         event = Event(type_, entry, previous, self._written.size)
-        self.changed_at = revision
+        self.revision = revision
         self._remember(event)
         self.audiences.offer(event)
 
@@ -252,5 +282,5 @@ class KindCache:
         self.sealed.clear()
         self._history.clear()
         self.floor = floor
-        self.changed_at = 0
+        self.revision = floor
         self.audiences.close()

@@ -89,8 +89,9 @@ class Mirror:
         """The cache for a group and a plural, even if no such kind exists."""
         cache = self._caches.get((group, plural))
         if cache is None:
-            cache = KindCache(group, plural, self._history_events, self._waker, self._written)
-            cache.floor = self._floor
+            cache = KindCache(
+                group, plural, self._history_events, self._waker, self._written, self._floor
+            )
             self._caches[group, plural] = cache
         return cache
 

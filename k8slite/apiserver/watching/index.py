@@ -1,0 +1,66 @@
+"""Finds the objects of a cache by their contents, such as pods by node or bindings by subject.
+
+An index catches up from the cache's history when it is read. So it is never behind the cache, a
+change costs the same however many objects exist, and nothing if nobody reads.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Mapping
+from typing import TYPE_CHECKING, Generic, TypeVar
+
+if TYPE_CHECKING:
+    from k8slite.apiserver.watching.cache import Entry, KindCache
+
+__all__ = ["Index"]
+
+Term = TypeVar("Term", bound=Hashable)
+Value = TypeVar("Value")
+
+
+class Index(Generic[Term, Value]):
+    """`describe` returns the terms under which an object is found, each with a value."""
+
+    def __init__(self, cache: KindCache, describe: Callable[[Entry], Mapping[Term, Value]]) -> None:
+        self._cache = cache
+        self._describe = describe
+        self._revision = -1
+        self._found: dict[Term, dict[str, Value]] = {}
+        self._terms: dict[str, tuple[Term, ...]] = {}
+
+    def __contains__(self, term: Term) -> bool:
+        self._catch_up()
+        return term in self._found
+
+    def get(self, term: Term) -> list[Value]:
+        """The values of all objects with this term, in the order of their keys."""
+        self._catch_up()
+        found = self._found.get(term, {})
+        return [found[key] for key in sorted(found)]
+
+    def _catch_up(self) -> None:
+        cache = self._cache
+        if self._revision == cache.revision:
+            return
+        events = cache.history(self._revision)
+        if events is None:
+            changed = [*self._terms, *cache.entries]
+        else:
+            changed = [event.entry.key for event in events]
+        for key in dict.fromkeys(changed):
+            self._remove(key)
+            if key in cache.entries:
+                self._add(cache.entries[key])
+        self._revision = cache.revision
+
+    def _add(self, entry: Entry) -> None:
+        described = self._describe(entry)
+        self._terms[entry.key] = tuple(described)
+        for term, value in described.items():
+            self._found.setdefault(term, {})[entry.key] = value
+
+    def _remove(self, key: str) -> None:
+        for term in self._terms.pop(key, ()):
+            del self._found[term][key]
+            if not self._found[term]:
+                del self._found[term]
