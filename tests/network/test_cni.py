@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
 
 from k8slite.network import namespaces
 from k8slite.network.cni.conf import InvalidConf, address_of, parse, plugin_input, programs
@@ -111,14 +112,18 @@ def test_the_address_among_interfaces() -> None:
 
 
 @pytest.fixture
-def lab() -> Iterator[dict[str, str]]:
-    """The namespaces of a node and two pods."""
+def lab(monkeypatch: pytest.MonkeyPatch) -> Iterator[dict[str, str]]:
+    """The namespaces of a node and two pods. Plugins run in that of the node."""
     prefix = f"k8slite.cni-{os.getpid()}"
     names = {part: f"{prefix}.{part}" for part in ("node", "a", "b")}
     paths = {part: namespaces.create(name) for part, name in names.items()}
     with Rtnl(paths["node"]) as node:
         node.set_up("lo")
     namespaces.set_sysctls(paths["node"], {"ipv4/ip_forward": "1"})
+    # Entering it here would not do: trio starts processes from another thread, so the plugins
+    # would change the machine's own routes and firewall.
+    run, enter = trio.run_process, ["nsenter", f"--net={paths['node']}"]
+    monkeypatch.setattr(trio, "run_process", lambda words, **rest: run([*enter, *words], **rest))
     yield paths
     for name in names.values():
         namespaces.delete(name)
@@ -143,40 +148,38 @@ class TestRealPlugins:
 
     async def test_pods_and_ports_of_the_node(self, lab: dict[str, str], tmp_path: Path) -> None:
         ports = [{"hostPort": 9090, "containerPort": 80, "protocol": "tcp", "hostIP": ""}]
-        with namespaces.inside(lab["node"]):
-            cni = network(tmp_path)
-            assert cni.host_ports
-            first = await cni.attach(
-                "uid-a", lab["a"], {"namespace": "d", "name": "a", "ports": ports}
-            )
-            second = await cni.attach("uid-b", lab["b"])
-            assert (first, second) == ("10.244.1.2", "10.244.1.3")
-            assert await network(tmp_path).attach("uid-a", lab["a"]) == first  # by a new kubelet
-            with echo_once(lab["a"], 80), namespaces.inside(lab["b"]):
-                socket.create_connection((first, 80), 5).close()
-                socket.create_connection(("10.244.1.1", 9090), 5).close()
-            await cni.detach("uid-a", lab["a"])
-            await cni.detach("uid-a", lab["a"])
-            with Rtnl(lab["a"]) as pod:
-                assert pod.links() == ["lo"]
-            namespaces.delete(Path(lab["b"]).name)
-            await cni.detach("uid-b", lab["b"])  # its namespace no longer exists
-            assert not list((tmp_path / "addresses/net").glob("10.*"))
-            assert not list((tmp_path / "pods").iterdir())
+        cni = network(tmp_path)
+        assert cni.host_ports
+        first = await cni.attach("uid-a", lab["a"], {"namespace": "d", "name": "a", "ports": ports})
+        second = await cni.attach("uid-b", lab["b"])
+        assert (first, second) == ("10.244.1.2", "10.244.1.3")
+        with Rtnl(lab["node"]) as node:
+            assert node.has_link("cni0")
+        assert await network(tmp_path).attach("uid-a", lab["a"]) == first  # by a new kubelet
+        with echo_once(lab["a"], 80), namespaces.inside(lab["b"]):
+            socket.create_connection((first, 80), 5).close()
+            socket.create_connection(("10.244.1.1", 9090), 5).close()
+        await cni.detach("uid-a", lab["a"])
+        await cni.detach("uid-a", lab["a"])
+        with Rtnl(lab["a"]) as pod:
+            assert pod.links() == ["lo"]
+        namespaces.delete(Path(lab["b"]).name)
+        await cni.detach("uid-b", lab["b"])  # its namespace no longer exists
+        assert not list((tmp_path / "addresses/net").glob("10.*"))
+        assert not list((tmp_path / "pods").iterdir())
 
     async def test_what_was_cut_is_made_anew(self, lab: dict[str, str], tmp_path: Path) -> None:
-        with namespaces.inside(lab["node"]):
-            cni = network(tmp_path)
-            await cni.attach("uid", lab["a"])
-            with Rtnl(lab["a"]) as pod:
-                pod.delete_link("eth0")
-            await cni.attach("uid", lab["a"])
-            with Rtnl(lab["a"]) as pod:
-                assert pod.has_link("eth0")
-            await cni.attach("uid", lab["b"])  # its sandbox was recreated
-            with Rtnl(lab["b"]) as pod:
-                assert pod.has_link("eth0")
-            assert len(list((tmp_path / "addresses/net").glob("10.*"))) == 1
+        cni = network(tmp_path)
+        await cni.attach("uid", lab["a"])
+        with Rtnl(lab["a"]) as pod:
+            pod.delete_link("eth0")
+        await cni.attach("uid", lab["a"])
+        with Rtnl(lab["a"]) as pod:
+            assert pod.has_link("eth0")
+        await cni.attach("uid", lab["b"])  # its sandbox was recreated
+        with Rtnl(lab["b"]) as pod:
+            assert pod.has_link("eth0")
+        assert len(list((tmp_path / "addresses/net").glob("10.*"))) == 1
 
     async def test_a_failure_has_the_plugins_words_and_leaves_nothing(
         self, lab: dict[str, str], tmp_path: Path
@@ -185,10 +188,9 @@ class TestRealPlugins:
             **CONF,
             "plugins": [CONF["plugins"][0], {"type": "tuning", "sysctl": {"net.x": "1"}}],
         }
-        with namespaces.inside(lab["node"]):
-            cni = network(tmp_path, conf)
-            with pytest.raises(OSError, match=r"CNI plugin tuning ADD: .*net/x"):
-                await cni.attach("uid", lab["a"])
-            assert not list((tmp_path / "addresses/net").glob("10.*"))
-            with Rtnl(lab["a"]) as pod:
-                assert pod.links() == ["lo"]
+        cni = network(tmp_path, conf)
+        with pytest.raises(OSError, match=r"CNI plugin tuning ADD: .*net/x"):
+            await cni.attach("uid", lab["a"])
+        assert not list((tmp_path / "addresses/net").glob("10.*"))
+        with Rtnl(lab["a"]) as pod:
+            assert pod.links() == ["lo"]
