@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import shutil
 import signal
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, settings
+
+from tests.unforeseen import nothing_unforeseen
 
 # The suite starts hundreds of Python processes, so compiled bytecode must be cached, even where the
 # environment disables that, as in many containers.
@@ -49,6 +52,12 @@ def golden(request: pytest.FixtureRequest) -> Callable[[str, str], None]:
         assert found.splitlines() == path.read_text().splitlines()
 
     return check
+
+
+@pytest.fixture(autouse=True)
+def unforeseen() -> Iterator[list[logging.LogRecord]]:
+    with nothing_unforeseen() as reports:
+        yield reports
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from functools import lru_cache
+
+from k8slite.api.recent import memoised
 
 Check = Callable[[str], list[str]]
 
@@ -126,7 +127,7 @@ def check_path_segment(text: str) -> list[str]:
     return [f"may not contain '{c}'" for c in "/%" if c in text]
 
 
-@lru_cache(maxsize=8192)
+@memoised
 def _qualified(text: str) -> tuple[str, ...]:
     errors: list[str] = []
     prefix, slash, name = text.rpartition("/")

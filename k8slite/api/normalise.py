@@ -10,14 +10,13 @@ from __future__ import annotations
 
 import binascii
 import re
-from functools import lru_cache
 from typing import Any
 
 import orjson
 
 from k8slite.api import quantity
 from k8slite.api.meta import Obj, format_micro_time, format_time, parse_time
-from k8slite.api.recent import Recent
+from k8slite.api.recent import Recent, memoised
 from k8slite.api.schema import Field, Type
 
 _INT32 = range(-(2**31), 2**31)
@@ -105,12 +104,12 @@ def _struct(type_: Type, value: Obj, path: str, unknown: list[str] | None) -> Ob
                 code = field.code
                 if code == "s":
                     if type(item) is not str:
-                        raise WrongType(_describe(item), "string")
+                        raise WrongType(json_type(item), "string")
                     if item or field.keeps_zero:
                         out[name] = item
                 elif code == "@":
                     if type(item) is not dict:
-                        raise WrongType(_describe(item), field.go_type)
+                        raise WrongType(json_type(item), field.go_type)
                     if path:
                         out[name] = _struct(field.type, item, f"{path}.{name}", unknown)
                     elif name == "spec":
@@ -142,19 +141,19 @@ def _container(
     inner = shape[1:]
     if shape[0] == "[":
         if type(value) is not list:
-            raise WrongType(_describe(value), _go_type(field, shape))
+            raise WrongType(json_type(value), _go_type(field, shape))
         if not inner and field.code == "s":
             for item in value:
                 if type(item) is not str:
                     if item is None:
                         return ["" if i is None else _string(i) for i in value]
-                    raise WrongType(_describe(item), "string")
+                    raise WrongType(json_type(item), "string")
             return value
         return [
             _element(field, inner, item, f"{path}[{i}]", unknown) for i, item in enumerate(value)
         ]
     if type(value) is not dict:
-        raise WrongType(_describe(value), _go_type(field, shape))
+        raise WrongType(json_type(value), _go_type(field, shape))
     if field.code == "q" and field.owner.name.startswith("core."):
         return {
             k: quantity.in_thousandths(_quantity(0 if v is None else v)) for k, v in value.items()
@@ -169,7 +168,7 @@ def _element(field: Field, inner: str, item: Any, path: str, unknown: list[str] 
         if item is None:
             return field.type.zero()
         if type(item) is not dict:
-            raise WrongType(_describe(item), f"{field.type.version}.{field.type.go_name}")
+            raise WrongType(json_type(item), f"{field.type.version}.{field.type.go_name}")
         return _struct(field.type, item, path, unknown)
     if item is None:
         return "" if field.code in "sB" else None
@@ -185,7 +184,7 @@ def _go_type_length(field: Field, shape: str) -> int:
     return len(field.go_type) - sum(2 if c == "[" else len("map[string]") for c in dropped)
 
 
-def _describe(value: Any) -> str:
+def json_type(value: Any) -> str:
     """Go's name for a JSON type: "string", "number", "bool", "array", "object"."""
     if isinstance(value, bool):
         return "bool"
@@ -200,7 +199,7 @@ def _describe(value: Any) -> str:
 
 def _string(value: Any) -> str:
     if type(value) is not str:
-        raise WrongType(_describe(value), "string")
+        raise WrongType(json_type(value), "string")
     return value
 
 
@@ -217,25 +216,25 @@ def _int64(value: Any) -> int:
 
 
 def _describe_number(value: Any) -> str:
-    kind = _describe(value)
+    kind = json_type(value)
     return f"number {value!r}" if kind == "number" else kind
 
 
 def _bool(value: Any) -> bool:
     if type(value) is not bool:
-        raise WrongType(_describe(value), "bool")
+        raise WrongType(json_type(value), "bool")
     return value
 
 
 def _number(value: Any) -> float:
     if type(value) not in (int, float):
-        raise WrongType(_describe(value), "float64")
+        raise WrongType(json_type(value), "float64")
     return value  # type: ignore[no-any-return]  # an int or a float, as written
 
 
 def _bytes(value: Any) -> str:
     if type(value) is not str:
-        raise WrongType(_describe(value), "[]uint8")
+        raise WrongType(json_type(value), "[]uint8")
     text = value.replace("\r", "").replace("\n", "")
     try:
         return binascii.b2a_base64(
@@ -258,7 +257,7 @@ def _bad_byte(text: str) -> int:
 
 
 def _go_value(value: Any, go_type: str) -> BadValue:
-    return BadValue(f"json: cannot unmarshal {_describe(value)} into Go value of type {go_type}")
+    return BadValue(f"json: cannot unmarshal {json_type(value)} into Go value of type {go_type}")
 
 
 def _time(value: Any) -> str | None:
@@ -267,7 +266,7 @@ def _time(value: Any) -> str | None:
     return _text_time(value)
 
 
-@lru_cache(maxsize=1024)
+@memoised
 def _text_time(value: str) -> str | None:
     """Cached, as objects created together have the same times."""
     if _CANONICAL_TIME.fullmatch(value):

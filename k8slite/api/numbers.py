@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-__all__ = ["NotANumber", "int_or_none", "parse_int"]
+__all__ = ["NotANumber", "int_or_none", "is_count", "parse_int"]
 
 _INTEGER: Final = re.compile(r"[+-]?[0-9]+", re.ASCII)
 _DIGITS_MAX: Final = 4000
@@ -34,3 +34,8 @@ def int_or_none(text: str) -> int | None:
         return parse_int(text)
     except NotANumber:
         return None
+
+
+def is_count(text: str) -> bool:
+    """Whether it is only digits that `int` accepts, unlike "²" or five thousand of them."""
+    return text.isascii() and text.isdigit() and len(text) <= 19

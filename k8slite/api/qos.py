@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from functools import lru_cache
-
 from k8slite.api import quantity
 from k8slite.api.meta import Obj
+from k8slite.api.recent import memoised
 
 GUARANTEED, BURSTABLE, BEST_EFFORT = "Guaranteed", "Burstable", "BestEffort"
 _COUNTED = ("cpu", "memory")
@@ -35,7 +34,7 @@ def qos_class(pod: Obj) -> str:
     return GUARANTEED if guaranteed else BURSTABLE
 
 
-@lru_cache(maxsize=256)
+@memoised
 def _positive(text: str | None) -> object:
     if text is None:
         return None

@@ -6,6 +6,7 @@ from typing import Any
 
 from k8slite.api.cel.rules import is_same, list_counterpart
 from k8slite.api.meta import Obj
+from k8slite.api.numbers import is_count
 from k8slite.api.status import REQUIRED, FieldError
 
 __all__ = ["that_are_new"]
@@ -28,7 +29,7 @@ def _was_so(schema: Any, error: FieldError, new: Any, old: Any) -> bool:
             return False
         if rest.startswith("["):
             index, _, rest = rest[1:].partition("]")
-            if not isinstance(new, list) or not index.isdigit() or int(index) >= len(new):
+            if not isinstance(new, list) or not is_count(index) or int(index) >= len(new):
                 return False
             item = new[int(index)]
             old, new, schema = list_counterpart(schema, item, old), item, schema.get("items")

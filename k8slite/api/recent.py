@@ -1,4 +1,4 @@
-"""A cache for results of pure functions, by their JSON argument.
+"""Caches for results of pure functions. Clients choose the arguments, so large ones are not kept.
 
 The pods of a workload differ only in their names. So results that depend only on the spec need not
 be computed for each of them. Pure but for the cache.
@@ -6,15 +6,42 @@ be computed for each of them. Pure but for the cache.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Hashable
 from typing import Any, Generic, TypeVar
 
 import orjson
 
-__all__ = ["Recent"]
+__all__ = ["Memo", "Recent", "memoised"]
 
 VALUE_BYTES_MAX = 16 * 1024
+KEY_LENGTH_MAX = 512
 
+K = TypeVar("K", bound=Hashable)
 T = TypeVar("T")
+
+
+class Memo(dict[K, T]):
+    """Results by short keys. It is emptied when it is full, so that a hit costs only a lookup."""
+
+    def __init__(self, size: int) -> None:
+        self._size = size
+
+    def keep(self, key: K, result: T) -> T:
+        if len(str(key)) <= KEY_LENGTH_MAX:
+            if len(self) >= self._size:
+                self.clear()
+            self[key] = result
+        return result
+
+
+def memoised(function: Callable[[K], T]) -> Callable[[K], T]:
+    """Like `lru_cache`, which would keep megabytes for each of thousands of requests."""
+
+    class Results(Memo[Any, Any]):
+        def __missing__(self, key: Any) -> Any:
+            return self.keep(key, function(key))
+
+    return Results(4096).__getitem__
 
 
 class Recent(Generic[T]):

@@ -178,7 +178,7 @@ def get_type(name: str) -> Type:
     return Type(name, _entries()[name])
 
 
-@cache
+@lru_cache(maxsize=512)
 def type_of_gvk(group: str, version: str, kind: str) -> Type | None:
     name = _by_gvk().get((group, version, kind))
     if name is None:

@@ -353,26 +353,36 @@ def _not_selectable(kind: Kind, path: str) -> str:
     )
 
 
-def field_value(o: Obj, path: str) -> str:
-    """The value at a dotted path as text; "" if absent, "true"/"false" for booleans."""
-    value: Any = o
-    match path:
-        case "name":
-            path = "metadata.name"
-        case "source":
-            value = o.get("source") or o.get("deprecatedSource") or {}
-            return value.get("component") or o.get("reportingController") or ""
-        case "status.successful":
-            path = "status.succeeded"
-        case "status.podIPs":
-            ips = (o.get("status") or {}).get("podIPs") or ()
-            return ",".join(i.get("ip", "") for i in ips)
-        case "reportingComponent" | "reportingController":
-            return o.get("reportingComponent") or o.get("reportingController") or ""
-    if path.startswith(("involvedObject.", "regarding.")):  # Events of both API groups
-        value, path = o.get("involvedObject") or o.get("regarding"), path.partition(".")[2]
+def _at(value: Any, path: str) -> Any:
     for step in path.split("."):
         value = value.get(step) if isinstance(value, dict) else None
+    return value
+
+
+def _aliases(path: str) -> tuple[str, ...]:
+    """Where else built-in kinds have a field. Events have other names in their two API groups."""
+    first, _, rest = path.partition(".")
+    if first in ("involvedObject", "regarding"):
+        return f"involvedObject.{rest}", f"regarding.{rest}"
+    return _ALIASES.get(path, ())
+
+
+_ALIASES = {
+    "name": ("metadata.name",),
+    "source": ("source.component", "deprecatedSource.component", "reportingController"),
+    "status.successful": ("status.succeeded",),
+    "reportingComponent": ("reportingController",),
+    "reportingController": ("reportingComponent",),
+}
+
+
+def field_value(o: Obj, path: str) -> str:
+    """The value at a dotted path as text; "" if absent, "true"/"false" for booleans."""
+    value = _at(o, path)
+    if value is None or isinstance(value, dict | list):
+        if path == "status.podIPs" and value:
+            return ",".join(str(_at(each, "ip") or "") for each in value)
+        value = next(filter(None, (_at(o, other) for other in _aliases(path))), None)
     if value is None:
         return _ABSENT.get(path, "")
     if isinstance(value, bool):
@@ -384,7 +394,7 @@ _ABSENT = {
     "spec.unschedulable": "false",
     "spec.hostNetwork": "false",
     "status.replicas": "0",
-    "status.succeeded": "0",
+    "status.successful": "0",
 }
 
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from functools import lru_cache
 from typing import NamedTuple
+
+from k8slite.api.recent import memoised
 
 __all__ = ["JSON_TYPE", "PROTOBUF_TYPE", "YAML_TYPE", "Clause", "clauses", "plain_types"]
 
@@ -22,7 +23,7 @@ class Clause(NamedTuple):
     params: Mapping[str, str]
 
 
-@lru_cache(maxsize=256)
+@memoised
 def clauses(header: str) -> tuple[Clause, ...]:
     """The clauses of the header, best first: by quality, then exact types before wildcards.
 

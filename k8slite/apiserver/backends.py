@@ -28,7 +28,15 @@ from k8slite.streaming.bytes import why
 from raftkv.host import Address, Host
 from raftkv.tls import unverified_context, verifying_context
 
-__all__ = ["BackendError", "Backends", "Place", "place_of", "refusal_words", "service_endpoint"]
+__all__ = [
+    "ANSWER_BYTES_MAX",
+    "BackendError",
+    "Backends",
+    "Place",
+    "place_of",
+    "refusal_words",
+    "service_endpoint",
+]
 
 IDLE_MAX = 32
 IDLE_SECONDS_MAX = 20.0

@@ -15,7 +15,7 @@ from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.api.status import bad_request
 from k8slite.apiserver.http.message import Peer, Request
-from k8slite.apiserver.requestinfo import RequestInfo
+from k8slite.apiserver.requestinfo import RequestInfo, is_true
 
 if TYPE_CHECKING:
     from k8slite.apiserver.auth.rbac import Attributes
@@ -84,6 +84,10 @@ class Call:
     def param(self, name: str) -> str:
         """A query parameter, empty if absent."""
         return self.request.param(name)
+
+    def flag(self, name: str) -> bool:
+        """A boolean query parameter, however it is spelled: the Python client sends "True"."""
+        return name in self.request.query and is_true(self.param(name))
 
     async def may(self, asked: Attributes) -> bool:
         """Whether the user is also authorized to do this."""

@@ -13,14 +13,14 @@ from collections.abc import Iterable, Mapping, Sequence
 import trio
 
 from k8slite.api.custom.kinds import Names, accept_names, custom_kinds
-from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS, KINDS
+from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS, KIND, KINDS
 from k8slite.api.meta import Obj, condition_is, copy, format_time, set_condition
 from k8slite.api.status import ApiError
 from k8slite.api.validation.definitions.spec import approval
 from k8slite.api.validation.extensions import bundle_problem
 from k8slite.apiserver.call import internal_call
 from k8slite.apiserver.core import Core
-from k8slite.apiserver.objects import encode, storage_key
+from k8slite.apiserver.objects import encode, resource_prefix, storage_key
 from k8slite.apiserver.registry.custom import CLEANUP
 from k8slite.apiserver.registry.deletes import DeleteOptions, delete_object
 from k8slite.apiserver.rounds import run_rounds
@@ -176,19 +176,30 @@ async def _clean(core: Core, definition: Obj) -> bool:
         "message": "CustomResource deletion is in progress",
     }
     set_condition(definition["status"], condition, format_time(core.now()))
-    customs = sorted(custom_kinds(definition), key=lambda c: c.kind.api_version != c.storage)
-    kind = next((custom.kind for custom in customs), None)
-    if kind is not None:
-        cache = core.mirror.cache(kind)
-        for entry in list(cache.entries.values()):
-            call = internal_call(core, kind, "delete", entry.namespace, entry.name)
-            try:
-                await delete_object(call, entry.namespace, entry.name, DeleteOptions())
-            except ApiError as error:
-                if error.code != 404:
-                    raise
-        await core.mirror.wait_fresh()
-        if cache.entries:
-            return False
+    if not await _delete_objects(core, definition):
+        return False
     definition["metadata"]["finalizers"] = [f for f in finalizers if f != CLEANUP]
     return True
+
+
+async def _delete_objects(core: Core, definition: Obj) -> bool:
+    """Returns whether all are gone."""
+    customs = sorted(custom_kinds(definition), key=lambda c: c.kind.api_version != c.storage)
+    group, plural = definition["spec"]["group"], definition["spec"]["names"]["plural"]
+    if definition["metadata"]["name"] in KIND:  # its objects are those of the built-in kind
+        return True
+    cache = core.mirror.raw_cache(group, plural)
+    for entry in list(cache.entries.values()):
+        if not customs:  # no version is served, so nobody could remove a finalizer
+            key = resource_prefix(group, plural) + entry.key.encode()
+            with trio.fail_after(core.config.store_seconds):
+                await core.store.commit([Write(key, None, entry.revision)])
+            continue
+        call = internal_call(core, customs[0].kind, "delete", entry.namespace, entry.name)
+        try:
+            await delete_object(call, entry.namespace, entry.name, DeleteOptions())
+        except ApiError as error:
+            if error.code != 404:
+                raise
+    await core.mirror.wait_fresh()
+    return not cache.entries

@@ -115,7 +115,7 @@ def serve_openapi(core: Core, request: Request) -> Response | None:
     parts = path.split("/")
     group, version = ("", parts[-1]) if parts[0] == "api" else ("/".join(parts[1:-1]), parts[-1])
     document = _document(core, group, version)
-    if document is None:
+    if document is None or path != openapi.group_path(group, version):
         return None
     digest = openapi.digest(document)
     answer = Response(200, document, headers=((b"Vary", b"Accept"),))

@@ -42,7 +42,8 @@ def ready_endpoints(mirror: Mirror, namespace: str, service: str, port_name: str
 
 def _endpoints(slice_: Obj, namespace: str, port_name: str) -> list[Endpoint]:
     port: Any = next(
-        (p["port"] for p in slice_.get("ports") or () if (p.get("name") or "") == port_name), None
+        (p.get("port") for p in slice_.get("ports") or () if (p.get("name") or "") == port_name),
+        None,
     )
     if port is None:
         return []

@@ -287,7 +287,7 @@ async def translated(request: Request, answer: Response) -> Response:
     Some responses have no protobuf message (tables, custom resources, APIGroupList). They use the
     next type that the client accepts.
     """
-    if answer.content_type != b"application/json":
+    if answer.content_type != b"application/json" or not answer.body:
         return answer
     if request.answer_type and answer.status < 400:
         wanted = [request.answer_type]
@@ -315,8 +315,7 @@ def _is_read_by_people(request: Request) -> bool:
         return request.param("pretty") in _TRUE
     if request.headers.get(b"user-agent", b"").startswith(_PEOPLE):
         return True
-    accept = request.header(b"accept")
-    return "pretty=1" in accept and clauses(accept)[0].params.get("pretty") == "1"
+    return any(best.params.get("pretty") == "1" for best in clauses(request.header(b"accept"))[:1])
 
 
 async def indented(request: Request, answer: Response) -> Response:

@@ -14,6 +14,7 @@ from k8slite.api.custom.kinds import CustomKind, custom_kinds
 from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS, KIND, KINDS, Kind, by_path
 from k8slite.api.meta import Obj, condition_is
 from k8slite.api.resource_metrics import RESOURCE_METRICS, SCHEMAS
+from k8slite.apiserver.objects import storage_kind
 from k8slite.apiserver.watching.cache import Entry
 from k8slite.apiserver.watching.mirror import Mirror
 
@@ -79,6 +80,14 @@ class KindTable:
         """All kinds, in the order of discovery."""
         self._refresh()
         return [*KINDS, *RESOURCE_METRICS, *(custom.kind for custom in self._custom.values())]
+
+    def versions(self, kind: Kind) -> list[Kind]:
+        """All kinds that serve the same objects."""
+        key = "versions", storage_kind(kind).resource
+        if key not in self.memo:
+            self.memo[key] = [each for each in self.all() if storage_kind(each).resource == key[1]]
+        found: list[Kind] = self.memo[key]
+        return found
 
     def schemas(self, group: str, version: str) -> dict[str, Obj]:
         """The schemas by kind, for kinds in this group and version that are not built in."""

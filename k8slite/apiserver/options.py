@@ -32,6 +32,7 @@ from k8slite.api.status import (
 )
 from k8slite.apiserver.call import Call
 from k8slite.apiserver.http.message import Request
+from k8slite.apiserver.requestinfo import is_true
 from k8slite.apiserver.watching.cache import Entry
 from k8slite.apiserver.watching.events import Attribute
 
@@ -202,7 +203,7 @@ def _boolean(request: Request, name: str) -> bool | None:
     values = request.query.get(name)
     if values is None:
         return None
-    return values[0].lower() not in ("false", "0")
+    return is_true(values[0])
 
 
 def resource_version(text: str, *, of_list: bool = False) -> int | None:
@@ -257,9 +258,9 @@ _FIELD_VALIDATION = ("", "Ignore", "Strict", "Warn")
 
 
 def check_write_options(call: Call) -> None:
-    """Check dryRun, fieldValidation and fieldManager. Raises ApiError 422."""
+    """Check dryRun, fieldValidation and fieldManager of a write. Raises ApiError 422."""
     query = call.request.query
-    if not query:
+    if call.info.verb not in _OPTIONS_KIND:
         return
     problems: list[FieldError] = []
     dry_run = query.get("dryRun", [])

@@ -4,13 +4,11 @@
           -> handler (admit, validate, store)
 
 Expected failures are ApiErrors, raised anywhere below and answered here as Status objects.
-Unforeseen errors that depend on the input (a TypeError, a KeyError...) are logged and answered as
-500. A broken invariant (AssertionError) ends the server.
+For all others see `k8slite.unforeseen`.
 """
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Awaitable
 from contextlib import suppress
 from email.utils import formatdate
@@ -27,6 +25,7 @@ from k8slite.apiserver.auth.authorize import attributes_of, refusal
 from k8slite.apiserver.auth.impersonation import Impersonator, wanted_user
 from k8slite.apiserver.call import Call, User
 from k8slite.apiserver.core import Core
+from k8slite.apiserver.failures import as_api_error
 from k8slite.apiserver.forms import indented, may_need_rewriting, translated
 from k8slite.apiserver.http.message import (
     Request,
@@ -35,21 +34,18 @@ from k8slite.apiserver.http.message import (
     UpgradeResponse,
     json_response,
 )
+from k8slite.apiserver.options import check_write_options
 from k8slite.apiserver.paths import serve_path
 from k8slite.apiserver.registry.identity import new_uid
 from k8slite.apiserver.requestinfo import RequestInfo, request_info
-from k8slite.apiserver.routes import Handler, route
+from k8slite.apiserver.routes import PAGE_NOT_FOUND, Handler, route
 from k8slite.streaming.upgrade import is_upgrade
-from raftkv.errors import KvError, NotApplied, UnknownOutcome
+from k8slite.unforeseen import SURVIVED
 
 __all__ = ["Pipeline"]
 
-log = logging.getLogger(__name__)
 
 Answer = Response | StreamResponse | UpgradeResponse
-UNFORESEEN = (
-    TypeError, ValueError, AttributeError, LookupError, ArithmeticError, RecursionError,
-)  # fmt: skip
 _DOCUMENTS = "/openapi/v3/"
 _LONG = frozenset(("watch", "connect"))
 _ENDLESS = frozenset(("attach", "exec", "log", "portforward", "proxy"))
@@ -84,13 +80,8 @@ class Pipeline:
             if at_work:
                 metrics.at_work[at_work] += 1
             answer = await self._answer(request, info)
-        except ApiError as error:
-            answer = _refusal(error)
-        except KvError as error:
-            answer = _refusal(_store_error(error))
-        except UNFORESEEN as error:
-            log.exception("unforeseen method=%s path=%s", request.method, request.path)
-            answer = _refusal(ApiError(500, "InternalError", f"Internal error occurred: {error!r}"))
+        except* SURVIVED as errors:  # a group, if the handler has started tasks
+            answer = _refusal(as_api_error(errors, f"{request.method} {request.path!r}"))
         finally:
             if at_work:
                 metrics.at_work[at_work] -= 1
@@ -163,6 +154,8 @@ class Pipeline:
             call.warn(outdated)
             core.metrics.deprecated.add((kind.group, kind.version, kind.plural, info.subresource))
         try:
+            if request.query_string and info.subresource not in _ENDLESS:
+                check_write_options(call)
             answer = await self._within_its_time(handler, call)
         except ApiError as error:
             answer = _refusal(error)
@@ -257,21 +250,9 @@ def _too_late() -> ApiError:
 
 
 def _refusal(error: ApiError) -> Response:
-    if error.reason == _PAGE_NOT_FOUND:
+    if error.reason == PAGE_NOT_FOUND:
         return Response(404, b"404 page not found\n", b"text/plain; charset=utf-8")
     headers: tuple[tuple[bytes, bytes], ...] = ()
     if error.retry_after:
         headers = ((b"Retry-After", str(error.retry_after).encode()),)
     return json_response(error.code, error.to_status(), headers)
-
-
-_PAGE_NOT_FOUND = "PageNotFound"
-
-
-def _store_error(error: KvError) -> ApiError:
-    """The ApiError for a failure of the store."""
-    if isinstance(error, NotApplied):
-        return ApiError(503, "ServiceUnavailable", f"the store is not available: {error}", None, 1)
-    if isinstance(error, UnknownOutcome):
-        return ApiError(504, "Timeout", f"Timeout: {error}", {})
-    return ApiError(500, "", str(error))

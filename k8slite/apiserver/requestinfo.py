@@ -75,9 +75,7 @@ def request_info(request: Request) -> RequestInfo:
         return RequestInfo(request.path, request.method.lower())
     info = RequestInfo(request.path, _VERBS.get(request.method, ""), group, version)
     if rest[0] in ("watch", "proxy") and len(rest) > 1:
-        if rest[0] == "watch":
-            info.verb = "watch"
-        rest = rest[1:]
+        info.verb, *rest = rest
     if rest[0] == "namespaces" and len(rest) > 1:
         info.namespace = rest[1]
         if len(rest) > 2 and rest[2] not in _NAMESPACE_SUBRESOURCES:

@@ -15,6 +15,7 @@ from k8slite.apiserver.store.base import Changed, Write
 from k8slite.apiserver.watching.cache import Entry
 from k8slite.apiserver.watching.events import Interest
 from k8slite.apiserver.watching.subscription import Subscription
+from k8slite.unforeseen import contained
 from raftkv.errors import KvError
 
 __all__ = ["rewrite", "run_rounds"]
@@ -22,6 +23,7 @@ __all__ = ["rewrite", "run_rounds"]
 log = logging.getLogger(__name__)
 
 RETRY_SECONDS = 0.5
+FAILED_SECONDS = 10.0
 QUEUE_EVENTS_MAX = 1_000
 
 
@@ -53,7 +55,9 @@ async def run_rounds(
             nursery.start_soon(listen, kind)
         while True:
             news = trio.Event()
-            seconds = every_seconds if await work() else retry_seconds
+            seconds = min(every_seconds, FAILED_SECONDS)
+            with contained(f"a round for {kinds[0].resource}"):
+                seconds = every_seconds if await work() else retry_seconds
             with trio.move_on_after(seconds):
                 await news.wait()
 

@@ -23,7 +23,7 @@ from k8slite.apiserver.registry import (
     watches,
     writes,
 )
-from k8slite.apiserver.registry.pod_subresources import bind_by_collection
+from k8slite.apiserver.registry.pod_subresources import bind
 from k8slite.apiserver.registry.reviews import REVIEWS
 from k8slite.apiserver.registry.subresources import SCALE, SUBRESOURCES
 from k8slite.apiserver.requestinfo import RequestInfo
@@ -47,7 +47,7 @@ STATUS_VERBS: dict[str, Handler] = {
     "update": writes.update_status,
     "patch": writes.patch_status,
 }
-UNSTORED: dict[str, Handler] = {**REVIEWS, "bindings": bind_by_collection}
+UNSTORED: dict[str, Handler] = {**REVIEWS, "bindings": bind}
 """Resources that can only be created and are never stored."""
 COMPUTED: dict[str, dict[str, Handler]] = {
     kind.resource: {"get": resource_metrics.get, "list": resource_metrics.list_}
@@ -65,6 +65,8 @@ def route(kinds: KindTable, info: RequestInfo) -> tuple[Handler, Kind]:
         if kinds.serves(info.group, info.version):
             raise resource_not_found()
         raise _no_page()
+    if info.verb == "proxy":
+        raise resource_not_found()
     _check_scope(info, kind)
     if "%" in info.name:
         raise bad_request(f"Name parameter invalid: \"{info.name}\": may not contain '%'")
@@ -101,7 +103,7 @@ def _check_scope(info: RequestInfo, kind: Kind) -> None:
 
 def _subresource(info: RequestInfo, kind: Kind) -> Handler:
     found = kind.subresources.get(info.subresource)
-    if found is None:
+    if found is None or (info.rest and info.subresource != "proxy"):
         raise resource_not_found()
     if info.verb not in found.verbs:
         raise method_not_supported()

@@ -43,6 +43,7 @@ from k8slite.apiserver.store.open import open_store
 from k8slite.apiserver.token_uses import run_token_uses
 from k8slite.apiserver.watching.former import end_former_watches
 from k8slite.apiserver.watching.mirror import Mirror
+from k8slite.unforeseen import contained
 from raftkv.errors import Compacted, KvError
 from raftkv.host import Address, Host, Listener
 
@@ -210,14 +211,15 @@ async def _accept(core: Core, pipeline: Pipeline, listener: Listener) -> None:
 
 async def _serve(core: Core, pipeline: Pipeline, stream: trio.abc.Stream) -> None:
     try:
-        await serve_connection(
-            stream,
-            pipeline.handle,
-            tls=core.config.tls,
-            body_bytes_max=core.config.body_bytes_max,
-            address=_address_of(stream),
-            crowd=core.crowd,
-        )
+        with contained("a connection"):
+            await serve_connection(
+                stream,
+                pipeline.handle,
+                tls=core.config.tls,
+                body_bytes_max=core.config.body_bytes_max,
+                address=_address_of(stream),
+                crowd=core.crowd,
+            )
     finally:
         core.crowd.leave()
 

@@ -123,7 +123,7 @@ async def test_what_is_told(tmp_path: Path) -> None:
         assert complete["user"]["username"] == "admin"
         assert complete["sourceIPs"] == ["127.0.0.1"]
         assert complete["objectRef"] == {
-            "resource": "configmaps", "namespace": "default", "apiVersion": "v1",
+            "resource": "configmaps", "namespace": "default", "name": "m", "apiVersion": "v1",
         }  # fmt: skip
         assert complete["requestObject"]["data"] == {"a": "b"}
         assert complete["responseObject"]["data"] == {"a": "b"}
@@ -184,3 +184,18 @@ def test_a_large_file_is_put_aside(tmp_path: Path) -> None:
     assert old == [
         "audit-1970-01-12T13-46-44.000.log", "audit-1970-01-12T13-46-45.000.log", "audit.log",
     ]  # fmt: skip
+
+
+async def test_a_creation_is_named_and_no_body_hides_a_request(tmp_path: Path) -> None:
+    policy, log = tmp_path / "policy", tmp_path / "log"
+    policy.write_text(POLICY)
+    async with (
+        open_test_apiserver(audit_policy=str(policy), audit_log=str(log)) as server,
+        open_session(server) as session,
+    ):
+        await session.call(
+            "POST", "/api/v1/namespaces/default/secrets", {"metadata": {"name": "s"}}
+        )
+        await session.call("GET", "/apis/apps/v1/deployments", "[" * 300 + "]" * 300)
+    created, listed = map(orjson.loads, log.read_bytes().splitlines())
+    assert (created["objectRef"]["name"], listed["verb"]) == ("s", "list")

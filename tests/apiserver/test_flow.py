@@ -179,3 +179,16 @@ async def test_schemas_say_whether_their_level_exists(session: Session) -> None:
                 ]:
                     break
                 await trio.sleep(0.01)
+
+
+async def test_a_dangling_schema_exempts_nobody(session: Session) -> None:
+    rule = {
+        "subjects": [{"kind": "User", "user": {"name": "alice"}}],
+        "nonResourceRules": [{"verbs": ["*"], "nonResourceURLs": ["*"]}],
+    }
+    spec = {"priorityLevelConfiguration": {"name": "none"}, "rules": [rule]}
+    path = "/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas"
+    assert (await session.call("POST", path, {"metadata": {"name": "s"}, "spec": spec}))[0] == 201
+    _, default = await session.call("GET", f"{path}/global-default")
+    await session.call("GET", "/version", token="alice-token")
+    assert session.headers["x-kubernetes-pf-flowschema-uid"] == default["metadata"]["uid"]

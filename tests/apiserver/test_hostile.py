@@ -7,6 +7,9 @@ in the lists.
 from __future__ import annotations
 
 import base64
+import gc
+import random
+import tracemalloc
 from typing import Any
 from urllib.parse import quote
 
@@ -129,6 +132,59 @@ async def test_a_body_cannot_write_headers_of_the_response(session: Session) -> 
     twice = {"metadata": {"name": "n", "ownerReferences": [owner, owner]}}
     assert (await session.call("POST", MAPS, twice))[0] == 201
     assert "set-cookie" not in session.headers
+
+
+HEADERS = (
+    "Accept", "Accept-Encoding", "Audit-Id", "Authorization", "Content-Type", "If-None-Match",
+    "Impersonate-Extra-%ff", "Impersonate-User", "Sec-WebSocket-Protocol", "User-Agent",
+)  # fmt: skip
+SCRAPS = (
+    "a/b", "*/*", "application/json", YAML, "application/vnd.kubernetes.protobuf", ";pretty=1", ",",
+    ";q=nan", ";as=Table;g=meta.k8s.io;v=v1", ";as=PartialObjectMetadata;g=meta.k8s.io;v=v1", ";",
+    ";as=APIGroupDiscoveryList;g=apidiscovery.k8s.io;v=v2", "Bearer ", "e30.e30.e30", "curl", "é",
+    "base64url.bearer.authorization.k8s.io.", "system:serviceaccount:", "gzip",
+)  # fmt: skip
+PLACES = (
+    "/", "/api", "/apis/apps", "/apis/apps/v1", "/version", "/readyz", "/statusz", "/flagz",
+    "/openapi/v3", "/openid/v1/jwks", "/none", NAMESPACE, MAPS, "/api/v1/componentstatuses",
+)  # fmt: skip
+
+
+async def test_any_header_is_answered(session: Session) -> None:
+    rng = random.Random(1)
+
+    def value() -> str:
+        return "".join(rng.choices(SCRAPS, k=rng.randrange(4)))
+
+    assert (await session.call("GET", "/api", accept="a/b;pretty=1", token=""))[0] == 403
+    for _ in range(5_000):
+        headers = f"{value()}\r\n{rng.choice(HEADERS)}: {value()}"
+        method, path = rng.choice(("GET", "GET", "POST", "OPTIONS")), rng.choice(PLACES)
+        status, _ = await session.call(method, path, accept=headers, token=rng.choice(("", None)))
+        assert status < 500, (method, path, headers)
+
+
+async def test_a_path_cannot_write_headers_of_the_response(session: Session) -> None:
+    assert (await session.call("GET", "/openapi/v3/api/%0d%0aA:b/v1?hash=other"))[0] == 404
+
+
+async def test_long_texts_are_not_remembered(session: Session) -> None:
+    async def ask(text: str) -> None:
+        for token in ("", None):
+            await session.call("GET", f"/{text}", accept=f"{YAML},{text}", token=token)
+        metadata = {"name": "p", "labels": {text: ""}}
+        body = {"metadata": metadata, "spec": {"containers": [{"name": "c", "image": text}]}}
+        await session.call("POST", f"{NAMESPACE}/pods", body)
+
+    await ask("first")
+    tracemalloc.start()
+    try:
+        for number in range(50):
+            await ask(f"{number:050000}")
+        gc.collect()
+        assert tracemalloc.get_traced_memory()[0] < 2_000_000
+    finally:
+        tracemalloc.stop()
 
 
 async def test_long_warnings_are_cut(session: Session) -> None:

@@ -262,6 +262,13 @@ async def test_tokens_of_another_issuer(tmp_path: Path) -> None:
             open_test_apiserver(authentication_config=str(file)) as server,
             open_session(server) as session,
         ):
+
+            async def log_in() -> None:
+                assert await server.core.authenticator.of_token(ours.sign(claims), now)
+
+            async with trio.open_nursery() as nursery:  # both before the keys are known
+                nursery.start_soon(log_in)
+                nursery.start_soon(log_in)
             assert await who(session, ours.sign(claims)) == {
                 "username": "oidc:ann@example.org",
                 "uid": "7",

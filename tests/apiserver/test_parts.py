@@ -179,7 +179,7 @@ async def test_policies_about_parts(
         status, answer = await session.call(method, path, body, content_type=media)
         assert (status, answer["reason"]) == (422, "Invalid")
         messages = [cause["message"].rpartition(": ")[2] for cause in answer["details"]["causes"]]
-        assert messages == [expression, "1 > 2"]
+        assert messages == [expression]
 
 
 AUDIT = """

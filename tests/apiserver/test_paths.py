@@ -167,9 +167,9 @@ async def test_logs_come_through_the_kubelet(server: Apiserver, session: Session
         await session.call("POST", PODS, pod("p"))
         binding = {"metadata": {"name": "p"}, "target": {"kind": "Node", "name": "n1"}}
         await session.call("POST", f"{PODS}/p/binding", binding)
-        status, text = await session.call("GET", f"{PODS}/p/log?tailLines=5&follow=true")
+        status, text = await session.call("GET", f"{PODS}/p/log?tailLines=5&follow=True")
         assert (status, text) == (200, "one\ntwo\n")
-        assert asked == [b"GET /containerLogs/default/p/c?follow=true&tailLines=5 HTTP/1.1"]
+        assert asked == [b"GET /containerLogs/default/p/c?tailLines=5&follow=true HTTP/1.1"]
         status, refused = await session.call("GET", f"{PODS}/p/log?container=x")
         assert (status, refused["message"]) == (400, "container x is not valid for pod p")
         nursery.cancel_scope.cancel()

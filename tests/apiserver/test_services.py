@@ -186,3 +186,10 @@ async def test_node_ports_are_kept_by_the_name_of_their_port(session: Session) -
     _, new = await session.call("PATCH", f"{SERVICES}/s", {"spec": spec}, content_type=MERGE)
     a, b = (port["nodePort"] for port in new["spec"]["ports"])
     assert a == second != b
+
+
+async def test_the_protocols_of_a_port_share_a_node_port(session: Session) -> None:
+    ports = [{"name": each.lower(), "port": 53, "protocol": each} for each in ("TCP", "UDP")]
+    body = {"metadata": {"name": "dns"}, "spec": {"type": "NodePort", "ports": ports}}
+    _, made = await session.call("POST", "/api/v1/namespaces/default/services", body)
+    assert len({port["nodePort"] for port in made["spec"]["ports"]}) == 1

@@ -10,7 +10,16 @@ import pytest
 import trio
 
 from k8slite.apiserver.config import EtcdConfig, StoreConfig
-from k8slite.apiserver.store.base import ANY, Changed, Store, Unchanged, Write, prefix_end
+from k8slite.apiserver.store.base import (
+    ANY,
+    Changed,
+    Store,
+    Unchanged,
+    Write,
+    prefix_end,
+    revision_of,
+)
+from k8slite.apiserver.store.memory import MemoryStore
 from k8slite.apiserver.store.open import open_store
 from raftkv.errors import Compacted
 from raftkv.host import Address, parse_address
@@ -183,3 +192,13 @@ async def test_compacted_history_is_an_error(store: Store) -> None:
 
     with trio.fail_after(10), pytest.raises(Compacted):
         await watch_it()
+
+
+async def test_an_equal_update_of_another_client_is_not_taken_for_ours() -> None:
+    """Both increment a counter. The other one has won, and our refusal was lost."""
+    store, creation = MemoryStore(), [Write(b"/registry/a", b"0", 0)]
+    created = await store.commit(creation)
+    assert await revision_of(store, creation) == created
+    increment = [Write(b"/registry/a", b"1", created)]
+    await store.commit(increment)
+    assert await revision_of(store, increment) is None

@@ -33,6 +33,8 @@ async def test_certificates_name_users(tmp_path: Path) -> None:
                 assert status == 403
                 assert user in answer["message"]
             else:
+                ((credential,),) = answer["status"]["userInfo"].pop("extra").values()
+                assert credential.startswith("X509SHA256=")
                 assert answer["status"]["userInfo"] == {"username": user, "groups": groups}
 
 

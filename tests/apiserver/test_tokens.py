@@ -6,7 +6,10 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
+from k8slite.api.meta import parse_time
 from k8slite.apiserver.auth.jwt import InvalidToken, Signer, Verifier
+from k8slite.apiserver.server import Apiserver
+from tests.apiserver.support import ALICE, Session
 
 CLAIMS = {"sub": "system:serviceaccount:default:x", "nbf": 100, "exp": 200}
 
@@ -60,3 +63,33 @@ def test_no_algorithm_is_no_signature() -> None:
     header = base64.urlsafe_b64encode(orjson.dumps({"alg": "none"})).rstrip(b"=").decode()
     with pytest.raises(InvalidToken):
         verifier.claims(f"{header}.{claims}.", 150)
+
+
+ACCOUNT = "/api/v1/namespaces/default/serviceaccounts/default"
+
+
+async def issued(session: Session, *audiences: str) -> str:
+    _, answer = await session.call("POST", f"{ACCOUNT}/token", {"spec": {"audiences": audiences}})
+    return str(answer["status"]["token"])
+
+
+async def test_a_review_names_only_audiences_of_the_token(session: Session) -> None:
+    async def valid_for(token: str, *audiences: str) -> object:
+        review = {"spec": {"token": token, "audiences": audiences}}
+        _, answer = await session.call(
+            "POST", "/apis/authentication.k8s.io/v1/tokenreviews", review
+        )
+        return answer["status"].get("audiences")
+
+    assert await valid_for(await issued(session, "a", "b"), "b", "vault") == ["b"]
+    assert await valid_for(ALICE, "vault") is None
+    assert await valid_for(ALICE)
+
+
+async def test_a_finalizer_keeps_no_token_alive(server: Apiserver, session: Session) -> None:
+    token = await issued(session)
+    await session.call("PUT", ACCOUNT, {"metadata": {"name": "default", "finalizers": ["a.org/f"]}})
+    await session.call("DELETE", ACCOUNT)
+    deleted = parse_time((await session.call("GET", ACCOUNT))[1]["metadata"]["deletionTimestamp"])
+    assert await server.core.authenticator.of_token(token, deleted + 59)
+    assert not await server.core.authenticator.of_token(token, deleted + 61)

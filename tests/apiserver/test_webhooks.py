@@ -61,6 +61,7 @@ async def test_mutation_validation_and_denial(hooks: Hooks) -> None:
         assert request["userInfo"]["username"] == "admin"
         assert request["resource"] == {"group": "", "version": "v1", "resource": "configmaps"}
         hooks.paths()
+        hooks.answers["/add"] = lambda r: {}
         hooks.answers["/check"] = lambda r: {"allowed": r["operation"] != "DELETE"}
         status, answer = await session.call("DELETE", f"{MAPS}/m")
         assert (status, answer["message"]) == (
@@ -69,6 +70,7 @@ async def test_mutation_validation_and_denial(hooks: Hooks) -> None:
         )
         assert hooks.asked[-1][1]["object"] is None
         assert hooks.asked[-1][1]["oldObject"]["metadata"]["name"] == "m"
+        assert hooks.paths() == ["/add", "/check"]
 
 
 async def test_metadata_that_hooks_have_broken_is_put_right(hooks: Hooks) -> None:

@@ -174,6 +174,12 @@ def test_who_is_approved() -> None:
     ]
 
 
+def test_a_node_cannot_split_its_name_to_get_that_of_another() -> None:
+    split = x509.Name([*name_of("system:node:n1", "system:nodes"), *name_of("0")])
+    asked = request(KUBELET_CLIENT, split, None, NODE_USAGES, username="system:node:n10")
+    assert approvals(asked) == []
+
+
 def test_old_requests_go() -> None:
     assert expires_in(request(), NOW + 3600) == 86400 - 3600
     assert expires_in(request(CLIENT, None, None, None, "Denied"), NOW + 3600) == 0.0

@@ -83,7 +83,11 @@ def options_like_ours() -> list[str]:
     usage = output_of([find_program("kube-apiserver"), "--help"])
     off = re.findall(r"(\w+)=true\|false \(\w+ - default=false", usage)
     gates = ",".join(f"{gate}=true" for gate in GATES if gate in off)
-    return ["--allow-privileged", f"--feature-gates={gates}"]
+    return [
+        "--allow-privileged",
+        "--enable-admission-plugins=NodeRestriction",
+        f"--feature-gates={gates}",
+    ]
 
 
 async def run(parts: dict[str, list[Request]], agreed: dict[str, Answers]) -> Counter[str]:

@@ -15,6 +15,7 @@ VARYING = {
     "<service address>": r"10\.(9[6-9]|1[01]\d)\.\d+\.\d+",
     "30000": r"\b3[0-2]\d{3}\b",  # node ports
     '"continue":"<token>"': r'"continue":"[^"]+"',
+    '"token":"<token>"': r'"token":"ey[^"]+"',
     '"<age>"': r'"(\d+[smh])+"',
     '"resourceVersion":""': r'"resourceVersion":"\d+"',
 }

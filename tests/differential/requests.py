@@ -29,13 +29,14 @@ MEDIA = {
 
 
 class Request(NamedTuple):
-    """`media`: the type of the body or, with GET, of the answer."""
+    """`media`: the type of the body or, with GET, of the answer. `user`: whom to impersonate."""
 
     title: str
     method: str
     path: str
     body: Any = None
     media: str = MEDIA[""]
+    user: str = ""
 
 
 def by_kind() -> dict[str, list[Request]]:

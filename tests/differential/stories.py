@@ -1,9 +1,12 @@
 """Reads `stories.txt`: sequences of requests that depend on each other.
 
-`== NAME` begins a story, in a namespace of that name. A request is `METHOD[:TYPE] PATH [BODY]` and
-continues on indented lines. A path may begin with the plural of a kind. The body is YAML and is
-sent as JSON, unless it is text. The type is that of the body or, with GET, of the answer. `WAIT`
-gives the caches of kube-apiserver time to see what was written.
+`== NAME` begins a story, in a namespace of that name. A request is `METHOD[:TYPE][@USER] PATH
+[BODY]` and continues on indented lines. A path may begin with the plural of a kind. The body is
+YAML and is sent as JSON, unless it is text. The type is that of the body or, with GET, of the
+answer. `WAIT` gives the caches of kube-apiserver time to see what was written.
+
+In a body, LAST_UID stands for the uid of the object that was read last, and HOOK and HOOK_CA for
+the URL and the authority of `webhook.py`. What that is asked counts as a part of the answer.
 """
 
 from __future__ import annotations
@@ -33,6 +36,7 @@ def _requests(namespace: str, lines: list[str]) -> Iterator[Request]:
     yield Request("namespace", "POST", "/api/v1/namespaces", {"metadata": {"name": namespace}})
     for line in lines:
         verb, path, text = [*line.split(" ", 2), "", ""][:3]
+        verb, _, user = verb.partition("@")
         method, _, media = verb.partition(":")
         body = yaml.safe_load(text)
         kind = BY_PLURAL.get(re.split("[/?]", path)[0])
@@ -40,4 +44,4 @@ def _requests(namespace: str, lines: list[str]) -> Iterator[Request]:
             path = kind.path(namespace) + path.removeprefix(kind.plural)
         if kind is THINGS and body is not None and media in ("", "apply"):
             body = {"apiVersion": kind.api_version, "kind": kind.kind, **body}
-        yield Request(line, method, path, body, MEDIA[media])
+        yield Request(line, method, path, body, MEDIA[media], user)

@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from functools import cache
 
 from tests.hostile.assault import BATCH, Case, cases, simulate
+from tests.unforeseen import nothing_unforeseen
 
 MEMORY_BYTES_MAX = 3 << 30
 PATIENCE_SECONDS = 20
@@ -30,7 +31,8 @@ def attempt(batch: Sequence[Case]) -> tuple[int, str]:
     signal.signal(signal.SIGALRM, _give_up)
     signal.alarm(PATIENCE_SECONDS)
     try:
-        return simulate(batch), ""
+        with nothing_unforeseen():
+            return simulate(batch), ""
     except Exception as error:  # any error is a finding: it is printed, and the exit code is 1
         while isinstance(error, ExceptionGroup):
             error = error.exceptions[0]

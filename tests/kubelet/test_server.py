@@ -154,6 +154,7 @@ async def test_logs_of_real_containers(tmp_path: Path) -> None:
                     await trio.sleep(0.02)
             assert (await ask(connection, f"{path}?tailLines=1"))[1] == b"two\n"
             assert (await ask(connection, f"{path}?sinceSeconds=3600"))[1] == b"one\ntwo\n"
+            assert (await ask(connection, f"{path}?sinceSeconds={2**62}"))[1] == b"one\ntwo\n"
             stamped = (await ask(connection, f"{path}?timestamps=true"))[1].split(b"\n")[0]
             assert stamped.endswith(b"Z one")
         async with connected(node.host.net, address) as connection:

@@ -6,6 +6,8 @@ import ipaddress
 from collections.abc import Callable
 from typing import Any
 
+from k8slite.api.numbers import is_count
+
 __all__ = ["FUNCTIONS"]
 
 _Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
@@ -26,7 +28,7 @@ def _address(text: str) -> _Ip:
 def _network(text: str) -> tuple[_Ip, ipaddress.IPv4Network | ipaddress.IPv6Network]:
     host, slash, length = text.partition("/")
     try:
-        if not slash or not length.isdigit():
+        if not slash or not is_count(length):
             raise ValueError
         return _address(host), ipaddress.ip_network(text, strict=False)
     except ValueError:

@@ -7,10 +7,10 @@ Objects are changed in place. `normalise` has already dropped zeros that mean "n
 from __future__ import annotations
 
 import re
-from functools import lru_cache
 
 from k8slite.api.meta import Obj
 from k8slite.api.quota import container_total
+from k8slite.api.recent import memoised
 
 SERVICE_ACCOUNT_TOKEN_SECONDS = 3600
 _DOMAIN = r"(?:[a-zA-Z0-9-]+(?:\.[a-zA-Z0-9-]+)*|\[[a-fA-F0-9:]+\])(?::[0-9]+)?"
@@ -95,7 +95,7 @@ def _default_lifecycle(container: Obj) -> None:
             _default_http_get(handler["httpGet"])
 
 
-@lru_cache(maxsize=1024)
+@memoised
 def image_tag(image: str) -> str:
     """The tag of an image reference; "latest" without tag and digest."""
     match = _REFERENCE.fullmatch(image)

@@ -8,8 +8,9 @@ from __future__ import annotations
 import operator
 import re
 from collections.abc import Callable
-from functools import lru_cache
 from typing import Any
+
+from k8slite.api.recent import memoised
 
 __all__ = ["find"]
 
@@ -44,7 +45,7 @@ def find(value: Any, path: str) -> list[Any]:
     return found
 
 
-@lru_cache(maxsize=1024)
+@memoised
 def _steps(path: str) -> tuple[_Step, ...]:
     steps: list[_Step] = []
     text = path.strip().removeprefix("{").removesuffix("}").removeprefix("$")

@@ -22,6 +22,7 @@ from k8slite.apiserver.admission.dynamic.mutations import mutating_policies
 from k8slite.apiserver.admission.dynamic.policies import validating_policies
 from k8slite.apiserver.admission.dynamic.reinvocation import Pass, Reinvocation
 from k8slite.apiserver.admission.dynamic.webhooks import mutating_webhooks, validating_webhooks
+from k8slite.apiserver.admission.namespaces import namespace_lifecycle
 from k8slite.apiserver.admission.nodes import restrict_node
 from k8slite.apiserver.admission.plugins import NODE_RESTRICTION
 from k8slite.apiserver.admission.repairs import drop_repeated_owners, keep_field_owners
@@ -48,18 +49,23 @@ async def admit(call: Call, new: Obj, old: Obj | None) -> None:
     if not is_exempt(call):
         await _mutate(Attributes(call, CREATE if old is None else UPDATE, new, old), plugins)
     drop_repeated_owners(call, new, " after mutating admission happens")
+    call.check_namespace(new["metadata"])
     keep_field_owners(call, new, field_owners)
 
 
 async def admit_part(
     call: Call, body: Expected, new: Obj, old: Obj | None = None, *, operation: str = CREATE
 ) -> None:
-    """Run all of admission on the body of a subresource. Raises ApiError.
+    """Run all of admission on the body of a subresource, or on a review. Raises ApiError.
 
     `new` may be changed. The subresource's handler must validate it afterwards.
     """
     if "metadata" in new:
         call.check_namespace(new["metadata"])
+        if call.namespace:
+            new["metadata"]["namespace"] = call.namespace
+    if operation == CREATE and "NamespaceLifecycle" in call.core.plugins.names:
+        await namespace_lifecycle(call, new, None)
     if is_exempt(call):
         return
     attributes = Attributes(call, operation, new, old, body)
@@ -98,14 +104,16 @@ async def review(call: Call, new: Obj, old: Obj | None) -> None:
         await _ask(Attributes(call, CREATE if old is None else UPDATE, new, old))
 
 
-async def review_delete(call: Call, old: Obj) -> None:
+async def review_delete(call: Call, old: Obj, options: Obj) -> None:
     """Run all plugins that may refuse a deletion. Raises ApiError."""
     if not is_exempt(call):
-        await _ask(Attributes(call, DELETE, None, old))
+        attributes = Attributes(call, DELETE, None, old, options=options)
+        await mutating_webhooks(attributes, Pass(Reinvocation()))
+        await _ask(attributes)
 
 
 async def _ask(attributes: Attributes) -> None:
     if NODE_RESTRICTION in attributes.call.core.plugins.names:
-        restrict_node(attributes)
+        await restrict_node(attributes)
     await validating_policies(attributes)
     await validating_webhooks(attributes)

@@ -12,6 +12,7 @@ from decimal import Decimal
 from k8slite.api import quantity
 from k8slite.api.kinds import LIMIT_RANGES
 from k8slite.api.meta import Obj
+from k8slite.api.quota import pod_total
 from k8slite.api.status import forbidden
 from k8slite.apiserver.call import Call
 
@@ -71,24 +72,11 @@ async def within_limits(call: Call, new: Obj, old: Obj | None) -> None:
                 for container in spec.get(field) or ():
                     _check(item, container.get("resources") or {}, problems)
         for item in _items(call, "Pod"):
-            _check(item, _pod_resources(spec), problems)
+            own = {**spec, "overhead": None}
+            _check(item, {part: pod_total(own, part) for part in ("requests", "limits")}, problems)
     if problems:
         message = problems[0] if len(problems) == 1 else f"[{', '.join(problems)}]"
         raise forbidden(call.kind, new["metadata"].get("name", ""), message)
-
-
-def _pod_resources(spec: Obj) -> Obj:
-    """The sum over containers. An init container counts if it alone needs more."""
-    total: Obj = {"requests": {}, "limits": {}}
-    for part, sums in total.items():
-        for container in spec.get("containers") or ():
-            for name, text in ((container.get("resources") or {}).get(part) or {}).items():
-                sums[name] = quantity.add(sums[name], text) if name in sums else text
-        for container in spec.get("initContainers") or ():
-            for name, text in ((container.get("resources") or {}).get(part) or {}).items():
-                if name not in sums or quantity.parse(text) > quantity.parse(sums[name]):
-                    sums[name] = text
-    return total
 
 
 def _check(item: Obj, resources: Obj, problems: list[str], *, limits_too: bool = True) -> None:

@@ -5,16 +5,17 @@ The node authorizer (`auth/nodes.py`) has already checked verb and resource.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from cryptography.x509.oid import NameOID
 
-from k8slite.api.kinds import NODES, PODS
+from k8slite.api.kinds import KIND, NODES, PODS
 from k8slite.api.meta import Obj
 from k8slite.api.pod_references import references_of
-from k8slite.api.status import forbidden, not_found
+from k8slite.api.status import forbidden, not_found, quote
 from k8slite.apiserver.admission.certificates import names_in
 from k8slite.apiserver.admission.dynamic.attributes import CREATE, DELETE, UPDATE, Attributes
+from k8slite.apiserver.auth import rbac
 from k8slite.apiserver.auth.authorize import NODE_PREFIX
 from k8slite.apiserver.auth.authorize import NODES as NODE_GROUP
 
@@ -46,13 +47,15 @@ RESTRICTED_DOMAIN = "node-restriction.kubernetes.io"
 CLAIM_FIELDS = ("capacity", "conditions", "allocatedResourceStatuses", "allocatedResources")
 
 
-def restrict_node(asked: Attributes) -> None:
+async def restrict_node(asked: Attributes) -> None:
     """Check a write of a node. Other users are not restricted. Raises ApiError 403."""
     user = asked.call.user
     if not user.name.startswith(NODE_PREFIX) or NODE_GROUP not in user.groups:
         return
     check = CHECKS.get(asked.kind.resource)
     why = check(asked, user.name.removeprefix(NODE_PREFIX)) if check is not None else ""
+    if not why and check is _account and asked.subresource == "token":
+        why = await _audience(asked)
     if why:
         raise forbidden(asked.kind, asked.name, why)
 
@@ -114,18 +117,24 @@ def _mirror_pod(asked: Attributes, node: str) -> str:
     for resource in ("secrets", "configmaps", "clustertrustbundles", "persistentvolumeclaims"):
         if resource in named:
             return f'node "{node}" can not create pods that reference {resource}'
+    if pod["spec"].get("resourceClaims"):
+        return f'node "{node}" can not create pods that reference resourceclaims'
+    if any("csi" in volume for volume in pod["spec"].get("volumes") or ()):
+        return f'node "{node}" can not create pods that reference csidrivers (via CSI volumes)'
     return ""
 
 
 def _pod_status(asked: Attributes, node: str) -> str:
-    old, new = asked.old or {}, asked.new or {}
-    if _node_of(old) != node:
+    if _node_of(asked.old) != node:
         return f'node "{node}" can only update pod status for pods with spec.nodeName set to itself'
-    if (old["metadata"].get("labels") or {}) != (new["metadata"].get("labels") or {}):
+    if _changes(asked, "metadata", "labels"):
         return f'node "{node}" cannot update labels through pod status'
-    claims = [(each.get("status") or {}).get("resourceClaimStatuses") or [] for each in (old, new)]
-    if claims[0] != claims[1]:
-        return f'node "{node}" cannot update resource claim statues'
+    for field, words in (
+        ("resourceClaimStatuses", "resource claim statues"),
+        ("extendedResourceClaimStatus", "extended resource claim status"),
+    ):
+        if _changes(asked, "status", field):
+            return f'node "{node}" cannot update {words}'
     return ""
 
 
@@ -135,10 +144,10 @@ def _node(asked: Attributes, node: str) -> str:
     if asked.new is None:
         return ""
     old, new = asked.old or {}, asked.new
-    if asked.operation == UPDATE:
-        taints = [(each.get("spec") or {}).get("taints") or [] for each in (old, new)]
-        if taints[0] != taints[1]:
-            return f'node "{node}" is not allowed to modify taints'
+    # With an owner that does not exist, a node would be collected, and could register untainted.
+    for part, field in (("spec", "taints"), ("metadata", "ownerReferences")):
+        if asked.operation == UPDATE and _changes(asked, part, field):
+            return f'node "{node}" is not allowed to modify {field}'
     before = (old.get("metadata") or {}).get("labels") or {}
     after = new["metadata"].get("labels") or {}
     changed = {key for key, _ in before.items() ^ after.items()}
@@ -202,6 +211,44 @@ def _account(asked: Attributes, node: str) -> str:
     return ""
 
 
+async def _audience(asked: Attributes) -> str:
+    """Tokens are only for audiences that the pod uses, or that the node was granted."""
+    call, spec = asked.call, (asked.new or {})["spec"]
+    audience, *more = spec.get("audiences") or [""]
+    if more:
+        return "node may only request 0 or 1 audiences"
+    if audience in _audiences_of(asked, _stored_pod(asked, spec["boundObjectRef"]["name"])):
+        return ""
+    verb = "request-serviceaccounts-token-audience"
+    if await call.may(rbac.Attributes(verb, "", audience, "", asked.namespace, asked.name)):
+        return ""
+    return (
+        f"audience {quote(audience)} not found in pod spec volume, {call.user.name} is not "
+        "authorized to request tokens for this audience"
+    )
+
+
+def _audiences_of(asked: Attributes, pod: Obj) -> Iterator[str]:
+    """Those of its projected tokens, and those that the CSI drivers of its volumes ask for."""
+
+    def spec_of(resource: str, name: str, namespace: str = "") -> Obj:
+        entry = asked.call.core.mirror.cache(KIND[resource]).get(namespace, name)
+        return {} if entry is None else entry.peek().get("spec") or {}
+
+    volumes = [*(pod["spec"].get("volumes") or ())]
+    for resource, name in references_of(pod):
+        if resource == "persistentvolumeclaims":
+            claim = spec_of(resource, name, asked.namespace)
+            volumes.append(spec_of("persistentvolumes", claim.get("volumeName", "")))
+    for volume in volumes:
+        for source in (volume.get("projected") or {}).get("sources") or ():
+            if "serviceAccountToken" in source:
+                yield source["serviceAccountToken"].get("audience", "")
+        if "csi" in volume:
+            driver = spec_of("csidrivers.storage.k8s.io", volume["csi"]["driver"])
+            yield from (each.get("audience", "") for each in driver.get("tokenRequests") or ())
+
+
 def _lease(asked: Attributes, node: str) -> str:
     if asked.namespace != "kube-node-lease":
         return 'can only access leases in the "kube-node-lease" system namespace'
@@ -242,6 +289,11 @@ CHECKS: dict[str, Callable[[Attributes, str], str]] = {
     "resourceslices.resource.k8s.io": _slice,
     "certificatesigningrequests.certificates.k8s.io": _certificate,
 }
+
+
+def _changes(asked: Attributes, part: str, field: str) -> bool:
+    old, new = (((each or {}).get(part) or {}).get(field) for each in (asked.old, asked.new))
+    return (old or None) != (new or None)
 
 
 def _node_of(obj: Obj | None) -> str:

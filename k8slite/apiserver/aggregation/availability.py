@@ -27,6 +27,7 @@ from k8slite.apiserver.objects import encode, storage_key
 from k8slite.apiserver.rounds import run_rounds
 from k8slite.apiserver.store.base import Changed, Write
 from k8slite.apiserver.watching.cache import Entry
+from k8slite.unforeseen import UNFORESEEN
 from raftkv.errors import KvError
 
 __all__ = ["run_availability"]
@@ -142,7 +143,7 @@ def _check_service(core: Core, service: Service) -> None:
 
 async def _ask(core: Core, service: Service) -> Heard:
     """Read the server's documents, with retries. Raises _Unavailable."""
-    for attempt in range(1, ATTEMPTS + 1):
+    for _ in range(ATTEMPTS):
         try:
             with trio.fail_after(ANSWER_SECONDS):
                 return await _discover(core, service)
@@ -150,8 +151,8 @@ async def _ask(core: Core, service: Service) -> Heard:
             message = f"timed out waiting for {service.path}"
         except BackendError as error:
             message = f"failing or missing response from {error}"
-        if attempt == ATTEMPTS:
-            break
+        except UNFORESEEN as error:
+            message = f"malformed response for {service.path}: {error}"
     raise _Unavailable("FailedDiscoveryCheck", message)
 
 

@@ -59,6 +59,10 @@ class Record:
         if constraint:
             self._event["authenticationMetadata"] = {"impersonationConstraint": constraint}
 
+    def name_object(self, name: str) -> None:
+        """Of a creation, whose path has no name."""
+        self._event["objectRef"]["name"] = name
+
     def annotate(self, key: str, value: str) -> None:
         self._event.setdefault("annotations", {})[key] = value
 
@@ -81,18 +85,24 @@ class Record:
                 self._object = self._trimmed(body)
             if self._object is not None:
                 event["requestObject"] = self._object
-        return orjson.dumps(event) + b"\n"
+        try:
+            return orjson.dumps(event) + b"\n"
+        except TypeError:  # a body that is nested too deeply must not hide the request
+            return orjson.dumps({k: v for k, v in event.items() if "Object" not in k}) + b"\n"
 
     def _trimmed(self, obj: Any) -> Any:
         if not self.decision.omit_managed_fields or not isinstance(obj, dict):
             return obj
         if isinstance(obj.get("items"), list):
-            return {**obj, "items": [self._trimmed(each) for each in obj["items"]]}
-        metadata = obj.get("metadata")
-        if not isinstance(metadata, dict):
-            return obj
-        kept = {key: value for key, value in metadata.items() if key != "managedFields"}
-        return {**obj, "metadata": kept}
+            return {**obj, "items": [_unmanaged(each) for each in obj["items"]]}
+        return _unmanaged(obj)
+
+
+def _unmanaged(obj: Any) -> Any:
+    metadata = obj.get("metadata") if isinstance(obj, dict) else None
+    if not isinstance(metadata, dict):
+        return obj
+    return {**obj, "metadata": {k: v for k, v in metadata.items() if k != "managedFields"}}
 
 
 def readable(body: bytes, content_type: str) -> Any:
@@ -107,7 +117,7 @@ def readable(body: bytes, content_type: str) -> Any:
         if "yaml" in content_type:
             return yaml_codec.load(body)
         return orjson.loads(body) if "json" in content_type else None
-    except (ValueError, ProtobufError):
+    except (ValueError, RecursionError, ProtobufError):
         return None
 
 

@@ -12,15 +12,18 @@ from collections.abc import Callable
 from typing import Any
 
 from k8slite.api.kinds import NODES, PODS, SECRETS, SERVICE_ACCOUNTS, Kind
-from k8slite.api.meta import Obj, format_time
+from k8slite.api.meta import Obj, format_time, parse_time
 from k8slite.apiserver.auth.jwt import LEGACY_ISSUER, InvalidToken, Verifier
 from k8slite.apiserver.call import User
 from k8slite.apiserver.watching.cache import Entry
 from k8slite.apiserver.watching.mirror import Mirror
 
-__all__ = ["LAST_USED", "ServiceAccountTokens"]
+__all__ = ["CREDENTIAL", "LAST_USED", "ServiceAccountTokens"]
 
 CACHE_MAX = 4096
+CREDENTIAL = "authentication.kubernetes.io/credential-id"
+LEEWAY_SECONDS = 60
+"""How long tokens outlive the deletionTimestamp of an object that finalizers keep."""
 _BOUND_KINDS = {"pod": PODS, "secret": SECRETS}
 _LEGACY = "kubernetes.io/serviceaccount/"
 LAST_USED = "kubernetes.io/legacy-token-last-used"
@@ -60,30 +63,30 @@ class ServiceAccountTokens:
         wanted = audiences or (self._issuer,)
         if claims.get("iss") != self._issuer or not any(a in audience for a in wanted):
             return None
-        return self._of_claims(claims)
+        return self._of_claims(claims, now)
 
-    def _of_claims(self, claims: dict[str, Any]) -> User | None:
+    def _of_claims(self, claims: dict[str, Any], now: float) -> User | None:
         private = claims.get("kubernetes.io") or {}
         namespace = private.get("namespace", "")
         account = private.get("serviceaccount") or {}
         name, uid = account.get("name", ""), account.get("uid", "")
-        if self._find(SERVICE_ACCOUNTS, namespace, name, uid) is None:
+        if self._find(SERVICE_ACCOUNTS, namespace, name, uid, now) is None:
             return None
         extra: dict[str, tuple[str, ...]] = {
-            "authentication.kubernetes.io/credential-id": (f"JTI={claims.get('jti', '')}",),
+            CREDENTIAL: (f"JTI={claims.get('jti', '')}",),
         }
         for word, kind in _BOUND_KINDS.items():
             bound = private.get(word)
             if bound is None:
                 continue
-            if self._find(kind, namespace, bound["name"], bound["uid"]) is None:
+            if self._find(kind, namespace, bound["name"], bound["uid"], now) is None:
                 return None
             extra[f"authentication.kubernetes.io/{word}-name"] = (bound["name"],)
             extra[f"authentication.kubernetes.io/{word}-uid"] = (bound["uid"],)
         node = private.get("node")
         if node is not None:
             if not {"pod", "secret"} & private.keys() and (
-                self._find(NODES, "", node["name"], node.get("uid", "")) is None
+                self._find(NODES, "", node["name"], node.get("uid", ""), now) is None
             ):
                 return None
             extra["authentication.kubernetes.io/node-name"] = (node["name"],)
@@ -100,7 +103,7 @@ class ServiceAccountTokens:
         uid = str(claims.get(f"{_LEGACY}service-account.uid", ""))
         if audiences and self._issuer not in audiences:
             return None
-        if self._find(SERVICE_ACCOUNTS, namespace, name, uid) is None:
+        if self._find(SERVICE_ACCOUNTS, namespace, name, uid, now) is None:
             return None
         secret = self._mirror.cache(SECRETS).get(
             namespace, str(claims.get(f"{_LEGACY}secret.name", ""))
@@ -120,12 +123,13 @@ class ServiceAccountTokens:
             self.on_secret_use(secret)
         return _user(namespace, name, uid, {})
 
-    def _find(self, kind: Kind, namespace: str, name: str, uid: str) -> Obj | None:
-        """The object with this name and uid, or None."""
+    def _find(self, kind: Kind, namespace: str, name: str, uid: str, now: float) -> Obj | None:
+        """The object with this name and uid, or None if it is deleted."""
         entry = self._mirror.cache(kind).get(namespace, name)
         if entry is None or entry.parsed()["metadata"].get("uid") != uid:
             return None
-        return entry.parsed()
+        deleted = entry.parsed()["metadata"].get("deletionTimestamp")
+        return None if deleted and parse_time(deleted) < now - LEEWAY_SECONDS else entry.parsed()
 
 
 def _user(namespace: str, name: str, uid: str, extra: dict[str, tuple[str, ...]]) -> User:

@@ -7,7 +7,7 @@ Connect, webhook. Owns a cache of examined certificates.
 from __future__ import annotations
 
 import base64
-import binascii
+import hashlib
 from collections.abc import Callable
 from typing import Any
 
@@ -16,7 +16,7 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from k8slite.api.status import unauthorized
-from k8slite.apiserver.auth.accounts import ServiceAccountTokens
+from k8slite.apiserver.auth.accounts import CREDENTIAL, ServiceAccountTokens
 from k8slite.apiserver.auth.bootstrap_tokens import user_of_bootstrap_token
 from k8slite.apiserver.auth.configuration import Anonymous
 from k8slite.apiserver.auth.front_proxy import FrontProxy
@@ -31,6 +31,7 @@ from k8slite.apiserver.watching.mirror import Mirror
 __all__ = ["Authenticator", "Ways"]
 
 CACHE_MAX = 4096
+UID = x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")
 ANYBODY = Anonymous()
 AUTHENTICATED = "system:authenticated"
 
@@ -45,6 +46,8 @@ class Ways:
     webhook: TokenWebhook | None = None
     proxy: FrontProxy | None = None
     anonymous: Anonymous = ANYBODY
+    audience: str = ""
+    """The server's own. Tokens that name no audience are valid only for this one."""
 
 
 class Authenticator:
@@ -91,7 +94,9 @@ class Authenticator:
         subject = certificate.subject
         names = [str(a.value) for a in subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
         groups = [str(a.value) for a in subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
-        user = _known(User(names[0], "", tuple(groups))) if names else None
+        uids = [str(a.value) for a in subject.get_attributes_for_oid(UID)]
+        extra = {CREDENTIAL: (f"X509SHA256={hashlib.sha256(der).hexdigest()}",)}
+        user = _known(User(names[-1], "".join(uids[:1]), tuple(groups), extra)) if names else None
         if len(self._certificates) >= CACHE_MAX:
             self._certificates.clear()
         found = self._certificates[der] = user, certificate.not_valid_after_utc.timestamp()
@@ -112,12 +117,13 @@ class Authenticator:
     ) -> User | None:
         """The user of a bearer token; None if it is invalid or expired."""
         ways = self._ways
-        user = self._static.get(token)
+        for_us = not audiences or ways.audience in audiences
+        user = self._static.get(token) if for_us else None
         if user is None and ways.accounts is not None:
             user = ways.accounts.user_of(token, now, audiences)
-        if user is None:
+        if user is None and for_us:
             user = user_of_bootstrap_token(self._mirror, token, now)
-        if user is None and ways.oidc is not None:
+        if user is None and for_us and ways.oidc is not None:
             user = await ways.oidc.user_of(token, now)
         if user is None and ways.webhook is not None:
             user = await ways.webhook.user_of(token, audiences)
@@ -139,6 +145,6 @@ def _websocket_token(request: Request) -> str:
             text = protocol.strip().removeprefix(prefix)
             try:
                 return base64.urlsafe_b64decode(text + "=" * (-len(text) % 4)).decode()
-            except (binascii.Error, UnicodeDecodeError):
+            except ValueError:
                 return ""
     return ""

@@ -63,4 +63,4 @@ class FrontProxy:
         except (ValueError, TypeError, InvalidSignature):
             return None
         names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
-        return str(names[0].value) if names else ""
+        return str(names[-1].value) if names else ""

@@ -25,6 +25,8 @@ NAMING_NODES = {
     "resourceslices": KIND["resourceslices.resource.k8s.io"],
 }
 """Kinds that belong to the node in `spec.nodeName`."""
+NODE_SECRETS = ("secretRef", "nodeStageSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef")
+"""Of the Secrets of a volume, the others are for the driver's controller."""
 NO_RELATION = "no relationship found between node '{}' and this object"
 
 
@@ -181,7 +183,7 @@ class NodeAuthorizer:
         for source in spec.values():
             if isinstance(source, dict):
                 for field, secret in source.items():
-                    if field.endswith("SecretRef") or field == "secretRef":
+                    if field in NODE_SECRETS:
                         yield "secrets", secret.get("namespace", namespace), secret.get("name", "")
 
     def _find(self, kind: Kind, namespace: str, name: str) -> Obj:

@@ -49,7 +49,7 @@ def user_of(issuer: Issuer, claims: Obj, now: float) -> User:
     name = _value(issuer.username, claims)
     if not isinstance(name, str) or not name:
         raise InvalidToken("the username is no text, or empty")
-    if issuer.username.claim == "email" and claims.get("email_verified") is False:
+    if issuer.username.claim == "email" and claims.get("email_verified", True) is not True:
         raise InvalidToken("the email is not verified")
     user = User(
         name,
@@ -114,6 +114,7 @@ class OpenIdConnect:
         self._backends = backends
         self._keys: dict[str, dict[str, PublicKey]] = {}
         self._fetched_at: dict[str, float] = {}
+        self._fetching = {issuer.url: trio.Lock() for issuer in issuers}
 
     async def user_of(self, text: str, now: float) -> User | None:
         """The token's user; None if it is invalid or of another issuer."""
@@ -132,17 +133,20 @@ class OpenIdConnect:
     async def _is_signed(self, issuer: Issuer, token: Token) -> bool:
         if self._by_known_key(issuer, token):
             return True
+        async with self._fetching[issuer.url]:  # requests that arrive meanwhile need the keys, too
+            await self._refresh(issuer)
+        return self._by_known_key(issuer, token)
+
+    async def _refresh(self, issuer: Issuer) -> None:
         fetched = self._fetched_at.get(issuer.url, -REFRESH_SECONDS)
         if trio.current_time() - fetched < REFRESH_SECONDS:
-            return False
-        self._fetched_at[issuer.url] = trio.current_time()
+            return
         try:
             with trio.fail_after(FETCH_SECONDS):
                 self._keys[issuer.url] = await self._fetch(issuer)
         except (RemoteError, ValueError, trio.TooSlowError) as error:
             log.warning("cannot get the keys of issuer=%s: %s", issuer.url, error or "timed out")
-            return False
-        return self._by_known_key(issuer, token)
+        self._fetched_at[issuer.url] = trio.current_time()
 
     def _by_known_key(self, issuer: Issuer, token: Token) -> bool:
         keys = self._keys.get(issuer.url, {})

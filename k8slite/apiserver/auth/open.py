@@ -58,6 +58,7 @@ def make_authenticator(
         webhook,
         proxy,
         settings.anonymous or Anonymous(config.anonymous),
+        issuer,
     )
     return Authenticator(mirror, ways)
 

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from k8slite.api.kinds import CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, ROLE_BINDINGS, ROLES
+from k8slite.api.recent import Memo
 from k8slite.api.selectors import (
     ALL_FIELDS,
     EVERYTHING,
@@ -109,7 +110,7 @@ class Rbac:
         self._roles = Index(roles, lambda role: {role.key: _rules_in(role)})
         self._names = Index(cluster_roles, _names_in), Index(roles, _names_in)
         self._cluster_roles: dict[str, list[Rule]] = {}
-        self._decisions: dict[tuple[object, ...], Decision] = {}
+        self._decisions: Memo[tuple[object, ...], Decision] = Memo(DECISIONS_MAX)
         self._revisions = [-1]
 
     def decide(self, user: User, asked: Attributes) -> Decision:
@@ -119,20 +120,19 @@ class Rbac:
         # Objects that no rule names are all alike.
         named = name if name in self._names[0] or name in self._names[1] else None
         key = (user.name, user.groups, verb, group, resource, subresource, namespace, named, path)
-        decision = self._decisions.get(key)
-        if decision is None:
-            decision = self._decide(user, asked)
-            if len(self._decisions) > DECISIONS_MAX:
-                self._decisions.clear()
-            self._decisions[key] = decision
-        return decision
+        return self._decisions.get(key) or self._decisions.keep(key, self._decide(user, asked))
 
     def _decide(self, user: User, asked: Attributes) -> Decision:
+        dangling: dict[str, None] = {}
         for grant in self._grants_of(user, asked.namespace):
-            for rule in self._rules_of(grant):
-                if rule.allows(asked):
-                    return Decision(True, grant.reason)
-        return Decision(False)
+            rules = self._role(grant.role_name, grant.role_namespace)
+            if rules is None:
+                kind = "role" if grant.role_namespace else "clusterrole"
+                dangling[f'{kind}.{ROLES.group} "{grant.role_name}" not found'] = None
+            elif any(rule.allows(asked) for rule in rules):
+                return Decision(True, grant.reason)
+        why = ", ".join(dangling)
+        return Decision(False, why and (f"RBAC: [{why}]" if len(dangling) > 1 else f"RBAC: {why}"))
 
     def rules(self, user: User, namespace: str) -> list[Rule]:
         """All rules for a user in a namespace."""
@@ -142,15 +142,15 @@ class Rbac:
     def role_rules(self, name: str, namespace: str = "") -> list[Rule]:
         """The rules of a Role, or of a ClusterRole without namespace; [] if it does not exist."""
         self._refresh()
-        return self._role(name, namespace)
+        return self._role(name, namespace) or []
 
-    def _role(self, name: str, namespace: str) -> list[Rule]:
+    def _role(self, name: str, namespace: str) -> list[Rule] | None:
         if not namespace:
-            return self._cluster_roles.get(name, [])
-        return next(iter(self._roles.get(f"{namespace}/{name}")), [])
+            return self._cluster_roles.get(name)
+        return next(iter(self._roles.get(f"{namespace}/{name}")), None)
 
     def _rules_of(self, grant: _Grant) -> list[Rule]:
-        return self._role(grant.role_name, grant.role_namespace)
+        return self._role(grant.role_name, grant.role_namespace) or []
 
     def _grants_of(self, user: User, namespace: str) -> Iterator[_Grant]:
         for scope, grants in (("", self._cluster_grants), (namespace, self._grants)):
@@ -163,7 +163,8 @@ class Rbac:
         if revisions != self._revisions:
             if revisions[0] != self._revisions[0]:
                 self._cluster_roles = _aggregated(list(self._caches[0].entries.values()))
-            self._revisions, self._decisions = revisions, {}
+            self._revisions = revisions
+            self._decisions.clear()
 
 
 def _rules_in(role: Entry) -> list[Rule]:

@@ -22,12 +22,14 @@ from k8slite.api.kinds import (
     Kind,
 )
 from k8slite.api.meta import Obj, copy, format_micro_time, format_time
+from k8slite.api.numbers import is_count
 from k8slite.apiserver.bootstrap.objects import new_object
 from k8slite.apiserver.core import Core
 from k8slite.apiserver.forms import read
 from k8slite.apiserver.objects import encode, storage_key
 from k8slite.apiserver.registry.identity import new_uid
 from k8slite.apiserver.store.base import Changed, Write
+from k8slite.unforeseen import contained
 from raftkv.errors import KvError
 
 __all__ = ["Membership"]
@@ -60,7 +62,8 @@ class Membership:
     async def run(self) -> None:
         """Run forever: renew the Lease and maintain the endpoints."""
         while True:
-            await self.step()
+            with contained("membership"):
+                await self.step()
             await trio.sleep(CHECK_SECONDS)
 
     async def step(self) -> None:
@@ -140,7 +143,7 @@ class Membership:
                 host, _, port = (
                     (metadata.get("annotations") or {}).get(ADVERTISED, "").rpartition(":")
                 )
-                if host and port.isdigit():
+                if host and is_count(port):
                     alive.add((host, int(port)))
         self._seen = seen
         return sorted(alive)

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from k8slite.api.meta import Obj
+from k8slite.api.recent import Memo
 from k8slite.apiserver.call import User
 from k8slite.apiserver.requestinfo import RequestInfo
 
@@ -43,7 +44,7 @@ class Classifier:
             rules = spec.get("rules") or []
             found.append(_Schema(precedence, schema["metadata"]["name"], level, by, rules))
         self._schemas = sorted(found, key=lambda schema: schema[:2])
-        self._memo: dict[tuple[object, ...], Flow] = {}
+        self._memo: Memo[tuple[object, ...], Flow] = Memo(MEMO_MAX)
 
     def classify(self, user: User, info: RequestInfo) -> Flow:
         """Return the flow according to the first matching schema."""
@@ -52,13 +53,7 @@ class Classifier:
             user.name, user.groups, info.verb, info.group, info.resource, info.subresource,
             info.namespace, path,
         )  # fmt: skip
-        flow = self._memo.get(key)
-        if flow is None:
-            flow = self._decide(user, info)
-            if len(self._memo) >= MEMO_MAX:
-                self._memo.clear()
-            self._memo[key] = flow
-        return flow
+        return self._memo.get(key) or self._memo.keep(key, self._decide(user, info))
 
     def _decide(self, user: User, info: RequestInfo) -> Flow:
         for schema in self._schemas:

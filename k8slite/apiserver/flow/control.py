@@ -103,7 +103,11 @@ class FlowControl:
         if at == self._built_at:
             return
         self._built_at, self._seats = at, {}
-        self._classifier = Classifier(entry.parsed() for entry in schemas.entries.values())
+        self._classifier = Classifier(
+            entry.parsed()
+            for entry in schemas.entries.values()
+            if entry.field("spec.priorityLevelConfiguration.name") in configurations.entries
+        )
         wanted = [entry.parsed() for entry in configurations.entries.values()]
         shares = sum(_shares(level) for level in wanted) or 1
         before, self._levels = self._levels, {}

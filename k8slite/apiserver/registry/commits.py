@@ -5,8 +5,11 @@ Each commit requires that the object is unchanged since it was read.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from k8slite.api.meta import Obj, copy
 from k8slite.api.status import conflict
+from k8slite.apiserver.admission.chain import review
 from k8slite.apiserver.admission.quota import charges, quota_turn
 from k8slite.apiserver.call import Call, Written
 from k8slite.apiserver.forms import read
@@ -46,13 +49,11 @@ async def commit(
     if before is None and old is not None:
         before = read(kind, old)
     if is_dry_run(call):
-        if old is None and call.core.mirror.cache(kind).get(
-            metadata.get("namespace", ""), metadata["name"]
-        ):
-            raise Moved(None)
-        await strategy.companions(call, new, before)
+        await _companions(call, strategy, new, before)
         await charges(call, new, before)
         if old is None:
+            if await call.core.store.get(key) is not None:
+                raise Moved(None)
             metadata.pop("resourceVersion", None)
         return new
     pristine = copy(new) if strategy.has_companions else new
@@ -63,7 +64,7 @@ async def commit(
                 new = copy(pristine)
                 metadata = new["metadata"]
             companions = [
-                *await strategy.companions(call, new, before),
+                *await _companions(call, strategy, new, before),
                 *await charges(call, new, before),
             ]
             value = await stored_value(call.core, kind, new)
@@ -82,6 +83,14 @@ async def commit(
                 call.written = Written(new, value, revision)
             return await as_read(call.core, kind, new, value, revision)
     raise conflict(kind, metadata["name"])
+
+
+async def _companions(call: Call, strategy: Strategy, new: Obj, old: Obj | None) -> Sequence[Write]:
+    """A new object is reviewed with what was allocated for it: policies read `spec.clusterIP`."""
+    companions = await strategy.companions(call, new, old)
+    if old is None and strategy.has_companions:
+        await review(call, new, None)
+    return companions
 
 
 async def remove(call: Call, strategy: Strategy, obj: Obj, entry: Entry) -> int:

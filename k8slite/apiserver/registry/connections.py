@@ -10,6 +10,7 @@ from urllib.parse import urlencode
 
 from k8slite.api.codec import Expected
 from k8slite.api.meta import Obj, copy
+from k8slite.api.numbers import is_count
 from k8slite.apiserver.admission.chain import admit_part
 from k8slite.apiserver.admission.dynamic.attributes import CONNECT
 from k8slite.apiserver.call import Call
@@ -19,7 +20,6 @@ __all__ = ["connecting"]
 
 Answer = Response | StreamResponse | UpgradeResponse
 Handler = Callable[[Call], Awaitable[Answer]]
-_TRUE = frozenset(("1", "t", "T", "true", "TRUE", "True"))
 _FLAGS = ("stdin", "stdout", "stderr", "tty")
 _PROXY = "proxy"
 
@@ -48,13 +48,13 @@ def _options(call: Call) -> Obj:
         options["path"] = "/" + call.info.rest if call.info.rest else ""
         return options
     for flag in _FLAGS:
-        if query.get(flag, [""])[0] in _TRUE:
+        if call.flag(flag):
             options[flag] = True
     if query.get("container"):
         options["container"] = query["container"][0]
     if query.get("command"):
         options["command"] = list(query["command"])
-    ports = [int(p) for each in query.get("ports", ()) for p in each.split(",") if p.isdigit()]
+    ports = [int(p) for each in query.get("ports", ()) for p in each.split(",") if is_count(p)]
     if ports:
         options["ports"] = ports
     return options

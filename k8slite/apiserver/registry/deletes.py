@@ -27,7 +27,7 @@ from k8slite.apiserver.admission.chain import review_delete
 from k8slite.apiserver.call import Call
 from k8slite.apiserver.forms import negotiate, read
 from k8slite.apiserver.http.message import Response, json_response
-from k8slite.apiserver.options import check_write_options, integer, list_options
+from k8slite.apiserver.options import integer, list_options
 from k8slite.apiserver.registry import writes
 from k8slite.apiserver.registry.commits import ATTEMPTS_MAX, Moved, commit, remove
 from k8slite.apiserver.registry.reads import read_slice
@@ -66,6 +66,17 @@ class DeleteOptions(NamedTuple):
     resource_version: str | None = None
     orphans: bool | None = None
     """The deprecated `orphanDependents`, which `policy` already takes into account."""
+
+    def fields(self) -> Obj:
+        """The given ones, as in a DeleteOptions object."""
+        conditions = {"uid": self.uid, "resourceVersion": self.resource_version}
+        fields = {
+            "gracePeriodSeconds": self.grace_seconds,
+            "preconditions": {k: v for k, v in conditions.items() if v is not None} or None,
+            "orphanDependents": self.orphans,
+            "propagationPolicy": self.policy if self.orphans is None else None,
+        }
+        return {key: value for key, value in fields.items() if value is not None}
 
 
 class Deletion(NamedTuple):
@@ -120,7 +131,6 @@ def options_of(body: Obj, call: Call) -> DeleteOptions:
 
 async def delete(call: Call) -> Response:
     """DELETE of one object."""
-    check_write_options(call)
     options = delete_options(call)
     _warn(call, options)
     done = await delete_object(call, call.namespace, call.info.name, options)
@@ -172,10 +182,11 @@ async def _attempt(call: Call, entry: Entry, options: DeleteOptions, *, admitted
     refusal = strategy.check_delete(call, obj)
     if refusal is not None:
         raise refusal
-    if not admitted:
-        await review_delete(call, obj)
-    now = call.core.now()
     grace = strategy.grace_seconds(obj, options.grace_seconds)
+    if not admitted:
+        shown = options._replace(grace_seconds=grace) if kind.resource == "pods" else options
+        await review_delete(call, obj, shown.fields())
+    now = call.core.now()
     finalizers = _finalizers(kind, obj, options.policy)
     if not metadata.get("deletionTimestamp"):
         finalizers += [f for f in strategy.deletion_finalizers if f not in finalizers]
@@ -256,7 +267,6 @@ def _warn(call: Call, options: DeleteOptions) -> None:
 
 async def delete_collection(call: Call) -> Response:
     """DELETE of a collection: deletes every selected object."""
-    check_write_options(call)
     options = delete_options(call)
     _warn(call, options)
     form = negotiate(call)

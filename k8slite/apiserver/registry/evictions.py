@@ -7,7 +7,7 @@ decision is made again.
 
 from __future__ import annotations
 
-from k8slite.api.codec import EVICTION, decode
+from k8slite.api.codec import EVICTION
 from k8slite.api.kinds import POD_DISRUPTION_BUDGETS
 from k8slite.api.meta import Obj, condition_is, disruption_target, format_time, set_condition
 from k8slite.api.selectors import from_object
@@ -27,6 +27,7 @@ from k8slite.apiserver.registry import deletes
 from k8slite.apiserver.registry.commits import ATTEMPTS_MAX
 from k8slite.apiserver.registry.modify import modify
 from k8slite.apiserver.registry.pods import DONE
+from k8slite.apiserver.registry.writes import read_as
 from k8slite.apiserver.watching.cache import Entry
 
 __all__ = ["evict"]
@@ -39,7 +40,7 @@ _UNCONFIRMED_MAX = 2000
 
 async def evict(call: Call) -> Response:
     """POST pods/NAME/eviction."""
-    eviction = decode(call.request.body, call.request.header(b"content-type"), EVICTION).obj
+    eviction = read_as(call, EVICTION)
     if (eviction["metadata"].get("name") or "") != call.info.name:
         raise bad_request("name in URL does not match name in Eviction object")
     options = deletes.options_of(eviction.get("deleteOptions") or {}, call)

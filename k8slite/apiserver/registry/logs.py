@@ -27,16 +27,8 @@ from k8slite.streaming.upgrade import is_websocket
 __all__ = ["container_of", "pod_log"]
 
 REFUSAL_BYTES_MAX = 64 * 1024
-_PASSED_ON = (
-    "follow",
-    "previous",
-    "sinceSeconds",
-    "sinceTime",
-    "timestamps",
-    "tailLines",
-    "limitBytes",
-    "stream",
-)
+_FLAGS = ("follow", "previous", "timestamps")
+_PASSED_ON = ("sinceSeconds", "sinceTime", "tailLines", "limitBytes", "stream")
 
 
 async def pod_log(call: Call) -> Response | StreamResponse | UpgradeResponse:
@@ -52,6 +44,7 @@ async def pod_log(call: Call) -> Response | StreamResponse | UpgradeResponse:
     agreed = choose(headers) if is_websocket(headers) else None
     address = kubelet_address(call, node)
     given = {name: call.param(name) for name in _PASSED_ON if call.param(name)}
+    given |= {flag: "true" for flag in _FLAGS if call.flag(flag)}
     name = pod["metadata"]["name"]
     path = f"/containerLogs/{call.namespace}/{name}/{container}"
     if given:

@@ -148,6 +148,7 @@ async def _check_change(
         await track(call, new, old, "" if part == "main" else part)
     if part != "scale":  # the subresource's handler has run admission on the Scale
         await admit(call, new, old)
+        _keep_system_fields(new, old, raw=False)  # from webhooks, too
         await refuse_escalation(call, new, old)
     if part == "status":
         strategy.prepare_status(call, new, old)

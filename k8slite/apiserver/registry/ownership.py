@@ -37,7 +37,6 @@ from k8slite.api.status import (
 )
 from k8slite.apiserver.call import Call
 from k8slite.apiserver.kind_table import is_custom
-from k8slite.apiserver.requestinfo import is_true
 from k8slite.apiserver.versions.custom import answer_steps, differing
 
 __all__ = [
@@ -262,7 +261,7 @@ class Configuration:
             copy(self._raw),
             manager_of(call),
             format_time(call.core.now()),
-            force=bool(call.param("force")) and is_true(call.param("force")),
+            force=call.flag("force"),
             subresource=subresource,
             schema=self._schema,
             differing=differing(self._kind, live) if live is not None else (),

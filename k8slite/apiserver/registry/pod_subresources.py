@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from k8slite.api.codec import BINDING, decode
+from k8slite.api.codec import BINDING
 from k8slite.api.defaults import apply_defaults
 from k8slite.api.kinds import PODS
 from k8slite.api.meta import Obj, copy, format_time, set_condition
@@ -26,7 +26,6 @@ from k8slite.apiserver.registry.ownership import Configuration, check_apply_opti
 
 __all__ = [
     "bind",
-    "bind_by_collection",
     "ephemeral_containers",
     "patch_ephemeral",
     "patch_resize",
@@ -39,11 +38,11 @@ _CREATED = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Suc
 
 
 async def bind(call: Call) -> Response:
-    """POST pods/NAME/binding: the scheduler's decision."""
-    binding = decode(call.request.body, call.request.header(b"content-type"), BINDING).obj
+    """POST pods/NAME/binding or bindings: the scheduler's decision."""
+    binding = writes.read_as(call, BINDING)
     target = binding.get("target") or {}
     name = binding["metadata"].get("name") or ""
-    if name != call.info.name:
+    if call.info.subresource and name != call.info.name:
         raise bad_request("name in URL does not match name in Binding object")
     problems = []
     if target.get("kind") not in (None, "", "Node"):
@@ -57,6 +56,7 @@ async def bind(call: Call) -> Response:
         labels = binding["metadata"].get("labels") or {}
         binding["metadata"]["labels"] = {**topology_of(call, target["name"]), **labels}
     await admit_part(call, BINDING, binding)
+    call.kind, call.info.name = PODS, name
     target = binding.get("target") or {}
     uid = binding["metadata"].get("uid")
     now = format_time(call.core.now())
@@ -95,17 +95,9 @@ async def bind(call: Call) -> Response:
     return json_response(201, _CREATED)
 
 
-async def bind_by_collection(call: Call) -> Response:
-    """POST bindings: like `bind`, but the pod's name is that of the binding."""
-    binding = decode(call.request.body, call.request.header(b"content-type"), BINDING).obj
-    call.info.name = binding["metadata"].get("name", "")
-    call.kind = PODS
-    return await bind(call)
-
-
 async def ephemeral_containers(call: Call) -> Response:
     """PUT pods/NAME/ephemeralcontainers: containers can be added, but not changed."""
-    given = writes.read_body(call)
+    given = writes.read_named(call)
     return await _only(call, lambda old: given, EPHEMERAL, ("ephemeralContainers",))
 
 
@@ -116,7 +108,7 @@ async def patch_ephemeral(call: Call) -> Response:
 
 async def resize(call: Call) -> Response:
     """PUT pods/NAME/resize: changes resources of containers and of the pod as a whole."""
-    given = writes.read_body(call)
+    given = writes.read_named(call)
     return await _only(call, lambda old: given, RESIZE, RESIZED)
 
 
@@ -149,7 +141,7 @@ async def _only(call: Call, transform: Transform, part: str, fields: tuple[str, 
                 result["spec"][field] = new["spec"][field]
             else:
                 result["spec"].pop(field, None)
-        for field in new["metadata"].keys() & {"resourceVersion", "managedFields"}:
+        for field in new["metadata"].keys() & {"resourceVersion", "uid", "managedFields"}:
             result["metadata"][field] = new["metadata"][field]
         return result
 

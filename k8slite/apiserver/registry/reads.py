@@ -18,6 +18,7 @@ from k8slite.api.protobuf_writer import enveloped, write_list
 from k8slite.api.status import ApiError, expired, not_found
 from k8slite.apiserver.accept import PROTOBUF_TYPE
 from k8slite.apiserver.call import Call
+from k8slite.apiserver.failures import store_unavailable
 from k8slite.apiserver.forms import Form, message, negotiate
 from k8slite.apiserver.http.message import Response
 from k8slite.apiserver.objects import list_metadata, resource_prefix, storage_kind
@@ -34,7 +35,7 @@ from k8slite.apiserver.options import (
 from k8slite.apiserver.store.base import prefix_end
 from k8slite.apiserver.versions.custom import prepare
 from k8slite.apiserver.watching.cache import Entry, KindCache
-from k8slite.apiserver.watching.mirror import Mirror, store_unavailable
+from k8slite.apiserver.watching.mirror import Mirror
 from raftkv.errors import Compacted, FutureRevision, KvError
 
 __all__ = ["Slice", "find", "get", "list_", "read_slice"]

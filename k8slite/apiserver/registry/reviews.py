@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 
-from k8slite.api.codec import decode
+from k8slite.api.codec import Expected
 from k8slite.api.meta import Obj, format_time
 from k8slite.api.selectors import (
     ALL_FIELDS,
@@ -19,28 +20,26 @@ from k8slite.api.selectors import (
 )
 from k8slite.api.status import FieldError, bad_request, invalid_kind
 from k8slite.api.validation.reviews import validate_access_review
+from k8slite.apiserver.admission.chain import admit_part
 from k8slite.apiserver.auth.rbac import Attributes, Rule
 from k8slite.apiserver.call import Call, User
 from k8slite.apiserver.forms import negotiate
 from k8slite.apiserver.http.message import Response, json_response
 from k8slite.apiserver.registry.ownership import track_answer
-from k8slite.apiserver.registry.writes import validation_level
+from k8slite.apiserver.registry.writes import read_as
 
 __all__ = ["REVIEWS"]
 
 
-def _read(call: Call) -> Obj:
-    """Decode the review. Raises ApiError 400, 406, 415."""
+async def _read(call: Call) -> Obj:
+    """Decode and admit the review. Raises ApiError."""
     negotiate(call)
-    content_type = call.request.header(b"content-type")
-    decoded = decode(call.request.body, content_type, call.kind, validation_level(call))
-    for warning in decoded.warnings:
-        call.warn(warning)
-    obj = decoded.obj
+    obj = read_as(call, call.kind)
     obj["metadata"].setdefault("creationTimestamp", None)
     if obj["metadata"]["creationTimestamp"] is None:
         del obj["metadata"]["creationTimestamp"]
     track_answer(call, obj)
+    await admit_part(call, Expected(call.kind.group, call.kind.version, call.kind.kind), obj)
     return obj
 
 
@@ -57,7 +56,7 @@ def _user_info(user: User) -> Obj:
 
 async def who_am_i(call: Call) -> Response:
     """SelfSubjectReview"""
-    review = _read(call)
+    review = await _read(call)
     review["metadata"] = {"creationTimestamp": format_time(call.core.now())}
     review["status"] = {"userInfo": _user_info(call.user)}
     return json_response(201, review)
@@ -65,12 +64,15 @@ async def who_am_i(call: Call) -> Response:
 
 async def token_review(call: Call) -> Response:
     """TokenReview"""
-    review = _read(call)
+    review = await _read(call)
     spec = review.get("spec") or {}
     token, audiences = spec.get("token", ""), tuple(spec.get("audiences") or ())
     if not token:
         raise bad_request("token is required for TokenReview in authentication")
-    user = await call.core.authenticator.of_token(token, call.core.now(), audiences)
+    user_for = partial(call.core.authenticator.of_token, token, call.core.now())
+    user = await user_for(audiences)
+    if user is not None and len(audiences) > 1:  # the answer names only those that the token has
+        audiences = tuple([each for each in audiences if await user_for((each,))])
     if user is None:
         review["status"] = {"user": {}, "error": "invalid bearer token"}
     else:
@@ -140,7 +142,7 @@ async def _decide(call: Call, user: User, review: Obj, problems: list[FieldError
 async def self_access(call: Call) -> Response:
     """SelfSubjectAccessReview"""
     await call.core.mirror.wait_fresh()
-    review = _read(call)
+    review = await _read(call)
     problems = validate_access_review(review, about_others=False)
     return await _decide(call, call.user, review, problems)
 
@@ -148,7 +150,7 @@ async def self_access(call: Call) -> Response:
 async def access(call: Call) -> Response:
     """SubjectAccessReview and LocalSubjectAccessReview"""
     await call.core.mirror.wait_fresh()
-    review = _read(call)
+    review = await _read(call)
     spec = review.get("spec") or {}
     extra = {key: tuple(values) for key, values in (spec.get("extra") or {}).items()}
     user = User(spec.get("user", ""), spec.get("uid", ""), tuple(spec.get("groups") or ()), extra)
@@ -159,7 +161,7 @@ async def access(call: Call) -> Response:
 async def self_rules(call: Call) -> Response:
     """SelfSubjectRulesReview"""
     await call.core.mirror.wait_fresh()
-    review = _read(call)
+    review = await _read(call)
     namespace = (review.get("spec") or {}).get("namespace", "")
     if not namespace:
         raise bad_request("no namespace on request")

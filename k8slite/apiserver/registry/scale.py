@@ -8,17 +8,16 @@ from typing import Any, NamedTuple
 import orjson
 
 from k8slite.api.apply import give_owners_back, take_owners, track_update
-from k8slite.api.codec import SCALE, decode, from_parsed, media_type
+from k8slite.api.codec import SCALE, from_parsed, media_type
 from k8slite.api.kinds import Column, Kind
 from k8slite.api.meta import Obj, copy, format_time
 from k8slite.api.selectors import SelectorError, from_object
-from k8slite.api.status import bad_request, invalid_kind, invalid_value
+from k8slite.api.status import invalid_kind, invalid_value
 from k8slite.apiserver.admission.chain import admit_part
 from k8slite.apiserver.call import Call
 from k8slite.apiserver.forms import negotiate, read
 from k8slite.apiserver.http.message import Response
 from k8slite.apiserver.kind_table import is_custom
-from k8slite.apiserver.options import check_write_options
 from k8slite.apiserver.registry import writes
 from k8slite.apiserver.registry.modify import Transform, modify
 from k8slite.apiserver.registry.ownership import (
@@ -124,14 +123,12 @@ async def get_scale(call: Call) -> Response:
 
 async def put_scale(call: Call) -> Response:
     """PUT .../scale"""
-    check_write_options(call)
-    given = decode(call.request.body, call.request.header(b"content-type"), SCALE).obj
+    given = writes.read_as(call, SCALE)
     return await _change(call, lambda scale: copy(given))
 
 
 async def patch_scale(call: Call) -> Response:
     """PATCH .../scale"""
-    check_write_options(call)
     media = media_type(call.request.header(b"content-type"))
     check_apply_options(call)
     if is_apply(call):
@@ -141,7 +138,11 @@ async def patch_scale(call: Call) -> Response:
 
     def transform(scale: Obj) -> Obj:
         patched = apply(scale)
-        return from_parsed(patched, SCALE, body=orjson.dumps(patched)).obj
+        level = writes.validation_level(call)
+        decoded = from_parsed(patched, SCALE, level, body=orjson.dumps(patched))
+        for warning in decoded.warnings:
+            call.warn(warning)
+        return decoded.obj
 
     return await _change(call, transform)
 
@@ -156,13 +157,8 @@ async def _change(call: Call, transform: Transform, *, applied: bool = False) ->
         take_owners(owned, old, replicas_field)
         made = transform(copy(owned if applied else before))
         scale = await made if isinstance(made, Awaitable) else made
+        writes.check_name(call, scale)
         await admit_part(call, SCALE, scale, before, operation="UPDATE")
-        name = scale["metadata"].get("name", "")
-        if name and name != call.info.name:
-            raise bad_request(
-                f"the name of the object ({name}) does not match the name on the URL "
-                f"({call.info.name})"
-            )
         replicas = (scale.get("spec") or {}).get("replicas") or 0
         if replicas < 0:
             problem = invalid_value("spec.replicas", replicas, "must be greater than or equal to 0")

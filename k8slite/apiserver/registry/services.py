@@ -217,26 +217,29 @@ def _allocate_ports(call: Call, service: Obj, before: list[int], writes: list[Wr
     if spec.get("type") not in _WITH_PORTS:
         return
     wants = spec.get("type") == "NodePort" or spec.get("allocateLoadBalancerNodePorts", True)
-    mine: dict[tuple[int, str], bool] = {}
     taken_now: set[int] = set()
     for i, port in enumerate(ports):
         if port.get("nodePort"):
             number = port["nodePort"]
-            if (number, port.get("protocol", "TCP")) not in mine and number not in taken_now:
+            if number not in taken_now:
                 _take_port(call, service, f"spec.ports[{i}].nodePort", number, before, writes)
             taken_now.add(number)
-            mine[number, port.get("protocol", "TCP")] = True
+    # In a new Service, the protocols of one port share their node port.
+    shared = {port["port"]: port["nodePort"] for port in ports if port.get("nodePort")}
     for port in ports:
         if wants and not port.get("nodePort"):
-            port["nodePort"] = _pick_port(call, taken_now)
-            taken_now.add(port["nodePort"])
-            writes.append(_port_write(service, port["nodePort"]))
+            if before or port["port"] not in shared:
+                number = shared[port["port"]] = _pick_port(call, taken_now)
+                taken_now.add(number)
+                writes.append(_port_write(service, number))
+            port["nodePort"] = shared[port["port"]]
     if spec.get("externalTrafficPolicy") == "Local" and spec.get("type") == "LoadBalancer":
         if not spec.get("healthCheckNodePort"):
             spec["healthCheckNodePort"] = _pick_port(call, taken_now)
             writes.append(_port_write(service, spec["healthCheckNodePort"]))
-        elif spec["healthCheckNodePort"] not in before:
-            writes.append(_port_write(service, spec["healthCheckNodePort"]))
+        else:
+            number = spec["healthCheckNodePort"]
+            _take_port(call, service, "spec.healthCheckNodePort", number, before, writes)
 
 
 def _port_cache(call: Call) -> Any:
@@ -257,7 +260,7 @@ def _take_port(
             "provided port is not in the valid range. "
             f"The range of valid ports is {config.node_port_first}-{config.node_port_last}",
         )
-    elif str(number) in _port_cache(call):
+    elif str(number) in _port_cache(call) or _port_write(service, number) in writes:
         problem = invalid_value(field, number, "provided port is already allocated")
     if problem is not None:
         raise invalid(KIND["services"], service["metadata"]["name"], [problem])

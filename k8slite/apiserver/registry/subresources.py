@@ -29,13 +29,13 @@ SCALE: dict[str, Handler] = {"get": get_scale, "update": put_scale, "patch": pat
 
 async def finalize(call: Call) -> Response:
     """PUT namespaces/NAME/finalize: sets spec.finalizers. Emptying them completes a deletion."""
-    given = writes.read_body(call)
+    given = writes.read_named(call)
 
     def transform(old: Obj) -> Obj:
         new = dict(old)
         new["metadata"] = dict(old["metadata"])
-        if given["metadata"].get("resourceVersion"):
-            new["metadata"]["resourceVersion"] = given["metadata"]["resourceVersion"]
+        for precondition in given["metadata"].keys() & {"resourceVersion", "uid"}:
+            new["metadata"][precondition] = given["metadata"][precondition]
         new["spec"] = {**(old.get("spec") or {})}
         finalizers = (given.get("spec") or {}).get("finalizers")
         problems = [

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from k8slite.api.codec import TOKEN_REQUEST, decode
+from k8slite.api.codec import TOKEN_REQUEST
 from k8slite.api.kinds import NODES, PODS, SECRETS
 from k8slite.api.meta import Obj, format_time
 from k8slite.api.status import (
@@ -20,6 +20,7 @@ from k8slite.apiserver.http.message import Response, json_response
 from k8slite.apiserver.registry.identity import new_uid
 from k8slite.apiserver.registry.ownership import track_answer
 from k8slite.apiserver.registry.reads import find
+from k8slite.apiserver.registry.writes import read_as
 
 __all__ = ["create_token"]
 
@@ -38,15 +39,14 @@ async def create_token(call: Call) -> Response:
     entry = await find(call)
     if core.signer is None:
         raise ApiError(404, "NotFound", "the server could not find the requested resource", {})
-    content_type = call.request.header(b"content-type")
-    request = decode(call.request.body, content_type, TOKEN_REQUEST).obj
+    request = read_as(call, TOKEN_REQUEST)
     call.check_namespace(request["metadata"])
     _check_account(call, request["metadata"], entry.parsed()["metadata"])
+    if request.setdefault("spec", {}).get("expirationSeconds") is None:
+        request["spec"]["expirationSeconds"] = DEFAULT_SECONDS
     await admit_part(call, TOKEN_REQUEST, request)
     spec = request.get("spec") or {}
-    seconds = (
-        DEFAULT_SECONDS if spec.get("expirationSeconds") is None else spec["expirationSeconds"]
-    )
+    seconds = spec.get("expirationSeconds", DEFAULT_SECONDS)
     problems: list[FieldError] = []
     if seconds < SECONDS_MIN:
         detail = "may not specify a duration less than 10 minutes"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from k8slite.api.codec import IGNORE, STRICT, WARN, decode, from_parsed, media_type
+from k8slite.api.codec import IGNORE, STRICT, WARN, Expected, decode, from_parsed, media_type
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
@@ -12,19 +12,18 @@ from k8slite.api.status import (
     already_exists,
     bad_request,
     conflict,
-    forbidden,
     invalid_kind,
     plain_internal,
 )
 from k8slite.api.strategies import settle
 from k8slite.api.warnings import warnings_of
 from k8slite.apiserver.admission.chain import admit, review
+from k8slite.apiserver.auth import authorize
 from k8slite.apiserver.auth.rbac import Attributes
 from k8slite.apiserver.call import Call
 from k8slite.apiserver.forms import negotiate
 from k8slite.apiserver.http.message import Response
 from k8slite.apiserver.objects import body_of, object_bytes
-from k8slite.apiserver.options import check_write_options
 from k8slite.apiserver.registry.commits import ATTEMPTS_MAX, Moved, commit
 from k8slite.apiserver.registry.escalation import refuse_escalation
 from k8slite.apiserver.registry.identity import clear_system_fields, fill_created, new_name
@@ -41,9 +40,12 @@ from k8slite.apiserver.registry.strategies import strategy_of
 
 __all__ = [
     "answer",
+    "check_name",
     "create",
     "create_object",
     "patch",
+    "read_as",
+    "read_named",
     "update",
     "validation_level",
 ]
@@ -73,14 +75,20 @@ def validation_level(call: Call) -> str:
     return level if level in (IGNORE, STRICT) else WARN
 
 
-def read_body(call: Call) -> Obj:
-    """The body as an object of the call's kind. Raises ApiError 400, 415."""
+def read_as(call: Call, expected: Kind | Expected) -> Obj:
+    """The body, with unknown fields treated as the request says. Raises ApiError 400, 415."""
     content_type = call.request.header(b"content-type")
-    decoded = decode(call.request.body, content_type, call.kind, validation_level(call))
+    decoded = decode(call.request.body, content_type, expected, validation_level(call))
     for warning in decoded.warnings:
         call.warn(warning)
-    strategy_of(call.kind).decoded(call, decoded.obj, validation_level(call))
     return decoded.obj
+
+
+def read_body(call: Call) -> Obj:
+    """The body as an object of the call's kind. Raises ApiError 400, 415."""
+    obj = read_as(call, call.kind)
+    strategy_of(call.kind).decoded(call, obj, validation_level(call))
+    return obj
 
 
 def answer(call: Call, status: int, obj: Obj) -> Response:
@@ -99,9 +107,10 @@ def answer(call: Call, status: int, obj: Obj) -> Response:
 
 async def create(call: Call) -> Response:
     """POST to a collection."""
-    check_write_options(call)
-    obj = await create_object(call, read_body(call))
-    return answer(call, 201, obj)
+    obj = read_body(call)
+    if call.request.audit is not None and obj["metadata"].get("name"):
+        call.request.audit.name_object(obj["metadata"]["name"])
+    return answer(call, 201, await create_object(call, obj))
 
 
 async def create_object(call: Call, obj: Obj, *, applied: bool = False) -> Obj:
@@ -127,7 +136,8 @@ async def create_object(call: Call, obj: Obj, *, applied: bool = False) -> Obj:
         raise invalid_kind(obj["kind"], kind.group, metadata.get("name", ""), problems)
     for warning in warnings_of(kind, obj, None):
         call.warn(warning)
-    await review(call, obj, None)
+    if not strategy.has_companions:  # else `commit` does it
+        await review(call, obj, None)
     settle(kind, obj)
     for attempt in range(NAME_ATTEMPTS_MAX if generated else 1):
         if attempt:
@@ -159,14 +169,13 @@ async def update_status(call: Call) -> Response:
 
 
 async def _update(call: Call, part: str) -> Response:
-    check_write_options(call)
-    obj = _read_named(call)
+    obj = read_named(call)
     attempts = 0
 
     def transform(_: Obj) -> Obj:
         nonlocal attempts
         attempts += 1
-        return obj if attempts == 1 else _read_named(call)  # an attempt modifies its object
+        return obj if attempts == 1 else read_named(call)  # an attempt modifies its object
 
     try:
         change = await modify(call, transform, part=part, replaced=True)
@@ -183,13 +192,13 @@ async def _update(call: Call, part: str) -> Response:
     return answer(call, 200, change.obj)
 
 
-def _read_named(call: Call) -> Obj:
+def read_named(call: Call) -> Obj:
     obj = read_body(call)
-    _check_name(call, obj)
+    check_name(call, obj)
     return obj
 
 
-def _check_name(call: Call, obj: Obj) -> None:
+def check_name(call: Call, obj: Obj) -> None:
     metadata = obj["metadata"]
     name = metadata.get("name", "")
     if not name:
@@ -213,7 +222,6 @@ async def patch_status(call: Call) -> Response:
 
 
 async def _patch(call: Call, part: str) -> Response:
-    check_write_options(call)
     check_apply_options(call)
     if is_apply(call):
         return await _apply(call, part)
@@ -226,7 +234,7 @@ async def _apply(call: Call, part: str) -> Response:
     """Server-side apply: create the object, or merge into the existing one."""
     configuration = Configuration(call, validation_level(call))
     strategy_of(call.kind).decoded(call, configuration.obj, validation_level(call))
-    _check_name(call, {"metadata": {"name": call.info.name, **configuration.obj["metadata"]}})
+    check_name(call, {"metadata": {"name": call.info.name, **configuration.obj["metadata"]}})
     subresource = "" if part == "main" else part
 
     async def transform(old: Obj) -> Obj:
@@ -242,7 +250,7 @@ async def _apply(call: Call, part: str) -> Response:
         await _require_create(call)
         try:
             obj = await configuration.apply_to(None)
-            _check_name(call, configuration.obj)
+            check_name(call, configuration.obj)
             obj["metadata"].pop("resourceVersion", None)
             return answer(call, 201, await create_object(call, obj, applied=True))
         except ApiError as error:
@@ -257,7 +265,7 @@ async def _require_create(call: Call) -> None:
     asked = Attributes("create", kind.group, kind.plural, "", call.namespace, call.info.name)
     decision = await call.core.authorizer.decide(call.user, asked)
     if not decision.allowed:
-        raise forbidden(kind, call.info.name, decision.reason)
+        raise authorize.refusal(call.user, asked, decision.reason)
 
 
 def patch_transform(call: Call, kind: Kind) -> Callable[[Obj], Obj]:
@@ -276,7 +284,7 @@ def patch_transform(call: Call, kind: Kind) -> Callable[[Obj], Obj]:
             raise refusal(kind, error, media, call.request.body, apply(old)) from None
         for warning in decoded.warnings:
             call.warn(warning)
-        _check_name(call, decoded.obj)
+        check_name(call, decoded.obj)
         return decoded.obj
 
     return transform

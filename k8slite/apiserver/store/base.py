@@ -148,12 +148,14 @@ class Store(Protocol):
 async def revision_of(store: Store, writes: Sequence[Write]) -> int | None:
     """The revision of a commit whose response was lost, if it can be seen in the store.
 
+    Only a creation can be recognised, by the uid in its value. An update may equal that of another
+    client, who has won: two that increment a counter must not both be told that they have.
     None proves nothing: the commit may still take place.
     """
-    for write in writes:
-        if write.value is not None:
-            found = await store.get(write.key)
-            return found.revision if found is not None and found.value == write.value else None
+    if writes and writes[0].expected == 0:
+        found = await store.get(writes[0].key)
+        if found is not None and found.value == writes[0].value:
+            return found.revision
     return None
 
 

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from k8slite.api.kinds import SERVICES
 from k8slite.api.meta import Obj
+from k8slite.api.numbers import is_count
 from k8slite.api.status import ApiError, bad_request
 from k8slite.apiserver.call import Call
 from k8slite.apiserver.endpoints import PodOnNode, behind_node, ready_endpoints
@@ -85,7 +86,7 @@ def _service(call: Call, given: _Name, service: Obj) -> Target:
     ports = (service.get("spec") or {}).get("ports") or []
     if not wanted and len(ports) == 1:
         wanted = ports[0].get("name") or ""
-    elif wanted.isdigit():
+    elif is_count(wanted):
         found = next((p for p in ports if p["port"] == int(wanted)), None)
         if found is None:
             raise _unavailable(f'no service port {wanted} found for service "{name}"')
@@ -109,14 +110,20 @@ def _require_allowed(call: Call, ip: str) -> None:
         address = ipaddress.ip_address(ip)
     except ValueError:
         raise bad_request("address not allowed") from None
+    address = getattr(address, "ipv4_mapped", None) or address
     if address.is_loopback and call.core.config.allow_loopback_endpoints:
         return
-    if address.is_loopback or address.is_link_local or address.is_multicast:
+    if (
+        address.is_loopback
+        or address.is_link_local
+        or address.is_multicast
+        or address.is_unspecified
+    ):
         raise bad_request("address not allowed")
 
 
 def _number(text: str) -> int:
-    if not (text.isascii() and text.isdigit() and len(text) <= 5 and 0 < int(text) < 65536):
+    if not (is_count(text) and 0 < int(text) < 65536):
         raise bad_request(f'invalid port "{text}"')
     return int(text)
 

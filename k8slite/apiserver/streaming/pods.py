@@ -18,7 +18,6 @@ from k8slite.apiserver.streaming.passing import Answer, pass_on, upgrade_headers
 
 __all__ = ["attach_pod", "exec_pod", "forward_ports"]
 
-_TRUE = frozenset(("1", "t", "T", "true", "TRUE", "True"))
 _FLAGS = {"stdin": "input", "stdout": "output", "stderr": "error", "tty": "tty"}
 """Query parameters of the API, and the kubelet's names for them."""
 
@@ -37,7 +36,7 @@ async def _to_container(call: Call, verb: str) -> Answer:
     await _require_create(call)
     pod = (await find(call)).parsed()
     container = container_of(call, pod)
-    flags = {name: call.param(name) in _TRUE for name in _FLAGS}
+    flags = {name: call.flag(name) for name in _FLAGS}
     query = [(_FLAGS[name], "1") for name, is_asked in flags.items() if is_asked]
     if verb == "exec":
         commands = call.request.query.get("command") or []

@@ -33,7 +33,7 @@ async def proxy(call: Call) -> Answer:
     assert match is not None, "the route has such a path"
     prefix, path = match.groups()
     query = f"?{request.query_string}" if request.query_string else ""
-    if not path:
+    if not path and request.method in ("GET", "HEAD"):
         # Without the trailing slash, relative links of the page would be wrong.
         location = f"{quote(prefix, safe=_SAFE)}/{query}".encode()
         return Response(301, b"", b"", ((b"Location", location),))
@@ -57,7 +57,7 @@ async def proxy(call: Call) -> Answer:
         return turn(value.decode("latin-1")).encode("latin-1", "replace")
 
     headers = _headers(call, target, prefix, path)
-    url = quote(path, safe=_SAFE) + query
+    url = quote(path or "/", safe=_SAFE) + query
     return await pass_on(
         *(backend, request.method, url, headers, request.body),
         change=change,

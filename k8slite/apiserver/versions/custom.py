@@ -22,7 +22,7 @@ from k8slite.api.custom.shape import apply_schema_defaults, prune
 from k8slite.api.kinds import Kind, by_path
 from k8slite.api.meta import Obj, copy
 from k8slite.api.status import ApiError, resource_not_found
-from k8slite.apiserver.backends import BackendError
+from k8slite.apiserver.backends import ANSWER_BYTES_MAX, BackendError
 from k8slite.apiserver.core import Core
 from k8slite.apiserver.forms import read
 from k8slite.apiserver.kind_table import is_custom
@@ -45,6 +45,8 @@ __all__ = [
 
 T = TypeVar("T")
 BATCH_OBJECTS = 500
+BATCH_BYTES = ANSWER_BYTES_MAX // 4
+"""Objects may grow in the conversion."""
 TIMEOUT_SECONDS = 30
 _REVIEW = "ConversionReview"
 _GROUP = "apiextensions.k8s.io"
@@ -80,8 +82,10 @@ async def prepare(core: Core, kind: Kind, entries: Iterable[Entry]) -> None:
         if (entry.version or kind.stored_as) != kind.api_version
         and (kind.version not in entry.converted or entry.converted[kind.version][0] is not kind)
     ]
-    for start in range(0, len(pending), BATCH_OBJECTS):
-        batch = pending[start : start + BATCH_OBJECTS]
+    largest = max((len(entry.body) for entry in pending), default=1)
+    size = max(1, min(BATCH_OBJECTS, BATCH_BYTES // largest))
+    for start in range(0, len(pending), size):
+        batch = pending[start : start + size]
         objects = [_as_stored(kind, entry) for entry in batch]
         made = await _convert(core, kind, objects, kind.api_version)
         for entry, obj in zip(batch, made, strict=True):
@@ -270,6 +274,8 @@ def _read(review: Obj, frame: Obj, uid: str, *, strict: bool) -> Obj:
 
 def _converted(response: Obj) -> list[Any]:
     result = response.get("result") or {}
+    if not isinstance(result, dict):
+        raise _ConversionError("failed: response.result is no object")
     if result.get("status") != "Success":
         status = result.get("status", "")
         told = result.get("message") or f"response.result.status was '{status}', not 'Success'"
@@ -307,5 +313,7 @@ def _checked(old: Obj, new: Any, wanted: str) -> Obj:
             continue
         if not isinstance(metadata[key], dict):
             raise _ConversionError(f"returned invalid metadata: {key} are no map")
+        if not all(isinstance(value, str) for value in metadata[key].values()):
+            raise _ConversionError(f"returned invalid metadata: {key} must be strings")
         restored[key] = metadata[key]
     return {**new, "metadata": restored}

@@ -9,12 +9,13 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from math import inf
 
 from k8slite.apiserver.watching.events import Attribute, Event, Interest, Pair, seen_as
 from k8slite.apiserver.watching.subscription import Connection, Subscription
 from k8slite.apiserver.watching.waker import Waker
+from k8slite.unforeseen import SURVIVED
 
 __all__ = ["Audiences", "pieces"]
 
@@ -106,15 +107,17 @@ class _Parcel:
         if connection is not None and member.after < events[0][1].revision:
             for count, framed in self._framed or self._frame(connection):
                 sent += count
+                member.latest = events[sent - 1][1].revision
                 if (unsent := connection.send_now(framed)) is not None:
                     member.hand_over(unsent)
                     break
-            member.latest = events[sent - 1][1].revision
         for pair in events[sent:]:
             member.put(pair)
 
     def _frame(self, connection: Connection) -> list[tuple[int, bytes]]:
-        self._framed = [(len(piece), connection.frame(piece)) for piece in pieces(self._events)]
+        """After an error each member's own task tries, so that only its connection ends."""
+        with suppress(*SURVIVED):
+            self._framed = [(len(each), connection.frame(each)) for each in pieces(self._events)]
         return self._framed
 
 

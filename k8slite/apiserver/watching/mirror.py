@@ -17,6 +17,7 @@ import trio
 
 from k8slite.api.kinds import Kind
 from k8slite.api.status import ApiError, too_large_resource_version
+from k8slite.apiserver.failures import store_unavailable
 from k8slite.apiserver.objects import ROOT, parse_key, storage_kind
 from k8slite.apiserver.store.base import Batch, Store, Watch, prefix_end
 from k8slite.apiserver.watching.cache import KindCache
@@ -24,7 +25,7 @@ from k8slite.apiserver.watching.events import Written
 from k8slite.apiserver.watching.waker import Waker
 from raftkv.errors import Compacted, KvError
 
-__all__ = ["Mirror", "store_unavailable"]
+__all__ = ["Mirror"]
 
 log = logging.getLogger(__name__)
 
@@ -34,11 +35,6 @@ REVISION_WAIT_SECONDS = 3.0  # as kube-apiserver: then 504 "Too large resource v
 RETRY_SECONDS = 0.5
 PATIENCE_SECONDS = 0.02  # how long a revision request waits for the previous one
 LAG_SECONDS = 2.0  # the maximum lag behind the store before the watch is restarted
-
-
-def store_unavailable(error: object) -> ApiError:
-    """503, for a request that certainly changed nothing because the store did not answer."""
-    return ApiError(503, "ServiceUnavailable", f"the store is not available: {error}", None, 1)
 
 
 class _Fresh:

@@ -71,7 +71,8 @@ def _names(csr: x509.CertificateSigningRequest) -> tuple[str, list[str]]:
     def texts(oid: x509.ObjectIdentifier) -> list[str]:
         return [str(attribute.value) for attribute in csr.subject.get_attributes_for_oid(oid)]
 
-    return "".join(texts(NameOID.COMMON_NAME)), texts(NameOID.ORGANIZATION_NAME)
+    # Of several common names, servers take the last one as the user.
+    return "".join(texts(NameOID.COMMON_NAME)[-1:]), texts(NameOID.ORGANIZATION_NAME)
 
 
 def _alternatives(csr: x509.CertificateSigningRequest) -> x509.SubjectAlternativeName | None:

@@ -12,6 +12,7 @@ from datetime import UTC, date, datetime, timedelta, tzinfo
 from attrs import frozen
 
 from k8slite.api.duration import parse_duration
+from k8slite.api.numbers import is_count
 
 __all__ = ["Cron", "CronError", "Every", "Schedule", "latest_due", "parse_schedule"]
 
@@ -141,7 +142,7 @@ def _field(
 def _number(text: str, names: list[str] | None = None, first: int = 0) -> int:
     if names is not None and text.lower() in names:
         return names.index(text.lower()) + first
-    if not text.isdigit():
+    if not is_count(text):
         raise CronError(f"failed to parse int from {text}")
     return int(text)
 

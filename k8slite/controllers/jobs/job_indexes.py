@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from k8slite.api import meta
 from k8slite.api.meta import Obj
+from k8slite.api.numbers import is_count
 
 __all__ = ["INDEX", "format_indexes", "index_of", "parse_indexes"]
 
@@ -14,7 +15,7 @@ INDEX = "batch.kubernetes.io/job-completion-index"
 
 def index_of(pod: Obj) -> int | None:
     text = meta.annotations(pod).get(INDEX, "")
-    return int(text) if text.isdigit() else None
+    return int(text) if is_count(text) else None
 
 
 def parse_indexes(text: str) -> list[int]:

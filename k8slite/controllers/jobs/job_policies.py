@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from k8slite.api import meta
 from k8slite.api.meta import Obj, key
+from k8slite.api.numbers import is_count
 from k8slite.controllers.jobs.job_indexes import parse_indexes
 
 __all__ = [
@@ -92,7 +93,7 @@ def _by_condition(patterns: Sequence[Obj], pod: Obj) -> str:
 def failures_of(pod: Obj) -> int:
     """The number of failures of the pod's index before this pod."""
     text = meta.annotations(pod).get(FAILURES, "0")
-    return int(text) if text.isdigit() else 0
+    return int(text) if is_count(text) else 0
 
 
 def fails_index(job: Obj, pod: Obj) -> bool:
@@ -116,7 +117,7 @@ def next_failures(job: Obj, failed: Sequence[Obj]) -> dict[str, str]:
         skip = found is not None and found.action == "Ignore"
         failures = max(failures, failures_of(pod) + (not skip))
         before = meta.annotations(pod).get(IGNORED, "0")
-        ignored = max(ignored, (int(before) if before.isdigit() else 0) + skip)
+        ignored = max(ignored, (int(before) if is_count(before) else 0) + skip)
     return {FAILURES: str(failures), **({IGNORED: str(ignored)} if ignored else {})}
 
 

@@ -11,7 +11,7 @@ import orjson
 
 from k8slite.api import meta
 from k8slite.api.meta import Obj, copy, name
-from k8slite.api.numbers import int_or_none
+from k8slite.api.numbers import int_or_none, is_count
 
 __all__ = [
     "HASH_LABEL",
@@ -82,7 +82,7 @@ def carried_annotations(deployment: Obj) -> dict[str, str]:
 def with_revision(annotations: dict[str, str], revision: int) -> dict[str, str]:
     """Annotations for a ReplicaSet that gets this revision. Earlier ones go to its history."""
     old = annotations.get(REVISION, "")
-    if old.isdigit() and int(old) >= revision:
+    if is_count(old) and int(old) >= revision:
         return annotations
     new = {**annotations, REVISION: str(revision)}
     if old:
@@ -141,4 +141,4 @@ def _age(obj: Obj) -> tuple[str, str]:
 
 def _number(obj: Obj, annotation: str) -> int | None:
     text = meta.annotations(obj).get(annotation, "")
-    return int(text) if text.isdigit() else None
+    return int(text) if is_count(text) else None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import signal
 
+from k8slite.api.numbers import is_count
 from k8slite.kubelet.images.store import ImageConfig
 from k8slite.kubelet.runtime.interface import ContainerConfig, RuntimeFailure
 
@@ -35,7 +36,7 @@ def environment_of(config: ContainerConfig, image: ImageConfig, *, hostname: str
 def stop_signal_of(config: ContainerConfig, image: ImageConfig) -> int:
     """The stop signal, by name (`SIGQUIT`, `QUIT`) or number; SIGTERM by default."""
     text = (config.stop_signal or image.stop_signal).upper()
-    if text.isdigit():
+    if is_count(text):
         return int(text)
     name = text if text.startswith("SIG") else f"SIG{text}"
     return int(signal.Signals.__members__.get(name, signal.SIGTERM))

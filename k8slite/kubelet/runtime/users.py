@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from k8slite.api.numbers import is_count
 from k8slite.kubelet.runtime.interface import ConfigFailure, Identity, Security
 
 
@@ -33,7 +34,7 @@ def refuse_root(security: Security, user: str) -> None:
         raise RootRefused("container's runAsUser breaks non-root policy")
     if not user or user == "0":
         raise RootRefused("container has runAsNonRoot and image will run as root")
-    if not user.isdigit():
+    if not is_count(user):
         raise RootRefused(
             f"container has runAsNonRoot and image has non-numeric user ({user}), "
             "cannot verify user is non-root"
@@ -49,7 +50,7 @@ def identity_of(security: Security, image_user: str, layers: tuple[Path, ...]) -
         user_text, group_text = str(security.user), ""
     refuse_root(security, user_text)
     row = next((row for row in passwd if user_text in (row[0], row[2])), None)
-    if user_text.isdigit():
+    if is_count(user_text):
         uid = int(user_text)
     elif not user_text:
         uid = 0
@@ -58,10 +59,10 @@ def identity_of(security: Security, image_user: str, layers: tuple[Path, ...]) -
         uid = int(row[2])
     else:
         raise ConfigFailure(f"unable to find user {user_text}: no matching entries in passwd file")
-    gid = int(row[3]) if row is not None and row[3].isdigit() else 0
+    gid = int(row[3]) if row is not None and is_count(row[3]) else 0
     if group_text:
         known = next((r for r in group if group_text in (r[0], r[2])), None)
-        if known is None and not group_text.isdigit():
+        if known is None and not is_count(group_text):
             raise ConfigFailure(
                 f"unable to find group {group_text}: no matching entries in group file"
             )

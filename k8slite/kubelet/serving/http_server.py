@@ -20,6 +20,7 @@ import httptools
 import trio
 
 from k8slite.streaming.bytes import ByteStream
+from k8slite.unforeseen import contained
 from raftkv.host import Listener
 
 log = logging.getLogger(__name__)
@@ -223,7 +224,7 @@ def identity_of(stream: trio.SSLStream[trio.abc.Stream]) -> Identity | None:
     if not certificate:
         return None
     fields = [pair for group in certificate.get("subject", ()) for pair in group]
-    user = next((text for key, text in fields if key == "commonName"), "")
+    user = next((text for key, text in reversed(fields) if key == "commonName"), "")
     return Identity(user, tuple(text for key, text in fields if key == "organizationName"))
 
 
@@ -238,7 +239,8 @@ async def _serve_stream(
                 await secured.do_handshake()
             identity = identity_of(secured)
             stream = secured
-        await _Connection(stream, handler, identity).serve()
+        with contained("a connection"):
+            await _Connection(stream, handler, identity).serve()
     except* (trio.TooSlowError, *STREAM_ERRORS) as group:
         log.debug("connection ended: %r", group.exceptions[0])
     finally:

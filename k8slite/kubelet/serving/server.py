@@ -17,6 +17,7 @@ import attrs
 import orjson
 
 from k8slite.api.meta import Obj, format_micro_time
+from k8slite.api.numbers import is_count
 from k8slite.kubelet.config import KubeletConfig
 from k8slite.kubelet.node.agents import Agents
 from k8slite.kubelet.pods import Observed, find_container
@@ -158,14 +159,14 @@ class Server:
             text = query.get(key)
             if text is None or text == "":
                 return None
-            if not text.isdigit():
+            if not is_count(text):
                 raise ValueError(f"{key} must be a whole number, not {text!r}")
             return int(text)
 
         since = query.get("sinceTime", "")
         seconds = number("sinceSeconds")
         if seconds is not None:
-            since = format_micro_time(self.host.now() - seconds)
+            since = format_micro_time(max(0, self.host.now() - seconds))
         return LogOptions(
             follow=query.get("follow") == "true",
             tail_lines=number("tailLines"),

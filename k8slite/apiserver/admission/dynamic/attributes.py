@@ -42,7 +42,8 @@ class Attributes:
     """One operation. `new` is None for a deletion, `old` for a creation.
 
     `body` is the kind of a subresource's body, if that is an object of its own: a Scale, a Binding,
-    or options of a connection. It does not depend on the version of the resource.
+    or options of a connection. It does not depend on the version of the resource. `options`: the
+    fields of the DeleteOptions.
     """
 
     def __init__(
@@ -52,6 +53,7 @@ class Attributes:
         new: Obj | None,
         old: Obj | None,
         body: Expected | None = None,
+        options: Obj | None = None,
     ) -> None:
         self.call = call
         self.kind = call.kind
@@ -61,6 +63,7 @@ class Attributes:
         self.namespace = call.namespace
         self.new = new
         self.old = old
+        self._given = options or {}
         self._named: Obj = (new or old or {}).get("metadata") or {}
 
     @property
@@ -87,14 +90,14 @@ class Attributes:
     def versions(self) -> list[Kind]:
         """The kind, and the other versions in which its objects are served."""
         kind = self.kind
-        others = [
-            each
-            for each in self.call.core.kinds.all()
-            if each.plural == kind.plural
-            and each.group == kind.group
-            and each.version != kind.version
+        return [
+            kind,
+            *(
+                each
+                for each in self.call.core.kinds.versions(kind)
+                if each.api_version != kind.api_version
+            ),
         ]
-        return [kind, *others]
 
     async def shown_as(self, kind: Kind, obj: Obj | None) -> Obj | None:
         """An object in this version. It is a copy unless the version is the same."""
@@ -152,19 +155,17 @@ class Attributes:
         }
         if self.subresource:
             request["subResource"] = request["requestSubResource"] = self.subresource
-        name = call.info.name if self.body is not None else self.name
+        name = "" if call.info.verb == "deletecollection" else call.info.name or self.name
         if name:
             request["name"] = name
-        if self.namespace:
-            request["namespace"] = self.namespace
+        if namespace := self.name if asked is NAMESPACES else self.namespace:
+            request["namespace"] = namespace
         return request
 
     def _options(self) -> Obj:
         call = self.call
         kind = _OPTIONS[self.operation]
-        if call.info.verb == "patch":
-            kind = "PatchOptions" if self.operation == UPDATE else kind
-        options: Obj = {"apiVersion": "meta.k8s.io/v1", "kind": kind}
+        options: Obj = {"apiVersion": "meta.k8s.io/v1", "kind": kind, **self._given}
         for key in ("fieldManager", "fieldValidation"):
             if call.param(key) and self.operation != DELETE:
                 options[key] = call.param(key)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import binascii
 import logging
 from typing import Any, NamedTuple
 
@@ -12,7 +11,8 @@ import orjson
 from k8slite.api.cel import CompileError, EvaluationError
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
-from k8slite.api.status import ApiError, bad_request, forbidden
+from k8slite.api.normalise import json_type
+from k8slite.api.status import ApiError, bad_request, forbidden, internal, quote
 from k8slite.api.validation.admission import CONDITION_VARIABLES
 from k8slite.apiserver.admission.dynamic.attributes import Attributes
 from k8slite.apiserver.admission.dynamic.expressions import Bindings, conditions_hold
@@ -27,6 +27,16 @@ log = logging.getLogger(__name__)
 
 TIMEOUT_SECONDS = 10
 _VERSIONS = ("v1", "v1beta1")
+_FIELDS = {
+    "uid": (str, "types.UID"),
+    "allowed": (bool, "bool"),
+    "status": (dict, "v1.Status"),
+    "patch": (str, "[]uint8"),
+    "patchType": (str, "v1.PatchType"),
+    "auditAnnotations": (dict, "map[string]string"),
+    "warnings": (list, "[]string"),
+}
+"""The fields of a response, with their types in Python and in Go."""
 
 
 class Verdict(NamedTuple):
@@ -59,7 +69,7 @@ async def kind_for_webhook(attributes: Attributes, hook: Obj) -> Kind | None:
     return kind
 
 
-async def ask(attributes: Attributes, hook: Obj, kind: Kind) -> Verdict:
+async def ask(attributes: Attributes, hook: Obj, kind: Kind, *, mutating: bool) -> Verdict:
     """Raises ApiError: the webhook's refusal, or 500 if the call failed."""
     name = hook["name"]
     request = attributes.request(kind, new_uid(attributes.call.core.host.rng))
@@ -68,21 +78,19 @@ async def ask(attributes: Attributes, hook: Obj, kind: Kind) -> Verdict:
     request["object"] = await attributes.shown_as(kind, attributes.new)
     request["oldObject"] = await attributes.shown_as(kind, attributes.old)
     try:
-        response = await _exchange(attributes, hook, request)
+        response = await _exchange(attributes, hook, request, mutating)
     except _CallFailed as error:
         if hook.get("failurePolicy") == "Ignore":
             log.warning("webhook=%s failed open: %s", name, error)
             return Verdict(failed_open=True)
-        message = f'Internal error occurred: failed calling webhook "{name}": {error}'
-        cause = {"message": f'failed calling webhook "{name}": {error}'}
-        raise ApiError(500, "InternalError", message, {"causes": [cause]}) from None
+        raise internal(f'failed calling webhook "{name}": {error}') from None
     for warning in response.get("warnings") or ():
         if isinstance(warning, str):
             attributes.call.warn(warning)
     for key, value in (response.get("auditAnnotations") or {}).items():
         attributes.call.annotate(f"{name}/{key}", str(value))
     if response.get("allowed") is not True:
-        raise _denial(name, response.get("status") or response.get("result") or {})
+        raise _denial(name, response.get("status") or {})
     return Verdict(response.get("patch"))
 
 
@@ -102,7 +110,7 @@ def _denial(name: str, status: Obj) -> ApiError:
     return ApiError(code, reason if isinstance(reason, str) else "", message, status.get("details"))
 
 
-async def _exchange(attributes: Attributes, hook: Obj, request: Obj) -> Obj:
+async def _exchange(attributes: Attributes, hook: Obj, request: Obj, mutating: bool) -> Obj:
     """Send the AdmissionReview and return its response. Raises _CallFailed."""
     seconds = hook.get("timeoutSeconds") or TIMEOUT_SECONDS
     accepted = hook.get("admissionReviewVersions") or ["v1"]
@@ -113,32 +121,54 @@ async def _exchange(attributes: Attributes, hook: Obj, request: Obj) -> Obj:
         answer = await ask_for_review(attributes.call.core, config, review, seconds)
     except BackendError as error:
         raise _CallFailed(f"failed to call webhook: {error}") from None
-    return _read(answer, frame, request["uid"])
-
-
-def _read(answer: Obj, frame: Obj, uid: str) -> Obj:
-    """Check the response and decode its patch. Raises _CallFailed."""
-    for key, wanted in frame.items():
-        if answer.get(key) != wanted:
-            raise _CallFailed(
-                f"expected webhook response of {frame['apiVersion']}, Kind={frame['kind']}, "
-                f"got {answer.get('apiVersion')}, Kind={answer.get('kind')}"
-            )
     response = answer.get("response")
     if not isinstance(response, dict):
-        raise _CallFailed("webhook response was absent")
+        raise _CallFailed("received invalid webhook response: webhook response was absent")
+    _check_types(response)
+    if version == "v1" and (flaw := _flaw(answer, frame, request["uid"], mutating)):
+        raise _CallFailed(f"received invalid webhook response: {flaw}")
+    return {**response, "patch": _patch(response) if response.get("allowed") else None}
+
+
+def _check_types(response: Obj) -> None:
+    for name, (type_, go_type) in _FIELDS.items():
+        if response.get(name) is not None and not isinstance(response[name], type_):
+            raise _CallFailed(
+                f"failed to call webhook: json: cannot unmarshal {json_type(response[name])} into "
+                f"Go struct field AdmissionResponse.response.{name} of type {go_type}"
+            )
+
+
+def _flaw(answer: Obj, frame: Obj, uid: str, mutating: bool) -> str:
+    """What v1 demands of a response beyond v1beta1; "" if it complies."""
+    response = answer["response"]
     if response.get("uid") != uid:
-        raise _CallFailed(f"expected response.uid={uid!r}, got {response.get('uid')!r}")
-    if response.get("patch"):
-        if response.get("patchType") != "JSONPatch":
-            raise _CallFailed("webhook response.patch without response.patchType=JSONPatch")
-        try:
-            patch = orjson.loads(base64.b64decode(response["patch"], validate=True))
-        except (binascii.Error, ValueError, TypeError) as error:
-            raise _CallFailed(f"response.patch is no JSON patch: {error}") from None
-        if not isinstance(patch, list):
-            raise _CallFailed("response.patch is no JSON patch")
-        response = {**response, "patch": patch}
-    else:
-        response = {**response, "patch": None}
-    return response
+        return f"expected response.uid={quote(uid)}, got {quote(response.get('uid') or '')}"
+    if any(answer.get(key) != wanted for key, wanted in frame.items()):
+        return (
+            f"expected webhook response of {frame['apiVersion']}, Kind={frame['kind']}, "
+            f"got {answer.get('apiVersion', '/')}, Kind={answer.get('kind', '')}"
+        )
+    for field, other in (("patch", "patchType"), ("patchType", "patch")):
+        if response.get(field) and not mutating:
+            return f"validating webhook may not return response.{field}"
+        if response.get(field) and not response.get(other):
+            return f"webhook returned response.{field} but not response.{other}"
+    return ""
+
+
+def _patch(response: Obj) -> list[Any] | None:
+    """Raises _CallFailed."""
+    if not response.get("patch"):
+        return None
+    undecodable = "received undecodable patch in webhook response"
+    try:
+        patch = orjson.loads(base64.b64decode(response["patch"], validate=True))
+    except ValueError as error:
+        raise _CallFailed(f"{undecodable}: {error}") from None
+    if not isinstance(patch, list | None):  # Go encodes a patch without operations as null
+        why = f"json: cannot unmarshal {json_type(patch)} into Go value of type jsonpatch.Patch"
+        raise _CallFailed(f"{undecodable}: {why}")
+    if patch and response.get("patchType") not in (None, "JSONPatch"):
+        raise _CallFailed(f"unsupported patch type {quote(response['patchType'])}")
+    return patch

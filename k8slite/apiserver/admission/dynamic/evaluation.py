@@ -53,9 +53,15 @@ class Invocation(NamedTuple):
         return bool(self.spec.get("failurePolicy") == "Ignore")
 
 
+_REVIEWS = ("authentication.k8s.io", "authorization.k8s.io")
+"""Policies do not apply to these groups, or one could lock everybody out."""
+
+
 async def invocations(attributes: Attributes, policies: Kind, bindings: Kind) -> list[Invocation]:
     """The matching policies, ordered by the names of policy and binding."""
     mirror = attributes.call.core.mirror
+    if attributes.kind.group in _REVIEWS:
+        return []
     found = []
     ordered = sorted(mirror.cache(bindings).entries.values(), key=_policy_name)
     for binding in ordered:

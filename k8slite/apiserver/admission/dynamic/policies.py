@@ -47,7 +47,7 @@ async def validating_policies(attributes: Attributes) -> None:
     if denials:
         first = denials[0]
         refusal = forbidden(attributes.kind, attributes.name, first.message)
-        causes = [{"message": denial.message} for denial in denials]
+        causes = [{"message": first.message}]
         details = {**(refusal.details or {}), "causes": causes}
         code = _CODES.get(first.reason, 422)
         raise ApiError(code, first.reason, refusal.message, details)

@@ -9,9 +9,9 @@ import orjson
 import trio
 
 from k8slite.api.kinds import KIND, Kind
-from k8slite.api.meta import Obj, copy
+from k8slite.api.meta import Obj
 from k8slite.api.patch import json_patch
-from k8slite.api.status import ApiError
+from k8slite.api.status import ApiError, internal
 from k8slite.apiserver.admission.dynamic.attributes import Attributes
 from k8slite.apiserver.admission.dynamic.calls import Verdict, ask, kind_for_webhook
 from k8slite.apiserver.admission.dynamic.reinvocation import Pass
@@ -46,7 +46,7 @@ async def mutating_webhooks(attributes: Attributes, pass_: Pass) -> None:
         kind = await kind_for_webhook(attributes, hook.hook)
         if kind is None:
             continue
-        verdict = await ask(attributes, hook.hook, kind)
+        verdict = await ask(attributes, hook.hook, kind, mutating=True)
         mutated = await _mutate(attributes, hook.hook, kind, verdict)
         if mutated:
             pass_.changed()
@@ -64,15 +64,24 @@ async def mutating_webhooks(attributes: Attributes, pass_: Pass) -> None:
 
 async def _mutate(attributes: Attributes, hook: Obj, kind: Kind, verdict: Verdict) -> bool:
     """Apply the patch of one webhook. Returns whether it changed the object."""
-    if not verdict.patch or attributes.new is None:
+    if not verdict.patch:
         return False
+    if attributes.new is None:
+        raise internal(
+            f'admission webhook "{hook["name"]}" attempted to modify the object, '
+            "which is not supported for this operation"
+        )
     shown = await attributes.shown_as(kind, attributes.new)
     assert shown is not None
     try:
-        return await attributes.take(kind, json_patch(copy(shown), verdict.patch))
+        patched = json_patch(shown, verdict.patch)
+    except ApiError:
+        paths = [each.get("path") for each in verdict.patch if isinstance(each, dict)]
+        raise internal(f'the patch of webhook "{hook["name"]}" fails at one of {paths}') from None
+    try:
+        return await attributes.take(kind, patched)
     except ApiError as error:
-        message = f'Internal error occurred: webhook "{hook["name"]}": {error.message}'
-        raise ApiError(500, "InternalError", message, {}) from None
+        raise internal(f'webhook "{hook["name"]}": {error.message}') from None
 
 
 async def validating_webhooks(attributes: Attributes) -> None:
@@ -90,7 +99,7 @@ async def validating_webhooks(attributes: Attributes) -> None:
     async def one(i: int, hook: Obj, kind: Kind) -> None:
         async with limit:
             try:
-                verdict = await ask(attributes, hook, kind)
+                verdict = await ask(attributes, hook, kind, mutating=False)
                 if verdict.failed_open:
                     key = f"failed-open.validating.webhook.admission.k8s.io/round_0_index_{i}"
                     attributes.call.annotate(key, hook["name"])

@@ -1,0 +1,31 @@
+"""What clients are told about errors of the store and of the server itself."""
+
+from __future__ import annotations
+
+from k8slite.api.status import ApiError
+from k8slite.unforeseen import report
+from raftkv.errors import KvError, NotApplied, UnknownOutcome
+
+__all__ = ["as_api_error", "store_unavailable"]
+
+
+def as_api_error(error: Exception, where: str) -> ApiError:
+    """Of a group, the first error counts. An unforeseen one is logged."""
+    match error:
+        case ExceptionGroup():
+            return as_api_error(error.exceptions[0], where)
+        case ApiError():
+            return error
+        case NotApplied():
+            return store_unavailable(error)
+        case UnknownOutcome():
+            return ApiError(504, "Timeout", f"Timeout: {error}", {})
+        case KvError():
+            return ApiError(500, "", str(error))
+    report(error, where)
+    return ApiError(500, "InternalError", f"Internal error occurred: {error!r}")
+
+
+def store_unavailable(error: object) -> ApiError:
+    """503, for a request that certainly changed nothing because the store did not answer."""
+    return ApiError(503, "ServiceUnavailable", f"the store is not available: {error}", None, 1)
