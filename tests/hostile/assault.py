@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Awaitable, Iterator, Sequence
+from functools import cache
+from itertools import product
 from pathlib import Path
 from typing import NamedTuple
 
 import trio
 import yaml
 
+import k8slite
 from k8slite.api.kinds import RESOURCE_QUOTAS, Kind, by_gvk
-from k8slite.api.meta import Obj, name
+from k8slite.api.meta import Obj, copy, name
 from k8slite.api.schema import Field, type_of
 from k8slite.api.status import ApiError
 from k8slite.client.api import Api
@@ -30,6 +34,8 @@ EXTREMES = {
     "q": ("0", "-1", "1n", "9e99"),
     "x": (0, 2**31 - 1, "a", "0%", "9999999999%"),
 }
+NOTES = ("", "²", "9" * 5000, "-1", "true", "[null]", '{"a": {}}', "../\0")
+NOTE_GROUPS = 10
 BYSTANDERS = ("ConfigMap", "Secret", "Service", "Deployment", "PodDisruptionBudget")
 """Kinds with an ordinary object called "a", which the others may refer to or be selected by."""
 NAMED_BY_RULE = ("CustomResourceDefinition", "APIService", "IPAddress")
@@ -67,6 +73,25 @@ def cases() -> Iterator[Case]:
                 obj["metadata"]["name"] = f"{name(obj)}-{number}"
             yield Case(".".join(map(str, (kind.kind, *path))), kind, obj)
         of_pods = of_pods or seen
+        if kind.kind not in NAMED_BY_RULE:
+            yield from _annotated(kind, base)
+
+
+def _annotated(kind: Kind, base: Obj) -> Iterator[Case]:
+    """Keys that components know, some at a time, as validation refuses a few."""
+    for number, (text, first) in enumerate(product(NOTES, range(NOTE_GROUPS))):
+        obj = copy(base)
+        obj["metadata"]["name"] += f"-noted-{number}"
+        for holder in (obj, (obj.get("spec") or {}).get("template") or {}):
+            notes = dict.fromkeys(_known_keys()[first::NOTE_GROUPS], text)
+            holder.get("metadata", {})["annotations"] = notes
+        yield Case(f"{kind.kind}.metadata.annotations.known", kind, obj)
+
+
+@cache
+def _known_keys() -> list[str]:
+    source = "".join(path.read_text() for path in Path(k8slite.__file__).parent.rglob("*.py"))
+    return sorted({*re.findall(r'"([a-z0-9.-]+\.io/[\w.-]*\w)"', source)})
 
 
 async def furnish(api: Api) -> None:

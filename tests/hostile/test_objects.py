@@ -35,3 +35,14 @@ def test_times_at_the_ends_of_the_calendar() -> None:
     """A sample of `python -m tests.hostile`."""
     pattern = r"CronJob\.status\.last|Pod\.spec\.(terminationGrace|activeDeadline)"
     assert simulate([case for case in cases() if re.match(pattern, case.title)]) >= 8
+
+
+def test_annotations_that_components_read() -> None:
+    """Another sample. "²" passes `str.isdigit`, but not `int`."""
+    chosen = [
+        case
+        for case in cases()
+        if re.match(r"(Deployment|ReplicaSet|Job)\.metadata\.annotations\.known", case.title)
+        and "²" in case.obj["metadata"]["annotations"].values()
+    ]
+    assert simulate(chosen) >= 15

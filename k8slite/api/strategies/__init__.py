@@ -13,6 +13,7 @@ from collections.abc import Callable
 from k8slite.api.defaults import apply_defaults
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj, copy
+from k8slite.api.numbers import int_or_none
 from k8slite.api.schema import type_of
 from k8slite.api.strategies.pods import create_pod, update_pod, update_pod_status
 from k8slite.api.strategies.services import create_service, update_service
@@ -193,7 +194,7 @@ def _create_job(o: Obj) -> None:
 def _update_daemon_set(new: Obj, old: Obj) -> None:
     """Count changes of the template in an annotation, which was a field in extensions/v1beta1."""
     key = "deprecated.daemonset.template.generation"
-    count = int((old["metadata"].get("annotations") or {}).get(key, "0"))
+    count = int_or_none((old["metadata"].get("annotations") or {}).get(key, "0")) or 0
     if new["spec"].get("template") != old["spec"].get("template"):
         count += 1
     new["metadata"].setdefault("annotations", {})[key] = str(count)

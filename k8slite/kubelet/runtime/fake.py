@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 import attrs
@@ -21,6 +21,7 @@ from k8slite.kubelet.images.credentials import Credential
 from k8slite.kubelet.images.garbage import Plan, Policy
 from k8slite.kubelet.runtime.interface import (
     EVENTS_MAX,
+    ConfigFailure,
     ContainerConfig,
     ContainerNotFound,
     ContainerState,
@@ -63,6 +64,20 @@ class Life:
     stop_seconds: float | None = 0.0
     ready_seconds: float = 0.0
     start_error: str = ""
+
+
+_NUMBERS: dict[str, Callable[[str], float]] = {
+    RUN_SECONDS: float, START_SECONDS: float, EXIT_CODE: int, CPU: milli_value, MEMORY: value,
+}  # fmt: skip
+
+
+def _check_annotations(notes: Mapping[str, str]) -> None:
+    """Raises ConfigFailure, which the pod's status then shows."""
+    for key, parse in _NUMBERS.items():
+        with suppress(ValueError):
+            if key not in notes or 0 <= parse(notes[key]) < 2**63:
+                continue
+        raise ConfigFailure(f"annotation {key} must be a number from 0 on, not {notes[key]!r:.40}")
 
 
 def life_of(sandbox: SandboxConfig, container: ContainerConfig) -> Life:
@@ -190,6 +205,7 @@ class FakeRuntime:
         if sandbox_id not in self._sandboxes:
             raise ContainerNotFound(f"no sandbox {sandbox_id}")
         sandbox = self._sandboxes[sandbox_id].config
+        _check_annotations(sandbox.annotations)
         status = ContainerStatus(
             id=self._new_id(),
             sandbox_id=sandbox_id,
@@ -282,7 +298,8 @@ class FakeRuntime:
             self._changed(container.status.pod_uid)
 
     async def list_containers(self, pod_uid: str | None = None) -> list[ContainerStatus]:
-        return [c.status for c in self._containers.values() if pod_uid in (None, c.status.pod_uid)]
+        found = self._containers if pod_uid is None else self._by_pod.get(pod_uid, {})
+        return [container.status for container in found.values()]
 
     async def container_status(self, container_id: str) -> ContainerStatus:
         return self._get(container_id).status
