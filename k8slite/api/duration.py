@@ -19,6 +19,10 @@ _UNITS: Final = {
     "h": 3600 * 1_000_000_000,
 }
 _PART: Final = re.compile(r"(\d*(?:\.\d*)?)([^.\d]*)", re.ASCII)
+_SPOKEN: Final = re.compile(
+    "([0-9]{1,9}) *([wW](?:ee)?k?|[dD](?:ay)?|[hH](?:our|r)?|[mM]in(?:ute)?|[sS]ec(?:ond)?)s? *"
+)
+_SECONDS: Final = {"w": 7 * 86400, "d": 86400, "h": 3600, "m": 60, "s": 1}
 _TOO_LONG: Final = 1 << 63
 
 
@@ -49,6 +53,14 @@ def _nanoseconds(number: str, unit: int) -> int:
     whole, _, fraction = number.partition(".")
     part: int = int(fraction or 0) * unit // 10 ** len(fraction)
     return int(whole or 0) * unit + part
+
+
+def parse_leniently(text: str) -> int:
+    """Nanoseconds of a schema's format `duration`, which knows "2 days", too. Raises ValueError."""
+    if not re.fullmatch(f"(?:{_SPOKEN.pattern})+", text):
+        return parse_nanoseconds(text)
+    parts = _SPOKEN.findall(text)
+    return sum(int(count) * _SECONDS[unit[0].lower()] for count, unit in parts) * _UNITS["s"]
 
 
 def parse_duration(text: str) -> float:

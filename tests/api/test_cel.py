@@ -8,7 +8,8 @@ import pytest
 
 from k8slite.api.cel import CompileError, EvaluationError, compile_expression
 from k8slite.api.cel.library import message
-from k8slite.api.cel.program import BOOL, matches
+from k8slite.api.cel.program import BOOL
+from k8slite.api.patterns import matches
 
 SELF: dict[str, Any] = {
     "n": 3, "f": 1.5, "s": "hello", "l": [3, 1, 2], "words": ["a", "b"], "m": {"k": "v"},
@@ -43,6 +44,7 @@ def value(expression: str) -> Any:
         "self.s.replace('l', 'L', 1) == 'heLlo' && self.s.charAt(1) == 'e'",
         "self.s.indexOf('l') == 2 && self.s.lastIndexOf('l') == 3 && ' x '.trim() == 'x'",
         "'abc 123 def 456'.find('[0-9]+') == '123'",
+        f"'{'a' * 60}'.find('(a|aa)*b') == ''",  # takes days with backtracking
         "'123 abc 456'.findAll('[0-9]+') == ['123', '456']",
         "'123 abc 456'.findAll('[0-9]+', 1) == ['123']",
         "self.s.matches('^h.*o$')",
@@ -108,7 +110,7 @@ def test_the_result_must_be_of_the_wanted_type() -> None:
         ("1 / (self.n - 3)", "division by zero"),
         ("self.s + 1", "no such overload: _+_(string, int64)"),
         ("self.big.all(x, self.big.all(y, x + y >= 0))", "actual cost limit exceeded"),
-        ("'aaaaaaaaaaaaaaaaaaaaaaaa!'.find('(a+)+$')", "no repetitions inside repetitions"),
+        ("'a'.find('(?=a)')", "invalid or unsupported Perl syntax"),
         ("quantity('nonsense')", "quantities must match"),
         ("self.s.substring(9)", "index out of range: 9"),
         ("url('no url')", "URL parse error"),

@@ -102,7 +102,7 @@ async def establish(server: Apiserver, session: Session) -> None:
 
 
 def failed(rule: str) -> str:
-    return f'spec: Invalid value: "object": failed rule: {rule}'
+    return f"spec: Invalid value: failed rule: {rule}"
 
 
 RULES = [rule["rule"] for rule in SPEC["x-kubernetes-validations"]]
@@ -152,7 +152,7 @@ async def test_creates(spec: dict[str, Any], message: str) -> None:
             assert answer["message"] == f'Widget.rules.io "w" is invalid: {message}'
         body["metadata"] = {"name": "forbidden"}
         status, answer = await session.call("POST", WIDGETS, body)
-        assert '<nil>: Invalid value: "object": failed rule' in answer["message"]
+        assert "<nil>: Invalid value: failed rule" in answer["message"]
 
 
 async def test_updates_and_what_was_so_before() -> None:
@@ -186,8 +186,7 @@ async def test_updates_and_what_was_so_before() -> None:
         patch = {"spec": {"high": 9}}
         status, answer = await session.call("PATCH", f"{WIDGETS}/r", patch, content_type=MERGE)
         assert answer["message"] == (
-            'Widget.rules.io "r" is invalid: spec: Invalid value: "object": failed rule: '
-            "self.low < 3"
+            'Widget.rules.io "r" is invalid: spec: Invalid value: failed rule: self.low < 3'
         )
         patch = {"spec": {"some-name": "abcdef", "low": 1}}
         status, answer = await session.call("PATCH", f"{WIDGETS}/r", patch, content_type=MERGE)

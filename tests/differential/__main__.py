@@ -58,7 +58,7 @@ def compare(
             agreed[key] = sorted(expected)
         news = [line for line in lines if line not in statuses and _pattern(line) not in told]
         told.update(map(_pattern, news))
-        if news or (statuses and lines == statuses):
+        if news or statuses:
             print(f"{name}: {request.title}", *statuses, *news, sep="\n  ", flush=True)
     return counts
 

@@ -18,6 +18,7 @@ from pathlib import Path
 import yaml
 
 from k8slite.api.kinds import KINDS, Kind
+from tests.differential.expressions import expressions
 from tests.differential.merges import merges
 from tests.differential.requests import MEDIA, Request
 
@@ -29,7 +30,7 @@ def stories() -> dict[str, list[Request]]:
     text = Path(__file__).with_suffix(".txt").read_text().replace("\n    ", " ")
     parts = (part.strip().splitlines() for part in text.split("\n== ")[1:])
     written = {name: list(_requests(name, lines)) for name, *lines in parts}
-    return {**written, "merges": list(merges())}
+    return {**written, "merges": list(merges()), "expressions": list(expressions())}
 
 
 def _requests(namespace: str, lines: list[str]) -> Iterator[Request]:

@@ -28,7 +28,7 @@ def _address(text: str) -> _Ip:
 def _network(text: str) -> tuple[_Ip, ipaddress.IPv4Network | ipaddress.IPv6Network]:
     host, slash, length = text.partition("/")
     try:
-        if not slash or not is_count(length):
+        if not slash or not is_count(length) or length != str(int(length)):
             raise ValueError
         return _address(host), ipaddress.ip_network(text, strict=False)
     except ValueError:
@@ -84,6 +84,8 @@ def _of(check: Callable[[_Ip], bool]) -> Callable[[str], bool]:
 
 FUNCTIONS: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (
     ("ip", "s", "I", lambda text: str(_address(text))),
+    ("string", "I", "s", str),
+    ("string", "C", "s", str),
     ("isIP", "s", "b", _is(_address)),
     ("ip.isCanonical", "s", "b", lambda text: str(_address(text)) == text),
     (".family", "I", "i", lambda text: _address(text).version),

@@ -23,7 +23,7 @@ from k8slite.api.cel.call_costs import (
     call_cost,
 )
 from k8slite.api.cel.limits import max_elements
-from k8slite.api.cel.names import escape
+from k8slite.api.cel.names import spellings
 from k8slite.api.cel.schema_types import Checked
 from k8slite.api.meta import Obj
 
@@ -355,5 +355,5 @@ def _member(schema: Obj, step: str) -> Obj | None:
         return None
     else:
         properties = schema.get("properties") or {}
-        found = next((inner for name, inner in properties.items() if escape(name) == step), None)
+        found = next((inner for name, inner in properties.items() if step in spellings(name)), None)
     return found if isinstance(found, dict) else None

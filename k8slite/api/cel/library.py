@@ -7,6 +7,7 @@ so that `==` compares them.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
+from datetime import datetime, timedelta
 from functools import cache
 from itertools import permutations
 from typing import Any
@@ -115,6 +116,19 @@ _Signature = tuple[str, str, Callable[..., Any]]
 """Parameter types, result type, implementation."""
 
 
+def _returnable(value: Any) -> Any:
+    """The evaluator passes times as Python's types, but in an untyped result takes only messages."""
+    if isinstance(value, list):
+        return [_returnable(item) for item in value]
+    if isinstance(value, timedelta):
+        (duration := duration_pb2.Duration()).FromTimedelta(value)
+        return duration
+    if isinstance(value, datetime):
+        (timestamp := timestamp_pb2.Timestamp()).FromDatetime(value)
+        return timestamp
+    return value
+
+
 def _dispatch(signatures: list[_Signature]) -> Callable[..., Any]:
     """One function for overloads that the evaluator cannot distinguish. It checks message types."""
     by_types: dict[tuple[Any, ...], _Signature] = {}
@@ -133,7 +147,8 @@ def _dispatch(signatures: list[_Signature]) -> Callable[..., Any]:
     ours = _NAMES.keys() | _HIDDEN.keys()
     if all(code not in ours for types, result, _ in signatures for code in types + result):
         assert len(signatures) == 1, signatures
-        return signatures[0][2]
+        _, result, function = signatures[0]
+        return (lambda *given: _returnable(function(*given))) if result in "*L" else function
     return call
 
 
@@ -181,6 +196,13 @@ _PATCHES = (
 )
 
 
+_PRINTABLE = {
+    "s": "string", "b": "bool", "i": "int64", "u": "uint64", "d": "double", "y": "bytes",
+    "t": "timestamp", "e": "duration",
+}  # fmt: skip
+"""The standard overloads of `string`, which is declared anew to take addresses, too."""
+
+
 def _functions(tables: Iterable[Iterable[tuple[Any, ...]]]) -> list[Any]:
     """Function declarations. A name with a leading dot is a method of its first parameter."""
     named: dict[str, dict[str, list[_Signature]]] = {}
@@ -191,7 +213,12 @@ def _functions(tables: Iterable[Iterable[tuple[Any, ...]]]) -> list[Any]:
                 alike = "".join("Q" if code in _NAMES else code for code in types)
                 found = named.setdefault(name, {}).setdefault(alike, [])
                 found.append((types, result, implementation))
-    overloads: dict[str, list[Any]] = {}
+    overloads: dict[str, list[Any]] = {
+        "string": [
+            cel.Overload(f"{name}_to_string", return_type=_T.STRING, parameters=[_KINDS[code]])
+            for code, name in _PRINTABLE.items()
+        ]
+    }
     for name, groups in named.items():
         plain = name.removeprefix(".")
         declared = overloads.setdefault(plain, [])
@@ -236,7 +263,7 @@ def _with_mixed_comparisons() -> Any:
         }
 
     config = {
-        "stdlib": {"exclude_functions": [{"name": name} for name in operators]},
+        "stdlib": {"exclude_functions": [{"name": name} for name in (*operators, "string")]},
         "functions": [
             {"name": name, "overloads": [overload(word, pair) for pair in pairs]}
             for name, word in operators.items()

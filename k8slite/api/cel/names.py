@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-__all__ = ["escape"]
+__all__ = ["spellings"]
 
 _RESERVED = frozenset(
     (
@@ -16,11 +16,11 @@ _RESERVED = frozenset(
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_./-]*")
 
 
-def escape(name: str) -> str | None:
-    """The escaped name; None if it cannot be used."""
+def spellings(name: str) -> tuple[str, ...]:
+    """How expressions may refer to a property. Reserved words work with and without escaping."""
     if _NAME.fullmatch(name) is None:
-        return None
+        return ()
     if name in _RESERVED:
-        return f"__{name}__"
+        return f"__{name}__", name
     name = name.replace("__", "__underscores__").replace(".", "__dot__")
-    return name.replace("-", "__dash__").replace("/", "__slash__")
+    return (name.replace("-", "__dash__").replace("/", "__slash__"),)

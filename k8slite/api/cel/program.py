@@ -19,8 +19,6 @@ __all__ = [
     "EvaluationError",
     "Program",
     "compile_expression",
-    "matches",
-    "pattern_error",
 ]
 
 PROGRAMS_KEPT = 4_096
@@ -167,39 +165,6 @@ def _environment(variables: tuple[str, ...]) -> Any:
     from k8slite.api.cel.library import new_environment
 
     return new_environment(variables)
-
-
-def matches(pattern: str, text: str) -> bool:
-    """Whether an RE2 pattern matches, in linear time. Invalid patterns match everything."""
-    program = compile_expression("text.matches(pattern)", ("pattern", "text"))
-    try:
-        return bool(program.evaluate({"pattern": pattern, "text": text}))
-    except EvaluationError:
-        return True
-
-
-def pattern_error(pattern: str) -> str:
-    """The error of Go's regexp for an invalid pattern; "" if it is valid."""
-    program = compile_expression("text.matches(pattern)", ("pattern", "text"))
-    try:
-        program.evaluate({"pattern": pattern, "text": ""})
-    except EvaluationError as error:
-        what, _, part = str(error).removeprefix("invalid regular expression: ").partition(": ")
-        if what.startswith("trailing "):
-            what, part = "trailing backslash at end of expression", ""
-        return f"error parsing regexp: {_GO_REGEXP.get(what, what)}: `{part}`"
-    return ""
-
-
-_GO_REGEXP = {
-    "missing ]": "missing closing ]",
-    "missing )": "missing closing )",
-    "no argument for repetition operator": "missing argument to repetition operator",
-    "bad repetition operator": "invalid nested repetition operator",
-    "invalid repetition size": "invalid repeat count",
-    "invalid named capture group": "invalid named capture",
-    "invalid perl operator": "invalid or unsupported Perl syntax",
-}
 
 
 def words(text: str) -> str:

@@ -53,6 +53,7 @@ def _compare(left: str, right: str) -> int:
 FUNCTIONS: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (
     ("quantity", "s", "Q", _canonical),
     ("isQuantity", "s", "b", _is_quantity),
+    ("sign", "Q", "i", lambda text: _compare(text, "0")),
     (".sign", "Q", "i", lambda text: _compare(text, "0")),
     (".isInteger", "Q", "b", _is_integer),
     (".asInteger", "Q", "i", _as_integer),

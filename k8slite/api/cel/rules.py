@@ -12,7 +12,9 @@ import binascii
 import re
 from typing import Any
 
-from k8slite.api.cel.names import escape
+import orjson
+
+from k8slite.api.cel.names import spellings
 from k8slite.api.cel.program import (
     BOOL,
     STRING,
@@ -20,18 +22,20 @@ from k8slite.api.cel.program import (
     EvaluationError,
     compile_expression,
 )
-from k8slite.api.duration import parse_nanoseconds
+from k8slite.api.duration import parse_leniently
 from k8slite.api.meta import Obj, parse_time
 from k8slite.api.status import (
     DUPLICATE,
     FORBIDDEN,
     INVALID,
+    OMITTED,
     REQUIRED,
     FieldError,
     invalid_value,
 )
 
 __all__ = [
+    "check_default",
     "check_rules",
     "has_rules",
     "is_same",
@@ -89,6 +93,13 @@ def check_rules(schema: Obj, obj: Obj, old: Obj | None) -> list[FieldError]:
     return walk.errors
 
 
+def check_default(schema: Obj, path: str) -> list[FieldError]:
+    """Errors of a schema's own default."""
+    walk = _Walk()
+    walk.check(schema, schema["default"], None, path)
+    return walk.errors
+
+
 class _Walk:
     """One pass over an object, with its remaining number of evaluations."""
 
@@ -128,7 +139,9 @@ class _Walk:
         self, rules: Any, schema: Obj, value: Any, old: Any, path: str, *, root: bool
     ) -> None:
         variables = {"self": convert(schema, value, root=root), "oldSelf": None}
-        before = None if old is None else convert(schema, old, root=root)
+        before = (
+            None if old is None else convert(schema, _in_order_of(value, schema, old), root=root)
+        )
         for rule in rules:
             uses_old = names_old(rule["rule"])
             if rule.get("optionalOldSelf"):
@@ -143,11 +156,13 @@ class _Walk:
             if self._left <= 0:
                 self.errors.append(invalid_value(path or "<nil>", _type(schema), OUT_OF_BUDGET))
                 return
-            error = self._one(rule, schema, variables, path)
+            error = self._one(rule, schema, value, variables, path)
             if error is not None:
                 self.errors.append(error)
 
-    def _one(self, rule: Obj, schema: Obj, variables: Obj, path: str) -> FieldError | None:
+    def _one(
+        self, rule: Obj, schema: Obj, value: Any, variables: Obj, path: str
+    ) -> FieldError | None:
         told = (rule.get("message") or "").strip() or f"failed rule: {rule['rule'].strip()}"
         shown = path or "<nil>"
         try:
@@ -173,7 +188,7 @@ class _Walk:
             told = _told(rule, variables) or told
         type_ = _REASONS.get(rule.get("reason", ""), INVALID)
         at = f"{path}{rule.get('fieldPath', '')}".removeprefix(".") or "<nil>"
-        return FieldError(type_, at, _type(schema), told)
+        return FieldError(type_, at, OMITTED if isinstance(value, dict | list) else value, told)
 
 
 def _told(rule: Obj, variables: Obj) -> str:
@@ -192,7 +207,7 @@ def _join(path: str, name: str) -> str:
 
 
 def _type(schema: Obj) -> str:
-    """The type, which error messages show instead of the value."""
+    """The type, which errors of the evaluation show instead of the value."""
     found: str = schema.get("type") or ""
     return found
 
@@ -230,6 +245,28 @@ def is_same(schema: Any, new: Any, old: Any) -> bool:
         item is not None and is_same(schema.get("items"), item, list_counterpart(schema, item, old))
         for item in new
     )
+
+
+def _in_order_of(new: Any, schema: Any, old: Any) -> Any:
+    """`old`, with its sets and list maps ordered as in `new`, so that `==` ignores their order."""
+    if not isinstance(schema, dict) or new == old:
+        return old
+    if isinstance(old, dict) and isinstance(new, dict):
+        known, extra = schema.get("properties") or {}, schema.get("additionalProperties")
+        return {k: _in_order_of(new.get(k), known.get(k, extra), v) for k, v in old.items()}
+    if not (isinstance(old, list) and isinstance(new, list) and len(old) == len(new)):
+        return old
+    if schema.get("x-kubernetes-list-type") in ("set", "map"):
+        keys = schema.get("x-kubernetes-list-map-keys")
+
+        def identity(item: Any) -> bytes:
+            own = [item.get(key) for key in keys] if keys and isinstance(item, dict) else item
+            return orjson.dumps(own, option=orjson.OPT_SORT_KEYS)
+
+        places = {identity(item): place for place, item in enumerate(new)}
+        if places.keys() == set(map(identity, old)):
+            old = sorted(old, key=lambda item: places[identity(item)])
+    return [_in_order_of(a, schema.get("items"), b) for a, b in zip(new, old, strict=True)]
 
 
 # --- values -------------------------------------------------------------------------------------
@@ -270,9 +307,8 @@ def _convert_object(schema: Obj, value: Obj, *, root: bool) -> Obj:
         if name in converted:
             continue
         if name in known:
-            spelt = escape(name)
-            if spelt is not None:
-                converted[spelt] = convert(known[name], item)
+            if item is not None:  # null counts as absent
+                converted |= dict.fromkeys(spellings(name), convert(known[name], item))
         elif isinstance(extra, dict):
             converted[name] = convert(extra, item)
         elif schema.get("x-kubernetes-preserve-unknown-fields") and not known:
@@ -300,7 +336,7 @@ def _convert_string(format_: str, value: str) -> Any:
         from google.protobuf.duration_pb2 import Duration
 
         try:
-            nanos = parse_nanoseconds(value)
+            nanos = parse_leniently(value)
         except ValueError:
             return value
         sign = -1 if nanos < 0 else 1

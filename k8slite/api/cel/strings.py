@@ -5,17 +5,17 @@ from __future__ import annotations
 import datetime
 import re
 from collections.abc import Callable
-from functools import lru_cache
-from re import _constants as sre  # type: ignore[attr-defined]  # not in the stubs
-from re import _parser as sre_parser  # type: ignore[attr-defined]  # not in the stubs
+from itertools import islice
 from typing import Any
+
+from k8slite.api.patterns import find_all
 
 __all__ = ["FUNCTIONS", "STRING_MAX"]
 
 STRING_MAX = 4 * 1024 * 1024
 """Functions fail instead of creating longer strings."""
 SEARCHED_MAX = 16 * 1024
-"""The limit for find and findAll, whose regular expressions can be slow."""
+"""The limit for findAll, which may read the rest of the text for each match."""
 
 
 def _bounded(text: str) -> str:
@@ -108,8 +108,7 @@ def _format(template: str, arguments: list[Any]) -> str:
         used += 1
         return _shown(value, match[3], int(match[2] or 6))
 
-    if template.count("%") != sum(len(m[0].replace("%%", "%")) and m[0].count("%")
-                                  for m in _VERB.finditer(template)):  # fmt: skip
+    if "%" in _VERB.sub("", template):
         raise ValueError("could not parse formatting clause")
     return _bounded(_VERB.sub(one, template))
 
@@ -138,6 +137,10 @@ def _shown(value: Any, verb: str, precision: int) -> str:
     raise ValueError(f"error during formatting: %{verb} cannot show this type")
 
 
+def _inner(value: Any) -> str:
+    return _quote(value) if isinstance(value, str) else as_text(value)
+
+
 def as_text(value: Any) -> str:
     """Format a value like `%s`."""
     if value is None or isinstance(value, bool):
@@ -151,60 +154,23 @@ def as_text(value: Any) -> str:
     if isinstance(value, bytes):
         return value.decode(errors="replace")
     if isinstance(value, list):
-        return "[" + ", ".join(as_text(v) for v in value) + "]"
+        return "[" + ", ".join(map(_inner, value)) + "]"
     if isinstance(value, dict):
-        return "{" + ", ".join(f"{as_text(k)}: {as_text(value[k])}" for k in sorted(value)) + "}"
+        return "{" + ", ".join(f"{_inner(k)}:{_inner(value[k])}" for k in sorted(value)) + "}"
     return str(value)
 
 
 # --- regular expressions ------------------------------------------------------------------------
 
 
-@lru_cache(maxsize=256)
-def _tame(pattern: str) -> re.Pattern[str]:
-    """Compile a pattern without nested repetitions, which could be slow. Raises ValueError."""
-    try:
-        tree = sre_parser.parse(pattern, re.ASCII)
-        compiled = re.compile(pattern, re.ASCII)
-    except (re.error, RecursionError, OverflowError) as error:
-        raise ValueError(f"error parsing regexp: {error}") from None
-    if _nested(tree, inside=False):
-        raise ValueError("find and findAll take no repetitions inside repetitions")
-    return compiled
-
-
-def _nested(tree: Any, *, inside: bool) -> bool:
-    for operation, argument in tree:
-        if operation in (sre.MAX_REPEAT, sre.MIN_REPEAT, sre.POSSESSIVE_REPEAT):
-            _, most, body = argument
-            endless = most is sre.MAXREPEAT or most > 32
-            if (endless and inside) or _nested(body, inside=inside or endless):
-                return True
-        elif operation is sre.SUBPATTERN:
-            if _nested(argument[-1], inside=inside):
-                return True
-        elif operation is sre.BRANCH:
-            if any(_nested(branch, inside=inside) for branch in argument[1]):
-                return True
-        elif operation in (sre.ASSERT, sre.ASSERT_NOT, sre.GROUPREF, sre.ATOMIC_GROUP):
-            return True  # not supported by RE2
-    return False
-
-
-def _searched(text: str) -> str:
-    if len(text) > SEARCHED_MAX:
-        raise ValueError("operation cancelled: actual cost limit exceeded")
-    return text
-
-
 def _find(text: str, pattern: str) -> str:
-    found = _tame(pattern).search(_searched(text))
-    return found[0] if found else ""
+    return next(find_all(pattern, text), "")
 
 
 def _find_all(text: str, pattern: str, limit: int = -1) -> list[str]:
-    found = (match[0] for match in _tame(pattern).finditer(_searched(text)))
-    return list(found) if limit < 0 else [f for f, _ in zip(found, range(limit), strict=False)]
+    if len(text) > SEARCHED_MAX:
+        raise ValueError("operation cancelled: actual cost limit exceeded")
+    return list(islice(find_all(pattern, text), None if limit < 0 else limit))
 
 
 FUNCTIONS: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (

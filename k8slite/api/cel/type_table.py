@@ -13,7 +13,7 @@ from cel_expr_python import cel
 from google.protobuf import descriptor_pb2, duration_pb2, struct_pb2, timestamp_pb2
 
 from k8slite.api.cel.library import new_environment
-from k8slite.api.cel.names import escape
+from k8slite.api.cel.names import spellings
 from k8slite.api.meta import Obj
 
 __all__ = ["ROOT", "TypeTable"]
@@ -92,8 +92,7 @@ class TypeTable:
         if schema.get("x-kubernetes-embedded-resource"):
             properties = {**properties, **ROOT}
         for property_, inner in properties.items():
-            spelt = escape(property_)
-            if spelt is not None and isinstance(inner, dict):
+            for spelt in spellings(property_) if isinstance(inner, dict) else ():
                 self._field(message, spelt, inner)
         return name
 

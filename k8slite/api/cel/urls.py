@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from typing import Any
 from urllib.parse import SplitResult, parse_qs, quote, urlsplit
 
 __all__ = ["FUNCTIONS"]
+
+
+_MALFORMED = re.compile(r"^ |[\x00-\x1f\x7f]|^[^?]*%(?![0-9a-fA-F]{2})")
 
 
 def _parse(text: str) -> SplitResult:
@@ -15,8 +19,8 @@ def _parse(text: str) -> SplitResult:
         _ = parts.port
     except ValueError as error:
         raise ValueError(f"URL parse error during conversion from string: {error}") from None
-    absolute = parts.scheme and (parts.netloc or parts.path.startswith("/"))
-    if any(c <= " " for c in text) or not (absolute or text.startswith("/")):
+    absolute = parts.scheme or text.startswith("/")
+    if not absolute or _MALFORMED.search(text) or " " in parts.netloc:
         reason = f'parse "{text}": invalid URI for request'
         raise ValueError(f"URL parse error during conversion from string: {reason}")
     return parts

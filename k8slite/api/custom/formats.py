@@ -10,7 +10,7 @@ import struct
 from collections.abc import Callable
 
 from k8slite.api import meta, names
-from k8slite.api.duration import parse_duration
+from k8slite.api.duration import parse_leniently
 
 __all__ = ["has_format", "is_known", "is_within"]
 
@@ -88,10 +88,6 @@ def _hostname(text: str) -> bool:
     return len(text) <= 255 and all(len(s) <= 63 and label.fullmatch(s) for s in labels)
 
 
-_UNITS = "[wW](ee)?k?s?|[dD](ay)?s?|[hH]((ou)?r)?s?|[mM]in(ute)?s?|[sS]ec(ond)?s?"
-_SPOKEN_DURATION = _like(rf"([0-9]+ *({_UNITS}) *)+")
-_GO_DURATION = _succeeds(parse_duration)
-
 _CHECKS: dict[str, Check] = {
     "bsonobjectid": _like(f"{_HEX}{{24}}"),
     "uri": _like(r"(/|[a-zA-Z][-+.a-zA-Z0-9]*:)[^\s\x00-\x1f]*"),
@@ -115,7 +111,7 @@ _CHECKS: dict[str, Check] = {
     "byte": _succeeds(lambda text: base64.b64decode(text, validate=True)),
     "password": lambda text: True,
     "date": _like("[0-9]{4}-[0-9]{2}-[0-9]{2}"),
-    "duration": lambda text: _GO_DURATION(text) or _SPOKEN_DURATION(text),
+    "duration": _succeeds(parse_leniently),
     "datetime": _succeeds(meta.parse_time),
     "k8sshortname": lambda text: not names.check_dns_label(text),
     "k8slongname": lambda text: not names.check_dns_subdomain(text),

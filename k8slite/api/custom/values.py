@@ -5,9 +5,9 @@ from __future__ import annotations
 from fractions import Fraction
 from typing import Any
 
-from k8slite.api.cel.program import matches
 from k8slite.api.custom.formats import has_format, is_within
 from k8slite.api.meta import Obj
+from k8slite.api.patterns import matches
 from k8slite.api.status import (
     TOO_LONG,
     TYPE_INVALID,

@@ -12,6 +12,7 @@ from typing import Any
 from attrs import evolve, frozen
 
 from k8slite.api.cel.rule_checks import validate_rules
+from k8slite.api.cel.rules import check_default
 from k8slite.api.custom.shape import prune_value
 from k8slite.api.custom.values import validate_value
 from k8slite.api.meta import Obj, copy
@@ -62,7 +63,7 @@ def validate_schema_of_definition(schema: Obj, path: str, *, with_status: bool) 
         sound = not found
     errors += _contents(schema, path, _Place(root=True))
     if sound and not errors:
-        errors += validate_rules(schema, path)
+        errors += [*validate_rules(schema, path)] or _defaults_against_rules(schema, path)
     return errors
 
 
@@ -79,6 +80,15 @@ def _root_with_status(schema: Obj, path: str, errors: Errors) -> None:
             " subresource is enabled"
         )
         errors.append(invalid_value(path, schema, detail))
+
+
+def _defaults_against_rules(schema: Obj, path: str) -> Iterator[FieldError]:
+    if schema.get("default") is not None:
+        yield from check_default(schema, f"{path}.default")
+    if isinstance(schema.get("items"), dict):
+        yield from _defaults_against_rules(schema["items"], f"{path}.items")
+    for name, inner in (schema.get("properties") or {}).items():
+        yield from _defaults_against_rules(inner, f"{path}.properties[{name}]")
 
 
 def _defaults(schema: Obj, path: str, *, meta: bool = False) -> Iterator[FieldError]:
@@ -154,7 +164,7 @@ def _supported(schema: Obj, path: str, place: _Place, errors: Errors) -> None:
     if schema.get("default") is not None and place.no_default:
         errors.append(forbidden_field(f"{path}.default", f"must not be set {place.no_default}"))
     for key in _UNSUPPORTED:
-        if schema.get(key) not in (None, [], {}):
+        if schema.get(key) not in ((None,) if key == "additionalItems" else (None, [], {})):
             errors.append(forbidden_field(f"{path}.{key}", f"{key} is not supported"))
     if type_ == "null":
         detail = "type cannot be set to null, use nullable as an alternative"

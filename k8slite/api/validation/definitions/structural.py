@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from k8slite.api.cel.program import pattern_error
 from k8slite.api.meta import Obj
+from k8slite.api.patterns import pattern_error
 from k8slite.api.status import FieldError, forbidden_field, invalid_value, required
 from k8slite.api.validation.common import Errors
 

@@ -1,0 +1,58 @@
+"""Regular expressions of users, in schemas and in CEL: Go's syntax, and linear time. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import lru_cache
+from typing import Any
+
+__all__ = ["find_all", "matches", "pattern_error"]
+
+_IN_GO = {
+    "missing ]": "missing closing ]",
+    "missing )": "missing closing )",
+    "trailing \\": "trailing backslash at end of expression",
+    "no argument for repetition operator": "missing argument to repetition operator",
+    "bad repetition operator": "invalid nested repetition operator",
+    "invalid repetition size": "invalid repeat count",
+    "invalid named capture group": "invalid named capture",
+    "invalid perl operator": "invalid or unsupported Perl syntax",
+}
+
+
+@lru_cache(maxsize=256)
+def _compiled(pattern: str) -> Any:
+    """Raises ValueError with Go's message."""
+    import re2  # most processes never need it
+
+    options = re2.Options()
+    options.log_errors = False
+    try:
+        return re2.compile(pattern.encode(), options)
+    except re2.error as error:
+        what, _, part = error.args[0].decode(errors="replace").partition(": ")
+        raise ValueError(f"error parsing regexp: {_IN_GO.get(what, what)}: `{part}`") from None
+
+
+def pattern_error(pattern: str) -> str:
+    """Why a pattern is invalid; "" if it is valid."""
+    try:
+        _compiled(pattern)
+    except ValueError as error:
+        return str(error)
+    return ""
+
+
+def matches(pattern: str, text: str) -> bool:
+    """Whether it matches anywhere in the text. Invalid patterns match everything."""
+    return bool(pattern_error(pattern) or _compiled(pattern).search(text.encode()))
+
+
+def find_all(pattern: str, text: str) -> Iterator[str]:
+    """Raises ValueError. As in Go, an empty match directly after another one does not count."""
+    data, end = text.encode(), -1
+    for match in _compiled(pattern).finditer(data):
+        within_a_character = b"\x80" <= data[match.end() : match.end() + 1] < b"\xc0"
+        if match.end() > end and not within_a_character:
+            yield match[0].decode()
+        end = match.end()
