@@ -109,14 +109,14 @@ RULES = [rule["rule"] for rule in SPEC["x-kubernetes-validations"]]
 
 CREATES: list[tuple[dict[str, Any], str]] = [
     ({"low": 1, "high": 2, "ratio": 1, "until": "2021-01-01T00:00:00Z", "count": 3}, ""),
-    ({"low": 3, "high": 2}, 'spec: Invalid value: "object": 3 is more than 2'),
+    ({"low": 3, "high": 2}, 'spec: Invalid value: 3 is more than 2'),
     ({"ratio": 2}, failed(RULES[1])),
     ({"until": "2019-01-01T00:00:00Z"}, failed(RULES[2])),
     ({"some-name": "bad"}, failed(RULES[3])),
     ({"namespace": "bad"}, failed(RULES[4])),
     ({"labels": {"y": ""}}, failed(RULES[5])),
     ({"count": "few"}, failed(RULES[6])),
-    ({"state": "old"}, 'spec.state: Invalid value: "string": begins as new'),
+    ({"state": "old"}, 'spec.state: Invalid value: "old": begins as new'),
     ({"fixed": "x", "items": [{"name": "a", "size": 1}]}, ""),
     (
         {"low": "x"},
@@ -133,7 +133,7 @@ UPDATES: list[tuple[dict[str, Any], dict[str, Any], str]] = [
     (
         {"items": [{"name": "a", "size": 2}]},
         {"items": [{"name": "b", "size": 1}, {"name": "a", "size": 1}]},
-        'spec.items[1].size: Invalid value: "object": sizes only grow',
+        'spec.items[1].size: Invalid value: sizes only grow',
     ),
     ({"items": [{"name": "a", "size": 2}]}, {"items": [{"name": "b", "size": 1}]}, ""),
 ]  # fmt: skip

@@ -117,7 +117,7 @@ _Signature = tuple[str, str, Callable[..., Any]]
 
 
 def _returnable(value: Any) -> Any:
-    """The evaluator passes times as Python's types, but in an untyped result takes only messages."""
+    """The evaluator passes times as Python's types, but untyped results must be messages."""
     if isinstance(value, list):
         return [_returnable(item) for item in value]
     if isinstance(value, timedelta):

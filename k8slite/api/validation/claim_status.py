@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 from k8slite.api import names
 from k8slite.api.meta import Obj
+from k8slite.api.numbers import is_count
 from k8slite.api.status import (
     FieldError,
     duplicate,
@@ -13,6 +15,7 @@ from k8slite.api.status import (
     invalid_value,
     not_supported,
     required,
+    too_long,
     too_many,
 )
 from k8slite.api.validation.common import Errors, check_all
@@ -24,11 +27,15 @@ from k8slite.api.validation.devices import (
     reference,
     references,
 )
+from k8slite.api.validation.ips import parse_ip
 from k8slite.api.validation.objectmeta import IMMUTABLE
 from k8slite.api.validation.pods import scheduling
 from k8slite.api.validation.pods.volumes import csi_driver_name
 
 _MOST_USERS, _MOST_RESULTS, _MOST_CONFIGURATIONS, _MOST_CONDITIONS = 256, 32, 64, 8
+_MOST_IPS = 16
+_UUID = re.compile("[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_UUID_LENGTH = 36
 _PLACE = ("driver", "pool", "device")
 
 
@@ -79,6 +86,30 @@ def _place(device: Obj, path: str, errors: Errors) -> None:
     for part in pool.split("/") if pool else ():
         check_all(names.check_dns_subdomain(part), f"{path}.pool", part, errors)
     check_all(names.check_dns_label(name), f"{path}.device", name, errors)
+    share = device.get("shareID")
+    if share is not None and not _UUID.fullmatch(share):
+        why = f"error validating uid: invalid UUID length: {len(share)}"
+        if len(share) == _UUID_LENGTH:
+            why = "uid must be in RFC 4122 normalized form"
+        errors.append(invalid_value(f"{path}.shareID", share, why))
+
+
+def _network(data: Obj, path: str, errors: Errors) -> None:
+    for field, most in (("interfaceName", 256), ("hardwareAddress", 128)):
+        if len(data.get(field, "").encode()) > most:
+            errors.append(too_long(f"{path}.{field}", most))
+    ips = data.get("ips") or []
+    if len(ips) > _MOST_IPS:
+        errors.append(too_many(f"{path}.ips", len(ips), _MOST_IPS))
+        return
+    for i, text in enumerate(ips):
+        host, _, length = text.partition("/")
+        address = parse_ip(host)
+        if address is None or not is_count(length) or int(length) > address.max_prefixlen:
+            why = "must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)"
+            errors.append(invalid_value(f"{path}.ips[{i}]", text, why))
+        if text in ips[:i]:
+            errors.append(duplicate(f"{path}.ips[{i}]", text))
 
 
 def _devices(devices: list[Obj], allocation: Obj, errors: Errors) -> None:
@@ -96,6 +127,7 @@ def _devices(devices: list[Obj], allocation: Obj, errors: Errors) -> None:
         if len(conditions) > _MOST_CONDITIONS:
             errors.append(too_many(f"{at}.conditions", len(conditions), _MOST_CONDITIONS))
         validate_conditions(conditions, f"{at}.conditions", errors)
+        _network(device.get("networkData") or {}, f"{at}.networkData", errors)
 
 
 def _allocation(allocation: Obj, requests: dict[Any, list[Any]], errors: Errors) -> None:

@@ -120,11 +120,11 @@ values and rules:
     - [{n: 10, s: a, port: http}, {n: 10, s: a, port: http}]
     - [{n: 50}, "n: Invalid value: 50: n in body should be less than or equal to 10"]
     - [{n: five}, ['n: Invalid value: "string": n in body must be of type integer: "string"', &unchecked '<nil>: Invalid value: null: some validation rules were not checked because the object was invalid; correct the existing errors to complete validation']]
-    - [{o: {a: x}}, 'o: Invalid value: "object": no x']
+    - [{o: {a: x}}, 'o: Invalid value: no x']
     - - {o: {}}
       - ["o.a: Required value", *unchecked]
     - [{s: c, o: {a: x}}, ['s: Unsupported value: "c": supported values: "a", "b"', *unchecked]]
-    - [{n: 11, o: {a: x}}, ["n: Invalid value: 11: n in body should be less than or equal to 10", 'o: Invalid value: "object": no x']]
+    - [{n: 11, o: {a: x}}, ["n: Invalid value: 11: n in body should be less than or equal to 10", 'o: Invalid value: no x']]
 
 what was so before:
   schema:
@@ -152,7 +152,7 @@ what was so before:
     - [{map: {m: {a: x}, n: {b: x}}}, {map: {m: {a: x}, n: {b: x}}}]
     - [{map: {m: {a: y}}}, ["map.m.b: Required value", *unchecked_too]]
     - [{rule: [{k: b}, {k: a}]}, {rule: [{k: b}, {k: a}]}]
-    - [{rule: [{k: b}, {k: c}]}, 'rule: Invalid value: "array": too many']
+    - [{rule: [{k: b}, {k: c}]}, 'rule: Invalid value: too many']
 
 rules on changes hold for what stays as well:
   schema:
@@ -161,6 +161,6 @@ rules on changes hold for what stays as well:
     other: {type: string}
   old: {fixed: x, once: a}
   rows:
-    - [{fixed: x, other: x}, 'fixed: Invalid value: "string": must be y']
+    - [{fixed: x, other: x}, 'fixed: Invalid value: "x": must be y']
     - [{fixed: "y", other: x}, {fixed: "y", other: x}]
-    - [{once: a}, 'once: Invalid value: "string": only once']
+    - [{once: a}, 'once: Invalid value: "a": only once']
