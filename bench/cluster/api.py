@@ -18,6 +18,7 @@ import attrs
 
 from bench.children import Child, open_child
 from bench.cluster.clusters import Cluster
+from bench.cluster.connections import PROTOBUF
 from bench.cluster.rounds import K8SLITE, KUBERNETES, medians
 from bench.cluster.servers import find_program, open_apiserver, open_kubernetes
 from bench.command import conclude, names_among, numbers, table
@@ -146,6 +147,7 @@ async def _read(session: Session) -> None:
     await session.measure("get a pod, 32 clients", "get", clients=32, count=LISTED)
     await session.measure("get then put a pod, 32 clients", "get_put", clients=32)
     await session.measure(f"list {LISTED} pods, 4 clients", "lists", clients=4)
+    await session.measure(f"list {LISTED} pods as protobuf", "lists", clients=4, accept=PROTOBUF)
 
 
 async def _watch(session: Session) -> None:

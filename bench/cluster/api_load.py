@@ -16,7 +16,7 @@ import orjson
 
 from bench.children import tell
 from bench.cluster.api_watchers import Watcher, follow
-from bench.cluster.connections import Client, Target, closed_loop, open_clients
+from bench.cluster.connections import JSON, Client, Target, closed_loop, open_clients
 
 __all__ = ["main"]
 
@@ -77,8 +77,8 @@ class Load:
         found = closed_loop(self._target, clients, turn, seconds)
         return {**found, "per_second": found["per_second"] / 2, "requests": found["requests"] // 2}
 
-    def lists(self, clients: int, seconds: float) -> Results:
-        request = self._target.request("GET", f"{self._pods}?resourceVersion=0")
+    def lists(self, clients: int, seconds: float, accept: str = JSON) -> Results:
+        request = self._target.request("GET", f"{self._pods}?resourceVersion=0", accept=accept)
         return closed_loop(self._target, clients, lambda *_: request, seconds)
 
     def write(self, writers: int, seconds: float) -> Results:

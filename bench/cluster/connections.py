@@ -20,13 +20,23 @@ import httptools
 from bench.latency import summary
 from raftkv.tls import verifying_context
 
-__all__ = ["WARM_UP_SECONDS", "Client", "Next", "Target", "closed_loop", "open_clients"]
+__all__ = [
+    "JSON",
+    "PROTOBUF",
+    "WARM_UP_SECONDS",
+    "Client",
+    "Next",
+    "Target",
+    "closed_loop",
+    "open_clients",
+]
 
 CHUNK = 256 * 1024
 RECEIVED = memoryview(bytearray(CHUNK))
 PLAIN = memoryview(bytearray(CHUNK + 64 * 1024))
 """Buffers shared by all connections, as allocating them would cost more than reading."""
 WARM_UP_SECONDS = 1.0
+JSON, PROTOBUF = "application/json", "application/vnd.kubernetes.protobuf"
 
 
 class Target(NamedTuple):
@@ -50,11 +60,11 @@ class Target(NamedTuple):
     def headers(self) -> dict[str, str]:
         return {"Authorization": f"Bearer {self.token}"} if self.token else {}
 
-    def request(self, method: str, path: str, body: bytes = b"") -> bytes:
-        """The bytes of a request with JSON in both directions."""
+    def request(self, method: str, path: str, body: bytes = b"", accept: str = JSON) -> bytes:
+        """The bytes of a request whose body is JSON."""
         identity = "".join(f"{name}: {value}\r\n" for name, value in self.headers().items())
         head = (
-            f"{method} {path} HTTP/1.1\r\nHost: bench\r\nAccept: application/json\r\n{identity}"
+            f"{method} {path} HTTP/1.1\r\nHost: bench\r\nAccept: {accept}\r\n{identity}"
             f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n"
         )
         return head.encode() + body
