@@ -20,7 +20,7 @@ __all__ = ["SURVIVED", "UNFORESEEN", "contained", "report"]
 log = logging.getLogger(__name__)
 
 UNFORESEEN = (
-    TypeError, ValueError, AttributeError, LookupError, ArithmeticError, RecursionError,
+    TypeError, ValueError, AttributeError, LookupError, ArithmeticError, RuntimeError, SystemError,
 )  # fmt: skip
 SURVIVED = (ApiError, KvError, *UNFORESEEN)
 """Also ordinary errors, which are unforeseen where no client can be told."""

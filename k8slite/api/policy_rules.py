@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from itertools import product
+from itertools import islice, product
 
 from k8slite.api.meta import Obj
 from k8slite.api.status import quote
@@ -14,6 +14,7 @@ FULL_AUTHORITY: tuple[Obj, ...] = (
     {"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]},
     {"verbs": ["*"], "nonResourceURLs": ["*"]},
 )
+PIECES_MAX = 20_000
 _FIELDS = {
     "apiGroups": "APIGroups",
     "resources": "Resources",
@@ -25,13 +26,15 @@ _FIELDS = {
 
 
 def uncovered(held: Sequence[Obj], wanted: Sequence[Obj]) -> list[Obj]:
-    """What `wanted` grants and no rule in `held` does, as rules with a single verb and resource."""
-    return [
-        piece
-        for rule in wanted
-        for piece in _pieces(rule)
-        if not any(_covers(each, piece) for each in held)
-    ]
+    """What `wanted` grants and no rule in `held` does, as rules with a single verb and resource.
+
+    A few kilobytes can name a billion combinations. The one after PIECES_MAX counts as uncovered.
+    """
+    known = {repr(rule) for rule in held}
+    pieces = (piece for rule in wanted if repr(rule) not in known for piece in _pieces(rule))
+    checked = islice(pieces, PIECES_MAX)
+    missing = [piece for piece in checked if not any(_covers(each, piece) for each in held)]
+    return [*missing, *islice(pieces, 1)]
 
 
 def _pieces(rule: Obj) -> Iterator[Obj]:

@@ -110,6 +110,10 @@ def test_the_result_must_be_of_the_wanted_type() -> None:
         ("1 / (self.n - 3)", "division by zero"),
         ("self.s + 1", "no such overload: _+_(string, int64)"),
         ("self.big.all(x, self.big.all(y, x + y >= 0))", "actual cost limit exceeded"),
+        ("{'a': optional.none()}", "cannot hold an optional"),
+        ("[{?'a': optional.of(dyn(optional.none()))}].reverse()", "cannot hold an optional"),
+        ("{'a': 1}.transformMap(k, v, optional.of(v))", "cannot hold an optional"),
+        ("[optional.none()]", "contains an optional"),
         ("'a'.find('(?=a)')", "invalid or unsupported Perl syntax"),
         ("quantity('nonsense')", "quantities must match"),
         ("self.s.substring(9)", "index out of range: 9"),
@@ -150,3 +154,11 @@ def test_the_authorizer_is_asked() -> None:
 def test_patterns_match_in_linear_time() -> None:
     assert matches("^(a+)+$", "a" * 5000)
     assert not matches("^(a+)+$", "a" * 5000 + "!")
+
+
+@pytest.mark.parametrize(
+    "source", ["['a']" + ".map(x, x + x)" * 12, "[1]" + ".map(x, [x, x])" * 12]
+)
+def test_values_cannot_grow_exponentially(source: str) -> None:
+    with pytest.raises(CompileError, match="multiply the size"):
+        compile_expression(source, ())

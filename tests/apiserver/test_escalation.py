@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from k8slite.api.meta import Obj
+from k8slite.api.policy_rules import uncovered
 from tests.apiserver.support import ALICE, Session
 
 GROUP = "rbac.authorization.k8s.io"
@@ -152,3 +153,10 @@ async def test_the_right_to_a_namespace_is_none_to_the_cluster(session: Session)
         assert (await session.call(method, path, body, token=ALICE))[0] == 404
     assert (await session.call("GET", f"{SPACE}/roles", token=ALICE))[0] == 200
     assert (await session.call("GET", f"{ROLES}/clusterroles/view"))[0] == 200
+
+
+def test_a_billion_combinations_are_not_compared() -> None:
+    words = [str(number) for number in range(1000)]
+    rule = {"apiGroups": words, "resources": words, "verbs": words}
+    assert uncovered([], [rule])
+    assert not uncovered([rule], [rule])

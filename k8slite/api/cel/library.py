@@ -36,7 +36,7 @@ from k8slite.api.cel import (
 )
 from k8slite.api.cel.authorizer import ask, question, with_part
 
-__all__ = ["message", "new_environment"]
+__all__ = ["returnable", "message", "new_environment"]
 
 _TEXT_FIELD = 1
 _TYPE_STRING = 9
@@ -116,10 +116,12 @@ _Signature = tuple[str, str, Callable[..., Any]]
 """Parameter types, result type, implementation."""
 
 
-def _returnable(value: Any) -> Any:
-    """The evaluator passes times as Python's types, but untyped results must be messages."""
+def returnable(value: Any) -> Any:
+    """The evaluator gives times as Python's types, but takes them back only as messages."""
     if isinstance(value, list):
-        return [_returnable(item) for item in value]
+        return [returnable(item) for item in value]
+    if isinstance(value, dict):
+        return {key: returnable(item) for key, item in value.items()}
     if isinstance(value, timedelta):
         (duration := duration_pb2.Duration()).FromTimedelta(value)
         return duration
@@ -148,7 +150,7 @@ def _dispatch(signatures: list[_Signature]) -> Callable[..., Any]:
     if all(code not in ours for types, result, _ in signatures for code in types + result):
         assert len(signatures) == 1, signatures
         _, result, function = signatures[0]
-        return (lambda *given: _returnable(function(*given))) if result in "*L" else function
+        return (lambda *given: returnable(function(*given))) if result in "*L" else function
     return call
 
 

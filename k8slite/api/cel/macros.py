@@ -17,14 +17,17 @@ from k8slite.api.cel.syntax import children, nodes
 __all__ = [
     "FUNCTIONS",
     "expand",
+    "growth",
     "has_optional_results",
     "make_null_safe",
+    "refuse_optional_values",
     "undeclared",
     "wrap_optional_results",
 ]
 
 _RESULT = "@result"
 _MERGE, _SELECT, _HAS = "__merge", "__select", "__has"
+_REFUSE = "__refuse"
 _OPTIONAL_RESULTS = frozenset(("validate", "format.named"))
 _ENTRIES_MAX = 10_000
 _MENTIONS = re.compile(r"\bvalidate\s*\(|\bformat\.named\b")
@@ -50,9 +53,14 @@ def _selected(one: list[Any], name: str) -> Any:
     return one[0][name]
 
 
+def _refuse() -> bool:
+    raise ValueError("a field or map entry cannot hold an optional; write `?key: value`")
+
+
 FUNCTIONS: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (
     (_MERGE, "mm", "m", _merged),
     (_SELECT, "Ls", "*", _selected),
+    (_REFUSE, "", "b", _refuse),
     (_HAS, "Ls", "b", _has),
 )
 
@@ -221,6 +229,22 @@ def undeclared(expr: Any, known: frozenset[str]) -> Iterator[str]:
         yield from undeclared(child, known)
 
 
+def growth(expr: Any, variables: Mapping[str, int]) -> int:
+    """How many copies of a loop's item one value can hold. The library limits iterations but not
+    sizes, and thirty times `.map(x, x + x)` make gigabytes.
+    """
+    if expr.HasField("ident_expr"):
+        return variables.get(expr.ident_expr.name, 0)
+    if expr.HasField("comprehension_expr"):
+        loop = expr.comprehension_expr
+        item, begin = max(1, growth(loop.iter_range, variables)), growth(loop.accu_init, variables)
+        inner = {**variables, loop.iter_var: item, loop.iter_var2: item}
+        result = growth(loop.result, {**variables, loop.accu_var: max(1, begin)})  # as in optMap
+        return max(item, begin, result, growth(loop.loop_step, inner))
+    parts = [growth(child, variables) for child in children(expr)]
+    return sum(parts) if expr.call_expr.function in ("", "_+_") else max(parts, default=0)
+
+
 def has_optional_results(source: str) -> bool:
     """Whether an expression may call a function with an optional result."""
     return _MENTIONS.search(source) is not None
@@ -242,6 +266,31 @@ def wrap_optional_results(tree: Any) -> None:
                 tree.reference_map.add(key=inner.id).value.CopyFrom(entry.value)
                 del entry.value.overload_id[:]
                 entry.value.overload_id.append("optional_ofNonZeroValue")
+
+
+def refuse_optional_values(tree: Any) -> None:
+    """Make it an error to put an optional into a map. The library would end the process with a
+    segmentation fault when it converts that map to Python.
+    """
+    b = _Builder(tree.expr)
+    for node in reversed(list(nodes(tree.expr))):
+        for entry in node.struct_expr.entries:
+            if any(map(entry.value.HasField, ("const_expr", "list_expr", "struct_expr"))):
+                continue
+            held = b.ident(_RESULT)
+            if entry.optional_entry:
+                held = b.call("orValue", b.list())
+                held.call_expr.target.CopyFrom(b.ident(_RESULT))
+            same = b.call("_==_", b.call("type", held), b.call("type", b.call("optional.none")))
+            guarded = b.node()
+            loop = guarded.comprehension_expr  # over nothing: it only gives the value a name
+            loop.iter_var, loop.accu_var = "@unused", _RESULT
+            loop.iter_range.CopyFrom(b.list())
+            loop.accu_init.CopyFrom(entry.value)
+            loop.loop_condition.CopyFrom(b.constant("bool_value", False))
+            loop.loop_step.CopyFrom(b.ident(_RESULT))
+            loop.result.CopyFrom(b.call("_?_:_", same, b.call(_REFUSE), b.ident(_RESULT)))
+            entry.value.CopyFrom(guarded)
 
 
 def make_null_safe(tree: Any, known: frozenset[str]) -> None:

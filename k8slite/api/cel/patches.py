@@ -17,7 +17,7 @@ from google.protobuf import descriptor_pb2, struct_pb2
 
 from k8slite.api.cel.library import new_environment
 from k8slite.api.cel.program import ANY, PROGRAMS_KEPT, CompileError, Program, compile_with, words
-from k8slite.api.cel.syntax import CHECKED, PARSED, nodes, pack, unpack
+from k8slite.api.cel.syntax import nodes, pack, unpack
 
 __all__ = ["APPLY_CONFIGURATION", "JSON_PATCH", "compile_patch", "mismatches", "plain"]
 
@@ -54,7 +54,7 @@ def compile_patch(source: str, variables: tuple[str, ...], result: str = ANY) ->
     found = str(checked.return_type())
     if result in _RESULTS and found != _RESULTS[result]:
         raise CompileError(f"must evaluate to {result}")
-    tree = unpack(checked.serialize(), CHECKED)
+    tree = unpack(checked.serialize())
     types = {at.node: at.name for at in made}
     references = [entry for entry in tree.reference_map if entry.key not in types]
     del tree.reference_map[:]
@@ -90,7 +90,7 @@ def _made(env: Any, source: str) -> list[_Made]:
         parsed = env.compile(source, disable_check=True)
     except RuntimeError as error:
         raise CompileError(f"compilation failed: {words(str(error))}") from None
-    tree = unpack(parsed.serialize(), PARSED)
+    tree = unpack(parsed.serialize())
     positions = {entry.key: entry.value for entry in tree.source_info.positions}
     return [
         _Made(

@@ -15,6 +15,7 @@ from typing import Any
 from k8slite.api.cel.authorizer import using
 
 __all__ = [
+    "OPTIONAL_RESULT",
     "CompileError",
     "EvaluationError",
     "Program",
@@ -22,6 +23,7 @@ __all__ = [
 ]
 
 PROGRAMS_KEPT = 4_096
+OPTIONAL_RESULT = "the result is or contains an optional"
 ANY, BOOL, STRING, STRING_OR_NULL = "any", "bool", "string", "string or null"
 _ALLOWED = {
     BOOL: ("BOOL", "DYN"),
@@ -33,6 +35,10 @@ _MUST = {
     STRING: "must evaluate to string",
     STRING_OR_NULL: "must evaluate to one of [string null_type]",
 }
+
+
+_MAPS_OR_LOOPS = re.compile("[{,]")
+GROWTH_MAX = 1_000
 
 
 class CompileError(ValueError):
@@ -51,7 +57,9 @@ class Program:
     def __init__(self, source: str, env: Any, expression: Any) -> None:
         self.source = source
         self._env = env
-        self._expression = expression
+        self._expression = (
+            _guarded(env, expression) if _MAPS_OR_LOOPS.search(source) else expression
+        )
         self._soft: Any = None
         """A variant for values without fields; created when it is first needed."""
 
@@ -77,28 +85,47 @@ class Program:
                 raise EvaluationError(_reason(str(error))) from None
 
 
+def _guarded(env: Any, expression: Any) -> Any:
+    """Keep an expression from ending the process. Raises CompileError."""
+    from k8slite.api.cel import macros
+    from k8slite.api.cel.syntax import pack, unpack
+
+    try:
+        tree = unpack(expression.serialize())
+        if macros.growth(tree.expr, {}) > GROWTH_MAX:
+            raise CompileError("compilation failed: its loops multiply the size of a value")
+        macros.refuse_optional_values(tree)
+        return env.deserialize(pack(tree))
+    except RuntimeError as error:
+        raise CompileError(f"compilation failed: {words(str(error))}") from None
+
+
 def _value(expression: Any, variables: Mapping[str, Any]) -> Any:
     """Raises EvaluationError with the library's message."""
     try:
         result = expression.eval(data=variables)
+    except (RuntimeError, TypeError) as error:
+        raise EvaluationError(str(error)) from None
+    try:
         if result.type().name() == "ERROR":
             raise EvaluationError(str(result.value()))
         return result.plain_value()
-    except (RuntimeError, TypeError) as error:
-        raise EvaluationError(str(error)) from None
+    except (RuntimeError, TypeError, SystemError):
+        raise EvaluationError(OPTIONAL_RESULT) from None
 
 
 def _null_safe(env: Any, source: str) -> Any:
     """A variant of the expression in which null has no fields; None if that is impossible."""
     from k8slite.api.cel import macros
-    from k8slite.api.cel.syntax import PARSED, pack, unpack
+    from k8slite.api.cel.syntax import pack, unpack
 
     if macros.has_optional_results(source):
         return None
     try:
-        tree = unpack(env.compile(source, disable_check=True).serialize(), PARSED)
+        tree = unpack(env.compile(source, disable_check=True).serialize())
         macros.expand(tree)
         macros.make_null_safe(tree, frozenset((*_NAMED_EVERYWHERE, "authorizer")))
+        macros.refuse_optional_values(tree)
         return env.deserialize(pack(tree))
     except RuntimeError:
         return None
@@ -113,7 +140,7 @@ def compile_expression(source: str, variables: tuple[str, ...], result: str = AN
 def compile_with(env: Any, source: str, result: str, variables: tuple[str, ...]) -> Program:
     """Compile in an existing environment. Raises CompileError."""
     from k8slite.api.cel import macros
-    from k8slite.api.cel.syntax import CHECKED, pack, unpack
+    from k8slite.api.cel.syntax import pack, unpack
 
     try:
         expression = env.compile(source)
@@ -126,7 +153,7 @@ def compile_with(env: Any, source: str, result: str, variables: tuple[str, ...])
     if wanted is not None and expression.return_type().name() not in wanted:
         raise CompileError(_MUST[result])
     if macros.has_optional_results(source):
-        tree = unpack(expression.serialize(), CHECKED)
+        tree = unpack(expression.serialize())
         macros.wrap_optional_results(tree)
         expression = env.deserialize(pack(tree))
     return Program(source, env, expression)
@@ -138,10 +165,10 @@ def expand_macros(env: Any, source: str, variables: Iterable[str]) -> Any:
     Raises CompileError for undeclared names.
     """
     from k8slite.api.cel import macros
-    from k8slite.api.cel.syntax import PARSED, pack, unpack
+    from k8slite.api.cel.syntax import pack, unpack
 
     try:
-        tree = unpack(env.compile(source, disable_check=True).serialize(), PARSED)
+        tree = unpack(env.compile(source, disable_check=True).serialize())
     except RuntimeError:
         return None
     if not macros.expand(tree):

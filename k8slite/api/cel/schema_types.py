@@ -16,7 +16,7 @@ from cel_expr_python import cel
 
 from k8slite.api.cel.library import new_environment
 from k8slite.api.cel.program import CompileError, expand_macros, words
-from k8slite.api.cel.syntax import CHECKED, PARSED, nodes, unpack
+from k8slite.api.cel.syntax import nodes, unpack
 from k8slite.api.cel.type_table import ROOT, TypeTable
 from k8slite.api.meta import Obj
 
@@ -81,15 +81,14 @@ class SchemaTypes:
                 return Checked(None, "DYN", _self(number), old)
             text = words(str(error)).replace(old, "oldSelf").replace(_self(number), "self")
             raise CompileError(f"compilation failed: {without_struct(text)}") from None
-        tree = unpack(expression.serialize(), CHECKED)
+        tree = unpack(expression.serialize())
         return Checked(tree, expression.return_type().name(), _self(number), old)
 
     def _renamed(self, source: str, names: dict[str, str]) -> str:
         try:
-            parsed = self._env.compile(source, disable_check=True)
+            tree = unpack(self._env.compile(source, disable_check=True).serialize())
         except RuntimeError as error:
             raise CompileError(f"compilation failed: {words(str(error))}") from None
-        tree = unpack(parsed.serialize(), PARSED)
         positions = {entry.key: entry.value for entry in tree.source_info.positions}
         text = list(source)
         for node in nodes(tree.expr):

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from google.protobuf import any_pb2, descriptor_pb2, descriptor_pool, message_factory
+from google.protobuf.message import DecodeError
 
 __all__ = ["CHECKED", "PARSED", "children", "nodes", "pack", "unpack"]
 
@@ -124,11 +125,13 @@ def _have_presence(message: Any, field: Any) -> None:
 _CLASSES = _make_classes()
 
 
-def unpack(serialized: bytes, kind: str) -> Any:
-    """Decode the tree from `Expression.serialize`. `kind`: PARSED or CHECKED."""
+def unpack(serialized: bytes) -> Any:
+    """The parsed or checked tree from `Expression.serialize`. Raises RuntimeError, as `compile`."""
     wrapped = any_pb2.Any.FromString(serialized)
-    assert wrapped.type_url.endswith(f"/{_PACKAGE}.{kind}"), wrapped.type_url
-    return _CLASSES[kind].FromString(wrapped.value)
+    try:
+        return _CLASSES[wrapped.type_url.rpartition(".")[2]].FromString(wrapped.value)
+    except DecodeError:
+        raise RuntimeError("the expression is nested too deeply") from None
 
 
 def pack(tree: Any) -> bytes:

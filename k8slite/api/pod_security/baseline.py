@@ -134,7 +134,7 @@ def _hosts(container: Obj) -> set[str]:
     probes = [container.get(f) for f in ("livenessProbe", "readinessProbe", "startupProbe")]
     handlers = [h for h in (*probes, hooks.get("postStart"), hooks.get("preStop")) if h]
     asked = [h.get(f) or {} for h in handlers for f in ("httpGet", "tcpSocket")]
-    return {action.get("host", "") for action in asked} - {"", "127.0.0.1", "::1"}
+    return {action.get("host", "") for action in asked} - {""}
 
 
 def _host_probes(pod: Pod) -> Found | None:
@@ -143,9 +143,9 @@ def _host_probes(pod: Pod) -> Found | None:
         return None
     all_hosts = sorted({host for hosts in bad.values() for host in hosts})
     verb = plural("uses", bad, "use")
-    noun = plural("hostProbeOrHostLifecycle", all_hosts, "hostProbesOrHostLifecycles")
+    noun = plural("probe or lifecycle host", all_hosts, "probe or lifecycle hosts")
     return Found(
-        "hostProbesOrHostLifecycle", f"{containers(list(bad))} {verb} {noun} {quoted(all_hosts)}"
+        "probe or lifecycle host", f"{containers(list(bad))} {verb} {noun} {quoted(all_hosts)}"
     )
 
 

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from k8slite.api.cel import CompileError, EvaluationError, Program, compile_expression
 from k8slite.api.cel.patches import compile_patch
-from k8slite.api.cel.program import ANY, BOOL
+from k8slite.api.cel.program import ANY, BOOL, OPTIONAL_RESULT
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.api.selectors import from_object
@@ -25,7 +25,7 @@ __all__ = ["Evaluation", "Invocation", "invocations"]
 
 VALUE_MAX = 1024 * 1024
 """Variables with a longer text have no value, since concatenations could grow without limit."""
-_VARIABLE = re.compile(r"\bvariables\.([A-Za-z_][A-Za-z0-9_]*)")
+_VARIABLE = re.compile(r"(?<![\w.'\"])variables\.([A-Za-z_][A-Za-z0-9_]*)")
 
 
 class Invocation(NamedTuple):
@@ -153,6 +153,8 @@ class Evaluation:
         bindings.with_namespace()
         self._known: Obj = {}
         self._failed: dict[str, str] = {}
+        self._inlined: dict[str, str] = {}
+        """The expressions of variables with optionals, for which Python has no values."""
         bindings.values.update(params=parameter, variables=self._known)
         self._pending = {v["name"]: v["expression"] for v in spec.get("variables") or ()}
 
@@ -172,13 +174,12 @@ class Evaluation:
     def applies(self) -> bool:
         """Whether the match conditions hold. Raises EvaluationError."""
         conditions = self._spec.get("matchConditions") or []
-        for condition in conditions:
-            self._prepare(condition["expression"])
+        conditions = [{"expression": self._prepared(each["expression"])} for each in conditions]
         return conditions_hold(conditions, self._bindings, self._names)
 
     def value(self, source: str, result: str) -> Any:
         """Evaluate an expression. Raises CompileError, EvaluationError."""
-        self._prepare(source)
+        source = self._prepared(source)
         try:
             return self._bindings.run(self._compile(source.strip(), result))
         except EvaluationError as error:
@@ -197,16 +198,26 @@ class Evaluation:
             return compile_patch(source, self._names, result)
         return compile_expression(source, self._names, result)
 
-    def _prepare(self, source: str) -> None:
-        """Compute the variables that an expression uses. Those with errors stay undefined."""
-        for name in _VARIABLE.findall(source):
-            expression = self._pending.pop(name, None)
-            if expression is None:
-                continue
-            try:
-                value = self.value(expression, ANY)
-            except (CompileError, EvaluationError) as error:
-                self._failed[name] = str(error)
-                continue
-            if not isinstance(value, (str, bytes)) or len(value) <= VALUE_MAX:
-                self._known[name] = value
+    def _prepared(self, source: str) -> str:
+        """Compute the variables that an expression uses, and return it ready to compile."""
+        used = _VARIABLE.findall(source)
+        for name in used:
+            if name in self._pending:
+                self._compute(name, self._pending.pop(name))
+        if not 0 < sum(len(self._inlined.get(name, "")) for name in used) <= VALUE_MAX:
+            return source
+        return _VARIABLE.sub(lambda match: self._inlined.get(match[1], match[0]), source)
+
+    def _compute(self, name: str, expression: str) -> None:
+        """After an error the variable stays undefined."""
+        from k8slite.api.cel.library import returnable
+
+        try:
+            value = self.value(expression, ANY)
+        except (CompileError, EvaluationError) as error:
+            self._failed[name] = str(error)
+            if str(error) == OPTIONAL_RESULT:
+                self._inlined[name] = f"({self._prepared(expression)}\n)"
+            return
+        if not isinstance(value, (str, bytes)) or len(value) <= VALUE_MAX:
+            self._known[name] = returnable(value)
