@@ -210,7 +210,7 @@ async def test_who_holds_too_many_bytes_is_closed(
 async def test_only_a_large_audience_rests(
     stage: Stage, autojump_clock: trio.testing.MockClock
 ) -> None:
-    """A write every millisecond; two hundred watchers are served every ten."""
+    """A write every millisecond; two hundred watchers are served every fifteen."""
     many = [stage.start(Client()) for _ in range(200)]
     single = stage.start(Client(), wanting("d/"))
     await trio.sleep(1)
@@ -218,9 +218,9 @@ async def test_only_a_large_audience_rests(
         stage.write()
         await trio.sleep(1e-3)
         assert len(single.seen) == count
-        assert len(many[-1].seen) >= max(1, count - 10)
+        assert len(many[-1].seen) >= max(1, count - 15)
     await trio.sleep(0.01)
-    assert {(len(each.seen), each.direct) for each in many} == {(100, 11)}
+    assert {(len(each.seen), each.direct) for each in many} == {(100, 8)}
 
 
 async def test_news_are_told_at_once_or_together(autojump_clock: trio.testing.MockClock) -> None:

@@ -23,10 +23,10 @@ REQUEST_SECONDS = 1e-3
 TASKS_PER_REQUEST = 4
 IDLE_SECONDS = 50e-6
 """If other tasks return sooner, they had nothing to do."""
-REST_SECONDS_PER_WATCHER = 50e-6
-"""The least time from one round of an audience to its next: 5 ms for a hundred watchers."""
+REST_SECONDS_PER_WATCHER = 75e-6
+"""The least time from one round of an audience to its next: 7.5 ms for a hundred watchers."""
 REST_SECONDS_MIN = 1e-3
-REST_SECONDS_MAX = 0.05
+REST_SECONDS_MAX = 0.025
 
 
 class Told(Protocol):
