@@ -5,7 +5,10 @@ from __future__ import annotations
 import ipaddress
 from typing import Any
 
+import pytest
+
 from k8slite.apiserver.registry.families import settle_families
+from k8slite.apiserver.server import Apiserver
 from tests.apiserver.support import Session, open_session, open_test_apiserver
 
 SERVICES = "/api/v1/namespaces/default/services"
@@ -193,3 +196,28 @@ async def test_the_protocols_of_a_port_share_a_node_port(session: Session) -> No
     body = {"metadata": {"name": "dns"}, "spec": {"type": "NodePort", "ports": ports}}
     _, made = await session.call("POST", "/api/v1/namespaces/default/services", body)
     assert len({port["nodePort"] for port in made["spec"]["ports"]}) == 1
+
+
+async def test_a_port_is_free_as_soon_as_its_deletion_is_answered(
+    server: Apiserver, session: Session, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The mirror gets no events here until somebody waits for them."""
+    mirror, late = server.core.mirror, []
+    apply, wait_fresh = mirror._apply, mirror.wait_fresh
+
+    async def catch_up() -> int:
+        while late:
+            apply(late.pop(0))
+        with monkeypatch.context() as patch:
+            patch.setattr(mirror, "_apply", apply)
+            return await wait_fresh()
+
+    monkeypatch.setattr(mirror, "_apply", late.append)
+    monkeypatch.setattr(mirror, "wait_fresh", catch_up)
+    path = "/api/v1/namespaces/default/services"
+    spec = {"type": "NodePort", "ports": [{"port": 80, "nodePort": 30080}]}
+    for name in "ab":
+        assert (await session.call("POST", path, {"metadata": {"name": name}, "spec": spec}))[
+            0
+        ] == 201
+        assert (await session.call("DELETE", f"{path}/{name}"))[0] == 200

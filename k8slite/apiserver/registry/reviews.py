@@ -35,9 +35,8 @@ async def _read(call: Call) -> Obj:
     """Decode and admit the review. Raises ApiError."""
     negotiate(call)
     obj = read_as(call, call.kind)
-    obj["metadata"].setdefault("creationTimestamp", None)
-    if obj["metadata"]["creationTimestamp"] is None:
-        del obj["metadata"]["creationTimestamp"]
+    if obj["metadata"].get("creationTimestamp") is None:
+        obj["metadata"].pop("creationTimestamp", None)
     track_answer(call, obj)
     await admit_part(call, Expected(call.kind.group, call.kind.version, call.kind.kind), obj)
     return obj

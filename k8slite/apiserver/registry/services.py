@@ -50,6 +50,8 @@ class ServiceStrategy(Strategy):
         before_ips, before_ports = _held(old)
         if new is None:
             return [*_free_ips(before_ips), *_free_ports(before_ports)]
+        if _held(new) != _held(old):  # what it asks for may have been released a moment ago
+            await call.core.mirror.wait_fresh()
         writes: list[Write] = []
         _allocate_ips(call, new, old, before_ips, writes)
         _allocate_ports(call, new, before_ports, writes)

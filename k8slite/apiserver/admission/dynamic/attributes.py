@@ -89,15 +89,8 @@ class Attributes:
 
     def versions(self) -> list[Kind]:
         """The kind, and the other versions in which its objects are served."""
-        kind = self.kind
-        return [
-            kind,
-            *(
-                each
-                for each in self.call.core.kinds.versions(kind)
-                if each.api_version != kind.api_version
-            ),
-        ]
+        kind, served = self.kind, self.call.core.kinds.versions(self.kind)
+        return [kind, *(each for each in served if each.api_version != kind.api_version)]
 
     async def shown_as(self, kind: Kind, obj: Obj | None) -> Obj | None:
         """An object in this version. It is a copy unless the version is the same."""
