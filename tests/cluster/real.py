@@ -171,6 +171,9 @@ class Cluster:
         try:
             with urllib.request.urlopen(request, context=context, timeout=20) as answer:
                 words: bytes = answer.read()
+        except urllib.error.HTTPError as error:
+            error.close()
+            raise
         except http.client.HTTPException as error:
             raise ConnectionError("the answer broke off") from error
         return words.decode()

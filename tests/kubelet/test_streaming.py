@@ -263,7 +263,7 @@ async def test_attach_to_a_terminal(kind: str, tmp_path: Path) -> None:
 
 @ALL
 async def test_a_slow_client_holds_output_up_and_loses_nothing(kind: str, tmp_path: Path) -> None:
-    size = 12_000_000 if kind == "cri" else 3_000_000  # containerd's sockets buffer much more
+    size = 12_000_000  # more than the sockets on the way can buffer
     script = f"read x; head -c {size} /dev/zero | tr '\\0' x; echo"
     one = container("c", "sh", "-c", script, stdin=True, stdinOnce=True)
     async with running(kind, tmp_path, one, restartPolicy="Never") as node:

@@ -43,13 +43,10 @@ async def _run(request: dict[str, Any], parent: int) -> dict[str, Any]:
 
 async def _end_with(parent: int) -> None:
     """Exit when the parent does. PR_SET_PDEATHSIG refers to the parent's thread, which may end
-    earlier.
+    earlier, and portable builds of Python lack `os.pidfd_open`.
     """
-    try:
-        handle = os.pidfd_open(parent)
-    except ProcessLookupError:
-        sys.exit(1)
-    await trio.lowlevel.wait_readable(handle)
+    while os.getppid() == parent:  # noqa: ASYNC110
+        await trio.sleep(0.2)
     sys.exit(1)
 
 
