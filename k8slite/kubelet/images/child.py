@@ -45,7 +45,7 @@ async def _end_with(parent: int) -> None:
     """Exit when the parent does. PR_SET_PDEATHSIG refers to the parent's thread, which may end
     earlier, and portable builds of Python lack `os.pidfd_open`.
     """
-    while os.getppid() == parent:  # noqa: ASYNC110
+    while os.getppid() == parent:
         await trio.sleep(0.2)
     sys.exit(1)
 
