@@ -13,9 +13,8 @@ from typing import Any
 from google.protobuf import any_pb2, descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.message import DecodeError
 
-__all__ = ["CHECKED", "PARSED", "children", "nodes", "pack", "unpack"]
+__all__ = ["children", "nodes", "pack", "unpack"]
 
-PARSED, CHECKED = "ParsedExpr", "CheckedExpr"
 _PACKAGE = "cel.expr"
 _SCALARS = {"bool": 8, "string": 9, "bytes": 12, "int64": 3, "uint64": 4, "double": 1, "int32": 5}
 _MESSAGE, _ONE, _MANY = 11, 1, 3
@@ -79,8 +78,8 @@ _TREE: dict[str, tuple[tuple[str, int, str], ...]] = {
     "TypeEntry": (("key", 1, "int64"), ("value", 2, "Type")),
     "Reference": (("name", 1, "string"), ("overload_id", 3, "*string"), ("value", 4, "Constant")),
     "ReferenceEntry": (("key", 1, "int64"), ("value", 2, "Reference")),
-    PARSED: (("expr", 2, "Expr"), ("source_info", 3, "SourceInfo")),
-    CHECKED: (
+    "ParsedExpr": (("expr", 2, "Expr"), ("source_info", 3, "SourceInfo")),
+    "CheckedExpr": (
         ("reference_map", 2, "*ReferenceEntry"),
         ("type_map", 3, "*TypeEntry"),
         ("expr", 4, "Expr"),

@@ -137,7 +137,8 @@ class Rbac:
     def rules(self, user: User, namespace: str) -> list[Rule]:
         """All rules for a user in a namespace."""
         self._refresh()
-        return [rule for g in self._grants_of(user, namespace) for rule in self._rules_of(g)]
+        grants = self._grants_of(user, namespace)
+        return [rule for g in grants for rule in self._role(g.role_name, g.role_namespace) or ()]
 
     def role_rules(self, name: str, namespace: str = "") -> list[Rule]:
         """The rules of a Role, or of a ClusterRole without namespace; [] if it does not exist."""
@@ -148,9 +149,6 @@ class Rbac:
         if not namespace:
             return self._cluster_roles.get(name)
         return next(iter(self._roles.get(f"{namespace}/{name}")), None)
-
-    def _rules_of(self, grant: _Grant) -> list[Rule]:
-        return self._role(grant.role_name, grant.role_namespace) or []
 
     def _grants_of(self, user: User, namespace: str) -> Iterator[_Grant]:
         for scope, grants in (("", self._cluster_grants), (namespace, self._grants)):

@@ -169,6 +169,8 @@ class Audiences:
 
     def offer(self, event: Event) -> None:
         """Pass an event to the audiences that selected the object before it, or select it now."""
+        if not self._all:
+            return
         for place in self._places(event):
             for audience in self._index.get(place, ()):
                 audience.offer(event)
