@@ -250,7 +250,8 @@ def _each(parameters: str) -> Iterable[str]:
 def _with_mixed_comparisons() -> Any:
     """A configuration that allows `1 < 1.5`, which the evaluator knows but the checker does not.
 
-    A standard function cannot be extended, only left out and declared anew.
+    A standard function cannot be extended, only left out and declared anew. So is `string`, which
+    `_functions` declares.
     """
     operators = {"_<_": "less", "_<=_": "less_equals", "_>_": "greater", "_>=_": "greater_equals"}
     numbers = {"int64": "int", "uint64": "uint", "double": "double"}

@@ -2,7 +2,8 @@
 results, and field selection on values without fields. All are rewritten in the syntax tree. Pure.
 
 The library can only type-check source text. So trees with two-variable comprehensions are not
-checked, except for undeclared names.
+checked, except for undeclared names. `growth` and `refuse_optional_values` guard against
+expressions that would end the process.
 """
 
 from __future__ import annotations

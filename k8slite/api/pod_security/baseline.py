@@ -129,7 +129,7 @@ def _host_ports(pod: Pod) -> Found | None:
 
 
 def _hosts(container: Obj) -> set[str]:
-    """Hosts other than the pod itself to which probes and hooks of a container connect."""
+    """The hosts that probes and hooks of a container name, even loopback addresses."""
     hooks = container.get("lifecycle") or {}
     probes = [container.get(f) for f in ("livenessProbe", "readinessProbe", "startupProbe")]
     handlers = [h for h in (*probes, hooks.get("postStart"), hooks.get("preStop")) if h]
