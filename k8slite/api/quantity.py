@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import re
 from decimal import ROUND_CEILING, ROUND_UP, Context, Decimal
-from functools import lru_cache
+
+from k8slite.api.recent import memoised
 
 BINARY = {"Ki": 1, "Mi": 2, "Gi": 3, "Ti": 4, "Pi": 5, "Ei": 6}
 DECIMAL = {"n": -9, "u": -6, "m": -3, "": 0, "k": 3, "M": 6, "G": 9, "T": 12, "P": 15, "E": 18}
@@ -35,25 +36,25 @@ class QuantityError(ValueError):
     """The text is not a quantity; the message is that of kube-apiserver."""
 
 
-@lru_cache(maxsize=4096)
+@memoised
 def parse(text: str) -> Decimal:
     """The exact value ("500m" -> Decimal("0.500")). Rounded up to a multiple of 1e-9."""
     return _split(text)[0]
 
 
-@lru_cache(maxsize=4096)
+@memoised
 def value(text: str) -> int:
     """In whole units, rounded up: bytes of memory, number of pods."""
     return int(parse(text).to_integral_value(ROUND_CEILING))
 
 
-@lru_cache(maxsize=4096)
+@memoised
 def milli_value(text: str) -> int:
     """In thousandths, rounded up: milli-CPUs."""
     return int((parse(text) * 1000).to_integral_value(ROUND_CEILING))
 
 
-@lru_cache(maxsize=4096)
+@memoised
 def canonical(text: str) -> str:
     """The canonical form, in which the API stores it: "1000m" -> "1", "1024Mi" -> "1Gi", "0.5" ->
     "500m", "1e3" -> "1e3".
@@ -62,7 +63,7 @@ def canonical(text: str) -> str:
     return _format(number, family)
 
 
-@lru_cache(maxsize=1024)
+@memoised
 def in_thousandths(text: str) -> str:
     """Round a canonical quantity up to thousandths, as is done in lists of resources."""
     rounded = parse(text).quantize(Decimal("0.001"), ROUND_UP, _EXACT)
@@ -87,7 +88,7 @@ def like(number: Decimal, text: str) -> str:
     return _format(number, _split(text)[1])
 
 
-@lru_cache(maxsize=4096)
+@memoised
 def _split(text: str) -> tuple[Decimal, str]:
     match = _FORM.fullmatch(text)
     if match is None:

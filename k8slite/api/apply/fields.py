@@ -149,18 +149,15 @@ def _items(shape: Shape, value: list[Any], fields: Obj) -> Obj:
 def to_fields_v1(paths: AbstractSet[Path]) -> Obj:
     """The trie in managedFields. "." marks inner nodes that belong to the set."""
     root: Obj = {}
-    for path in sorted(paths):
-        node = root
+    previous: Path = ()
+    leaf: Obj = {}
+    for path in sorted(paths):  # so a member is directly followed by what it contains
+        if path[: len(previous)] == previous:
+            leaf["."] = {}
+        previous, leaf = path, root
         for element in path:
-            node = node.setdefault(element, {})
-        node["."] = {}
-    return _without_dots(root)
-
-
-def _without_dots(node: Obj) -> Obj:
-    if node.keys() == {"."}:
-        return {}
-    return {k: v if k == "." else _without_dots(v) for k, v in sorted(node.items())}
+            leaf = leaf.setdefault(element, {})
+    return root
 
 
 def from_fields_v1(fields: Obj) -> Paths:

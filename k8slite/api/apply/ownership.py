@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
-from functools import lru_cache
 from typing import Any, NamedTuple
 
 import orjson
@@ -109,12 +108,6 @@ def read_owners(o: Obj) -> Owners:
 _paths_of_fields: Recent[frozenset[Path]] = Recent(256)
 
 
-@lru_cache(maxsize=256)
-def _fields_of_paths(paths: frozenset[Path]) -> bytes:
-    """FieldsV1 as JSON. Cached, as objects of one kind from one program have the same fields."""
-    return orjson.dumps(to_fields_v1(paths))
-
-
 def write_owners(o: Obj, owners: Owners) -> None:
     """Write managedFields: applies first, then by time. Empty entries are omitted."""
     entries: list[Obj] = []
@@ -128,7 +121,7 @@ def write_owners(o: Obj, owners: Owners) -> None:
             "apiVersion": owner.api_version,
             **({"time": time} if time else {}),
             "fieldsType": "FieldsV1",
-            "fieldsV1": orjson.loads(_fields_of_paths(frozenset(paths))),
+            "fieldsV1": to_fields_v1(paths),
         }
         if owner.subresource:
             entry["subresource"] = owner.subresource
@@ -144,7 +137,8 @@ def write_entries(o: Obj, entries: list[Obj]) -> None:
 
 
 def without_owners(o: Obj) -> Obj:
-    metadata = {k: v for k, v in o["metadata"].items() if k != "managedFields"}
+    metadata = o["metadata"].copy()
+    metadata.pop("managedFields", None)
     return {**o, "metadata": metadata}
 
 
@@ -177,20 +171,19 @@ def track_update(
         return
     was = without_owners(old) if old is not None else empty_object(kind, new)
     changed = compare(shape, was, without_owners(new))
-    taken = (changed.added | changed.modified) - ignored(
-        kind, subresource, changed.added | changed.modified
-    )
-    removed = changed.removed - ignored(kind, subresource, changed.removed)
+    taken, removed = changed.added | changed.modified, changed.removed
+    unowned = ignored(kind, subresource, taken | removed)
+    taken, removed = taken - unowned, removed - unowned
     owner = Owner(manager, UPDATE, kind.api_version, subresource)
-    is_known = not removed and not elsewhere
-    if old is not None and is_known and (not taken or _own_already(old, owner, taken)):
-        write_entries(new, old["metadata"].get("managedFields") or [])
-        return
+    if old is not None and not removed and not elsewhere:
+        entries = old["metadata"].get("managedFields") or []
+        if not taken or (entries := _renewed(entries, owner, taken, now)):
+            write_entries(new, entries)
+            return
     owners = read_owners(old) if old is not None else {}
     mine, time = owners.pop(owner, (set(), now))
     owners = lose(owners, taken | removed, elsewhere)
-    gained = (mine | taken) - removed
-    owners[owner] = (gained, now if gained != mine else time)
+    owners[owner] = ((mine | taken) - removed, now if taken else time)
     _merge_oldest(owners)
     write_owners(new, owners)
 
@@ -261,19 +254,21 @@ def _own_all(shape: Shape, kind: Kind, new: Obj, manager: str, now: str, subreso
     write_entries(new, [entry])
 
 
-def _own_already(old: Obj, owner: Owner, taken: Paths) -> bool:
-    """Whether this owner alone already owns all these fields, as with a renewed Lease."""
-    found = False
-    for entry in old["metadata"].get("managedFields") or ():
+def _renewed(entries: list[Obj], owner: Owner, taken: Paths, now: str) -> list[Obj]:
+    """The entries with a new time for this owner, if it alone already owns all these fields, as
+    with a renewed Lease. Otherwise none.
+    """
+    others, mine = [], None
+    for entry in entries:
         fields = entry.get("fieldsV1") or {}
         held = [contains(fields, path) for path in taken]
-        if _owner_of(entry) == owner:
-            found = True
-            if not all(held):
-                return False
+        if all(held) and _owner_of(entry) == owner:
+            mine = {**entry, "time": now}
         elif any(held):
-            return False
-    return found
+            return []
+        else:
+            others.append(entry)
+    return [*others, mine] if mine else []
 
 
 def _owner_of(entry: Obj) -> Owner:

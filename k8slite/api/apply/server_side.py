@@ -15,7 +15,7 @@ from collections.abc import Collection, Generator
 from collections.abc import Set as AbstractSet
 from typing import Any, NamedTuple, TypeVar
 
-from k8slite.api.apply.fields import Path, Paths, compare, paths_of, show
+from k8slite.api.apply.fields import Path, Paths, compare, contains, paths_of, show, to_fields_v1
 from k8slite.api.apply.last_applied import KUBECTL, last_applied_fields, say
 from k8slite.api.apply.ownership import (
     APPLY,
@@ -216,9 +216,10 @@ def _give_back(whole: Seen, pruned: Obj, version: str, owned: dict[str, Paths]) 
 
 def _without(shape: Shape, obj: Obj, paths: AbstractSet[Path]) -> Obj:
     """A copy without these fields."""
-    left = copy(obj) if paths else obj
-    for path in sorted(paths, key=len):
-        _remove(shape, left, path)
+    if not paths:
+        return obj
+    left = copy(obj)
+    _remove(shape, left, to_fields_v1(paths))
     return left
 
 
@@ -272,21 +273,19 @@ def _merge_items(shape: Shape, old: list[Any], new: list[Any]) -> list[Any]:
     return items + merged[taken:]
 
 
-def _remove(shape: Shape, value: Any, path: Path) -> None:
-    """Remove the value at a path in place, if it exists."""
-    *way, last = path
-    for element in way:
-        if element.startswith("f:") and isinstance(value, dict) and element[2:] in value:
-            shape, value = shape.child(element[2:]), value[element[2:]]
-            continue
-        found = None
-        if isinstance(value, list):
-            found = next((v for v in value if element_key(shape, v) == element), None)
-        if found is None:
-            return
-        shape, value = shape.item(), found
-    if last.startswith("f:"):
-        if isinstance(value, dict):
-            value.pop(last[2:], None)
+def _remove(shape: Shape, value: Any, fields: Obj) -> None:
+    """Remove the members of a FieldsV1 trie in place, as far as they exist."""
+
+    def stays(inner: Shape, item: Any, element: str) -> bool:
+        if contains(fields, (element,)):
+            return False
+        if element in fields:
+            _remove(inner, item, fields[element])
+        return True
+
+    if isinstance(value, dict):
+        for name, item in list(value.items()):
+            if not stays(shape.child(name), item, f"f:{name}"):
+                del value[name]
     elif isinstance(value, list):
-        value[:] = [v for v in value if element_key(shape, v) != last]
+        value[:] = [item for item in value if stays(shape.item(), item, element_key(shape, item))]

@@ -117,9 +117,13 @@ def keep_times(new: Obj, old: Obj) -> None:
     mine, theirs = new["metadata"].get("managedFields"), old["metadata"].get("managedFields")
     if not mine or not theirs or mine == theirs or len(mine) != len(theirs):
         return
-    untimed = [[{**entry, "time": ""} for entry in entries] for entries in (mine, theirs)]
-    if untimed[0] == untimed[1] and _with_owners(new, theirs) == old:
+    if _with_owners(new, theirs) == old and _untimed(mine) == _untimed(theirs):
         new["metadata"]["managedFields"] = theirs
+
+
+def _untimed(entries: list[Obj]) -> set[bytes]:
+    """Without their order, too, which depends on the times."""
+    return {orjson.dumps({**each, "time": ""}, option=orjson.OPT_SORT_KEYS) for each in entries}
 
 
 def _take_managed_fields(call: Call, new: Obj, old: Obj, subresource: str) -> list[Obj]:
