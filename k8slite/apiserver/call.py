@@ -51,7 +51,10 @@ class Written(NamedTuple):
 class Call:
     """A request, its user, its kind, and the server that handles it."""
 
-    __slots__ = ("annotations", "core", "info", "kind", "request", "user", "warnings", "written")
+    __slots__ = (
+        "annotations", "core", "info", "kind", "namespace", "request", "user", "warnings",
+        "written",
+    )  # fmt: skip
 
     def __init__(
         self, core: Core, request: Request, info: RequestInfo, user: User, kind: Kind
@@ -61,15 +64,12 @@ class Call:
         self.info = info
         self.user = user
         self.kind = kind
+        self.namespace = info.namespace if kind.namespaced else ""
+        """The namespace of the object; empty for cluster-scoped kinds."""
         self.warnings: dict[str, None] = {}
         self.written: Written | None = None
         self.annotations: dict[str, str] = {}
         """Audit annotations of admission (see `annotate`)."""
-
-    @property
-    def namespace(self) -> str:
-        """The namespace of the object; empty for cluster-scoped kinds."""
-        return self.info.namespace if self.kind.namespaced else ""
 
     def check_namespace(self, metadata: Obj) -> None:
         """Check that the namespace in an object matches the path. Raises ApiError 400."""
@@ -83,7 +83,7 @@ class Call:
 
     def param(self, name: str) -> str:
         """A query parameter, empty if absent."""
-        return self.request.param(name)
+        return self.request.query_string and self.request.param(name)
 
     def flag(self, name: str) -> bool:
         """A boolean query parameter, however it is spelled: the Python client sends "True"."""

@@ -11,7 +11,7 @@ from typing import Any
 from attrs import evolve
 
 from k8slite.api.custom.kinds import CustomKind, custom_kinds
-from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS, KIND, KINDS, Kind, by_path
+from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS, KIND, KINDS, Kind
 from k8slite.api.meta import Obj, condition_is
 from k8slite.api.resource_metrics import RESOURCE_METRICS, SCHEMAS
 from k8slite.apiserver.objects import storage_kind
@@ -21,7 +21,7 @@ from k8slite.apiserver.watching.mirror import Mirror
 __all__ = ["KindTable", "is_custom"]
 
 
-_METRICS = {(kind.group, kind.version, kind.plural): kind for kind in RESOURCE_METRICS}
+_FIXED = {(kind.group, kind.version, kind.plural): kind for kind in (*KINDS, *RESOURCE_METRICS)}
 
 
 def is_custom(kind: Kind) -> bool:
@@ -49,7 +49,7 @@ class KindTable:
 
     def find(self, group: str, version: str, plural: str) -> Kind | None:
         """The kind served at this path, or None."""
-        found = by_path(group, version, plural) or _METRICS.get((group, version, plural))
+        found = _FIXED.get((group, version, plural))
         if found is not None:
             return found
         self._refresh()
@@ -112,9 +112,7 @@ class KindTable:
                 for custom in self._kinds_of(entry):
                     kind = custom.kind
                     self._custom[kind.group, kind.version, kind.plural] = custom
-        always = (*KINDS, *RESOURCE_METRICS)
-        self._group_versions = {(kind.group, kind.version) for kind in always}
-        self._group_versions |= {(group, version) for group, version, _ in self._custom}
+        self._group_versions = {path[:2] for path in (*_FIXED, *self._custom)}
         self._memo = {}
         self._made = {
             name: made for name, made in self._made.items() if name in self._cache.entries

@@ -10,13 +10,14 @@ For all others see `k8slite.unforeseen`.
 from __future__ import annotations
 
 from collections.abc import Awaitable
-from contextlib import suppress
 from email.utils import formatdate
+from functools import lru_cache
 from itertools import count
 
 import trio
 
 from k8slite.api.duration import parse_duration
+from k8slite.api.kinds import Kind
 from k8slite.api.status import ApiError, bad_request
 from k8slite.apiserver.aggregation.proxy import AGGREGATOR, pass_to_server
 from k8slite.apiserver.aggregation.remotes import Service
@@ -38,7 +39,7 @@ from k8slite.apiserver.options import check_write_options
 from k8slite.apiserver.paths import serve_path
 from k8slite.apiserver.registry.identity import new_uid
 from k8slite.apiserver.requestinfo import RequestInfo, request_info
-from k8slite.apiserver.routes import PAGE_NOT_FOUND, Handler, route
+from k8slite.apiserver.routes import PAGE_NOT_FOUND, Handler, route, unknown_resource
 from k8slite.streaming.upgrade import is_upgrade
 from k8slite.unforeseen import SURVIVED
 
@@ -48,6 +49,8 @@ __all__ = ["Pipeline"]
 Answer = Response | StreamResponse | UpgradeResponse
 _DOCUMENTS = "/openapi/v3/"
 _LONG = frozenset(("watch", "connect"))
+_AT_WORK = {"get": "readOnly", "list": "readOnly", **dict.fromkeys(_LONG, "")}
+"""The labels under which running requests are counted, other than "mutating"."""
 _ENDLESS = frozenset(("attach", "exec", "log", "portforward", "proxy"))
 _UNBOUNDED = frozenset(("get", "list", "watch", "connect"))
 """Verbs without a request timeout: reads limit their waits for the store themselves."""
@@ -66,16 +69,14 @@ class Pipeline:
         self._name = new_uid(core.host.rng)[:24].encode()
         self._numbers = count(1)
         self._impersonator = Impersonator(core.authorizer)
-        self._date = (0, b"")
 
     async def handle(self, request: Request) -> Answer:
         """Return the response to a request. Never raises because of what a client sent."""
-        started, audit = trio.current_time(), self._core.audit
+        core = self._core
+        audit, metrics = core.audit, core.metrics
+        started, request.received_at = trio.current_time(), core.now()
         info = request_info(request)
-        if audit is not None:
-            request.received_at = self._core.now()
-        metrics = self._core.metrics
-        at_work = metrics.request_kind(info.verb) if info.verb not in _LONG else ""
+        at_work = _AT_WORK.get(info.verb, "mutating")
         try:
             if at_work:
                 metrics.at_work[at_work] += 1
@@ -88,11 +89,12 @@ class Pipeline:
         status = answer.status if not isinstance(answer, UpgradeResponse) else 101
         if isinstance(answer, StreamResponse):
             answer.endless = info.subresource in _ENDLESS
+        seconds = trio.current_time() - started
         metrics.observe(
             info,
-            self._core.kinds.find(info.group, info.version, info.resource),
+            core.kinds.find(info.group, info.version, info.resource),
             status,
-            trio.current_time() - started if at_work else None,
+            seconds if at_work else None,
             applied=info.verb == "patch" and b"apply" in request.headers.get(b"content-type", b""),
             dry_run=bool(request.query_string) and "dryRun" in request.query,
         )
@@ -103,17 +105,10 @@ class Pipeline:
             ident = ident or b"%b%012x" % (self._name, next(self._numbers))
             answer.headers += ((b"Audit-Id", ident[:IDENT_MAX]),)
         if not isinstance(answer, UpgradeResponse):
-            answer.headers += ((b"Date", self._today()),)
+            answer.headers += _date(int(request.received_at + seconds))
         if isinstance(answer, Response) and may_need_rewriting(request):
             return await indented(request, await translated(request, answer))
         return answer
-
-    def _today(self) -> bytes:
-        """The Date header, computed once per second."""
-        now = int(self._core.now())
-        if self._date[0] != now:
-            self._date = now, formatdate(now, usegmt=True).encode()
-        return self._date[1]
 
     async def _answer(self, request: Request, info: RequestInfo) -> Answer:
         core = self._core
@@ -143,12 +138,14 @@ class Pipeline:
             if info.path.startswith(_DOCUMENTS):
                 user = AGGREGATOR
             return await self._pass_on(request, info, user, remote)
-        if about is not None and not self._is_known(*about, info.resource):
-            with suppress(ApiError):  # it may have just been defined through another server
-                await core.mirror.wait_fresh()
         if not info.resource:
+            if about is not None and not core.kinds.serves(*about):
+                await self._has_caught_up()
             return await serve_path(core, request, info)
-        handler, kind = route(core.kinds, info)
+        kind = core.kinds.find(info.group, info.version, info.resource) or await self._new_kind(
+            info
+        )
+        handler = route(kind, info)
         call = Call(core, request, info, user, kind)
         if outdated := DEPRECATED.get(kind.resource) or core.kinds.deprecation(kind):
             call.warn(outdated)
@@ -163,12 +160,13 @@ class Pipeline:
             answer.headers += call.headers()
         return answer
 
-    def _is_known(self, group: str, version: str, resource: str) -> bool:
-        """Whether this server knows the kind, or any kind of the group and version."""
-        kinds = self._core.kinds
-        if resource:
-            return kinds.find(group, version, resource) is not None
-        return kinds.serves(group, version)
+    async def _new_kind(self, info: RequestInfo) -> Kind:
+        """A kind that has just been defined through another server. Raises ApiError 404."""
+        await self._has_caught_up()
+        kind = self._core.kinds.find(info.group, info.version, info.resource)
+        if kind is None:
+            raise unknown_resource(self._core.kinds, info)
+        return kind
 
     async def _pass_on(
         self, request: Request, info: RequestInfo, user: User, remote: Service
@@ -201,7 +199,7 @@ class Pipeline:
     async def _identify(self, request: Request, info: RequestInfo) -> User:
         """Return the user if they may make this request. Raises ApiError 401, 403."""
         core = self._core
-        user = await core.authenticator.authenticate(request, core.now())
+        user = await core.authenticator.authenticate(request, request.received_at)
         if core.audit is not None:
             core.audit.begin(request, info, user)
         asked = attributes_of(info)
@@ -216,6 +214,11 @@ class Pipeline:
         if not decision.allowed:
             raise refusal(user, asked, decision.reason)
         return user
+
+
+@lru_cache(maxsize=1)
+def _date(second: int) -> tuple[tuple[bytes, bytes]]:
+    return ((b"Date", formatdate(second, usegmt=True).encode()),)
 
 
 async def _within(seconds: float, handler: Handler, call: Call) -> Answer:

@@ -28,7 +28,7 @@ from k8slite.apiserver.registry.reviews import REVIEWS
 from k8slite.apiserver.registry.subresources import SCALE, SUBRESOURCES
 from k8slite.apiserver.requestinfo import RequestInfo
 
-__all__ = ["Handler", "route"]
+__all__ = ["Handler", "route", "unknown_resource"]
 
 Handler = Callable[[Call], Awaitable[Response | StreamResponse | UpgradeResponse]]
 
@@ -58,27 +58,27 @@ COMPUTED["componentstatuses"] = {"get": component_statuses.get, "list": componen
 PAGE_NOT_FOUND = "PageNotFound"
 
 
-def route(kinds: KindTable, info: RequestInfo) -> tuple[Handler, Kind]:
-    """Return the handler and the kind. Raises ApiError 400, 404 or 405."""
-    kind = kinds.find(info.group, info.version, info.resource)
-    if kind is None:
-        if kinds.serves(info.group, info.version):
-            raise resource_not_found()
-        raise _no_page()
+def unknown_resource(kinds: KindTable, info: RequestInfo) -> ApiError:
+    """The 404 for a resource that is not served."""
+    return resource_not_found() if kinds.serves(info.group, info.version) else _no_page()
+
+
+def route(kind: Kind, info: RequestInfo) -> Handler:
+    """Raises ApiError 400, 404 or 405."""
     if info.verb == "proxy":
         raise resource_not_found()
     _check_scope(info, kind)
     if "%" in info.name:
         raise bad_request(f"Name parameter invalid: \"{info.name}\": may not contain '%'")
     if info.subresource:
-        return _subresource(info, kind), kind
+        return _subresource(info, kind)
     if kind.resource in UNSTORED and info.verb == "create" and not info.name:
-        return UNSTORED[kind.resource], kind
+        return UNSTORED[kind.resource]
     if info.verb not in kind.verbs or (info.verb == "create" and info.name):
         raise method_not_supported()
     if info.verb in ("update", "patch") and not info.name:
         raise bad_request("name must be provided") if is_custom(kind) else method_not_supported()
-    return COMPUTED.get(kind.resource, VERBS)[info.verb], kind
+    return COMPUTED.get(kind.resource, VERBS)[info.verb]
 
 
 def _no_page() -> ApiError:

@@ -83,7 +83,7 @@ def settle(kind: Kind, obj: Obj) -> None:
 
 
 def _reset_status(kind: Kind, obj: Obj) -> None:
-    if kind.resource == "nodes":
+    if kind.resource in ("nodes", "pods"):  # a node keeps it, and `create_pod` makes another
         return
     type_ = type_of(kind)
     obj["status"] = {} if type_ is None else type_.fields["status"].zero()

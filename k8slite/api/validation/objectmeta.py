@@ -5,6 +5,7 @@ from __future__ import annotations
 from k8slite.api import names
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
+from k8slite.api.recent import memoised
 from k8slite.api.status import (
     FieldError,
     forbidden_field,
@@ -93,11 +94,18 @@ def _validate_tags(metadata: Obj, path: str, errors: list[FieldError]) -> None:
 
 
 def validate_labels(labels: dict[str, str], path: str, errors: list[FieldError]) -> None:
-    for key, value in labels.items():
-        for message in names.check_qualified_name(key):
-            errors.append(invalid_value(path, key, message))
-        for message in names.check_label_value(value):
-            errors.append(invalid_value(path, value, message))
+    for label in labels.items():
+        for text, message in _label_problems(label):
+            errors.append(invalid_value(path, text, message))
+
+
+@memoised
+def _label_problems(label: tuple[str, str]) -> list[tuple[str, str]]:
+    key, value = label
+    return [
+        *((key, message) for message in names.check_qualified_name(key)),
+        *((value, message) for message in names.check_label_value(value)),
+    ]
 
 
 def validate_annotations(annotations: dict[str, str], path: str, errors: list[FieldError]) -> None:

@@ -7,10 +7,13 @@ refuse.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 from k8slite.api.codec import Expected
+from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.apiserver.admission.devices import claim_status_authority, device_admin_access
+from k8slite.apiserver.admission.dynamic import mutations, policies
 from k8slite.apiserver.admission.dynamic.attributes import (
     CREATE,
     DELETE,
@@ -21,11 +24,17 @@ from k8slite.apiserver.admission.dynamic.attributes import (
 from k8slite.apiserver.admission.dynamic.mutations import mutating_policies
 from k8slite.apiserver.admission.dynamic.policies import validating_policies
 from k8slite.apiserver.admission.dynamic.reinvocation import Pass, Reinvocation
-from k8slite.apiserver.admission.dynamic.webhooks import mutating_webhooks, validating_webhooks
+from k8slite.apiserver.admission.dynamic.webhooks import (
+    MUTATING,
+    VALIDATING,
+    mutating_webhooks,
+    validating_webhooks,
+)
 from k8slite.apiserver.admission.namespaces import namespace_lifecycle
 from k8slite.apiserver.admission.nodes import restrict_node
 from k8slite.apiserver.admission.plugins import NODE_RESTRICTION
 from k8slite.apiserver.admission.repairs import drop_repeated_owners, keep_field_owners
+from k8slite.apiserver.auth.authorize import NODE_PREFIX
 from k8slite.apiserver.call import Call
 
 __all__ = ["admit", "admit_part", "review", "review_delete"]
@@ -35,18 +44,23 @@ ALWAYS: dict[str, tuple[Callable[[Call, Obj, Obj | None], Awaitable[None]], ...]
     "resourceclaimtemplates.resource.k8s.io": (device_admin_access,),
 }
 """Checks that belong to no plugin, so they cannot be disabled."""
+_MUTATING = mutations.BINDINGS, MUTATING
+_VALIDATING = policies.BINDINGS, VALIDATING
+
+
+def _is_configured(call: Call, kinds: tuple[Kind, Kind]) -> bool:
+    """Whether there are policies or webhooks. Most clusters need not prepare for them."""
+    cache = call.core.mirror.cache
+    return bool(cache(kinds[0]).entries or cache(kinds[1]).entries)
 
 
 async def admit(call: Call, new: Obj, old: Obj | None) -> None:
     """Run all plugins that may change an object. Raises ApiError."""
-
-    async def plugins() -> None:
-        await _admit(call, new, old)
-
+    plugins = partial(_admit, call, new, old)
     drop_repeated_owners(call, new)
     field_owners = new["metadata"].get("managedFields")
     await plugins()
-    if not is_exempt(call):
+    if _is_configured(call, _MUTATING) and not is_exempt(call):
         await _mutate(Attributes(call, CREATE if old is None else UPDATE, new, old), plugins)
     drop_repeated_owners(call, new, " after mutating admission happens")
     call.check_namespace(new["metadata"])
@@ -100,7 +114,8 @@ async def review(call: Call, new: Obj, old: Obj | None) -> None:
     always = ALWAYS.get(call.kind.resource, ())
     for hook in (*always, *call.core.plugins.refusing(call.kind.resource)):
         await hook(call, new, old)
-    if not is_exempt(call):
+    is_node = call.user.name.startswith(NODE_PREFIX)
+    if (is_node or _is_configured(call, _VALIDATING)) and not is_exempt(call):
         await _ask(Attributes(call, CREATE if old is None else UPDATE, new, old))
 
 

@@ -32,7 +32,7 @@ def _items(call: Call, type_: str) -> Iterator[Obj]:
 
 async def default_limits(call: Call, new: Obj, old: Obj | None) -> None:
     """Set missing requests and limits of containers."""
-    if old is not None:
+    if old is not None or not call.core.mirror.cache(LIMIT_RANGES).entries:
         return
     notes: list[str] = []
     for item in _items(call, "Container"):
@@ -60,6 +60,8 @@ def _fill(resources: Obj, part: str, defaults: Obj) -> list[str]:
 async def within_limits(call: Call, new: Obj, old: Obj | None) -> None:
     """Raises ApiError 403 for violations."""
     if old is not None and call.kind.plural == "pods" and call.info.subresource != "resize":
+        return
+    if not call.core.mirror.cache(LIMIT_RANGES).entries:
         return
     problems: list[str] = []
     spec = new.get("spec") or {}

@@ -153,9 +153,11 @@ async def priority(call: Call, new: Obj, old: Obj | None) -> None:
 
 def _default_priority(call: Call) -> Obj | None:
     """The default PriorityClass; of several, the one with the lowest value."""
-    classes = (each.parsed() for each in call.core.mirror.cache(PRIORITY_CLASSES).entries.values())
-    defaults = [each for each in classes if each.get("globalDefault")]
-    return min(defaults, key=lambda each: each["value"], default=None)
+    lowest = None
+    for entry in call.core.mirror.cache(PRIORITY_CLASSES).having("globalDefault", "true"):
+        if lowest is None or entry.parsed()["value"] < lowest["value"]:
+            lowest = entry.parsed()
+    return lowest
 
 
 async def one_default_priority(call: Call, new: Obj, old: Obj | None) -> None:

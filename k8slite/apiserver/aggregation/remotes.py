@@ -77,13 +77,15 @@ class Remotes:
         self._cache = mirror.cache(API_SERVICES)
         self._heard: dict[str, Heard] = {}
         self._seen_at = -1
+        self._found: dict[tuple[str, str], Service] = {}
+        self._found_at = -1
 
     def find(self, group: str, version: str) -> Service | None:
         """The server for a group and version; None if it is this server."""
-        entry = self._cache.get("", f"{version}.{group}")
-        if entry is None or not (entry.parsed().get("spec") or {}).get("service"):
-            return None
-        return Service(entry.name, entry.parsed())
+        if self._found_at != self._cache.revision:
+            self._found = {(each.group, each.version): each for each in self.all()}
+            self._found_at = self._cache.revision
+        return self._found.get((group, version))
 
     def all(self) -> list[Service]:
         """All aggregated API servers, by name."""

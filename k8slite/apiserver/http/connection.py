@@ -176,15 +176,19 @@ class _Connection:
     async def serve(self) -> None:
         """Serve requests until the connection ends."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._read)
-            with suppress(*BROKEN):
-                again = True
-                while again:
-                    again = False
-                    with trio.CancelScope() as self._scope:
-                        again = await self._serve_in_turn()
-                    await self._finish_sending()
-            nursery.cancel_scope.cancel()
+            # A new task, because every resumption passes through all callers of a coroutine.
+            nursery.start_soon(self._serve, nursery.cancel_scope)
+            await self._read()
+
+    async def _serve(self, connection: trio.CancelScope) -> None:
+        with suppress(*BROKEN):
+            again = True
+            while again:
+                again = False
+                with trio.CancelScope() as self._scope:
+                    again = await self._serve_in_turn()
+                await self._finish_sending()
+        connection.cancel()
 
     async def _read(self) -> None:
         with suppress(*BROKEN):

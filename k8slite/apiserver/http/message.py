@@ -78,7 +78,7 @@ _NONE: Mapping[bytes, list[bytes]] = {}
 class Request:
     """One request with its complete body. Header names are lower case.
 
-    `received_at` (seconds since 1970) and `audit` are set if requests are audited. `answer_type` is
+    `received_at`: seconds since 1970. `audit` is set if the request is audited. `answer_type` is
     the negotiated media type, if it is not JSON. `seconds` is the client's timeout, 0 if there is
     none. The values of a repeated header are joined by commas in `headers`, and separate in
     `repeated`.

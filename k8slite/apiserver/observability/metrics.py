@@ -21,7 +21,6 @@ _VERBS = {"create": "POST", "update": "PUT"}
 """The verbs in metrics, where they differ from those of requests."""
 _DURATION = "apiserver_request_duration_seconds"
 _SLI_DURATION = "apiserver_request_sli_duration_seconds"
-_READS = ("get", "list")
 
 
 class _Row:
@@ -60,11 +59,6 @@ class Metrics:
         """Deprecated APIs that were requested: group, version, resource and subresource."""
         self._health: dict[tuple[str, str], bool] = {}
         self._health_total: Counter[tuple[str, str, str]] = Counter()
-
-    @staticmethod
-    def request_kind(verb: str) -> str:
-        """The label under which a running request counts."""
-        return "readOnly" if verb in _READS else "mutating"
 
     def observe(
         self,

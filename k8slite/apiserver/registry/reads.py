@@ -13,15 +13,15 @@ from typing import NamedTuple
 
 import trio
 
-from k8slite.api.kinds import Kind
+from k8slite.api.kinds import KIND, Kind
 from k8slite.api.protobuf_writer import enveloped, write_list
 from k8slite.api.status import ApiError, expired, not_found
 from k8slite.apiserver.accept import PROTOBUF_TYPE
 from k8slite.apiserver.call import Call
 from k8slite.apiserver.failures import store_unavailable
-from k8slite.apiserver.forms import Form, message, negotiate
-from k8slite.apiserver.http.message import Response
-from k8slite.apiserver.objects import list_metadata, resource_prefix, storage_kind
+from k8slite.apiserver.forms import JSON, Form, message, negotiate
+from k8slite.apiserver.http.message import Response, encoded
+from k8slite.apiserver.objects import list_metadata, object_bytes, resource_prefix, storage_kind
 from k8slite.apiserver.options import (
     EXACT,
     NEWEST,
@@ -33,6 +33,7 @@ from k8slite.apiserver.options import (
     resource_version,
 )
 from k8slite.apiserver.store.base import prefix_end
+from k8slite.apiserver.versions.conversion import is_stored_version
 from k8slite.apiserver.versions.custom import prepare
 from k8slite.apiserver.watching.cache import Entry, KindCache
 from k8slite.apiserver.watching.mirror import Mirror
@@ -71,6 +72,8 @@ async def get(call: Call) -> Response:
     """GET of one object, or of its status."""
     form = negotiate(call)
     entry = await find(call, version=resource_version(call.param("resourceVersion")))
+    if form is JSON and call.kind.resource in KIND and is_stored_version(call.kind):
+        return encoded(200, object_bytes(entry.body, call.kind))
     await prepare(call.core, call.kind, (entry,))
     if _skips_json(call, form):
         return _protobuf(

@@ -26,6 +26,8 @@ def validate_pod_update(new: Obj, old: Obj) -> list[FieldError]:
     before, after = old["spec"], new["spec"]
     validate_whole(new, errors)
     pod_annotation_updates(new, old, errors)
+    if before == after:
+        return errors
     for field in ("containers", "initContainers"):
         if not _containers(after.get(field) or [], before.get(field) or [], field, errors):
             return errors
@@ -33,8 +35,6 @@ def validate_pod_update(new: Obj, old: Obj) -> list[FieldError]:
         return errors
     _tolerations(after, before, errors)
     _gates(after, before, errors)
-    if before == after:
-        return errors
     like_old = _munge(after, before, errors)
     if like_old != before:
         changed = difference("PodSpec", before, like_old)
