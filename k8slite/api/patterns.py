@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from functools import lru_cache
 from typing import Any
 
-__all__ = ["find_all", "matches", "pattern_error"]
+__all__ = ["search_steps", "find_all", "matches", "pattern_error"]
 
 _IN_GO = {
     "missing ]": "missing closing ]",
@@ -32,6 +32,11 @@ def _compiled(pattern: str) -> Any:
     except re2.error as error:
         what, _, part = error.args[0].decode(errors="replace").partition(": ")
         raise ValueError(f"error parsing regexp: {_IN_GO.get(what, what)}: `{part}`") from None
+
+
+def search_steps(pattern: str, text: str) -> int:
+    """The most steps that a search can take. Raises ValueError for an invalid pattern."""
+    return int(_compiled(pattern).programsize) * len(text)
 
 
 def pattern_error(pattern: str) -> str:

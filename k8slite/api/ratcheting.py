@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import re
+from functools import cached_property
 from typing import Any
 
-from k8slite.api.cel.rules import is_same, list_counterpart
+from k8slite.api.cel.rules import counterparts, is_same
 from k8slite.api.meta import Obj
-from k8slite.api.numbers import is_count
 from k8slite.api.status import REQUIRED, FieldError
 
 __all__ = ["that_are_new"]
@@ -14,47 +15,40 @@ __all__ = ["that_are_new"]
 
 def that_are_new(schema: Obj, errors: list[FieldError], new: Obj, old: Obj) -> list[FieldError]:
     """Remove errors about values that are the same in the old object."""
-    return [error for error in errors if not _was_so(schema, error, new, old)]
+    root = _Change(schema, new, old)
+    return [error for error in errors if not _was_so(root, error)]
 
 
-def _was_so(schema: Any, error: FieldError, new: Any, old: Any) -> bool:
-    """Follow the error's path through both objects, as far as it exists in both."""
+class _Change:
+    """A value and its old counterpart. Comparisons are kept, as there can be thousands of errors."""
+
+    def __init__(self, schema: Any, new: Any, old: Any) -> None:
+        self.schema, self.new, self.old = schema, new, old
+        self.is_same = new is not None and is_same(schema, new, old)
+
+    @cached_property
+    def inner(self) -> dict[str, _Change]:
+        """By their part of a path: "name" or "[3]"."""
+        schema, new = self.schema, self.new
+        if isinstance(schema, dict) and isinstance(new, list):
+            before = enumerate(counterparts(schema, new, self.old))
+            return {f"[{i}]": _Change(schema.get("items"), new[i], item) for i, item in before}
+        if isinstance(schema, dict) and isinstance(new, dict):
+            old = self.old if isinstance(self.old, dict) else {}
+            known, extra = schema.get("properties") or {}, schema.get("additionalProperties")
+            return {k: _Change(known.get(k, extra), v, old.get(k)) for k, v in new.items()}
+        return {}
+
+
+def _was_so(change: _Change, error: FieldError) -> bool:
+    """Follow the error's path through both objects, up to a value that is unchanged."""
     rest = error.field
     if rest == "<nil>":  # errors of combined schemas have the path in their text
         rest = error.detail.split('"')[1]
-    while rest:
-        if new is not None and is_same(schema, new, old):
-            return True  # everything below is unchanged
-        if not isinstance(schema, dict):
-            return False
-        if rest.startswith("["):
-            index, _, rest = rest[1:].partition("]")
-            if not isinstance(new, list) or not is_count(index) or int(index) >= len(new):
-                return False
-            item = new[int(index)]
-            old, new, schema = list_counterpart(schema, item, old), item, schema.get("items")
-        else:
-            name = _next_name(new, rest)
-            if name is None:
-                # the field is missing: either its parent has changed or the path could not be
-                # followed
-                return error.type == REQUIRED and new == old
-            rest = rest[len(name) :]
-            before = old if isinstance(old, dict) else {}
-            properties = schema.get("properties") or {}
-            schema = properties.get(name, schema.get("additionalProperties"))
-            old, new = before.get(name), new[name]
-        rest = rest.removeprefix(".")
-    return new is not None and is_same(schema, new, old)
-
-
-def _next_name(value: Any, path: str) -> str | None:
-    """The next key in the path. Keys may contain dots."""
-    if not isinstance(value, dict):
-        return None
-    found = [
-        key
-        for key in value
-        if path == key or (path.startswith(key) and path[len(key) : len(key) + 1] in (".", "["))
-    ]
-    return max(found, key=len, default=None)
+    while rest and not change.is_same:
+        ends = (match.start() for match in re.finditer(r"[.\[]|$", rest))  # keys may contain dots
+        end = max((each for each in ends if rest[:each] in change.inner), default=None)
+        if end is None:
+            return error.type == REQUIRED and change.new == change.old
+        change, rest = change.inner[rest[:end]], rest[end:].removeprefix(".")
+    return change.is_same

@@ -24,6 +24,8 @@ def value(expression: str) -> Any:
 @pytest.mark.parametrize(
     "expression",
     [
+        "self.l.map(x, optional.of(x)).map(o, o.value()).sum() == 6",
+        "!has(self.z.a) && self.?m.k.hasValue()",
         "self.n > 2 && self.f < 2 && self.s.size() == 5",
         "self.?missing.orValue(7) == 7 && !has(self.missing) && has(self.m.k)",
         "self.l.all(x, x > 0) && self.l.exists_one(x, x == 1)",
@@ -110,6 +112,9 @@ def test_the_result_must_be_of_the_wanted_type() -> None:
         ("1 / (self.n - 3)", "division by zero"),
         ("self.s + 1", "no such overload: _+_(string, int64)"),
         ("self.big.all(x, self.big.all(y, x + y >= 0))", "actual cost limit exceeded"),
+        ("[[optional.none()]].flatten()", "cannot hold an optional"),
+        ("self.l.sortBy(x, optional.of(x))", "cannot hold an optional"),
+        ("[optional.of(self.?s)].size()", "cannot hold an optional"),
         ("{'a': optional.none()}", "cannot hold an optional"),
         ("[{?'a': optional.of(dyn(optional.none()))}].reverse()", "cannot hold an optional"),
         ("{'a': 1}.transformMap(k, v, optional.of(v))", "cannot hold an optional"),
@@ -157,8 +162,26 @@ def test_patterns_match_in_linear_time() -> None:
 
 
 @pytest.mark.parametrize(
-    "source", ["['a']" + ".map(x, x + x)" * 12, "[1]" + ".map(x, [x, x])" * 12]
+    "source",
+    [
+        "[self.text]" + ".map(x, x + x)" * 8,
+        "[self.text]" + ".map(x, [x, x])" * 8,
+        "lists.range(100).map(x, self)",
+        "lists.range(100).map(x, {x: self.text})",
+        "lists.range(100).map(x, self.?text).size()",
+        "lists.range(100).all(x, self.text.lowerAscii() != '' || true)",
+        "lists.range(100).all(x, self == self)",
+        "lists.range(100).map(x, '').join(self.text)",
+        "lists.range(5000).filter(x, true)",
+        "lists.range(3000000)",
+        "self.text.matches('(a?){100}b')",
+    ],
 )
-def test_values_cannot_grow_exponentially(source: str) -> None:
-    with pytest.raises(CompileError, match="multiply the size"):
-        compile_expression(source, ())
+def test_an_evaluation_has_a_budget(source: str) -> None:
+    with pytest.raises(EvaluationError, match="cost limit"):
+        compile_expression(source, ("self",)).evaluate({"self": {"text": "a" * 1_000_000}})
+
+
+def test_looking_up_keys_is_not_charged_by_the_size_of_the_map() -> None:
+    program = compile_expression("self.all(key, key in self)", ("self",))
+    assert program.evaluate({"self": {str(number): "" for number in range(5_000)}})

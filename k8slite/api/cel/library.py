@@ -27,6 +27,7 @@ from google.protobuf import (
 from k8slite.api.cel import (
     addresses,
     formats,
+    guards,
     lists,
     macros,
     quantities,
@@ -35,6 +36,7 @@ from k8slite.api.cel import (
     versions,
 )
 from k8slite.api.cel.authorizer import ask, question, with_part
+from k8slite.api.cel.budget import metered
 
 __all__ = ["returnable", "message", "new_environment"]
 
@@ -189,6 +191,7 @@ _TABLES = (
     versions.FUNCTIONS,
     formats.FUNCTIONS,
     macros.FUNCTIONS,
+    guards.FUNCTIONS,
     _AUTHORIZER,
 )
 
@@ -210,6 +213,8 @@ def _functions(tables: Iterable[Iterable[tuple[Any, ...]]]) -> list[Any]:
     named: dict[str, dict[str, list[_Signature]]] = {}
     for table in tables:
         for name, parameters, result, implementation in table:
+            if "__" not in name:  # those that trees are rewritten with charge themselves
+                implementation = metered(implementation)
             for types in _each(parameters):
                 # The evaluator only knows that a value is a message, not its type.
                 alike = "".join("Q" if code in _NAMES else code for code in types)

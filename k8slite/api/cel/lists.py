@@ -8,6 +8,8 @@ from itertools import pairwise
 from operator import itemgetter
 from typing import Any
 
+from k8slite.api.cel.budget import STEP, charge
+
 __all__ = ["FUNCTIONS", "SORT_PAIRS"]
 
 SORT_PAIRS = "__sortPairs"
@@ -31,14 +33,14 @@ def _is_sorted(values: list[Any]) -> bool:
 def _sum(values: list[Any]) -> Any:
     if not values:
         return 0
+    if not isinstance(values[0], (int, float, datetime.timedelta)):
+        raise ValueError("no such overload: sum")
     try:
         total = values[0]
         for value in values[1:]:
             total = total + value
     except TypeError:
         raise ValueError("no such overload: sum") from None
-    if not isinstance(total, (int, float, datetime.timedelta)):
-        raise ValueError("no such overload: sum")
     return total
 
 
@@ -62,23 +64,13 @@ def _last_index(values: list[Any], wanted: Any) -> int:
     return next((i for i in range(len(values) - 1, -1, -1) if _same(values[i], wanted)), -1)
 
 
-COMPARISONS_MAX = 1_000_000
-RANGE_COST = 1_000
-"""Per item. Each iteration of a loop can make a range, so ranges must be short."""
-
-
-def _charge(comparisons: int) -> None:
-    if comparisons > COMPARISONS_MAX:
-        raise ValueError("operation cancelled: actual cost limit exceeded")
-
-
 def _contains(whole: list[Any], part: list[Any]) -> bool:
-    _charge(len(whole) * len(part))
+    charge(len(whole) * len(part) * STEP)
     return all(_index(whole, value) >= 0 for value in part)
 
 
 def _intersects(left: list[Any], right: list[Any]) -> bool:
-    _charge(len(left) * len(right))
+    charge(len(left) * len(right) * STEP)
     return any(_index(right, value) >= 0 for value in left)
 
 
@@ -92,7 +84,7 @@ def _sorted(values: list[Any], key: Callable[[Any], Any] = lambda value: value) 
 
 
 def _distinct(values: list[Any]) -> list[Any]:
-    _charge(len(values) ** 2)
+    charge(len(values) ** 2 * STEP)
     return [value for i, value in enumerate(values) if _index(values, value) == i]
 
 
@@ -117,7 +109,7 @@ def _slice(values: list[Any], start: int, end: int) -> list[Any]:
 
 
 def _range(count: int) -> list[int]:
-    _charge(count * RANGE_COST)
+    charge(max(count, 0) * STEP)
     return list(range(count))
 
 

@@ -2,7 +2,7 @@
 
 Owns the environments (which define the available variables), a cache of programs, and the
 translation of error messages. Evaluations are limited to 10,000 iterations of comprehensions, the
-library's limit, and to strings of STRING_MAX characters.
+library's limit, and by their `budget`.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from functools import lru_cache
 from typing import Any
 
 from k8slite.api.cel.authorizer import using
+from k8slite.api.cel.budget import EXCEEDED, Account, account
 
 __all__ = [
     "OPTIONAL_RESULT",
@@ -37,10 +38,6 @@ _MUST = {
 }
 
 
-_MAPS_OR_LOOPS = re.compile("[{,]")
-GROWTH_MAX = 1_000
-
-
 class CompileError(ValueError):
     """The expression is invalid or has the wrong type; the text is that of kube-apiserver."""
 
@@ -57,9 +54,7 @@ class Program:
     def __init__(self, source: str, env: Any, expression: Any) -> None:
         self.source = source
         self._env = env
-        self._expression = (
-            _guarded(env, expression) if _MAPS_OR_LOOPS.search(source) else expression
-        )
+        self._expression = _guarded(env, expression)
         self._soft: Any = None
         """A variant for values without fields; created when it is first needed."""
 
@@ -87,14 +82,12 @@ class Program:
 
 def _guarded(env: Any, expression: Any) -> Any:
     """Keep an expression from ending the process. Raises CompileError."""
-    from k8slite.api.cel import macros
+    from k8slite.api.cel.guards import add_guards
     from k8slite.api.cel.syntax import pack, unpack
 
     try:
         tree = unpack(expression.serialize())
-        if macros.growth(tree.expr, {}) > GROWTH_MAX:
-            raise CompileError("compilation failed: its loops multiply the size of a value")
-        macros.refuse_optional_values(tree)
+        add_guards(tree)
         return env.deserialize(pack(tree))
     except RuntimeError as error:
         raise CompileError(f"compilation failed: {words(str(error))}") from None
@@ -102,10 +95,13 @@ def _guarded(env: Any, expression: Any) -> Any:
 
 def _value(expression: Any, variables: Mapping[str, Any]) -> Any:
     """Raises EvaluationError with the library's message."""
+    account.set(spent := Account())
     try:
         result = expression.eval(data=variables)
     except (RuntimeError, TypeError) as error:
         raise EvaluationError(str(error)) from None
+    if spent.left < 0:
+        raise EvaluationError(EXCEEDED)
     try:
         if result.type().name() == "ERROR":
             raise EvaluationError(str(result.value()))
@@ -116,7 +112,7 @@ def _value(expression: Any, variables: Mapping[str, Any]) -> Any:
 
 def _null_safe(env: Any, source: str) -> Any:
     """A variant of the expression in which null has no fields; None if that is impossible."""
-    from k8slite.api.cel import macros
+    from k8slite.api.cel import guards, macros
     from k8slite.api.cel.syntax import pack, unpack
 
     if macros.has_optional_results(source):
@@ -125,7 +121,7 @@ def _null_safe(env: Any, source: str) -> Any:
         tree = unpack(env.compile(source, disable_check=True).serialize())
         macros.expand(tree)
         macros.make_null_safe(tree, frozenset((*_NAMED_EVERYWHERE, "authorizer")))
-        macros.refuse_optional_values(tree)
+        guards.add_guards(tree)
         return env.deserialize(pack(tree))
     except RuntimeError:
         return None
@@ -228,7 +224,7 @@ _SAME = {
     "modulus by zero": "modulus by zero",
     "No matching overloads found : ": "no such overload: ",
     _NO_FIELDS: "no such overload",
-    "Iteration budget exceeded": "operation cancelled: actual cost limit exceeded",
+    "Iteration budget exceeded": EXCEEDED,
     "Index error: ": "index out of bounds: ",
 }
 

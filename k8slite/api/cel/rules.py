@@ -10,6 +10,7 @@ from __future__ import annotations
 import base64
 import binascii
 import re
+from functools import partial
 from typing import Any
 
 import orjson
@@ -39,7 +40,7 @@ __all__ = [
     "check_rules",
     "has_rules",
     "is_same",
-    "list_counterpart",
+    "counterparts",
     "names_old",
     "with_optional_old",
 ]
@@ -131,9 +132,8 @@ class _Walk:
                     below = f"{path}[{name}]" if name not in known else _join(path, name)
                     self.check(inner, item, before.get(name), below)
         elif isinstance(value, list) and self._has_rules(schema.get("items")):
-            for i, item in enumerate(value):
-                counterpart = list_counterpart(schema, item, old)
-                self.check(schema["items"], item, counterpart, f"{path}[{i}]")
+            for i, counterpart in enumerate(counterparts(schema, value, old)):
+                self.check(schema["items"], value[i], counterpart, f"{path}[{i}]")
 
     def _apply(
         self, rules: Any, schema: Obj, value: Any, old: Any, path: str, *, root: bool
@@ -143,6 +143,8 @@ class _Walk:
             None if old is None else convert(schema, _in_order_of(value, schema, old), root=root)
         )
         for rule in rules:
+            if self._left <= 0:
+                return
             uses_old = names_old(rule["rule"])
             if rule.get("optionalOldSelf"):
                 variables["oldSelf"] = [] if old is None else [before]
@@ -170,6 +172,7 @@ class _Walk:
         except (CompileError, EvaluationError) as error:
             message = (rule.get("message") or rule["rule"]).strip()
             if "cost limit" in str(error):
+                self._left = 0
                 detail = (
                     f"'{error}': no further validation rules will be run due to call cost exceeds "
                     f"limit for rule: {message}"
@@ -212,17 +215,19 @@ def _type(schema: Obj) -> str:
     return found
 
 
-def list_counterpart(schema: Obj, item: Any, old: Any) -> Any:
-    """The item of the old list with the same keys; None unless the list is a map."""
-    keys = schema.get("x-kubernetes-list-map-keys") or ()
+def counterparts(schema: Obj, new: list[Any], old: Any) -> list[Any]:
+    """For each item, that of the old list with the same keys; None unless the list is a map."""
     if schema.get("x-kubernetes-list-type") != "map" or not isinstance(old, list):
-        return None
-    if not isinstance(item, dict):
-        return None
-    for other in old:
-        if isinstance(other, dict) and all(other.get(k) == item.get(k) for k in keys):
-            return other
-    return None
+        return [None] * len(new)
+    by_keys = {_identity(schema, item): item for item in reversed(old)}
+    return [by_keys.get(_identity(schema, item)) for item in new]
+
+
+def _identity(schema: Obj, item: Any) -> bytes:
+    """What distinguishes an item of a set or of a list map."""
+    keys = schema.get("x-kubernetes-list-map-keys")
+    own = [item.get(key) for key in keys] if keys and isinstance(item, dict) else item
+    return orjson.dumps(own, option=orjson.OPT_SORT_KEYS)
 
 
 def is_same(schema: Any, new: Any, old: Any) -> bool:
@@ -242,8 +247,8 @@ def is_same(schema: Any, new: Any, old: Any) -> bool:
             is_same(known.get(name, extra), item, old[name]) for name, item in new.items()
         )
     return isinstance(new, list) and all(
-        item is not None and is_same(schema.get("items"), item, list_counterpart(schema, item, old))
-        for item in new
+        item is not None and is_same(schema.get("items"), item, counterpart)
+        for item, counterpart in zip(new, counterparts(schema, new, old), strict=True)
     )
 
 
@@ -257,12 +262,7 @@ def _in_order_of(new: Any, schema: Any, old: Any) -> Any:
     if not (isinstance(old, list) and isinstance(new, list) and len(old) == len(new)):
         return old
     if schema.get("x-kubernetes-list-type") in ("set", "map"):
-        keys = schema.get("x-kubernetes-list-map-keys")
-
-        def identity(item: Any) -> bytes:
-            own = [item.get(key) for key in keys] if keys and isinstance(item, dict) else item
-            return orjson.dumps(own, option=orjson.OPT_SORT_KEYS)
-
+        identity = partial(_identity, schema)
         places = {identity(item): place for place, item in enumerate(new)}
         if places.keys() == set(map(identity, old)):
             old = sorted(old, key=lambda item: places[identity(item)])

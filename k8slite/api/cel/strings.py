@@ -8,20 +8,15 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Any
 
-from k8slite.api.patterns import find_all
+from k8slite.api.cel.budget import EXCEEDED, STEP, charge
+from k8slite.api.patterns import find_all, matches, search_steps
 
-__all__ = ["FUNCTIONS", "STRING_MAX"]
+__all__ = ["FUNCTIONS", "MATCHES"]
 
-STRING_MAX = 4 * 1024 * 1024
-"""Functions fail instead of creating longer strings."""
+MATCHES = "__matches"
+"""Replaces the library's `matches`, whose work cannot be charged."""
 SEARCHED_MAX = 16 * 1024
 """The limit for findAll, which may read the rest of the text for each match."""
-
-
-def _bounded(text: str) -> str:
-    if len(text) > STRING_MAX:
-        raise ValueError("operation cancelled: actual cost limit exceeded")
-    return text
 
 
 def _char_at(text: str, at: int) -> str:
@@ -57,14 +52,14 @@ def _substring(text: str, start: int, end: int | None = None) -> str:
 
 def _replace(text: str, old: str, new: str, count: int = -1) -> str:
     times = text.count(old) if count < 0 else min(count, text.count(old))
-    if len(text) + times * (len(new) - len(old)) > STRING_MAX:
-        raise ValueError("operation cancelled: actual cost limit exceeded")
+    charge(times * len(new))
     return text.replace(old, new, count)
 
 
 def _split(text: str, separator: str, count: int = -1) -> list[str]:
     if count == 0:
         return []
+    charge(text.count(separator) * STEP // 2)
     if not separator:
         parts = list(text) if count < 0 else [*text[: count - 1], text[count - 1 :]]
         return [part for part in parts if part]
@@ -74,20 +69,21 @@ def _split(text: str, separator: str, count: int = -1) -> list[str]:
 def _join(parts: list[str], separator: str = "") -> str:
     if not all(isinstance(part, str) for part in parts):
         raise ValueError("no such overload: join")
-    return _bounded(separator.join(parts))
+    charge(len(parts) * len(separator))
+    return separator.join(parts)
 
 
 def _lower(text: str) -> str:
-    return "".join(c.lower() if "A" <= c <= "Z" else c for c in text)
+    return text.encode().lower().decode()
 
 
 def _upper(text: str) -> str:
-    return "".join(c.upper() if "a" <= c <= "z" else c for c in text)
+    return text.encode().upper().decode()
 
 
 def _quote(text: str) -> str:
     escapes = {"\\": "\\\\", '"': '\\"', "\n": "\\n", "\r": "\\r", "\t": "\\t"}
-    return '"' + "".join(escapes.get(c, c) for c in text) + '"'
+    return '"' + text.translate(str.maketrans(escapes)) + '"'
 
 
 # --- format -------------------------------------------------------------------------------------
@@ -110,7 +106,7 @@ def _format(template: str, arguments: list[Any]) -> str:
 
     if "%" in _VERB.sub("", template):
         raise ValueError("could not parse formatting clause")
-    return _bounded(_VERB.sub(one, template))
+    return _VERB.sub(one, template)
 
 
 def _shown(value: Any, verb: str, precision: int) -> str:
@@ -163,13 +159,20 @@ def as_text(value: Any) -> str:
 # --- regular expressions ------------------------------------------------------------------------
 
 
+def _matches(text: str, pattern: str) -> bool:
+    charge(search_steps(pattern, text))
+    return matches(pattern, text)
+
+
 def _find(text: str, pattern: str) -> str:
+    charge(search_steps(pattern, text))
     return next(find_all(pattern, text), "")
 
 
 def _find_all(text: str, pattern: str, limit: int = -1) -> list[str]:
     if len(text) > SEARCHED_MAX:
-        raise ValueError("operation cancelled: actual cost limit exceeded")
+        raise ValueError(EXCEEDED)
+    charge(search_steps(pattern, text))
     return list(islice(find_all(pattern, text), None if limit < 0 else limit))
 
 
@@ -192,6 +195,8 @@ FUNCTIONS: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (
     (".join", "Ss", "s", _join),
     (".format", "sL", "s", _format),
     ("strings.quote", "s", "s", _quote),
+    (MATCHES, "ss", "b", _matches),
+    (f".{MATCHES}", "ss", "b", _matches),
     (".find", "ss", "s", _find),
     (".findAll", "ss", "S", _find_all),
     (".findAll", "ssi", "S", _find_all),

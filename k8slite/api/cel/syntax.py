@@ -13,8 +13,10 @@ from typing import Any
 from google.protobuf import any_pb2, descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.message import DecodeError
 
-__all__ = ["children", "nodes", "pack", "unpack"]
+__all__ = ["RESULT", "Builder", "children", "nodes", "pack", "unpack"]
 
+RESULT = "@result"
+"""The variable in which a loop accumulates."""
 _PACKAGE = "cel.expr"
 _SCALARS = {"bool": 8, "string": 9, "bytes": 12, "int64": 3, "uint64": 4, "double": 1, "int32": 5}
 _MESSAGE, _ONE, _MANY = 11, 1, 3
@@ -167,3 +169,64 @@ def children(expr: Any) -> Iterator[Any]:
         yield from (
             loop.iter_range, loop.accu_init, loop.loop_condition, loop.loop_step, loop.result,
         )  # fmt: skip
+
+
+class Builder:
+    """Creates nodes with unique ids."""
+
+    def __init__(self, root: Any) -> None:
+        self._next = max(node.id for node in nodes(root)) + 1
+        self._new = type(root)
+
+    def node(self) -> Any:
+        made = self._new(id=self._next)
+        self._next += 1
+        return made
+
+    def call(self, function: str, *args: Any) -> Any:
+        made = self.node()
+        made.call_expr.function = function
+        made.call_expr.args.extend(args)
+        return made
+
+    def ident(self, name: str) -> Any:
+        made = self.node()
+        made.ident_expr.name = name
+        return made
+
+    def constant(self, field: str, value: Any) -> Any:
+        made = self.node()
+        setattr(made.const_expr, field, value)
+        return made
+
+    def list(self, *elements: Any) -> Any:
+        made = self.node()
+        made.list_expr.elements.extend(elements)
+        if not elements:
+            made.list_expr.SetInParent()
+        return made
+
+    def map(self, *entries: tuple[Any, Any]) -> Any:
+        made = self.node()
+        made.struct_expr.SetInParent()
+        for key, value in entries:
+            entry = made.struct_expr.entries.add(id=self.node().id)
+            entry.map_key.CopyFrom(key)
+            entry.value.CopyFrom(value)
+        return made
+
+    def provided(self, check: Any, value: Any) -> Any:
+        """The value, after a check that is either true or an error."""
+        return self.call("_?_:_", check, value, self.constant("bool_value", False))
+
+    def let(self, name: str, value: Any, result: Any) -> Any:
+        """`result`, in which the value has a name. It is a loop over nothing."""
+        made = self.node()
+        loop = made.comprehension_expr
+        loop.iter_var, loop.accu_var = "@unused", name
+        loop.iter_range.CopyFrom(self.list())
+        loop.accu_init.CopyFrom(value)
+        loop.loop_condition.CopyFrom(self.constant("bool_value", False))
+        loop.loop_step.CopyFrom(self.ident(name))
+        loop.result.CopyFrom(result)
+        return made

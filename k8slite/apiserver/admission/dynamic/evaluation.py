@@ -6,6 +6,7 @@ import re
 from typing import Any, NamedTuple
 
 from k8slite.api.cel import CompileError, EvaluationError, Program, compile_expression
+from k8slite.api.cel.budget import BUDGET, EXCEEDED, weight
 from k8slite.api.cel.patches import compile_patch
 from k8slite.api.cel.program import ANY, BOOL, OPTIONAL_RESULT
 from k8slite.api.kinds import Kind
@@ -23,8 +24,7 @@ from k8slite.apiserver.watching.cache import Entry
 __all__ = ["Evaluation", "Invocation", "invocations"]
 
 
-VALUE_MAX = 1024 * 1024
-"""Variables with a longer text have no value, since concatenations could grow without limit."""
+INLINED_LENGTH_MAX = 1024 * 1024
 _VARIABLE = re.compile(r"(?<![\w.'\"])variables\.([A-Za-z_][A-Za-z0-9_]*)")
 
 
@@ -152,6 +152,7 @@ class Evaluation:
         self._patches = patches
         bindings.with_namespace()
         self._known: Obj = {}
+        self._weight = 0
         self._failed: dict[str, str] = {}
         self._inlined: dict[str, str] = {}
         """The expressions of variables with optionals, for which Python has no values."""
@@ -204,7 +205,7 @@ class Evaluation:
         for name in used:
             if name in self._pending:
                 self._compute(name, self._pending.pop(name))
-        if not 0 < sum(len(self._inlined.get(name, "")) for name in used) <= VALUE_MAX:
+        if not 0 < sum(len(self._inlined.get(name, "")) for name in used) <= INLINED_LENGTH_MAX:
             return source
         return _VARIABLE.sub(lambda match: self._inlined.get(match[1], match[0]), source)
 
@@ -219,5 +220,8 @@ class Evaluation:
             if str(error) == OPTIONAL_RESULT:
                 self._inlined[name] = f"({self._prepared(expression)}\n)"
             return
-        if not isinstance(value, (str, bytes)) or len(value) <= VALUE_MAX:
+        self._weight += weight(value)
+        if self._weight > BUDGET:
+            self._failed[name] = EXCEEDED
+        else:
             self._known[name] = returnable(value)
