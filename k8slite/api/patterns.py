@@ -6,8 +6,11 @@ from collections.abc import Iterator
 from functools import lru_cache
 from typing import Any
 
+from k8slite.api.status import too_large
+
 __all__ = ["search_steps", "find_all", "matches", "pattern_error"]
 
+STEPS_MAX = 200_000_000
 _IN_GO = {
     "missing ]": "missing closing ]",
     "missing )": "missing closing )",
@@ -49,8 +52,15 @@ def pattern_error(pattern: str) -> str:
 
 
 def matches(pattern: str, text: str) -> bool:
-    """Whether it matches anywhere in the text. Invalid patterns match everything."""
-    return bool(pattern_error(pattern) or _compiled(pattern).search(text.encode()))
+    """Whether it matches anywhere in the text. Invalid patterns match everything.
+
+    Raises ApiError 413 if that could take seconds, since a search cannot be interrupted.
+    """
+    if pattern_error(pattern):
+        return True
+    if search_steps(pattern, text) > STEPS_MAX:
+        raise too_large(f"a text of {len(text)} characters is too long for its pattern")
+    return bool(_compiled(pattern).search(text.encode()))
 
 
 def find_all(pattern: str, text: str) -> Iterator[str]:

@@ -20,7 +20,7 @@ def that_are_new(schema: Obj, errors: list[FieldError], new: Obj, old: Obj) -> l
 
 
 class _Change:
-    """A value and its old counterpart. Comparisons are kept, as there can be thousands of errors."""
+    """A value and its old counterpart. Results are kept, as there can be many errors."""
 
     def __init__(self, schema: Any, new: Any, old: Any) -> None:
         self.schema, self.new, self.old = schema, new, old

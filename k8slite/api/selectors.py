@@ -84,9 +84,17 @@ class LabelSelector(NamedTuple):
 EVERYTHING = LabelSelector()
 NOTHING = LabelSelector(nothing=True)
 
+TERMS_MAX = 200
+
 
 class SelectorError(ValueError):
     """The selector is invalid; the message is that of kube-apiserver."""
+
+
+def _check_count(terms: int) -> None:
+    """The selector of a watch is evaluated for every event."""
+    if terms > TERMS_MAX:
+        raise SelectorError(f"a selector may have at most {TERMS_MAX} terms")
 
 
 def parse_labels(text: str) -> LabelSelector:
@@ -99,6 +107,7 @@ def parse_labels(text: str) -> LabelSelector:
     while True:
         requirement, i = _requirement(tokens, i)
         requirements.append(requirement)
+        _check_count(len(requirements))
         if i == len(tokens):
             return LabelSelector(tuple(requirements))
         if tokens[i] != ",":
@@ -291,6 +300,7 @@ def parse_fields(text: str) -> FieldSelector:
             raise SelectorError(f"invalid selector: '{text}'; can't understand '{part}'")
         value = re.sub(r"\\.?|=", _unescape, match[3])
         terms.append(FieldTerm(match[1], value, match[2] != "!="))
+        _check_count(len(terms))
     return FieldSelector(tuple(terms))
 
 

@@ -331,6 +331,10 @@ def invalid_kind(kind: str, group: str, name: str, errors: Sequence[FieldError])
     return ApiError(422, "Invalid", message, details)
 
 
+def too_large(why: str) -> ApiError:
+    return ApiError(413, "RequestEntityTooLarge", f"Request entity too large: {why}", {})
+
+
 def bad_request(message: str) -> ApiError:
     return ApiError(400, "BadRequest", message)
 

@@ -17,6 +17,8 @@ EVENTS_MAX = 100_000
 TOO_DEEP = "the document is nested too deeply"
 ALIASED_NODES_MAX = 10_000
 """How many nodes aliases may add to those written in the document."""
+NODE_LENGTH = 256
+"""Longer texts count as several nodes."""
 
 
 @lru_cache(maxsize=1)
@@ -111,8 +113,8 @@ def _check_size(root: Any) -> None:
             if not known:
                 raise YamlError("an anchor contains itself")
             return known
-        nodes += 1
-        sizes[id(node)], size = 0, 1
+        sizes[id(node)], size = 0, 1 + len(node.value) // NODE_LENGTH
+        nodes += size
         for child in node.value if isinstance(node.value, list) else ():
             for each in child if isinstance(child, tuple) else (child,):
                 size += size_of(each)

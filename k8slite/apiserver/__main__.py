@@ -29,6 +29,7 @@ from k8slite.apiserver.config import (
 )
 from k8slite.apiserver.features import enabled_by
 from k8slite.apiserver.server import open_apiserver
+from k8slite.apiserver.watchdog import watchdog
 from raftkv.host import parse_address
 from raftkv.os_host import OsHost
 from raftkv.tls import verifying_context
@@ -137,7 +138,8 @@ async def _run(config: ApiserverConfig, stop: trio.Event, all_of_it: trio.Cancel
         gc.collect()
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)
-        await stop.wait()
+        with watchdog():
+            await stop.wait()
     all_of_it.cancel()
 
 

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from k8slite.api.status import ApiError
+from k8slite.api.status import ApiError, too_large
 from k8slite.unforeseen import report
 from raftkv.errors import KvError, NotApplied, UnknownOutcome
 
-__all__ = ["as_api_error", "store_unavailable"]
+__all__ = ["TooCostly", "as_api_error", "store_unavailable"]
+
+
+class TooCostly(Exception):
+    """Raised by the watchdog, with the limit as its text. Only the pipeline catches it."""
 
 
 def as_api_error(error: Exception, where: str) -> ApiError:
@@ -16,6 +20,8 @@ def as_api_error(error: Exception, where: str) -> ApiError:
             return as_api_error(error.exceptions[0], where)
         case ApiError():
             return error
+        case TooCostly():
+            return too_large(f"processing it takes more than {error}")
         case NotApplied():
             return store_unavailable(error)
         case UnknownOutcome():

@@ -45,6 +45,8 @@ __all__ = [
     "translated",
 ]
 
+LINES_MAX = 750_000
+_aside = trio.lowlevel.RunVar[trio.CapacityLimiter | None]("aside", None)
 ASIDE_BYTES = 256 * 1024
 T = TypeVar("T")
 _META = "meta.k8s.io"
@@ -295,7 +297,7 @@ async def translated(request: Request, answer: Response) -> Response:
         wanted = [*plain_types(request.header(b"accept"))]
     body = answer.body
     for media in wanted:
-        if media == JSON_TYPE:
+        if media == JSON_TYPE or (media == YAML_TYPE and _has_too_many_lines(body)):
             return answer
         work = _as_yaml if media == YAML_TYPE else _as_protobuf
         encoded = await aside(len(body), partial(work, body))
@@ -320,7 +322,7 @@ def _is_read_by_people(request: Request) -> bool:
 
 async def indented(request: Request, answer: Response) -> Response:
     """The response, its JSON indented if the client wants that."""
-    if not answer.tail or not _is_read_by_people(request):
+    if not answer.tail or not _is_read_by_people(request) or _has_too_many_lines(answer.body):
         return answer
     body = answer.body
     spread = await aside(len(body), partial(_spread, body))
@@ -347,4 +349,11 @@ async def aside(size: int, work: Callable[[], T]) -> T:
     """Run CPU-bound work on `size` bytes, in a thread if it would block the event loop."""
     if size < ASIDE_BYTES:
         return work()
-    return await trio.to_thread.run_sync(work)
+    if _aside.get() is None:
+        _aside.set(trio.CapacityLimiter(1))  # more threads would take more memory, not less time
+    return await trio.to_thread.run_sync(work, limiter=_aside.get())
+
+
+def _has_too_many_lines(body: bytes) -> bool:
+    """A line can take a kilobyte while it is made. Such responses remain compact JSON."""
+    return sum(map(body.count, (b",", b"[", b"{"))) > LINES_MAX

@@ -26,7 +26,7 @@ from k8slite.apiserver.auth.authorize import attributes_of, refusal
 from k8slite.apiserver.auth.impersonation import Impersonator, wanted_user
 from k8slite.apiserver.call import Call, User
 from k8slite.apiserver.core import Core
-from k8slite.apiserver.failures import as_api_error
+from k8slite.apiserver.failures import TooCostly, as_api_error
 from k8slite.apiserver.forms import indented, may_need_rewriting, translated
 from k8slite.apiserver.http.message import (
     Request,
@@ -47,6 +47,7 @@ __all__ = ["Pipeline"]
 
 
 Answer = Response | StreamResponse | UpgradeResponse
+_ANSWERED = (TooCostly, *SURVIVED)
 _DOCUMENTS = "/openapi/v3/"
 _LONG = frozenset(("watch", "connect"))
 _AT_WORK = {"get": "readOnly", "list": "readOnly", **dict.fromkeys(_LONG, "")}
@@ -81,7 +82,7 @@ class Pipeline:
             if at_work:
                 metrics.at_work[at_work] += 1
             answer = await self._answer(request, info)
-        except* SURVIVED as errors:  # a group, if the handler has started tasks
+        except* _ANSWERED as errors:  # a group, if the handler has started tasks
             answer = _refusal(as_api_error(errors, f"{request.method} {request.path!r}"))
         finally:
             if at_work:
@@ -107,7 +108,8 @@ class Pipeline:
         if not isinstance(answer, UpgradeResponse):
             answer.headers += _date(int(request.received_at + seconds))
         if isinstance(answer, Response) and may_need_rewriting(request):
-            return await indented(request, await translated(request, answer))
+            with core.crowd.downloads.holding(len(answer.body)):
+                return await indented(request, await translated(request, answer))
         return answer
 
     async def _answer(self, request: Request, info: RequestInfo) -> Answer:
@@ -120,7 +122,7 @@ class Pipeline:
             if not await self._has_caught_up():
                 raise
             user = await self._identify(request, info)
-        seat = await core.flow.take_seat(user, info)
+        seat = await core.flow.take_seat(user, info, len(request.body))
         try:
             answer = await self._serve(request, info, user)
             if seat is not None:

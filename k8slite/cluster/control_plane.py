@@ -63,6 +63,7 @@ async def open_apiserver(context: Context) -> AsyncIterator[Running]:
     from k8slite.apiserver.config import COMPACT_SECONDS, ApiserverConfig, EtcdConfig, StoreConfig
     from k8slite.apiserver.features import enabled_by
     from k8slite.apiserver.server import open_apiserver
+    from k8slite.apiserver.watchdog import watchdog
     from k8slite.cluster.etcd import compaction_seconds, etcd_config
 
     spec, place, number = context.spec, context.place, context.component.number
@@ -112,7 +113,8 @@ async def open_apiserver(context: Context) -> AsyncIterator[Running]:
         async def leave() -> None:
             await server.leave(NOTICE_SECONDS, config.request_seconds)
 
-        yield Running(server.status, leave, NOTICE_SECONDS + config.request_seconds)
+        with watchdog():
+            yield Running(server.status, leave, NOTICE_SECONDS + config.request_seconds)
 
 
 def read_tokens(path: str) -> tuple[StaticToken, ...]:

@@ -224,3 +224,15 @@ ELEMENTS = st.sampled_from(["f:a", "f:b", 'k:{"n":1}', 'v:"x"'])
 @given(st.sets(st.lists(ELEMENTS, min_size=1, max_size=3).map(tuple), max_size=8))
 def test_sets_of_fields_survive_their_written_form(paths: set[tuple[str, ...]]) -> None:
     assert from_fields_v1(to_fields_v1(paths)) == paths
+
+
+@pytest.mark.parametrize(
+    ("data", "time"),
+    [({"a": "2", "b": "1"}, "later"), ({"a": "1", "c": "1"}, "later"), ({"a": "1"}, "first")],
+)
+def test_an_updaters_time_is_that_of_the_last_value_it_has_set(data: Obj, time: str) -> None:
+    old: Obj = {"metadata": {}, "data": {"a": "1", "b": "1"}}
+    new: Obj = {"metadata": {}, "data": data}
+    track_update(CONFIG_MAPS, None, old, "m", "first")
+    track_update(CONFIG_MAPS, old, new, "m", "later")
+    assert [o["metadata"]["managedFields"][0]["time"] for o in (old, new)] == ["first", time]

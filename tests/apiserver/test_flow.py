@@ -108,13 +108,13 @@ async def test_one_noisy_user_does_not_keep_others_out() -> None:
         taken = []
         for _ in range(100):
             with trio.move_on_after(0):
-                taken.append(await flow.take_seat(ALICE, PODS))
+                taken.append(await flow.take_seat(ALICE, PODS, 0))
             if len(taken) > 5:
                 break
         levels = {level.name: level for level in flow.levels()}
         assert levels["global-default"].at_work == levels["global-default"].seats == len(taken)
         for user, info in ((MANAGER, LEASES), (NODE, NODE_STATUS), (ACCOUNT, PODS), (ADMIN, PODS)):
-            seat = await flow.take_seat(user, info)
+            seat = await flow.take_seat(user, info, 0)
             assert seat is not None
             seat.leave()
         for seat in taken:

@@ -53,6 +53,10 @@ async def _attack(made: Cluster, chosen: Sequence[Case]) -> int:
                 failures += 1
                 why = made.row(own)["last_exit"]
                 print(f"{batch[0].title} to {batch[-1].title}: {own} {why}", flush=True)
+    for path in sorted(made.layout.pki.parent.rglob("*.log")):
+        for found in re.findall(r"unforeseen in.*", path.read_text(errors="replace")):
+            failures += 1
+            print(f"{path.name}: {found}")
     print(f"{len(chosen)} objects, {accepted} accepted; {failures} failures")
     return int(failures > 0)
 

@@ -149,15 +149,19 @@ def _items(shape: Shape, value: list[Any], fields: Obj) -> Obj:
 def to_fields_v1(paths: AbstractSet[Path]) -> Obj:
     """The trie in managedFields. "." marks inner nodes that belong to the set."""
     root: Obj = {}
-    previous: Path = ()
-    leaf: Obj = {}
-    for path in sorted(paths):  # so a member is directly followed by what it contains
-        if path[: len(previous)] == previous:
-            leaf["."] = {}
-        previous, leaf = path, root
+    for path in paths:
+        node = root
         for element in path:
-            leaf = leaf.setdefault(element, {})
-    return root
+            node = node.setdefault(element, {})
+        node["."] = {}
+    return _tidied(root)
+
+
+def _tidied(node: Obj) -> Obj:
+    """Sorted, and without dots in leaves."""
+    if not node or (len(node) == 1 and "." in node):
+        return {}
+    return {element: _tidied(node[element]) for element in sorted(node)}
 
 
 def from_fields_v1(fields: Obj) -> Paths:

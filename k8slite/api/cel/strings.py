@@ -83,7 +83,7 @@ def _upper(text: str) -> str:
 
 def _quote(text: str) -> str:
     escapes = {"\\": "\\\\", '"': '\\"', "\n": "\\n", "\r": "\\r", "\t": "\\t"}
-    return '"' + text.translate(str.maketrans(escapes)) + '"'
+    return '"' + text.translate({ord(plain): shown for plain, shown in escapes.items()}) + '"'
 
 
 # --- format -------------------------------------------------------------------------------------

@@ -7,14 +7,19 @@ are normalised (`embedded.py`). Then defaults are applied, after normalising the
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
+
+import orjson
 
 from k8slite.api.custom.embedded import TYPE_FIELDS, read_embedded
 from k8slite.api.meta import Obj, copy
 from k8slite.api.schema import get_type
-from k8slite.api.status import FieldError
+from k8slite.api.status import FieldError, too_large
 
 __all__ = ["apply_schema_defaults", "prune", "prune_value", "readable_defaults"]
+
+DEFAULT_BYTES_MAX = 3 * 1024 * 1024
 
 
 def prune(schema: Obj, o: Obj, unknown: list[str]) -> FieldError | None:
@@ -113,25 +118,29 @@ def _read_defaults(schema: Any, around: Obj | None, path: tuple[str, ...]) -> No
 
 
 def apply_schema_defaults(schema: Any, value: Any) -> None:
-    """Apply defaults in place, also to nulls that are not allowed."""
-    if not isinstance(schema, dict):
-        return
-    if isinstance(value, list):
-        items = schema.get("items")
-        for i, item in enumerate(value):
-            value[i] = _defaulted(items, item)
-    elif isinstance(value, dict):
-        properties = schema.get("properties") or {}
-        for name, inner in properties.items():
-            if name not in value and inner.get("default") is not None:
-                value[name] = copy(inner["default"])
-        extra = schema.get("additionalProperties")
-        for name, item in value.items():
-            value[name] = _defaulted(properties.get(name, extra), item)
+    """Apply defaults in place, also to nulls that are not allowed. Raises ApiError 413."""
+    added = 0
+    for holder, key, default in _lacking(schema, value):
+        text = orjson.dumps(default)
+        added += len(text) + len(str(key))
+        if added > DEFAULT_BYTES_MAX:
+            raise too_large(f"defaults of the schema add more than {DEFAULT_BYTES_MAX} bytes")
+        holder[key] = orjson.loads(text)
 
 
-def _defaulted(schema: Any, value: Any) -> Any:
-    if value is None and _refuses_null(schema):
-        value = copy(schema.get("default"))
-    apply_schema_defaults(schema, value)
-    return value
+def _lacking(schema: Any, value: Any) -> Iterator[tuple[Any, str | int, Any]]:
+    """Places that need a default, with that default. What the caller puts there is visited next."""
+    inner: list[tuple[Any, Any]] = []
+    if isinstance(schema, dict) and isinstance(value, list):
+        inner = [(i, schema.get("items")) for i in range(len(value))]
+    elif isinstance(schema, dict) and isinstance(value, dict):
+        properties, extra = schema.get("properties") or {}, schema.get("additionalProperties")
+        for name, own in properties.items():
+            if name not in value and own.get("default") is not None:
+                yield value, name, own["default"]
+        inner = [(name, properties.get(name, extra)) for name in value]
+    for key, own in inner:
+        if value[key] is None and _refuses_null(own):
+            yield value, key, own.get("default")
+        if isinstance(value[key], (dict, list)):
+            yield from _lacking(own, value[key])

@@ -122,6 +122,7 @@ def _retain_keys(original: Obj, patch: Obj) -> None:
     keys = patch.pop(_RETAIN)
     if not isinstance(keys, list):
         raise _bad_format("retainKeys")
+    keys = {key for key in keys if isinstance(key, str)}
     for key, value in patch.items():
         directive = key.startswith((_DELETE_PRIMITIVE, _ORDER))
         if value is not None and key not in keys and not directive:

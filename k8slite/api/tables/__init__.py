@@ -27,6 +27,8 @@ CELLS: dict[str, Cells] = {
     **{kind.resource: resource_metrics.cells for kind in resource_metrics.RESOURCE_METRICS},
 }
 
+ROW_LENGTH_MAX = 1024 * 1024
+"""Any number of printer columns can show the same large field."""
 _NAME = Column("Name", "string", "name", 0)
 _AGE = Column("Age", "string", "", 0)
 
@@ -61,7 +63,9 @@ def cells_of(
     kind: Kind, o: Obj, now: float, printer_columns: Sequence[Obj] | None = None
 ) -> list[Any]:
     if printer_columns:
-        return [o["metadata"]["name"], *(_custom_cell(c, o, now) for c in printer_columns)]
+        width = ROW_LENGTH_MAX // len(printer_columns)
+        cells = (_custom_cell(column, o, now) for column in printer_columns)
+        return [o["metadata"]["name"], *(c[:width] if isinstance(c, str) else c for c in cells)]
     make = CELLS.get(f"{kind.plural}.{kind.version}.{kind.group}") or CELLS.get(kind.resource)
     if make is not None:
         return make(o, now)

@@ -7,14 +7,17 @@ from __future__ import annotations
 
 import operator
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from itertools import chain, islice
 from typing import Any
 
 from k8slite.api.recent import memoised
 
 __all__ = ["find"]
 
-_Step = Callable[[Any], list[Any]]
+VALUES_MAX = 10_000
+"""After each step, since repeated `..` or `[0,0]` multiply them."""
+_Step = Callable[[Any], Iterable[Any]]
 """Maps a value to the values that one step selects."""
 
 _TOKEN = re.compile(
@@ -41,7 +44,7 @@ def find(value: Any, path: str) -> list[Any]:
     steps = _steps(path)
     found = [value] if steps else []
     for step in steps:
-        found = [each for item in found for each in step(item)]
+        found = list(islice(chain.from_iterable(map(step, found)), VALUES_MAX))
     return found
 
 
@@ -80,8 +83,10 @@ def _children(value: Any) -> list[Any]:
     return value if isinstance(value, list) else []
 
 
-def _all_below(value: Any) -> list[Any]:
-    return [value, *(each for child in _children(value) for each in _all_below(child))]
+def _all_below(value: Any) -> Iterable[Any]:
+    yield value
+    for child in _children(value):
+        yield from _all_below(child)
 
 
 def _items(text: str) -> _Step:
@@ -94,7 +99,7 @@ def _items(text: str) -> _Step:
             bounds = [first, first + 1 or None]
         slices.append(slice(*bounds[:3]))
     return lambda value: (
-        [item for each in slices for item in value[each]] if isinstance(value, list) else []
+        (item for each in slices for item in value[each]) if isinstance(value, list) else []
     )
 
 

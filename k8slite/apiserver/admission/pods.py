@@ -75,7 +75,7 @@ async def account_of(call: Call, pod: Obj) -> Obj:
 def _mount_token(call: Call, spec: Obj) -> None:
     """Mount token, CA certificate and namespace into containers that mount nothing there."""
     volumes = spec.setdefault("volumes", [])
-    names = (each.get("name", "") for each in volumes)
+    names = (each.get("name", "")[:63] for each in volumes)  # not yet validated, and copied below
     volume = next((name for name in names if name.startswith("kube-api-access-")), "")
     used = False
     account = f"{call.namespace}/{spec.get('serviceAccountName', '')}"

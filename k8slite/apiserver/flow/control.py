@@ -25,6 +25,8 @@ _STREAMS = frozenset(("log", "exec", "attach", "portforward", "proxy"))
 """Long-running subresources, which take no seat. The kubelets limit them."""
 OBJECTS_PER_SEAT = 1_000
 WIDTH_MAX = 10
+BYTES_PER_SEAT = 64 * 1024
+"""Of a body, which can take fifty times its size while it is decoded."""
 
 
 class Seat(NamedTuple):
@@ -54,7 +56,7 @@ class FlowControl:
         self._levels: dict[str, Level] = {}
         self._seats: dict[tuple[str, Level, int], Seat] = {}
 
-    async def take_seat(self, user: User, info: RequestInfo) -> Seat | None:
+    async def take_seat(self, user: User, info: RequestInfo, body_bytes: int) -> Seat | None:
         """Wait for a seat; None if the request needs none. Call `leave` when the request has ended.
         Raises ApiError 429.
         """
@@ -65,7 +67,7 @@ class FlowControl:
         level = self._levels.get(flow.level)
         if level is None:
             return None
-        width = self._width(info) if info.verb == "list" else 1
+        width = self._width(info) if info.verb == "list" else 1 + body_bytes // BYTES_PER_SEAT
         if not level.try_enter(width):
             await level.enter(flow.name, width)
         seat = self._seats.get((flow.name[0], level, width))

@@ -14,10 +14,12 @@ from __future__ import annotations
 import ssl
 import zlib
 from contextlib import suppress
+from math import inf
 
 import trio
 
 from k8slite.api.status import ApiError
+from k8slite.apiserver.http.buffers import SMALL_BYTES_MAX
 from k8slite.apiserver.http.crowd import Crowd
 from k8slite.apiserver.http.message import (
     Handler,
@@ -45,6 +47,8 @@ SEND_SECONDS = 60.0  # for one chunk of a response, plus for long ones:
 SEND_BYTES_PER_SECOND = 64 * 1024
 GZIP_BYTES_MIN = 128 * 1024  # the size from which kube-apiserver compresses
 GZIP_STEP_BYTES = 256 * 1024  # compress this much, then let other tasks run
+PIECE_BYTES = 256 * 1024  # of a large response
+STALLED_SECONDS = 2.0  # if a piece takes longer while memory is short, the connection is closed
 PENDING_BYTES_MAX = 64 * 1024  # of pipelined data; then the socket is not read until it is handled
 
 BROKEN = (trio.BrokenResourceError, trio.ClosedResourceError, ssl.SSLError, OSError)
@@ -169,16 +173,22 @@ class _Connection:
         self._waiting = False
         self._ahead = 0
         """Bytes that have arrived since the task last waited for a request."""
+        self._held = 0
+        """Bytes that have arrived since the last response."""
         self._unsent: bytes | None = None
         self._flushing = False
         """Whether the flusher is going to send `_unsent`. Otherwise the task must."""
 
     async def serve(self) -> None:
         """Serve requests until the connection ends."""
-        async with trio.open_nursery() as nursery:
-            # A new task, because every resumption passes through all callers of a coroutine.
-            nursery.start_soon(self._serve, nursery.cancel_scope)
-            await self._read()
+        try:
+            async with trio.open_nursery() as nursery:
+                # A new task, because every resumption passes through all callers of a coroutine.
+                nursery.start_soon(self._serve, nursery.cancel_scope)
+                await self._read()
+        finally:
+            self._release()
+            self._parser.close()
 
     async def _serve(self, connection: trio.CancelScope) -> None:
         with suppress(*BROKEN):
@@ -199,6 +209,11 @@ class _Connection:
     def _take(self, data: bytes | bytearray) -> bool:
         """Parse received data. Returns whether to read on."""
         parser = self._parser
+        self._held += len(data)
+        if self._held > SMALL_BYTES_MAX:
+            self._crowd.uploads.hold(self._refuse_upload, self._held)
+        if self._ended:
+            return False
         if parser.ready or not self._waiting:
             self._ahead += len(data)
         try:
@@ -211,6 +226,19 @@ class _Connection:
         self._news.set()
         self._paused = parser.upgraded is not None or self._ahead > PENDING_BYTES_MAX
         return not self._paused
+
+    def _refuse_upload(self) -> bool:
+        """Requests are read before they are authenticated, so anybody could fill the memory."""
+        if self._parser.ready or not self._waiting:
+            return False
+        self._problem = BadRequest(429, "Too many large requests, please try again later.")
+        self._end()
+        return True
+
+    def _release(self) -> None:
+        if self._held > SMALL_BYTES_MAX:
+            self._crowd.uploads.hold(self._refuse_upload, 0)
+        self._held = 0
 
     def _read_on(self) -> None:
         self._paused = False
@@ -253,6 +281,8 @@ class _Connection:
                 continue
             request = parser.ready.popleft()
             answer = await self._handler(request)
+            request.body = b""  # this connection may now be idle, or stream, for a long time
+            self._release()
             close = (
                 parser.upgraded is not None
                 or not (parser.keep_alive or parser.ready)
@@ -260,9 +290,11 @@ class _Connection:
             )
             if isinstance(answer, Response):
                 if len(answer.body) >= GZIP_BYTES_MIN:
-                    answer = await _compressed(request, answer)
-                self._unsent, self._flushing = _wire_form(request, answer, close), True
-                self._crowd.flusher.mark(self)
+                    await self._send_large(request, answer, close)
+                else:
+                    self._unsent, self._flushing = _wire_form(request, answer, close), True
+                    self._crowd.flusher.mark(self)
+                del answer  # an idle connection must not keep a large list
             elif isinstance(answer, StreamResponse):
                 self._crowd.endless(answer.endless)
                 try:
@@ -301,6 +333,30 @@ class _Connection:
         finally:
             self._waiting = False
             crowd.busy(number)
+
+    async def _send_large(self, request: Request, answer: Response, close: bool) -> None:
+        """Send without a copy of the whole. Raises BrokenResourceError for a slow client."""
+        stalled_at = inf
+
+        def give_up() -> bool:
+            if trio.current_time() > stalled_at:
+                scope.cancel()
+            return scope.cancel_called
+
+        scope = trio.move_on_after(SEND_SECONDS + len(answer.body) / SEND_BYTES_PER_SECOND)
+        with scope, self._crowd.downloads.holding(len(answer.body), give_up):
+            answer = await _compressed(request, answer)
+            body, length = memoryview(answer.body), len(answer.body) + len(answer.tail)
+            first = head(answer.status, answer.content_type, answer.headers, length, close=close)
+            pieces: list[bytes | memoryview] = [first]
+            if request.method != "HEAD":
+                pieces += (body[at : at + PIECE_BYTES] for at in range(0, len(body), PIECE_BYTES))
+                pieces.append(answer.tail)
+            for piece in pieces:
+                stalled_at = trio.current_time() + STALLED_SECONDS
+                await self._stream.send_all(piece)
+            return
+        raise trio.BrokenResourceError("the client does not read its answer")
 
     async def _refuse(self, error: BadRequest) -> None:
         if error.status == 413:

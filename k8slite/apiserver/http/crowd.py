@@ -15,6 +15,7 @@ from math import inf
 
 import trio
 
+from k8slite.apiserver.http.buffers import Buffers
 from raftkv.polling import Poller
 from raftkv.streams import Flusher
 
@@ -27,6 +28,7 @@ class Crowd:
     def __init__(self, connections_max: int) -> None:
         self.poller = Poller()
         self.flusher = Flusher()
+        self.uploads, self.downloads = Buffers(), Buffers()
         self.open = 0
         self.closing = False
         """Whether connections accept no more requests."""

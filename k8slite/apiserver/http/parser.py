@@ -17,6 +17,7 @@ from k8slite.apiserver.http.message import Peer, Request
 __all__ = ["HEAD_BYTES_MAX", "BadRequest", "RequestParser"]
 
 HEAD_BYTES_MAX = 256 * 1024
+HEADER_NAMES_MAX = 200
 PIPELINE_MAX = 64
 TARGET_BYTES_MAX = 2048  # of a plain GET
 TOO_LARGE = "431 Request Header Fields Too Large"
@@ -26,7 +27,8 @@ PLAIN_GET = re.compile(rb"GET (/[\w/.:-]*)(?:\?([\w%&+,.=-]*))?(?= )")
 class BadRequest(Exception):
     """The connection must be closed after this error.
 
-    `status`: 400 (invalid HTTP), 413 (body too large) or 431 (head too large).
+    `status`: 400 (invalid HTTP), 413 (body too large), 429 (no memory for it) or
+    431 (head too large).
     """
 
     def __init__(self, status: int, message: str) -> None:
@@ -75,8 +77,14 @@ class RequestParser:
             self.ready.append(Request("GET", path, query, headers, b"", self._peer, repeated))
             return
         self._parse(data)
-        if len(self.ready) == 1 and not (self.begun or self._body) and self.upgraded is None:
+        if len(self.ready) == 1 and not (self.begun or self._body_bytes) and self.upgraded is None:
             self._known = rest, self._headers, self._repeated
+
+    def close(self) -> None:
+        """Free the memory now. The parser is part of a cycle, and garbage is collected rarely."""
+        self.ready.clear()
+        self._body.clear()
+        del self._parser
 
     def _parse(self, data: bytes) -> None:
         # httptools collects a header line without any callback, however long it gets.
@@ -101,7 +109,6 @@ class RequestParser:
         self._url = b""
         self._headers = {}
         self._repeated = {}
-        self._body = []
         self._body_bytes = 0
         self._head_bytes = 0
 
@@ -112,7 +119,9 @@ class RequestParser:
         self._head_bytes += len(name) + len(value)
         name = name.lower()
         known = self._headers.get(name)
-        if known is None:
+        if len(self._headers) >= HEADER_NAMES_MAX:
+            self._refuse(431, TOO_LARGE)
+        elif known is None:
             self._headers[name] = value
         else:
             self._headers[name] = known + b", " + value
@@ -155,6 +164,7 @@ class RequestParser:
                 self._repeated,
             )
         )
+        self._body.clear()
 
     def _refuse(self, status: int, message: str) -> None:
         if self._problem is None:

@@ -12,9 +12,9 @@ from k8slite.api.meta import Obj
 from k8slite.api.patch import json_patch, merge_patch, strategic_merge_patch
 from k8slite.api.schema import type_of
 from k8slite.api.status import (
-    ApiError,
     bad_request,
     quote,
+    too_large,
     unknown_format,
     unsupported_media_type,
 )
@@ -50,9 +50,7 @@ def apply_patch(kind: Kind, media: str, body: bytes, of: Kind | None = None) -> 
     if isinstance(given, list):
         if len(given) > _OPERATIONS_MAX:
             text = f"The allowed maximum operations in a JSON patch is {_OPERATIONS_MAX}, got"
-            raise ApiError(
-                413, "RequestEntityTooLarge", f"Request entity too large: {text} {len(given)}", {}
-            )
+            raise too_large(f"{text} {len(given)}")
         return lambda old: json_patch(old, given)
     if media == MERGE_PATCH:
         return lambda old: merge_patch(old, given)

@@ -8,7 +8,7 @@ read from the store.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from itertools import islice
+from itertools import accumulate, islice
 from typing import NamedTuple
 
 import trio
@@ -41,6 +41,8 @@ from raftkv.errors import Compacted, FutureRevision, KvError
 
 __all__ = ["Slice", "find", "get", "list_", "read_slice"]
 
+LARGE_BYTES = 128 * 1024
+"""Larger responses are not made while too many others wait for their clients."""
 PAGE_ITEMS = 1_000
 ENCODED_PER_TURN = 50
 EXPIRED_CONTINUE = (
@@ -72,6 +74,8 @@ async def get(call: Call) -> Response:
     """GET of one object, or of its status."""
     form = negotiate(call)
     entry = await find(call, version=resource_version(call.param("resourceVersion")))
+    if len(entry.body) > LARGE_BYTES:
+        await call.core.crowd.downloads.wait_room()
     if form is JSON and call.kind.resource in KIND and is_stored_version(call.kind):
         return encoded(200, object_bytes(entry.body, call.kind))
     await prepare(call.core, call.kind, (entry,))
@@ -97,8 +101,13 @@ async def list_(call: Call) -> Response:
     options = list_options(call, call.kind)
     part = await read_slice(call, options)
     await prepare(call.core, call.kind, part.entries)
-    if _skips_json(call, form):
-        return await _list_of_messages(call.kind, part)
+    if binary := _skips_json(call, form):
+        await _encode_messages(call.kind, part)
+    sizes = accumulate(len(entry.body) for entry in part.entries)
+    if any(size > LARGE_BYTES for size in sizes):
+        await call.core.crowd.downloads.wait_room()
+    if binary:
+        return _list_of_messages(call.kind, part)
     body = form.list(
         call.kind, part.entries, call.core.now(), part.revision, part.continue_, part.remaining
     )
@@ -111,11 +120,14 @@ def _skips_json(call: Call, form: Form) -> bool:
     return form.uses_messages(call.kind) and not (audit and audit.decision.logs_response)
 
 
-async def _list_of_messages(kind: Kind, part: Slice) -> Response:
+async def _encode_messages(kind: Kind, part: Slice) -> None:
     for count, entry in enumerate((each for each in part.entries if not each.message), 1):
         message(kind, entry)
         if count % ENCODED_PER_TURN == 0:
             await trio.lowlevel.checkpoint()
+
+
+def _list_of_messages(kind: Kind, part: Slice) -> Response:
     metadata = list_metadata(part.revision, part.continue_, part.remaining)
     listed = write_list(metadata, [entry.message for entry in part.entries])
     return _protobuf(enveloped(kind.api_version, kind.list_kind, listed))

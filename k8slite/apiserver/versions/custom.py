@@ -11,6 +11,7 @@ pruned and new defaults are applied.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import Any, TypeVar
 
 import trio
@@ -103,13 +104,14 @@ def with_current_schema(core: Core, kind: Kind, entries: Iterable[Entry]) -> Ite
             continue  # written with this schema
         schema = custom.schemas.get(entry.version)
         if schema is not None and entry.read_by is not schema:
-            entry.read_by = schema
             entry.restore()
             obj = copy(entry.parsed())
             prune(schema, obj, [])
-            apply_schema_defaults(schema, obj)
-            if obj != entry.parsed():
-                entry.reshape(encode(obj, api_version=entry.version))
+            with suppress(ApiError):  # too large: served as stored, so that it can be deleted
+                apply_schema_defaults(schema, obj)
+                if obj != entry.parsed():
+                    entry.reshape(encode(obj, api_version=entry.version))
+            entry.read_by = schema
     return entries
 
 

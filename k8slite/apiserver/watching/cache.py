@@ -26,6 +26,7 @@ from k8slite.apiserver.watching.waker import Waker
 
 __all__ = ["Entry", "KindCache"]
 
+HISTORY_BYTES_MAX = 64 * 1024 * 1024
 ENCODED_EVENTS = 200
 """How many of the latest events keep their encodings."""
 
@@ -170,6 +171,7 @@ class KindCache:
         """Objects that could not be decrypted, and why."""
         self.audiences = Audiences(waker)
         self._history: deque[Event] = deque()
+        self._history_bytes = 0
         self._history_events = history_events
         self._written = written
         self._indexes: dict[str, Index[str, str]] = {}
@@ -233,9 +235,7 @@ class KindCache:
         """Record an undecryptable object and close all watches, which cannot report it."""
         self.entries.pop(key, None)
         self.sealed[key] = why
-        self._history.clear()
-        self.floor = self.revision = revision
-        self.audiences.close()
+        self._forget(revision)
 
     def check(self, prefix: str) -> None:
         """Raises ApiError 500 if an object with this prefix could not be decrypted."""
@@ -271,16 +271,23 @@ class KindCache:
     def _remember(self, event: Event) -> None:
         history = self._history
         history.append(event)
+        self._history_bytes += len(event.entry.stored or event.entry.body)
         if len(history) > ENCODED_EVENTS:
             history[-ENCODED_EVENTS - 1].encoded = None  # it is encoded again if needed
-        while len(history) > self._history_events:
-            self.floor = history.popleft().revision
+        while len(history) > self._history_events or self._history_bytes > HISTORY_BYTES_MAX:
+            oldest = history.popleft().entry
+            self._history_bytes -= len(oldest.stored or oldest.body)
+            self.floor = oldest.revision
+
+    def _forget(self, revision: int) -> None:
+        """Drop the history and close all watches, whose clients list again."""
+        self._history.clear()
+        self._history_bytes = 0
+        self.floor = self.revision = revision
+        self.audiences.close()
 
     def reset(self, floor: int) -> None:
         """Clear the cache. Watches are closed, and clients list again."""
         self.entries.clear()
         self.sealed.clear()
-        self._history.clear()
-        self.floor = floor
-        self.revision = floor
-        self.audiences.close()
+        self._forget(floor)

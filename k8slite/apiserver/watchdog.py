@@ -1,0 +1,87 @@
+"""Ends a request that keeps the server's only thread for too long, or takes too much memory.
+
+Three megabytes can ask for a lot: a million items that each get a large default, or an error with a
+long path. Known cases have limits of their own; this is for the others. A timer of processor time
+interrupts the process, and its handler raises TooCostly in the code that is running.
+
+Owns SIGPROF, so it is only for processes that are nothing but an API server.
+"""
+
+from __future__ import annotations
+
+import signal
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from mmap import PAGESIZE
+from pathlib import Path
+from traceback import walk_stack
+from types import FrameType
+from typing import NamedTuple
+
+import trio
+
+from k8slite.apiserver.failures import TooCostly
+
+__all__ = ["Usage", "watchdog"]
+
+
+class Usage(NamedTuple):
+    processor_seconds: float
+    resident_bytes: int
+
+
+LIMITS = Usage(5.0, 512 * 1024 * 1024)
+"""Between two checkpoints of a request. Leaders must renew their Leases within ten seconds."""
+TICK_SECONDS = 0.05
+_STATELESS = (
+    "k8slite.api.",
+    *(f"k8slite.apiserver.{each}" for each in ("admission", "forms", "registry", "versions")),
+)
+"""Code that works on the request's own objects, and so can be left at any place."""
+_STATEFUL = ("k8slite.", "raftkv.", "trio.", "importlib.")
+
+
+def _usage() -> Usage:
+    return Usage(
+        time.thread_time(), int(Path("/proc/self/statm").read_text().split()[1]) * PAGESIZE
+    )
+
+
+def _can_be_left(innermost: FrameType | None) -> bool:
+    for depth, (frame, _) in enumerate(walk_stack(innermost)):
+        module = frame.f_globals.get("__name__", "")
+        if module == "k8slite.apiserver.pipeline":
+            return depth > 0
+        if module.startswith(_STATEFUL) and not module.startswith(_STATELESS):
+            return False
+    return False
+
+
+@contextmanager
+def watchdog(limits: Usage = LIMITS) -> Iterator[None]:
+    """Enforce the limits within the context, which must be in trio and in the main thread."""
+    token = trio.lowlevel.current_trio_token()
+    begun: dict[trio.lowlevel.Task, Usage] = {}  # cleared whenever other tasks have had a turn
+
+    def tick(_: int, frame: FrameType | None) -> None:
+        if not _can_be_left(frame):
+            return
+        try:
+            now = _usage()
+        except OSError:  # no file descriptor is left
+            return
+        first = begun.setdefault(trio.lowlevel.current_task(), now)
+        token.run_sync_soon(begun.clear, idempotent=True)
+        if now.processor_seconds - first.processor_seconds > limits.processor_seconds:
+            raise TooCostly(f"{limits.processor_seconds:g} s of processor time")
+        if now.resident_bytes - first.resident_bytes > limits.resident_bytes:
+            raise TooCostly(f"{limits.resident_bytes >> 20} MiB of memory")
+
+    previous = signal.signal(signal.SIGPROF, tick)
+    signal.setitimer(signal.ITIMER_PROF, TICK_SECONDS, TICK_SECONDS)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_PROF, 0)
+        signal.signal(signal.SIGPROF, previous)
