@@ -198,10 +198,12 @@ class Backends:
                 size += len(part)
                 if size > ANSWER_BYTES_MAX:
                     raise BackendError("the answer is too large")
-            if connection.reusable and len(self._idle) < IDLE_MAX:
+            if connection.reusable:
                 connection.idle_since = trio.current_time()
                 self._idle.append((place, connection))
                 kept = True
+                if len(self._idle) > IDLE_MAX:  # the oldest may lead to a pod that is long gone
+                    await self._idle.pop(0)[1].aclose()
             return Response(head.status, head.headers, b"".join(parts))
         finally:
             if not kept:

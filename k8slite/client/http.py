@@ -18,6 +18,7 @@ import trio
 from raftkv.host import Address
 
 __all__ = [
+    "HEAD_BYTES_MAX",
     "Connection",
     "ConnectionLost",
     "Response",
@@ -27,6 +28,8 @@ __all__ = [
     "response_parser",
 ]
 
+HEAD_BYTES_MAX = 1024 * 1024
+"""Of a response without any body in between. The parser collects a header of any length."""
 RECEIVE_BYTES = 64 * 1024
 UNPRINTABLE = re.compile(r"[^!-~]+")
 STREAM_ERRORS = (trio.BrokenResourceError, trio.ClosedResourceError, OSError)
@@ -104,6 +107,7 @@ class Connection:
         self._chunks: deque[bytes] = deque()
         self._headers: dict[str, str] = {}
         self._head: ResponseHead | None = None
+        self._head_bytes = 0
         self._complete = True
         self._keep_alive = False
         self._closed = False
@@ -130,7 +134,7 @@ class Connection:
         """
         assert self._complete, "a response is still being read"
         self._complete = False
-        self._head = None
+        self._head, self._head_bytes = None, 0
         self._headers = {}
         self._chunks.clear()
         try:
@@ -177,6 +181,9 @@ class Connection:
         if not data:
             self._end_of_stream()
             return
+        if self._head_bytes > HEAD_BYTES_MAX:
+            raise self._lose("the answer's headers are too large", sent=True)
+        self._head_bytes += len(data)
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserUpgrade as error:
@@ -210,6 +217,7 @@ class Connection:
             self._headers = {}
 
     def on_body(self, data: bytes) -> None:
+        self._head_bytes = 0
         self._chunks.append(data)
 
     def on_message_complete(self) -> None:

@@ -318,6 +318,22 @@ async def test_proxies() -> None:
             assert (found, words in answer["message"]) == (status, True), answer
 
 
+async def test_a_backend_cannot_send_an_endless_header() -> None:
+    async with world() as (_, backend, session):
+        backend.answer = b"HTTP/1.1 200 OK\r\nA: " + b"a" * 1_100_000
+        status, answer = await session.call("GET", f"{PODS}/p/proxy/")
+        assert (status, answer["message"].endswith("headers are too large")) == (503, True)
+
+
+async def test_a_response_that_was_cut_off_does_not_look_complete() -> None:
+    async with world() as (server, backend, _):
+        backend.answer = b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nabc"
+        head = f"GET {PODS}/p/proxy/ HTTP/1.1\r\nAuthorization: Bearer {ADMIN}\r\n"
+        async with await trio.open_tcp_stream(*server.address) as stream:
+            await stream.send_all(f"{head}Connection: close\r\n\r\n".encode())
+            assert b"".join([data async for data in stream]).endswith(b"abc\r\n")
+
+
 async def test_proxied_redirects_and_streams() -> None:
     async with world() as (server, backend, session):
         head = "HTTP/1.1 302 Found\r\nContent-Length: 0\r\nLocation: {}\r\nX-Own: 1\r\n\r\n"

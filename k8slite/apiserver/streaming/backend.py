@@ -14,14 +14,13 @@ import trio
 
 from k8slite.api.status import ApiError
 from k8slite.apiserver.call import Call
-from k8slite.client.http import request_line, response_parser
+from k8slite.client.http import HEAD_BYTES_MAX, request_line, response_parser
 from k8slite.streaming.bytes import BROKEN, ByteStream, why
 from raftkv.host import Address
 
 __all__ = ["Backend", "open_backend", "secured", "unreachable"]
 
 READ_BYTES = 64 * 1024
-HEAD_BYTES_MAX = 256 * 1024
 CONNECT_SECONDS = 10.0
 Header = tuple[bytes, bytes]
 
@@ -44,10 +43,9 @@ class Backend:
     # callbacks of httptools
 
     def on_message_begin(self) -> None:
-        self.headers, self._head_bytes = [], 0
+        self.headers = []
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        self._head_bytes += len(name) + len(value)
         self.headers.append((name, value))
 
     def on_headers_complete(self) -> None:
@@ -55,6 +53,7 @@ class Backend:
         self._has_head = self.status == 101 or self.status >= 200
 
     def on_body(self, body: bytes) -> None:
+        self._head_bytes = 0
         self._parts.append(body)
 
     def on_message_complete(self) -> None:
@@ -74,8 +73,6 @@ class Backend:
         while not self._has_head:
             if not await self.read():
                 raise trio.BrokenResourceError("the connection was closed before the answer")
-            if self._head_bytes > HEAD_BYTES_MAX:
-                raise trio.BrokenResourceError("the answer's headers are too large")
 
     def take(self) -> bytes:
         """The body received since the last call."""
@@ -86,6 +83,11 @@ class Backend:
     async def read(self) -> bool:
         """Receive more of the response; return False at its end. Raises BROKEN's errors."""
         data = bytes(await self._stream.receive_some(READ_BYTES))
+        self._head_bytes += len(data)
+        if self._head_bytes > HEAD_BYTES_MAX:
+            raise trio.BrokenResourceError("the answer's headers are too large")
+        if not data and not (self.header(b"content-length") or self.header(b"transfer-encoding")):
+            self.is_complete = self._has_head  # such a body ends with the connection
         if data:
             try:
                 self._parser.feed_data(data)

@@ -15,7 +15,9 @@ __all__ = ["LinkTurner", "turned"]
 
 TAG_BYTES_MAX = 16 * 1024
 _TAG = re.compile(rb"""<([a-zA-Z][a-zA-Z0-9]*)((?:[^>"']++|"[^"]*+"|'[^']*+')*+)>""")
-_ATTRIBUTE = re.compile(rb"""([^\s=>"'/]++)(\s*+=\s*+)("[^"]*+"|'[^']*+'|[^\s"'>]++)""")
+_ATTRIBUTE = re.compile(
+    rb"""(?<![^\s=>"'/])([^\s=>"'/]++)(\s*+=\s*+)("[^"]*+"|'[^']*+'|[^\s"'>]++)"""
+)
 _RAW = re.compile(rb"(?i)script|style|textarea|title|iframe|noembed|noframes|xmp")
 _ADDRESSES = {
     b"a": {b"href"},

@@ -6,8 +6,9 @@ direction, so a slow reader slows down the sender.
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Awaitable, Callable, Mapping
+
+import trio
 
 from k8slite.apiserver.http.message import Response, StreamResponse, UpgradeResponse, Writer, chunk
 from k8slite.apiserver.streaming.backend import Backend, Header, unreachable
@@ -143,10 +144,8 @@ def copying(
                     await writer.send(chunk(data))
                 if backend.is_complete:
                     return
-                with contextlib.suppress(*BROKEN):
-                    if await backend.read():
-                        continue
-                return
+                if not await backend.read() and not backend.is_complete:
+                    raise trio.BrokenResourceError("the client must not take a part for the whole")
         finally:
             await backend.aclose()
 
