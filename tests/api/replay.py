@@ -19,6 +19,7 @@ from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.api.patch import create_merge_patch
 from k8slite.api.status import ApiError, invalid
+from k8slite.api.taints import NOT_READY
 
 _VOLATILE = frozenset(("managedFields", "uid", "resourceVersion", "creationTimestamp"))
 _UID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
@@ -60,6 +61,8 @@ def create(path: str, body: Any, content_type: str = "application/json") -> tupl
         defaults.apply_defaults(kind, obj)
         if kind is kinds.PODS:
             _admit_pod(obj["spec"])
+        if kind is kinds.NODES:
+            obj["spec"].setdefault("taints", []).append({"key": NOT_READY, "effect": "NoSchedule"})
         strategies.prepare_for_create(kind, obj)
         errors = validation.validate_create(kind, obj)
         if errors:

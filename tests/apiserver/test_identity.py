@@ -349,7 +349,7 @@ async def test_a_webhook_knows_rights(tmp_path: Path) -> None:
             asked = outside.asked[0]["spec"]
             assert asked["user"] == "alice"
             assert asked["resourceAttributes"] == {
-                "namespace": "default", "verb": "list", "version": "*", "resource": "pods",
+                "namespace": "default", "verb": "list", "version": "v1", "resource": "pods",
             }  # fmt: skip
             before = len(outside.asked)
             assert (await alice.call("GET", PODS))[0] == 200  # cached

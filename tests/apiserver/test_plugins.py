@@ -228,3 +228,13 @@ async def test_what_only_a_quota_allows(tmp_path: Path) -> None:
 def test_a_wrong_file_is_told(text: str, why: str) -> None:
     with pytest.raises(ValueError, match=why):
         read_admission(text)
+
+
+@pytest.mark.parametrize("disabled", [(), ("TaintNodesByCondition",)])
+async def test_new_nodes_are_tainted_unless_that_is_disabled(disabled: tuple[str, ...]) -> None:
+    async with (
+        open_test_apiserver(disabled_plugins=disabled) as server,
+        open_session(server) as session,
+    ):
+        _, node = await session.call("POST", "/api/v1/nodes", {"metadata": {"name": "a"}})
+        assert ("taints" in node["spec"]) != bool(disabled)

@@ -82,7 +82,7 @@ def _checks(guards: _Guards, node: Any) -> list[list[Any]]:
             is_list or is_map or function in _READ_ALL or (reads_last and operand is operands[-1])
         )
         is_weighed = is_read and not _is_paid(operand)
-        if guards.has_optionals and not operand.HasField("const_expr"):
+        if guards.has_optionals and not any(map(operand.HasField, ("const_expr", "struct_expr"))):
             if is_weighed or is_list or is_map or function in _TAKE_LISTS:
                 yield guards.convertible()
             if (is_list or is_map) and operand.id not in unwrapped:

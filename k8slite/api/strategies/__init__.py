@@ -219,9 +219,6 @@ def _update_definition(new: Obj, _old: Obj) -> None:
 def _create_node(o: Obj) -> None:
     o["status"].pop("config", None)
     _clean_node(o)
-    taints = o["spec"].setdefault("taints", [])
-    if not any(t.get("key") == "node.kubernetes.io/not-ready" for t in taints):
-        taints.append({"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"})
 
 
 def _clean_node(o: Obj) -> None:
@@ -239,23 +236,10 @@ def _update_node(new: Obj, _old: Obj) -> None:
 
 def _create_claim(o: Obj) -> None:
     _data_source(o["spec"])
-    _protect(o, "kubernetes.io/pvc-protection")
 
 
 def _create_volume(o: Obj) -> None:
-    _protect(o, "kubernetes.io/pv-protection")
     o["status"]["lastPhaseTransitionTime"] = o["metadata"].get("creationTimestamp")
-
-
-def _create_attributes_class(o: Obj) -> None:
-    _protect(o, "kubernetes.io/vac-protection")
-
-
-def _protect(o: Obj, finalizer: str) -> None:
-    """Add a finalizer, which a controller removes when the storage is no longer used."""
-    finalizers = o["metadata"].setdefault("finalizers", [])
-    if finalizer not in finalizers:
-        finalizers.append(finalizer)
 
 
 def _data_source(spec: Obj) -> None:
@@ -330,7 +314,6 @@ _CREATE: dict[str, Callable[[Obj], None]] = {
     "persistentvolumes": _create_volume,
     "serviceaccounts": _create_service_account,
     "pods": create_pod,
-    "volumeattributesclasses.storage.k8s.io": _create_attributes_class,
     "apiservices.apiregistration.k8s.io": _create_api_service,
     "namespaces": _create_namespace,
     "endpointslices.discovery.k8s.io": _drop_topology,

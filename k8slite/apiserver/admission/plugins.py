@@ -31,7 +31,13 @@ from k8slite.apiserver.admission.pods import (
     topology_labels,
 )
 from k8slite.apiserver.admission.secrets import allowed_secrets
-from k8slite.apiserver.admission.storage import default_storage_class, growing_claim
+from k8slite.apiserver.admission.storage import (
+    PROTECTION,
+    default_storage_class,
+    growing_claim,
+    protect,
+)
+from k8slite.apiserver.admission.taints import taint_new_node
 from k8slite.apiserver.call import Call
 from k8slite.apiserver.config import ApiserverConfig
 
@@ -66,6 +72,7 @@ CHANGING: Final[tuple[Row, ...]] = (
     Row("PodNodeSelector", optional.selector_of_namespace, ("pods",)),
     Row("LimitRanger", default_limits, ("pods",)),
     Row("ServiceAccount", service_account, ("pods",)),
+    Row("TaintNodesByCondition", taint_new_node, ("nodes",)),
     Row("Priority", priority, ("pods",)),
     Row("DefaultTolerationSeconds", default_tolerations, ("pods",)),
     Row("ExtendedResourceToleration", optional.tolerate_devices, ("pods",)),
@@ -73,6 +80,7 @@ CHANGING: Final[tuple[Row, ...]] = (
     Row("RuntimeClass", runtime_class, ("pods",)),
     Row("PodTopologyLabels", topology_labels, ("pods",)),
     Row("DefaultStorageClass", default_storage_class, ("persistentvolumeclaims",)),
+    Row("StorageObjectInUseProtection", protect, tuple(PROTECTION)),
     Row("DefaultIngressClass", default_ingress_class, ("ingresses.networking.k8s.io",)),
 )
 REFUSING: Final[tuple[Row, ...]] = (
@@ -108,8 +116,6 @@ ALWAYS: Final = frozenset(
         "MutatingAdmissionPolicy",
         "MutatingAdmissionWebhook",
         "ResourceQuota",
-        "StorageObjectInUseProtection",
-        "TaintNodesByCondition",
         "ValidatingAdmissionPolicy",
         "ValidatingAdmissionWebhook",
     )

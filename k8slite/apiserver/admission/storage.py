@@ -1,4 +1,4 @@
-"""Volume claims: the default storage class, and expansion."""
+"""Storage: protection while it is in use, the default class of claims, and their expansion."""
 
 from __future__ import annotations
 
@@ -11,7 +11,20 @@ from k8slite.api.status import forbidden
 from k8slite.api.volume_match import default_class, names_class
 from k8slite.apiserver.call import Call
 
-__all__ = ["default_storage_class", "growing_claim"]
+__all__ = ["PROTECTION", "protect", "default_storage_class", "growing_claim"]
+
+PROTECTION = {
+    "persistentvolumeclaims": "kubernetes.io/pvc-protection",
+    "persistentvolumes": "kubernetes.io/pv-protection",
+    "volumeattributesclasses.storage.k8s.io": "kubernetes.io/vac-protection",
+}
+
+
+async def protect(call: Call, new: Obj, old: Obj | None) -> None:
+    """Add a finalizer, which a controller removes when the storage is no longer used."""
+    finalizer = PROTECTION[call.kind.resource]
+    if old is None and finalizer not in new["metadata"].setdefault("finalizers", []):
+        new["metadata"]["finalizers"].append(finalizer)
 
 
 async def default_storage_class(call: Call, new: Obj, old: Obj | None) -> None:

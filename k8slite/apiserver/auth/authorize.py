@@ -31,7 +31,7 @@ def attributes_of(info: RequestInfo) -> Attributes:
         name = fields.required("metadata.name") or ""  # so roles may allow to watch one object
     return Attributes(
         info.verb, info.group, info.resource, info.subresource, info.namespace, name, "", fields,
-        info.labels,
+        info.labels, info.version,
     )  # fmt: skip
 
 

@@ -44,6 +44,8 @@ class Attributes(NamedTuple):
     fields: FieldSelector = ALL_FIELDS
     labels: LabelSelector = EVERYTHING
     """Selectors of list, watch and deletecollection. Rules of roles ignore them."""
+    version: str = "*"
+    """Only webhooks look at it."""
 
     @property
     def full_resource(self) -> str:
@@ -116,7 +118,7 @@ class Rbac:
     def decide(self, user: User, asked: Attributes) -> Decision:
         """Decide, with the binding as the reason."""
         self._refresh()
-        verb, group, resource, subresource, namespace, name, path, _, _ = asked
+        verb, group, resource, subresource, namespace, name, path, *_ = asked
         # Objects that no rule names are all alike.
         named = name if name in self._names[0] or name in self._names[1] else None
         key = (user.name, user.groups, verb, group, resource, subresource, namespace, named, path)

@@ -120,7 +120,7 @@ def review_of(user: User, asked: Attributes) -> Obj:
         "namespace": asked.namespace,
         "verb": asked.verb,
         "group": asked.group,
-        "version": "*",
+        "version": asked.version,
         "resource": asked.resource,
         "subresource": asked.subresource,
         "name": asked.name,

@@ -245,6 +245,8 @@ class Configuration:
         for warning in [*decoded.warnings, *repeated] if level == WARN else ():
             call.warn(warning)
         self.obj = decoded.obj
+        if (metadata or {}).get("name") == "":  # unlike a missing name, it is refused
+            self.obj["metadata"]["name"] = ""
         # Applying an empty map or list means owning it. So the original body is merged, and only
         # the result is normalised.
         identity = {key: decoded.obj[key] for key in ("apiVersion", "kind")}

@@ -96,6 +96,7 @@ def _asked(spec: Obj) -> Attributes:
         resource.get("namespace", ""),
         resource.get("name", ""),
         fields=_fields(resource.get("fieldSelector") or {}),
+        version=resource.get("version") or "*",
         labels=_labels(resource.get("labelSelector") or {}),
     )
 

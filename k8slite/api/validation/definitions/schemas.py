@@ -49,6 +49,10 @@ def has_defaults(schema: Obj) -> bool:
     return "default" in schema or any(map(has_defaults, inner_schemas(schema)))
 
 
+_POINTERS = ("maxProperties", "minProperties", "not")
+"""Keys that count as set even if they are zero or empty."""
+
+
 def validate_schema_of_definition(schema: Obj, path: str, *, with_status: bool) -> Errors:
     """`with_status`: the subresource status is enabled, so its schema is removed from this one."""
     errors: Errors = []
@@ -63,7 +67,11 @@ def validate_schema_of_definition(schema: Obj, path: str, *, with_status: bool) 
         sound = not found
     errors += _contents(schema, path, _Place(root=True))
     if sound and not errors:
-        errors += [*validate_rules(schema, path)] or _defaults_against_rules(schema, path)
+        errors += [*validate_rules(schema, path)] or [
+            error
+            for inner, at, _ in _with_defaults(schema, path)
+            for error in check_default(inner, at)
+        ]
     return errors
 
 
@@ -74,7 +82,7 @@ def _root_with_status(schema: Obj, path: str, errors: Errors) -> None:
             " subresource is enabled"
         )
         errors.append(invalid_value(f"{path}.type", schema["type"], detail))
-    elif any(value for key, value in schema.items() if key not in _ROOT_KEYS):
+    elif any(schema[key] or key in _POINTERS for key in schema if key not in _ROOT_KEYS):
         detail = (
             f"only [{_AT_ROOT}] fields are allowed at the root of the schema if the status"
             " subresource is enabled"
@@ -82,32 +90,31 @@ def _root_with_status(schema: Obj, path: str, errors: Errors) -> None:
         errors.append(invalid_value(path, schema, detail))
 
 
-def _defaults_against_rules(schema: Obj, path: str) -> Iterator[FieldError]:
+def _with_defaults(
+    schema: Obj, path: str, *, meta: bool = False
+) -> Iterator[tuple[Obj, str, bool]]:
+    """Schemas that have a default, with the default's path, and whether it is within metadata."""
     if schema.get("default") is not None:
-        yield from check_default(schema, f"{path}.default")
+        yield schema, f"{path}.default", meta
     if isinstance(schema.get("items"), dict):
-        yield from _defaults_against_rules(schema["items"], f"{path}.items")
+        yield from _with_defaults(schema["items"], f"{path}.items", meta=meta)
+    is_object = path.endswith("openAPIV3Schema") or schema.get("x-kubernetes-embedded-resource")
     for name, inner in (schema.get("properties") or {}).items():
-        yield from _defaults_against_rules(inner, f"{path}.properties[{name}]")
+        inside = meta or (bool(is_object) and name in _META)
+        yield from _with_defaults(inner, f"{path}.properties[{name}]", meta=inside)
 
 
-def _defaults(schema: Obj, path: str, *, meta: bool = False) -> Iterator[FieldError]:
+def _defaults(root: Obj, path: str) -> Iterator[FieldError]:
     """Each default must match its own schema. Unknown fields in metadata are no errors, as they are
     pruned later.
     """
-    if schema.get("default") is not None:
-        value, at = schema["default"], f"{path}.default"
+    for schema, at, meta in _with_defaults(root, path):
+        value = schema["default"]
         if not meta and prune_value(schema, copy(value)) != value:
             yield invalid_value(at, value, "must not have unknown fields")
         for error in validate_value(schema, value):
             below = error.field.removeprefix(".")
             yield error._replace(field=f"{at}.{below}" if below else at)
-    if isinstance(schema.get("items"), dict):
-        yield from _defaults(schema["items"], f"{path}.items", meta=meta)
-    for name, inner in (schema.get("properties") or {}).items():
-        is_object = path.endswith("openAPIV3Schema") or schema.get("x-kubernetes-embedded-resource")
-        inside = meta or (bool(is_object) and name in _META)
-        yield from _defaults(inner, f"{path}.properties[{name}]", meta=inside)
 
 
 @frozen

@@ -1,0 +1,17 @@
+"""The taint of new nodes."""
+
+from __future__ import annotations
+
+from k8slite.api.meta import Obj
+from k8slite.api.taints import NOT_READY
+from k8slite.apiserver.call import Call
+
+__all__ = ["taint_new_node"]
+
+
+async def taint_new_node(call: Call, new: Obj, old: Obj | None) -> None:
+    """TaintNodesByCondition: keep pods away until a controller has seen that the node is ready."""
+    if old is None:
+        taints = new["spec"].setdefault("taints", [])
+        if not any((t.get("key"), t.get("effect")) == (NOT_READY, "NoSchedule") for t in taints):
+            taints.append({"key": NOT_READY, "effect": "NoSchedule"})
