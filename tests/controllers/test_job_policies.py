@@ -9,7 +9,7 @@ import trio
 
 from k8slite.api.kinds import JOBS, PODS
 from k8slite.api.meta import Obj, get_condition, name
-from k8slite.controllers.jobs.job_indexes import INDEX
+from k8slite.controllers.jobs.job_indexes import INDEX, Indexes
 from k8slite.controllers.jobs.job_policies import FAILURES, success_rule, verdict
 from tests.client.fake_api import FakeApi
 from tests.controllers.objects import meta_of
@@ -76,7 +76,7 @@ def test_why_a_rule_matched() -> None:
 )
 def test_success_rules(rule: Obj, done: list[int], expected: bool) -> None:
     obj = job(completions=10, successPolicy={"rules": [rule]})
-    assert bool(success_rule(obj, done)) is expected
+    assert bool(success_rule(obj, Indexes(",".join(map(str, done))))) is expected
 
 
 def end(cluster: Cluster, where: str, phase: str, code: int = 0, *conditions: str) -> None:

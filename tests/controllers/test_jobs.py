@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from k8slite.api.kinds import EVENTS, JOBS, PODS
 from k8slite.api.meta import Obj, get_condition, name
-from k8slite.controllers.jobs.job_indexes import INDEX, format_indexes, parse_indexes
+from k8slite.controllers.jobs.job_indexes import INDEX, Indexes
 from tests.client.fake_api import FakeApi, Flaky
 from tests.controllers.objects import meta_of
 from tests.controllers.world import open_cluster
@@ -190,14 +190,18 @@ def _mark_deleted(api: FakeApi, pod: Obj) -> None:
     pod["metadata"].setdefault("deletionTimestamp", api.now())
 
 
-@given(st.sets(st.integers(0, 30)))
-def test_indexes_as_text(indexes: set[int]) -> None:
-    assert parse_indexes(format_indexes(indexes)) == sorted(indexes)
+@given(st.lists(st.tuples(st.integers(0, 30), st.integers(0, 4))), st.integers(0, 40))
+def test_indexes_are_like_a_set(spans: list[tuple[int, int]], below: int) -> None:
+    twin = {n for first, more in spans for n in range(first, first + more + 1) if n < below}
+    made = Indexes(",".join(f"{first}-{first + more}" for first, more in spans), below)
+    for indexes in (made, Indexes(str(made))):
+        assert ({n for n in range(40) if n in indexes}, len(indexes)) == (twin, len(twin))
+        assert list(indexes.absent(20)) == [n for n in range(20) if n not in twin]
 
 
 def test_indexes_are_written_as_kubernetes_does() -> None:
-    assert format_indexes([1, 3, 4, 5, 7]) == "1,3-5,7"
-    assert format_indexes([1, 2]) == "1,2"
+    assert str(Indexes("1,3,4,5,7")) == "1,3-5,7"
+    assert str(Indexes("1-2")) == "1,2"
 
 
 async def test_who_leaves_a_job_or_comes_to_it_takes_its_finalizer_along(

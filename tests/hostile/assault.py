@@ -51,20 +51,22 @@ class Case(NamedTuple):
     obj: Obj
 
 
-def bases() -> dict[Kind, Obj]:
-    found = {}
-    for path in (HERE.parent / "differential/objects.yaml", HERE / "objects.yaml"):
+def _read(*paths: Path) -> Iterator[tuple[Kind, Obj]]:
+    for path in paths:
         for obj in yaml.safe_load_all(path.read_text()):
             kind = by_gvk(obj["apiVersion"], obj["kind"])
             if kind is not None and "watch" in kind.verbs:
-                found[kind] = obj
-    return found
+                yield kind, obj
+
+
+def bases() -> dict[Kind, Obj]:
+    return dict(_read(HERE.parent / "differential/objects.yaml", HERE / "objects.yaml"))
 
 
 def cases() -> Iterator[Case]:
     """The fields of pods are changed in pods only, not again in each template."""
     of_pods: set[Field] = set()
-    for kind, base in bases().items():
+    for kind, base in (*bases().items(), *_read(HERE / "modes.yaml")):
         seen = {each for each in of_pods if each.owner.name == "core.v1.PodSpec"}
         type_ = type_of(kind)
         assert type_ is not None

@@ -46,3 +46,8 @@ def test_annotations_that_components_read() -> None:
         and "²" in case.obj["metadata"]["annotations"].values()
     ]
     assert simulate(chosen) >= 15
+
+
+def test_two_billion_pods_are_not_planned_at_once() -> None:
+    pattern = r"Job\.spec\.(parallelism|completions)|StatefulSet\.spec\.replicas"
+    assert simulate([case for case in cases() if re.match(pattern, case.title)]) >= 10

@@ -16,7 +16,7 @@ from k8slite.api.kinds import PODS
 from k8slite.api.meta import Obj, deleting, uid
 from k8slite.controllers.actions import Patch, patch_metadata
 from k8slite.controllers.expectations import is_known_deleted
-from k8slite.controllers.jobs.job_indexes import index_of, parse_indexes
+from k8slite.controllers.jobs.job_indexes import Indexes, index_of
 from k8slite.controllers.jobs.job_policies import fails_index, verdict
 from k8slite.controllers.workloads.pods import phase
 
@@ -42,8 +42,8 @@ class Tally:
     failed: int
     waiting_succeeded: list[str] = field(factory=list)
     waiting_failed: list[str] = field(factory=list)
-    indexes: list[int] = field(factory=list)
-    failed_indexes: list[int] = field(factory=list)
+    indexes: Indexes = field(factory=Indexes)
+    failed_indexes: Indexes = field(factory=Indexes)
     settled: list[str] = field(factory=list)
     """Pods whose finalizer can be removed, since the status need not mention them."""
 
@@ -64,7 +64,7 @@ class Tally:
         self.waiting_failed.append(uid(pod))
         index = index_of(pod)
         if index is not None and index not in self.failed_indexes and fails_index(job, pod):
-            self.failed_indexes.append(index)
+            self.failed_indexes.add(index)
 
 
 def is_indexed(job: Obj) -> bool:
@@ -100,10 +100,11 @@ def count(job: Obj, pods: Sequence[Obj]) -> Tally:
     """Count from the status and the pods that are not yet in it."""
     status = job.get("status") or {}
     waiting = status.get("uncountedTerminatedPods") or {}
-    stored = _within(job, status.get("completedIndexes"))
-    failed_indexes = _within(job, status.get("failedIndexes"))
+    completions = job["spec"].get("completions") or 0
+    stored = Indexes(status.get("completedIndexes"), completions)
     tally = Tally(status.get("succeeded", 0), status.get("failed", 0))
-    tally.indexes, tally.failed_indexes = [*stored], failed_indexes
+    tally.indexes = Indexes(str(stored))
+    tally.failed_indexes = Indexes(status.get("failedIndexes"), completions)
     tracked = {uid(p): p for p in pods if is_tracked(p)}
     for object_uid in waiting.get("succeeded") or ():
         if object_uid in tracked:
@@ -125,19 +126,13 @@ def count(job: Obj, pods: Sequence[Obj]) -> Tally:
                 tally.waiting_succeeded.append(object_uid)
             elif index is None or index in stored or not _counts(job, pod):
                 tally.settled.append(object_uid)
-            elif index not in tally.indexes:
-                tally.indexes.append(index)
+            else:
+                tally.indexes.add(index)
         elif has_failed(job, pod):
             tally.add_failure(job, pod)
     if is_indexed(job):
         tally.succeeded = len(tally.indexes)
     return tally
-
-
-def _within(job: Obj, text: str | None) -> list[int]:
-    """Parse indexes, without those at or above `completions`, which can be lowered."""
-    completions = job["spec"].get("completions") or 0
-    return [index for index in parse_indexes(text or "") if index < completions]
 
 
 def _counts(job: Obj, pod: Obj) -> bool:

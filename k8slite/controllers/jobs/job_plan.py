@@ -19,7 +19,6 @@ from k8slite.controllers.jobs.job_counting import (
     is_tracked,
     release_tracking,
 )
-from k8slite.controllers.jobs.job_indexes import format_indexes
 from k8slite.controllers.jobs.job_pods import awaiting_successors, size
 from k8slite.controllers.jobs.job_policies import success_rule, verdict
 from k8slite.controllers.workloads.pods import is_ready, is_terminal, restarts_of
@@ -136,11 +135,11 @@ def _fill_counts(
     waiting |= {"failed": failed} if failed else {}
     status["uncountedTerminatedPods"] = waiting
     if tally.indexes:
-        status["completedIndexes"] = format_indexes(tally.indexes)
+        status["completedIndexes"] = str(tally.indexes)
     else:
         status.pop("completedIndexes", None)
     if job["spec"].get("backoffLimitPerIndex") is not None:
-        status["failedIndexes"] = format_indexes(tally.failed_indexes)
+        status["failedIndexes"] = str(tally.failed_indexes)
 
 
 def _ending(

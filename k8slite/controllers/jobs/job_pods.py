@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import islice
 
 from attrs import define, field
 
@@ -24,6 +25,8 @@ from k8slite.controllers.workloads.pods import is_terminal, pod_from_template
 
 __all__ = ["Sizing", "awaiting_successors", "size"]
 
+CREATIONS_MAX = 500
+"""In one pass, as in Kubernetes."""
 GENERATED_LENGTH_MAX = 58
 """The length of the name's prefix, so that the index in it is not truncated."""
 
@@ -60,7 +63,7 @@ def size(
     occupied = [*active]
     if replaces_failed_only(job):
         occupied += [p for p in pods if deleting(p) and not is_terminal(p)]
-    missing = wanted - len(occupied)
+    missing = min(wanted - len(occupied), CREATIONS_MAX)
     if missing <= 0:
         return Sizing()
     if spec.get("backoffLimitPerIndex") is None:
@@ -106,8 +109,9 @@ def _indexed(
     With `backoffLimitPerIndex`, each index has its own delay after failures, and counts as active
     during it.
     """
-    taken = {*tally.indexes, *tally.failed_indexes, *map(index_of, occupied)}
-    pending = [i for i in range(job["spec"]["completions"]) if i not in taken][:missing]
+    running = {*map(index_of, occupied)}
+    unfinished = (tally.indexes | tally.failed_indexes).absent(job["spec"]["completions"])
+    pending = islice((index for index in unfinished if index not in running), missing)
     failed: dict[int | None, list[Obj]] = {}
     if job["spec"].get("backoffLimitPerIndex") is not None:
         for pod in pods:
@@ -157,6 +161,8 @@ def awaiting_successors(job: Obj, tally: Tally, pods: Sequence[Obj]) -> list[Obj
     """Failed pods to keep until another pod has their index, as they carry its failure count."""
     if job["spec"].get("backoffLimitPerIndex") is None or deleting(job):
         return []
-    over = {*tally.indexes, *tally.failed_indexes}
-    over |= {index for p in pods if not has_failed(job, p) and (index := index_of(p)) is not None}
+    over = tally.indexes | tally.failed_indexes
+    for pod in pods:
+        if not has_failed(job, pod) and (index := index_of(pod)) is not None:
+            over.add(index)
     return [p for p in pods if has_failed(job, p) and index_of(p) not in over]

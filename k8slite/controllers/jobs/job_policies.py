@@ -12,7 +12,7 @@ from typing import NamedTuple
 from k8slite.api import meta
 from k8slite.api.meta import Obj, key
 from k8slite.api.numbers import is_count
-from k8slite.controllers.jobs.job_indexes import parse_indexes
+from k8slite.controllers.jobs.job_indexes import Indexes
 
 __all__ = [
     "FAILURES",
@@ -121,17 +121,16 @@ def next_failures(job: Obj, failed: Sequence[Obj]) -> dict[str, str]:
     return {FAILURES: str(failures), **({IGNORED: str(ignored)} if ignored else {})}
 
 
-def success_rule(job: Obj, completed: Sequence[int]) -> str:
+def success_rule(job: Obj, completed: Indexes) -> str:
     """The rule of the success policy that the completed indexes satisfy; "" if none."""
     rules = (job["spec"].get("successPolicy") or {}).get("rules") or ()
     for number, rule in enumerate(rules):
-        done = {*completed}
+        done = len(completed)
         named, least = rule.get("succeededIndexes"), rule.get("succeededCount")
         if named:
-            size = job["spec"].get("completions") or 0  # `completions` can be lowered
-            wanted = {index for index in parse_indexes(named) if index < size}
-            done &= wanted
+            wanted = Indexes(named, job["spec"].get("completions") or 0)
+            done += len(wanted) - len(completed | wanted)  # those in both
             least = len(wanted) if least is None else min(least, len(wanted))
-        if done and len(done) >= least:
+        if done and done >= least:
             return f"Matched rules at index {number}"
     return ""

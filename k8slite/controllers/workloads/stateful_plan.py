@@ -24,6 +24,7 @@ from k8slite.controllers.workloads.pods import (
     phase,
     pod_from_template,
 )
+from k8slite.controllers.workloads.replicaset import BURST_REPLICAS
 from k8slite.controllers.workloads.stateful_claims import claims_of
 
 __all__ = ["numbers_of", "ordinal_of", "plan", "status_of", "update_revision"]
@@ -160,7 +161,7 @@ def _fill(
                 result.again = wait
             if not (ordered and not settled) and not deleting(pod):
                 result.notes += _identified(stateful_set, pod, number)
-        if ordered and not settled:
+        if (ordered and not settled) or len(result.creations) >= BURST_REPLICAS:
             return False
     return settled
 
@@ -234,7 +235,8 @@ def _update_together(
         pod = by_number.get(number)
         return pod is None or deleting(pod) or available_in(pod, min_ready, now) > 0
 
-    budget = max_unavailable(stateful_set) - sum(map(is_down, numbers))
+    up = sum(number in numbers and not is_down(number) for number in by_number)
+    budget = max_unavailable(stateful_set) - (len(numbers) - up)
     for number in reversed(numbers):
         pod = by_number.get(number)
         if number < first or pod is None:
