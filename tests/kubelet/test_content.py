@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from k8slite.api.meta import Obj
+from k8slite.kubelet.containers.allowance import Allowance
 from k8slite.kubelet.containers.environment import (
     Sources,
     make_environment,
@@ -179,7 +180,9 @@ def test_fields_and_resources() -> None:
 
 def content(volume: Obj, **given: Any) -> Any:
     fields: dict[str, Any] = {"sources": SOURCES, "tokens": {}, "claims": {}, "node": NODE, **given}
-    return content_of(pod(), {"name": "v", **volume}, pod_ip="10.1.1.1", **fields)
+    return content_of(
+        pod(), {"name": "v", **volume}, pod_ip="10.1.1.1", allowance=Allowance("files"), **fields
+    )
 
 
 def test_volumes() -> None:
@@ -289,3 +292,15 @@ def test_variables_from_a_file() -> None:
     for line, bad in ((1, "A = 'x'"), (1, "A='x"), (2, "A='x'\nB= 'x'"), (3, "A='1\n2'\n=1")):
         with pytest.raises(ValueError, match=f"line {line}"):
             parse_variables(bad)
+
+
+def test_variables_cannot_grow_exponentially() -> None:
+    with pytest.raises(ConfigFailure, match="more than 64 MiB"):
+        environment(*[{"name": "A", "value": "$(A)$(A)"}] * 26)
+
+
+def test_a_volume_cannot_repeat_a_large_value_without_end() -> None:
+    sources = Sources({("configMap", "cm"): config_map(a="a" * 1_000_000)})
+    items = [{"key": "a", "path": str(number)} for number in range(100)]
+    with pytest.raises(ConfigFailure, match="more than 64 MiB"):
+        content({"configMap": {"name": "cm", "items": items}}, sources=sources)

@@ -270,6 +270,9 @@ async def test_impossible_probes_fail(kind: str, tmp_path: Path) -> None:
                 OsHost(), bench.runtime, {}, container, handler, pod_ip="", timeout=9
             )
             assert not good
+        spec, echo = {"env": [{"name": "A", "value": "1"}]}, {"exec": {"command": ["echo", "$(A)"]}}
+        outcome = await probe(OsHost(), bench.runtime, spec, container, echo, pod_ip="", timeout=9)
+        assert outcome.text == "1\n"
 
 
 @pytest.mark.parametrize("kind", OCI)

@@ -13,10 +13,12 @@ from collections.abc import Iterable, Mapping
 import attrs
 
 from k8slite.api.meta import Obj
+from k8slite.kubelet.containers.allowance import Allowance
 from k8slite.kubelet.containers.expansion import expand
 from k8slite.kubelet.containers.fields import NodeFacts, field_value, resource_value
 from k8slite.kubelet.containers.variables import parse_variables
 from k8slite.kubelet.runtime.interface import ConfigFailure
+from raftkv.host import Address
 
 KINDS = {"configMap": "configmap", "secret": "secret"}
 WORDS = {"configMap": "ConfigMap", "secret": "Secret"}
@@ -105,7 +107,7 @@ def _links(prefix: str, address: str, ports: list[Obj]) -> dict[str, str]:
             env[f"{prefix}_SERVICE_PORT_{name}"] = str(port["port"])
     for number, port in enumerate(ports):
         protocol = port.get("protocol", "TCP")
-        url = f"{protocol.lower()}://{address}:{port['port']}"
+        url = f"{protocol.lower()}://{Address(address, port['port'])}"
         stem = f"{prefix}_PORT_{port['port']}_{protocol}"
         if number == 0:
             env[f"{prefix}_PORT"] = url
@@ -128,8 +130,10 @@ def make_environment(
     """All variables, in order. Raises ConfigFailure with the kubelet's message."""
     namespace = pod["metadata"]["namespace"]
     env: dict[str, str] = {}
+    take = Allowance("environment variables").take
     for source in container.get("envFrom") or ():
-        env.update(_from_object(source, sources))
+        for key, text in sorted(_from_object(source, sources).items()):
+            env[take((source.get("prefix") or "") + key)] = take(text)
     known = {**services, **env}
     for entry in container.get("env") or ():
         name = entry["name"]
@@ -142,19 +146,16 @@ def make_environment(
             text = found
         else:
             text = expand(entry.get("value") or "", known)
-        env[name] = known[name] = text
+        env[name] = known[name] = take(text)
     return {**services, **env}
 
 
 def _from_object(source: Obj, sources: Sources) -> dict[str, str]:
-    prefix = source.get("prefix") or ""
     for kind in KINDS:
         reference = source.get(f"{kind}Ref")
         if reference:
             obj = sources.find(kind, reference["name"], optional=bool(reference.get("optional")))
-            if obj is None:
-                return {}
-            return {prefix + key: text for key, text in sorted(_texts(kind, obj).items())}
+            return {} if obj is None else _texts(kind, obj)
     return {}
 
 

@@ -5,44 +5,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import re
+from collections.abc import Iterable, Mapping
 
+from k8slite.kubelet.containers.allowance import Allowance
 from k8slite.kubelet.runtime.interface import ConfigFailure
+
+_REFERENCE = re.compile(r"\$\$|\$\(([^)]*)\)")
 
 
 def expand_path(text: str, variables: Mapping[str, str]) -> str:
     """Like `expand`, but raises ConfigFailure for unknown names."""
-    unknown: list[str] = []
-    expanded = expand(text, variables, unknown)
-    if unknown:
-        raise ConfigFailure(f'missing value for "{unknown[0]}"')
-    return expanded
+    for match in _REFERENCE.finditer(text, 0, text.rfind(")") + 1):
+        if match[1] is not None and match[1] not in variables:
+            raise ConfigFailure(f'missing value for "{match[1]}"')
+    return expand(text, variables)
 
 
-def expand(text: str, variables: Mapping[str, str], unknown: list[str] | None = None) -> str:
-    """`unknown`: unknown names are appended to it."""
-    out: list[str] = []
-    at = 0
-    while True:
-        dollar = text.find("$", at)
-        if dollar < 0 or dollar + 1 >= len(text):
-            out.append(text[at:])
-            return "".join(out)
-        out.append(text[at:dollar])
-        following = text[dollar + 1]
-        end = text.find(")", dollar + 2) if following == "(" else -1
-        if following == "$":
-            out.append("$")
-            at = dollar + 2
-        elif end >= 0:
-            name = text[dollar + 2 : end]
-            if name not in variables and unknown is not None:
-                unknown.append(name)
-            out.append(variables.get(name, text[dollar : end + 1]))
-            at = end + 1
-        elif following == "(":
-            out.append("$(")
-            at = dollar + 2
-        else:
-            out.append("$" + following)
-            at = dollar + 2
+def expand_words(words: Iterable[str] | None, variables: Mapping[str, str]) -> tuple[str, ...]:
+    """Raises ConfigFailure."""
+    allowance = Allowance("arguments")
+    return tuple(allowance.take(expand(word, variables)) for word in words or ())
+
+
+def expand(text: str, variables: Mapping[str, str]) -> str:
+    """Raises ConfigFailure if the result would be too long."""
+    allowance = Allowance("expanded variables")
+
+    def value(match: re.Match[str]) -> str:
+        return "$" if match[1] is None else allowance.take(variables.get(match[1], match[0]))
+
+    end = text.rfind(")") + 1  # after it, each "$(" would search all the rest
+    return _REFERENCE.sub(value, text[:end]) + text[end:].replace("$$", "$")

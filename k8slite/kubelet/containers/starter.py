@@ -20,7 +20,7 @@ from k8slite.kubelet.containers.environment import (
     references,
     service_variables,
 )
-from k8slite.kubelet.containers.expansion import expand
+from k8slite.kubelet.containers.expansion import expand_words
 from k8slite.kubelet.containers.hooks import run_hook
 from k8slite.kubelet.containers.objects import fetch
 from k8slite.kubelet.containers.problem import StartProblem
@@ -132,8 +132,8 @@ class Starter:
             name=container["name"],
             image=container["image"],
             attempt=attempt,
-            command=tuple(expand(word, env) for word in container.get("command") or ()),
-            args=tuple(expand(word, env) for word in container.get("args") or ()),
+            command=expand_words(container.get("command"), env),
+            args=expand_words(container.get("args"), env),
             working_dir=container.get("workingDir") or "",
             env=tuple(env.items()),
             mounts=(*mounts, *granted.mounts),

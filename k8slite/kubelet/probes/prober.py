@@ -8,6 +8,7 @@ from __future__ import annotations
 import trio
 
 from k8slite.api.meta import Obj
+from k8slite.kubelet.containers.expansion import expand_words
 from k8slite.kubelet.pods import named_port
 from k8slite.kubelet.probes.http_get import USER_AGENT, NoAnswer, http_get
 from k8slite.kubelet.probes.outcome import BODY_MAX, Outcome, os_words
@@ -27,7 +28,7 @@ async def probe(
 ) -> Outcome:
     """Execute the probe once. Failures are returned, not raised."""
     if handler.get("exec"):
-        return await _probe_exec(runtime, container_id, handler["exec"], timeout)
+        return await _probe_exec(runtime, container, container_id, handler["exec"], timeout)
     if handler.get("httpGet"):
         action = handler["httpGet"]
         port = named_port(container, action["port"])
@@ -43,10 +44,15 @@ async def probe(
     return await _probe_grpc(host, handler["grpc"], pod_ip, timeout)
 
 
-async def _probe_exec(runtime: Runtime, container_id: str, action: Obj, seconds: float) -> Outcome:
+async def _probe_exec(
+    runtime: Runtime, container: Obj, container_id: str, action: Obj, seconds: float
+) -> Outcome:
+    """As in the kubelet, `$(NAME)` stands only for values that are written in the spec."""
+    written = {entry["name"]: entry.get("value", "") for entry in container.get("env") or ()}
     with trio.move_on_after(seconds):
         try:
-            result = await runtime.exec_sync(container_id, tuple(action.get("command") or ()))
+            command = expand_words(action.get("command"), written)
+            result = await runtime.exec_sync(container_id, command)
         except RuntimeFailure as failure:
             return Outcome(False, str(failure))
         text = (result.stdout + result.stderr)[:BODY_MAX].decode(errors="replace")

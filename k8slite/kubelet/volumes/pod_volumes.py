@@ -14,6 +14,7 @@ import trio
 from k8slite.api.meta import Obj
 from k8slite.api.ranges import addresses_of
 from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.kubelet.containers.allowance import Allowance
 from k8slite.kubelet.containers.dns import (
     domain_of,
     hostname_of,
@@ -198,7 +199,7 @@ class PodVolumes:
             tokens = await self._tokens.get(pod, requests)
         else:
             tokens = dict.fromkeys(requests, "")  # not read by anyone, and each costs a signature
-        contents = {}
+        contents, allowance = {}, Allowance("files of the pod's volumes")
         for volume in volumes:
             try:
                 contents[volume["name"]] = content_of(
@@ -209,6 +210,7 @@ class PodVolumes:
                     claims=claims,
                     node=self._context.node,
                     pod_ip=pod_ip,
+                    allowance=allowance,
                 )
             except ConfigFailure as error:
                 raise _failure(volume["name"], error) from None

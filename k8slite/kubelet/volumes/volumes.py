@@ -13,6 +13,7 @@ import attrs
 
 from k8slite.api.meta import Obj
 from k8slite.api.quantity import value
+from k8slite.kubelet.containers.allowance import Allowance
 from k8slite.kubelet.containers.environment import Sources, data_of
 from k8slite.kubelet.containers.fields import NodeFacts, field_value, resource_value
 from k8slite.kubelet.pods import all_containers, containers, init_containers
@@ -125,6 +126,7 @@ def content_of(
     claims: Mapping[str, Claimed],
     node: NodeFacts,
     pod_ip: str,
+    allowance: Allowance,
 ) -> Content:
     """The volume's content. `claims`: what backs each bound claim.
 
@@ -148,15 +150,17 @@ def content_of(
     if volume.get("csi"):
         return inline_source(pod, volume)
     if volume.get("configMap"):
-        return _object_files("configMap", volume["configMap"]["name"], volume["configMap"], sources)
+        return _object_files(
+            "configMap", volume["configMap"]["name"], volume["configMap"], sources, allowance
+        )
     if volume.get("secret"):
         source = volume["secret"]
-        files = _object_files("secret", source["secretName"], source, sources)
+        files = _object_files("secret", source["secretName"], source, sources, allowance)
         return attrs.evolve(files, secret=True)
     if volume.get("downwardAPI"):
-        return _downward(pod, volume["downwardAPI"], DEFAULT_MODE, node, pod_ip)
+        return _downward(pod, volume["downwardAPI"], DEFAULT_MODE, node, pod_ip, allowance)
     if volume.get("projected"):
-        return _projected(pod, volume["projected"], sources, tokens, node, pod_ip)
+        return _projected(pod, volume["projected"], sources, tokens, node, pod_ip, allowance)
     kinds = ", ".join(sorted(key for key in volume if key != "name"))
     raise ConfigFailure(f"volume {volume['name']}: {kinds or 'its kind'} is not supported here")
 
@@ -210,7 +214,12 @@ def nested_mount_points(pod: Obj, name: str) -> set[str]:
 
 
 def _object_files(
-    kind: str, name: str, source: Obj, sources: Sources, mode: int = DEFAULT_MODE
+    kind: str,
+    name: str,
+    source: Obj,
+    sources: Sources,
+    allowance: Allowance,
+    mode: int = DEFAULT_MODE,
 ) -> Files:
     optional = bool(source.get("optional"))
     mode = source.get("defaultMode") or mode
@@ -220,7 +229,9 @@ def _object_files(
     data = data_of(kind, obj)
     items = source.get("items")
     if not items:
-        return Files({key: (content, mode) for key, content in sorted(data.items())})
+        return Files(
+            {key: (allowance.take(content), mode) for key, content in sorted(data.items())}
+        )
     entries = {}
     for item in items:
         if item["key"] not in data:
@@ -230,7 +241,10 @@ def _object_files(
             if kind == "configMap":
                 lack = "configmap references non-existent config key"
             raise ConfigFailure(f"{lack}: {item['key']}")
-        entries[_checked(item["path"])] = (data[item["key"]], item.get("mode") or mode)
+        entries[_checked(item["path"])] = (
+            allowance.take(data[item["key"]]),
+            item.get("mode") or mode,
+        )
     return Files(entries)
 
 
@@ -241,7 +255,9 @@ def _checked(path: str) -> str:
     return path
 
 
-def _downward(pod: Obj, source: Obj, mode: int, node: NodeFacts, pod_ip: str) -> Files:
+def _downward(
+    pod: Obj, source: Obj, mode: int, node: NodeFacts, pod_ip: str, allowance: Allowance
+) -> Files:
     mode = source.get("defaultMode") or mode
     entries = {}
     for item in source.get("items") or ():
@@ -249,7 +265,7 @@ def _downward(pod: Obj, source: Obj, mode: int, node: NodeFacts, pod_ip: str) ->
             text = field_value(pod, item["fieldRef"]["fieldPath"], node, pod_ip)
         else:
             text = resource_value(pod, "", item["resourceFieldRef"], node)
-        entries[_checked(item["path"])] = (text.encode(), item.get("mode") or mode)
+        entries[_checked(item["path"])] = (allowance.take(text.encode()), item.get("mode") or mode)
     return Files(entries)
 
 
@@ -260,6 +276,7 @@ def _projected(
     tokens: Mapping[TokenRequest, str],
     node: NodeFacts,
     pod_ip: str,
+    allowance: Allowance,
 ) -> Files:
     mode = source.get("defaultMode") or DEFAULT_MODE
     entries: dict[str, tuple[bytes, int]] = {}
@@ -275,10 +292,12 @@ def _projected(
             if user is not None:
                 owners[path] = user
         elif part.get("downwardAPI"):
-            entries.update(_downward(pod, part["downwardAPI"], mode, node, pod_ip).entries)
+            entries.update(
+                _downward(pod, part["downwardAPI"], mode, node, pod_ip, allowance).entries
+            )
         elif part.get("configMap") or part.get("secret"):
             kind = "configMap" if part.get("configMap") else "secret"
-            files = _object_files(kind, part[kind]["name"], part[kind], sources, mode)
+            files = _object_files(kind, part[kind]["name"], part[kind], sources, allowance, mode)
             entries.update(files.entries)
         elif part:  # the API drops sources of disabled features
             kinds = ", ".join(sorted(part))
