@@ -127,11 +127,13 @@ class Proxy:
             self._synced.set()
             for follower in self._followers:
                 problems = [*problems, *await follower.sync(table)]
+        done = not problems  # trying again would not help a Service that is too large
+        problems = [*problems, *sorted(self._builder.problems.values())]
         if problems != self.problems:
             for problem in problems:
                 log.warning("node=%s problem=%s", self._config.node_name, problem)
         self.problems = problems
-        return not problems
+        return done
 
 
 def open_own_node(api: Api, name: str, host: Host) -> AbstractAsyncContextManager[Informer]:

@@ -45,6 +45,8 @@ HEADLESS_LABEL: Final = "service.kubernetes.io/headless"
 SERVICE_NAME_LABEL: Final = "kubernetes.io/service-name"
 AFFINITY_SECONDS: Final = 10800
 SOURCE_RANGES_ANNOTATION: Final = "service.beta.kubernetes.io/load-balancer-source-ranges"
+RULES_MAX: Final = 200_000
+"""For one Service: its ports times its addresses, source ranges and endpoints."""
 EVERYBODY: Final = ("0.0.0.0/0", "::/0")
 
 
@@ -159,6 +161,8 @@ class TableBuilder:
         self._dirty: set[_Name] = set()
         self._rows: dict[_Name, list[_Row]] = {}
         self._table: Table = {}
+        self.problems: dict[_Name, str] = {}
+        """Services that were left out of the last table."""
 
     def set_zone(self, zone: str) -> bool:
         """Set the node's zone. Returns whether it has changed."""
@@ -216,8 +220,9 @@ class TableBuilder:
             old = self._rows.pop(name, [])
             service = self._services.get(name)
             new: list[_Row] = []
-            if service is not None and _is_ours(service):
-                slices = list((self._slices.get(name) or {}).values())
+            slices = list((self._slices.get(name) or {}).values())
+            self.problems.pop(name, None)
+            if service is not None and _is_ours(service) and self._fits(service, slices):
                 ports = _service_ports(service, slices, self._node_name, self._zone)
                 new = [((each.key, each.protocol, each.family), each) for each in ports]
                 self._rows[name] = new
@@ -232,6 +237,18 @@ class TableBuilder:
             table = dict(sorted(table.items(), key=itemgetter(0)))
         self._table = table
         return table
+
+    def _fits(self, service: Obj, slices: list[Obj]) -> bool:
+        spec, name = service["spec"], _name(service)
+        endpoints = (endpoint for each in slices for endpoint in each.get("endpoints") or ())
+        per_port = sum(len(each.get("addresses") or ()) for each in endpoints)
+        per_port += len(spec.get("externalIPs") or ())
+        for family in (IPV4, IPV6) if spec.get("type") == "LoadBalancer" else ():
+            balancers = len([*_balancer_ips(service, family)])
+            per_port += max(1, balancers) * max(1, len(_source_ranges(service, family)))
+        if per_port * len(spec.get("ports") or ()) > RULES_MAX:
+            self.problems[name] = f"service {'/'.join(name)} needs more than {RULES_MAX} rules"
+        return name not in self.problems
 
     def build(self, services: Iterable[Obj], slices: Iterable[Obj]) -> Table:
         """`replace`, then `table`."""

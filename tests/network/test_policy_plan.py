@@ -246,3 +246,13 @@ def test_the_rules_as_they_are_written() -> None:
         "ip saddr 192.0.2.0/24 udp dport 8000-8010 return",
         "drop",
     )
+
+
+def test_peers_times_ports_are_limited() -> None:
+    rule = {
+        "from": [{"ipBlock": {"cidr": f"10.{n}.0.0/16"}} for n in range(250)],
+        "ports": [{"port": n} for n in range(1, 1_000)],
+    }
+    (chain,) = make_rules(plan_for([policy(ingress=[rule])], "node-1")).chains.values()
+    assert len(chain) < 60_000
+    assert "too many rules" in chain[-2]

@@ -219,3 +219,13 @@ def test_events_lead_to_what_a_comparison_finds() -> None:
     builder.slice_changed(moved, None)
     builder.service_changed(services[0], None)
     assert builder.table() == build_table(services[1:], [], "node-1")
+
+
+def test_a_service_that_needs_too_many_rules_is_left_out() -> None:
+    ports = [{"name": f"p{n}", "port": n} for n in range(1, 1_000)]
+    huge = service("huge", ports=ports, externalIPs=[f"192.0.2.{n}" for n in range(250)])
+    builder = TableBuilder("node-1")
+    assert [each.name for each in builder.build([service(), huge], []).values()] == ["web"]
+    assert [*builder.problems.values()] == ["service default/huge needs more than 200000 rules"]
+    builder.build([service("huge")], [])
+    assert not builder.problems

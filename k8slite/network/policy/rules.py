@@ -31,6 +31,8 @@ PRIORITY: Final = 10
 """After the proxy's rules, to see the actual destinations of packets."""
 OPEN: Final = "open"
 """A chain that accepts everything."""
+CHAIN_LENGTH_MAX: Final = 2 * 1024 * 1024
+"""Some 50,000 rules, one for each peer and port. What further ones would allow is dropped."""
 ALL_PORTS: Final = "0-65535"
 ADDRESSES: Final = "type ipv4_addr;"
 ENDS: Final = "type ipv4_addr . inet_proto . inet_service;"
@@ -95,17 +97,27 @@ def make_rules(plan: Plan) -> Ruleset:
 
 
 def _chain(ruleset: Ruleset, direction: str, end: str, allowed: tuple[Allowed, ...]) -> str:
-    rules = dict.fromkeys(
+    rules = (
         f"{peers}{ports}return"
         for each in allowed
         for peer in each.peers
         for peers in _peers(ruleset, end, peer)
         for ports in _ports(ruleset, each.ports)
     )
-    content = (*rules, "drop")
+    content = (*dict.fromkeys(_within_limit(rules)), "drop")
     name = f"{direction}-{_hash(*content)}"
     ruleset.chains[name] = content
     return name
+
+
+def _within_limit(rules: Iterator[str]) -> Iterator[str]:
+    length = 0
+    for rule in rules:
+        length += len(rule)
+        if length > CHAIN_LENGTH_MAX:
+            yield 'drop comment "the policies of this pod need too many rules"'
+            return
+        yield rule
 
 
 def _peers(ruleset: Ruleset, end: str, peer: Peers) -> Iterator[str]:
@@ -160,8 +172,8 @@ def changes(old: Ruleset | None, new: Ruleset) -> str:
         if before is None:
             lines.append(f"add set {TABLE} {name} {{ {definition} }}")
         present = before[1] if before is not None else ()
-        lines += _elements("delete", name, [each for each in present if each not in set(elements)])
-        lines += _elements("add", name, [each for each in elements if each not in set(present)])
+        lines += _elements("delete", name, sorted({*present} - {*elements}))
+        lines += _elements("add", name, sorted({*elements} - {*present}))
     for name, rules in new.chains.items():
         if name not in was.chains:
             lines.append(f"add chain {TABLE} {name}")
