@@ -144,9 +144,9 @@ class Pipeline:
             if about is not None and not core.kinds.serves(*about):
                 await self._has_caught_up()
             return await serve_path(core, request, info)
-        kind = core.kinds.find(info.group, info.version, info.resource) or await self._new_kind(
-            info
-        )
+        kind = core.kinds.find(info.group, info.version, info.resource)
+        if kind is None:
+            kind = await self._new_kind(info)
         handler = route(kind, info)
         call = Call(core, request, info, user, kind)
         if outdated := DEPRECATED.get(kind.resource) or core.kinds.deprecation(kind):

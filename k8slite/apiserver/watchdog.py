@@ -36,9 +36,13 @@ LIMITS = Usage(5.0, 512 * 1024 * 1024)
 TICK_SECONDS = 0.05
 _STATELESS = (
     "k8slite.api.",
-    *(f"k8slite.apiserver.{each}" for each in ("admission", "forms", "registry", "versions")),
+    "k8slite.apiserver.admission.",
+    "k8slite.apiserver.registry.",
+    "k8slite.apiserver.versions.",
 )
-"""Code that works on the request's own objects, and so can be left at any place."""
+"""Code that works on the request's own objects, and so can be left at any place. Encoding
+responses is not among it: the list of a large cluster may take as long as it needs.
+"""
 _STATEFUL = ("k8slite.", "raftkv.", "trio.", "importlib.")
 
 

@@ -46,7 +46,7 @@ def _merge_label_keys(pod: Obj) -> None:
             continue
         for keys, operator in (("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")):
             for key in term.get(keys) or ():
-                if key in labels and len(labels[key]) <= 63:  # not yet validated: megabytes?
+                if key in labels and len(labels[key]) <= 63:  # not yet validated, and copied
                     only = {"key": key, "operator": operator, "values": [labels[key]]}
                     selector.setdefault("matchExpressions", []).append(only)
 

@@ -94,14 +94,14 @@ async def _no_plugins() -> None:
 async def _mutate(attributes: Attributes, plugins: Callable[[], Awaitable[None]]) -> None:
     """Run policies, then webhooks. If one changed the object, run plugins and reinvocations."""
     shared = Reinvocation()
-    policies, webhooks = Pass(shared), Pass(shared)
-    await mutating_policies(attributes, policies)
-    await mutating_webhooks(attributes, webhooks)
+    of_policies, of_webhooks = Pass(shared), Pass(shared)
+    await mutating_policies(attributes, of_policies)
+    await mutating_webhooks(attributes, of_webhooks)
     if shared.wanted:
         shared.again = True
         await plugins()
-        await mutating_policies(attributes, policies)
-        await mutating_webhooks(attributes, webhooks)
+        await mutating_policies(attributes, of_policies)
+        await mutating_webhooks(attributes, of_webhooks)
 
 
 async def _admit(call: Call, new: Obj, old: Obj | None) -> None:
