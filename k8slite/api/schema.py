@@ -128,9 +128,11 @@ class Type:
         "atomic",
         "fields",
         "go_name",
+        "kind",
         "name",
         "open_api_name",
         "required",
+        "unions",
         "version",
         "zeros",
     )
@@ -140,6 +142,8 @@ class Type:
         _, self.version, self.go_name = name.rsplit(".", 2)
         self.required: tuple[str, ...] = tuple(entry.get("r", ()))
         self.atomic: bool = "m" in entry  # has one owner, as a whole
+        self.kind: tuple[str, ...] = tuple(entry.get("k", ()))  # with group and version before it
+        self.unions: list[Any] = entry.get("u", [])
         self.open_api_name: str = entry.get("n") or f"io.k8s.api.{name}"
         self.fields: dict[str, Field] = {n: Field(self, n, row) for n, row in entry["f"].items()}
         self.zeros = tuple(field for field in self.fields.values() if field.always_written)
@@ -169,7 +173,8 @@ def _entries() -> dict[str, dict[str, Any]]:
 
 @lru_cache(maxsize=1)
 def _by_gvk() -> dict[tuple[str, str, str], str]:
-    return {(*e["k"],): name for name, e in _entries().items() if "k" in e}
+    kinds = ((name, e["k"]) for name, e in _entries().items() if "k" in e)
+    return {(*kind,): name for name, kind in kinds if not name.startswith("meta.")}
 
 
 @cache

@@ -9,7 +9,8 @@ import pytest
 
 from k8slite.api.kinds import KIND, Kind
 from k8slite.api.openapi import descriptions
-from k8slite.api.openapi.v3 import document, schema_name
+from k8slite.api.openapi.schemas import schema_name
+from k8slite.api.openapi.v3 import document
 
 GADGETS = Kind(group="x.io", version="v1", kind="Gadget", plural="gadgets", verbs=("list",))
 SCHEMA = {"type": "object", "properties": {"spec": {"type": "object", "description": "mine"}}}

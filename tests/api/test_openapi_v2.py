@@ -95,7 +95,7 @@ def test_as_protobuf_it_says_the_same() -> None:
         ({"additionalProperties": True}, 21, {2: [1]}),
         ({"additionalProperties": {"type": "string"}}, 21, {1: [b"\xb2\x01\x08\n\x06string"]}),
         ({"enum": ["a", 1]}, 20, {2: [b'"a"']}),
-        ({"default": {"a": None}}, 5, {2: [b'{"a":null}']}),
+        ({"example": {"a": None}}, 30, {2: [b'{"a":null}']}),
         ({"minimum": 1.5}, 9, 4609434218613702656),
         ({"maxLength": -1}, 11, (1 << 64) - 1),
     ],

@@ -50,7 +50,7 @@ def operations() -> Iterator[tuple[str, str, dict[str, Any], dict[str, Any]]]:
     for _, raw in built_in_documents():
         for path, item in orjson.loads(raw)["paths"].items():
             for method, operation in item.items():
-                if method != "parameters":
+                if method not in ("parameters", "head"):  # a session expects a body
                     yield method.upper(), path, operation, item
 
 

@@ -128,7 +128,7 @@ def _of_field(field: Field, remaining: str) -> Shape:
         return ATOM
     if not remaining:
         if field.code == "@":
-            return _of_type(field.type)
+            return _Struct(field.type) if field.map_type == "granular" else _of_type(field.type)
         return ATOM
     if remaining[0] == "{":
         return _Container(GRANULAR, NO_KEYS, _of_field(field, remaining[1:]))

@@ -6,9 +6,10 @@ files). Run `python -m k8slite.api.generate.schema`; a test runs it and compares
 
 One entry per type, keyed by its short name ("core.v1.Container"):
   {"f": {json name: [form, numbers, extras?]}, "r": [required], "k": [group, version, kind],
-   "n": the full name where it is not the usual one, "m": 1 where the struct is atomic}
+   "n": the full name where it is not the usual one, "m": 1 where the struct is atomic,
+   "u": its x-kubernetes-unions}
 form: "[" or "{" for a list or a map, then one of the codes of `SCALARS`, or "@" and a type's short
-  name.
+  name. The code of `any` is followed by the full name of its type.
 numbers: the protobuf numbers on the way to the field; two or more where Go embeds a struct.
 extras: lt list type, mk map keys, ps patch strategy, pk patch merge key, mt map type,
   E the Go names of the embedded structs, p 1 where a scalar's zero is kept, z 1 where an absent
@@ -47,13 +48,6 @@ _SPECIAL = {
     "io.k8s.apimachinery.pkg.apis.meta.v1.MicroTime": "u",
     "io.k8s.apimachinery.pkg.api.resource.Quantity": "q",
     "io.k8s.apimachinery.pkg.util.intstr.IntOrString": "x",
-    "io.k8s.apimachinery.pkg.runtime.RawExtension": "a",
-    "io.k8s.apimachinery.pkg.apis.meta.v1.FieldsV1": "a",
-    "io.k8s.apimachinery.pkg.apis.meta.v1.Patch": "a",
-    "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSON": "a",
-    "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaPropsOrArray": "a",
-    "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaPropsOrBool": "a",
-    "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaPropsOrStringArray": "a",
 }
 _EXTRAS = {
     "x-kubernetes-list-type": "lt",
@@ -67,6 +61,7 @@ _ROOTS = (
     "meta.v1.Status",
     "meta.v1.ListMeta",
     "meta.v1.WatchEvent",
+    "meta.v1.APIResourceList",
     "policy.v1.Eviction",
     "authentication.v1.TokenRequest",
     "autoscaling.v1.Scale",
@@ -130,7 +125,7 @@ def form_of(schema: dict[str, Any], definitions: dict[str, Any], todo: list[str]
         if target in _SPECIAL:
             return _SPECIAL[target]
         if "properties" not in definitions[target]:
-            return form_of(definitions[target], definitions, todo)
+            return f"a{target}"
         todo.append(target)
         return "@" + short_name(target)
     type_ = schema.get("type", "any")
@@ -140,8 +135,6 @@ def form_of(schema: dict[str, Any], definitions: dict[str, Any], todo: list[str]
         return "[" + form_of(schema["items"], definitions, todo)
     if type_ == "object" and "additionalProperties" in schema:
         return "{" + form_of(schema["additionalProperties"], definitions, todo)
-    if type_ == "object":
-        return "a"
     if type_ == "integer":
         return SCALARS[schema.get("format", "int64")]
     if type_ == "string" and schema.get("format") == "byte":
@@ -197,13 +190,15 @@ def type_entry(
         entry["f"][field_name] = [form, path, extras] if extras else [form, path]
     if required:
         entry["r"] = required
-    if "io.k8s.apimachinery" not in name and schema.get("x-kubernetes-group-version-kind"):
+    if schema.get("x-kubernetes-group-version-kind"):
         first = schema["x-kubernetes-group-version-kind"][0]
         entry["k"] = [first["group"], first["version"], first["kind"]]
     if name != full_name(short):
         entry["n"] = name
     if schema.get("x-kubernetes-map-type") == "atomic":
         entry["m"] = 1
+    if "x-kubernetes-unions" in schema:
+        entry["u"] = schema["x-kubernetes-unions"]
     return entry
 
 

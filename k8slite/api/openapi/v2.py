@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 import orjson
 
 from k8slite.api.meta import Obj
+from k8slite.api.openapi.v3 import INFO, SECURITY
 
 __all__ = ["DOCUMENTS_MAX", "HEAD", "part", "swagger"]
 
@@ -16,13 +17,13 @@ DOCUMENTS_MAX = 1024
 """How many converted groups and versions are cached."""
 _V3 = "#/components/schemas/"
 _V2 = "#/definitions/"
-_UNKNOWN = frozenset(("oneOf", "anyOf", "not", "nullable"))
-"""Keywords that v2 does not have."""
+_OMITTED = frozenset(("oneOf", "anyOf", "not", "nullable", "default"))
+"""Keywords that v2 does not have, and defaults, which kube-apiserver publishes only in v3."""
 _PRESERVE = "x-kubernetes-preserve-unknown-fields"
 _TYPES = ("apiVersion", "kind")
 _GVK = "x-kubernetes-group-version-kind"
 _TAGS = (_GVK, "x-kubernetes-selectable-fields")
-_METHODS = ("get", "post", "put", "patch", "delete")
+_METHODS = ("get", "post", "put", "patch", "delete", "options", "head")
 
 
 class Part(NamedTuple):
@@ -43,7 +44,12 @@ def part(document: bytes) -> Part:
     )
 
 
-HEAD = {"swagger": "2.0", "info": {"title": "Kubernetes", "version": "v1.36.0"}}
+HEAD = {
+    "swagger": "2.0",
+    "info": INFO,
+    "securityDefinitions": SECURITY,
+    "security": [{name: []} for name in SECURITY],
+}
 
 
 def swagger(documents: Iterable[bytes]) -> bytes:
@@ -70,11 +76,11 @@ def _schema(schema: Any) -> Any:
             found[key] = value.replace(_V3, _V2)
         elif key == "allOf" and isinstance(value, list) and len(value) == 1:
             found.update(_schema(value[0]))
-        elif key in ("default", "enum", *_TAGS):
+        elif key in ("enum", *_TAGS):
             found[key] = value
         elif key == "properties":  # its keys are names, not keywords
             found[key] = {name: _schema(each) for name, each in value.items()}
-        elif key not in _UNKNOWN:
+        elif key not in _OMITTED:
             found[key] = _schema(value)
     if "oneOf" in schema and "type" not in found:
         found["type"] = "string"
@@ -120,21 +126,20 @@ def _parameter(parameter: Obj) -> Obj:
 
 def _operation(operation: Obj) -> Obj:
     found = {k: v for k, v in operation.items() if k not in ("requestBody", "responses")}
+    found |= {"schemes": ["https"], "consumes": ["*/*"], "responses": {}}
     parameters = [_parameter(each) for each in operation.get("parameters") or ()]
-    body = operation.get("requestBody")
-    if body is not None:
-        media, content = next(iter(body["content"].items()))
-        found["consumes"] = list(body["content"]) if media != "*/*" else ["*/*"]
-        schema = _schema(content["schema"])
-        parameters.append({"name": "body", "in": "body", "required": True, "schema": schema})
-    found["parameters"] = parameters
-    found["responses"] = {}
+    if body := operation.get("requestBody"):
+        found["consumes"] = list(body["content"])
+        required = {"required": True} if body.get("required") else {}
+        parameters.append({"name": "body", "in": "body", **required, **_first(body["content"])})
     for code, answer in operation["responses"].items():
-        content = answer.get("content") or {}
-        found["produces"] = list(content)
-        told: Obj = {"description": answer.get("description", "OK")}
-        for each in content.values():
-            told["schema"] = _schema(each["schema"])
-            break
-        found["responses"][code] = told
-    return found
+        told = found["responses"][code] = {"description": answer.get("description", "OK")}
+        if content := answer.get("content"):
+            found["produces"] = list(content)
+            told |= _first(content)
+    return {**found, "parameters": parameters} if parameters else found
+
+
+def _first(content: Obj) -> Obj:
+    """v2 has one schema for all media types."""
+    return {"schema": _schema(next(iter(content.values()))["schema"])}

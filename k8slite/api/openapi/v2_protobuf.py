@@ -165,7 +165,6 @@ _SCHEMA: Table = {
     "format": (2, _string),
     "title": (3, _string),
     "description": (4, _string),
-    "default": (5, _any),
     "multipleOf": (6, _double),
     "maximum": (7, _double),
     "exclusiveMaximum": (8, _integer),
@@ -244,6 +243,7 @@ _OPERATION: Table = {
     "consumes": (7, _strings),
     "parameters": (8, _each(_parameter)),
     "responses": (9, _inside(_named(_inside(_of(lambda: _RESPONSE))))),
+    "schemes": (10, _strings),
     "x-": (13, _extensions),
 }
 _operation = _of(lambda: _OPERATION)
@@ -252,6 +252,8 @@ _PATH: Table = {
     "put": (3, _operation),
     "post": (4, _operation),
     "delete": (5, _operation),
+    "options": (6, _operation),
+    "head": (7, _operation),
     "patch": (8, _operation),
     "parameters": (9, _each(_parameter)),
     "x-": (10, _extensions),

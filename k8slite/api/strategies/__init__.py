@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from k8slite.api.defaults import apply_defaults
-from k8slite.api.kinds import Kind
+from k8slite.api.kinds import KIND, Kind
 from k8slite.api.meta import Obj, copy
 from k8slite.api.numbers import int_or_none
 from k8slite.api.schema import type_of
@@ -54,6 +54,21 @@ _COUNTS_UPDATES = (WITH_GENERATION - {"priorityclasses.scheduling.k8s.io"}) | {
     "csidrivers.storage.k8s.io"
 }
 """The first starts counting with its first update, the second stays at 1."""
+
+RETURNS_DELETED = frozenset(
+    (
+        "namespaces",
+        "persistentvolumeclaims",
+        "persistentvolumes",
+        "pods",
+        "podtemplates",
+        "resourcequotas",
+        "serviceaccounts",
+        "services",
+        *(name for name in KIND if name.endswith((".storage.k8s.io", ".resource.k8s.io"))),
+    )
+) - {"csistoragecapacities.storage.k8s.io"}
+"""Kinds whose deletion is answered with the object instead of a Status."""
 
 _NOT_DESIRED = frozenset(("metadata", "status", "kind", "apiVersion"))
 

@@ -23,6 +23,7 @@ from k8slite.api.status import (
     not_supported,
     success,
 )
+from k8slite.api.strategies import RETURNS_DELETED
 from k8slite.apiserver.admission.chain import review_delete
 from k8slite.apiserver.call import Call
 from k8slite.apiserver.forms import negotiate, read
@@ -142,7 +143,7 @@ async def delete(call: Call) -> Response:
 def deletion_answer(call: Call, done: Deletion) -> Response:
     """Respond with the object, or with a Status if it is gone and its kind does not return it."""
     kind = call.kind
-    if done.gone and not strategy_of(kind).returns_deleted:
+    if done.gone and kind.resource not in RETURNS_DELETED:
         details = {"name": call.info.name}
         if kind.group:
             details["group"] = kind.group

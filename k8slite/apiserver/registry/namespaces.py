@@ -15,8 +15,6 @@ _IMMORTAL = frozenset(("default", "kube-system", "kube-public"))
 class NamespaceStrategy(Strategy):
     """A namespace is removed only when spec.finalizers is empty, too."""
 
-    returns_deleted = True
-
     def is_finished(self, obj: Obj) -> bool:
         return not (obj.get("spec") or {}).get("finalizers")
 

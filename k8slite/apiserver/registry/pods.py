@@ -17,8 +17,6 @@ DONE = ("Succeeded", "Failed")
 class PodStrategy(Strategy):
     """A pod on a node is removed by its kubelet, after its grace period."""
 
-    returns_deleted = True
-
     def validate_part(self, call: Call, part: str, new: Obj, old: Obj) -> list[FieldError]:
         check = validate_ephemeral_update if part == "ephemeralcontainers" else validate_resize
         return check(new, old)

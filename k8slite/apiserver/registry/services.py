@@ -43,7 +43,6 @@ Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 class ServiceStrategy(Strategy):
     """See the module."""
 
-    returns_deleted = True
     has_companions = True
 
     async def companions(self, call: Call, new: Obj | None, old: Obj | None) -> Sequence[Write]:

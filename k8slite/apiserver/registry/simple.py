@@ -13,29 +13,13 @@ from k8slite.apiserver.call import Call
 from k8slite.apiserver.features import MAX_UNAVAILABLE_STATEFUL_SET
 from k8slite.apiserver.registry.strategy import Strategy
 
-__all__ = [
-    "CertificateStrategy",
-    "ConfirmedStrategy",
-    "ConfirmedGivesBackStrategy",
-    "GivesBackStrategy",
-    "StatefulSetStrategy",
-]
-
-
-class GivesBackStrategy(Strategy):
-    """The response to a deletion is the deleted object instead of a Status."""
-
-    returns_deleted = True
+__all__ = ["CertificateStrategy", "ConfirmedStrategy", "StatefulSetStrategy"]
 
 
 class ConfirmedStrategy(Strategy):
     """Updates must contain a resourceVersion."""
 
     unconditional_update = False
-
-
-class ConfirmedGivesBackStrategy(ConfirmedStrategy, GivesBackStrategy):
-    """Both of these."""
 
 
 class CertificateStrategy(Strategy):

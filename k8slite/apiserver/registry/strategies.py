@@ -10,9 +10,7 @@ from k8slite.apiserver.registry.pods import PodStrategy
 from k8slite.apiserver.registry.services import ServiceStrategy
 from k8slite.apiserver.registry.simple import (
     CertificateStrategy,
-    ConfirmedGivesBackStrategy,
     ConfirmedStrategy,
-    GivesBackStrategy,
     StatefulSetStrategy,
 )
 from k8slite.apiserver.registry.strategy import Strategy
@@ -20,7 +18,6 @@ from k8slite.apiserver.registry.strategy import Strategy
 __all__ = ["strategy_of"]
 
 _ORDINARY = Strategy()
-_GIVES_BACK = GivesBackStrategy()
 _CONFIRMED = ConfirmedStrategy()
 _CUSTOM = CustomStrategy()
 
@@ -31,20 +28,9 @@ _STRATEGIES: dict[str, Strategy] = {
     "namespaces": NamespaceStrategy(),
     "certificatesigningrequests.certificates.k8s.io": CertificateStrategy(),
     "leases.coordination.k8s.io": _CONFIRMED,
-    "podtemplates": _GIVES_BACK,
-    "resourcequotas": _GIVES_BACK,
-    "serviceaccounts": _GIVES_BACK,
-    "persistentvolumes": _GIVES_BACK,
-    "persistentvolumeclaims": _GIVES_BACK,
-    "storageclasses.storage.k8s.io": _GIVES_BACK,
-    "volumeattachments.storage.k8s.io": ConfirmedGivesBackStrategy(),
-    "csinodes.storage.k8s.io": ConfirmedGivesBackStrategy(),
-    "csidrivers.storage.k8s.io": ConfirmedGivesBackStrategy(),
-    "volumeattributesclasses.storage.k8s.io": _GIVES_BACK,
-    "deviceclasses.resource.k8s.io": _GIVES_BACK,
-    "resourceclaims.resource.k8s.io": _GIVES_BACK,
-    "resourceclaimtemplates.resource.k8s.io": _GIVES_BACK,
-    "resourceslices.resource.k8s.io": _GIVES_BACK,
+    "volumeattachments.storage.k8s.io": _CONFIRMED,
+    "csinodes.storage.k8s.io": _CONFIRMED,
+    "csidrivers.storage.k8s.io": _CONFIRMED,
     "csistoragecapacities.storage.k8s.io": _CONFIRMED,
     **{name: _CONFIRMED for name in KIND if name.endswith(".admissionregistration.k8s.io")},
     "poddisruptionbudgets.policy": _CONFIRMED,

@@ -29,7 +29,6 @@ class Strategy:
     """The rules for an ordinary kind. Subclasses override what differs."""
 
     unconditional_update = True
-    returns_deleted = False
     has_companions = False
     deletion_finalizers: tuple[str, ...] = ()
     """Added when the deletion of an object begins."""

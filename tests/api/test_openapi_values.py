@@ -1,4 +1,4 @@
-"""The enum values in OpenAPI are those that a stock server lists in its error messages."""
+"""The enums in OpenAPI are those that a stock server lists in its error messages."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ import re
 from collections.abc import Iterator
 
 from k8slite.api.kinds import KIND, KINDS
-from k8slite.api.openapi.enums import ENUMS
-from k8slite.api.openapi.v3 import document, schema_name
+from k8slite.api.openapi.schemas import schema_name
+from k8slite.api.openapi.v3 import document
+from k8slite.api.openapi.values import DEFAULTS, ENUMS
 from k8slite.api.schema import Type, type_of
 from tests.api import replay
 
@@ -38,21 +39,29 @@ def refused() -> Iterator[tuple[str, list[str]]]:
 def test_they_are_those_of_refusals() -> None:
     found = {field: set(words) for field, words in refused() if field in ENUMS}
     assert len(found) > 10
-    # For these two, some values are refused by other rules.
-    narrower = {"ValidatingWebhook.sideEffects", "StorageClass.reclaimPolicy"}
+    # For these, some values are refused by other rules.
+    narrower = {
+        "ValidatingWebhook.sideEffects",
+        "StorageClass.reclaimPolicy",
+        "ServiceSpec.ipFamilies",
+    }
     assert {field for field, words in found.items() if words != {*ENUMS[field]}} == narrower
 
 
 def test_every_field_is_there() -> None:
     """A misspelt field name would silently have no effect."""
-    told = set()
+    enums, defaults = set(), set()
     for kind in KINDS:
         for name, schema in document([kind])["components"]["schemas"].items():
             for field, each in (schema.get("properties") or {}).items():
-                if "enum" in each:
-                    assert each["type"] == "string"
-                    told.add(f"{name.rpartition('.')[2]}.{field}")
-    assert told == ENUMS.keys()
+                key = f"{name.rpartition('.')[2]}.{field}"
+                if "enum" in (value := each.get("items", each)):
+                    assert value["type"] == "string"
+                    enums.add(key)
+                if "default" in each:
+                    defaults.add(key)
+    assert enums == ENUMS.keys()
+    assert defaults > DEFAULTS.keys()
 
 
 def test_a_field_of_pods() -> None:
