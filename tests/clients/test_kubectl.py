@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.clients.transcript import matches, parse, run
+from tests.clients.transcript import check, parse
 from tests.cluster.real import Cluster, eventually
 
 pytestmark = pytest.mark.slow
@@ -69,12 +69,7 @@ def shell(request: pytest.FixtureRequest, running: Cluster, tmp_path: Path) -> d
 
 @pytest.mark.parametrize("story", sorted(path.stem for path in STORIES.glob("*.txt")))
 def test_kubectl_says_what_is_there(story: str, shell: dict[str, str]) -> None:
-    path = STORIES / f"{story}.txt"
-    for step in parse(path.read_text()):
-        said = run(step, shell, STORIES / "files")
-        assert matches(step.wanted, said), f"{path.name}:{step.line}: {step.command}\n" + "\n".join(
-            said
-        )
+    check(STORIES / f"{story}.txt", shell, STORIES / "files")
 
 
 def test_the_table_is_long() -> None:

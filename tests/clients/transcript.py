@@ -28,7 +28,7 @@ from typing import Final
 
 import attrs
 
-__all__ = ["Step", "matches", "parse", "run"]
+__all__ = ["Step", "check", "matches", "parse", "run"]
 
 PATIENCE_SECONDS: Final = 40.0
 COMMAND_SECONDS: Final = 60.0
@@ -95,6 +95,14 @@ def run(step: Step, environment: Mapping[str, str], directory: Path) -> tuple[st
         if not step.until or matches(step.wanted, said) or time.monotonic() > ends_at:
             return said
         time.sleep(0.1)
+
+
+def check(transcript: Path, environment: Mapping[str, str], directory: Path) -> None:
+    """Run all commands of a file. Raises AssertionError at the first unexpected output."""
+    for step in parse(transcript.read_text()):
+        said = run(step, environment, directory)
+        where = f"{transcript.name}:{step.line}: {step.command}"
+        assert matches(step.wanted, said), "\n".join((where, *said))
 
 
 def _plain(line: str) -> str:

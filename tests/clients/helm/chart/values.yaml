@@ -1,0 +1,3 @@
+replicas: 1
+size: 1
+migration: "true"
