@@ -11,17 +11,16 @@ from k8slite.apiserver.core import Core
 from k8slite.apiserver.discovery import serve_api, serve_apis, serve_openapi, serve_swagger
 from k8slite.apiserver.flow.dump import levels_text
 from k8slite.apiserver.http.message import Request, Response
-from k8slite.apiserver.observability.gauges import gauges_of
 from k8slite.apiserver.observability.health import (
     HEALTH_PATHS,
     probe_store,
     serve_health,
-    serve_indicators,
 )
 from k8slite.apiserver.observability.zpages import serve_flagz, serve_statusz
 from k8slite.apiserver.requestinfo import RequestInfo
 from k8slite.apiserver.routes import PAGE_NOT_FOUND
 from k8slite.apiserver.version import VERSION
+from k8slite.client.metrics import TEXT_TYPE
 from k8slite.client.process_metrics import process_text
 
 __all__ = ["serve_path"]
@@ -61,8 +60,12 @@ def _page(obj: Mapping[str, object]) -> Response:
 
 
 def _metrics(core: Core, request: Request) -> Response:
-    text = core.metrics.text(gauges_of(core)) + process_text()
-    return Response(200, text.encode(), b"text/plain; version=0.0.4")
+    text = core.metrics.registry.text() + process_text()
+    return Response(200, text.encode(), TEXT_TYPE.encode())
+
+
+def _health_metrics(core: Core, request: Request) -> Response:
+    return Response(200, core.metrics.health.text().encode(), TEXT_TYPE.encode())
 
 
 def _priority_levels(core: Core, request: Request) -> Response:
@@ -120,7 +123,7 @@ PATHS: dict[str, Callable[[Core, Request], Response]] = {
     "/readyz": serve_health,
     "/debug/api_priority_and_fairness/dump_priority_levels": _priority_levels,
     "/metrics": _metrics,
-    "/metrics/slis": serve_indicators,
+    "/metrics/slis": _health_metrics,
     "/statusz": serve_statusz,
     "/flagz": serve_flagz,
     "/.well-known/openid-configuration": _openid,

@@ -95,7 +95,7 @@ class Pipeline:
             info,
             core.kinds.find(info.group, info.version, info.resource),
             status,
-            seconds if at_work else None,
+            (seconds, len(answer.body)) if at_work and isinstance(answer, Response) else None,
             applied=info.verb == "patch" and b"apply" in request.headers.get(b"content-type", b""),
             dry_run=bool(request.query_string) and "dryRun" in request.query,
         )

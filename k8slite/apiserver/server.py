@@ -35,6 +35,7 @@ from k8slite.apiserver.flow.dangling import run_dangling
 from k8slite.apiserver.http.connection import serve_connection
 from k8slite.apiserver.http.crowd import Crowd
 from k8slite.apiserver.kind_table import KindTable
+from k8slite.apiserver.observability.gauges import add_gauges
 from k8slite.apiserver.pipeline import Pipeline
 from k8slite.apiserver.shutdown import Shutdown
 from k8slite.apiserver.store.base import Store
@@ -105,6 +106,7 @@ async def open_apiserver(
         core = _make_core(config, host, encrypted or store)
         core.encrypted = encrypted
         core.started_at = core.now()
+        add_gauges(core)
         if config.audit_policy:
             core.audit = open_audit(config, host)
             stack.callback(core.audit.close)
@@ -201,7 +203,7 @@ async def _accept(core: Core, pipeline: Pipeline, listener: Listener) -> None:
                 core.crowd.make_room()  # the process may have run out of file descriptors
                 await trio.sleep(ACCEPT_RETRY_SECONDS)
                 continue
-            core.metrics.connections += 1
+            core.metrics.connections.add()
             if core.crowd.enter():
                 nursery.start_soon(_serve, core, pipeline, stream)
             else:

@@ -6,9 +6,10 @@ loopback addresses.
 
 from __future__ import annotations
 
-import bisect
+from bisect import bisect_left
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager
+from itertools import accumulate
 
 import trio
 
@@ -16,8 +17,9 @@ from k8slite.client.background import open_background
 from k8slite.client.process_metrics import process_text
 from raftkv.host import Address, Host
 
-__all__ = ["Counter", "Gauge", "Histogram", "Metrics", "open_metrics_server"]
+__all__ = ["TEXT_TYPE", "Counter", "Gauge", "Histogram", "Metrics", "Series", "open_metrics_server"]
 
+TEXT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 REQUEST_BYTES_MAX = 16 * 1024
 REQUEST_SECONDS_MAX = 5.0
 CONNECTIONS_MAX = 32
@@ -43,13 +45,11 @@ class Counter:
 
     def lines(self) -> Iterator[str]:
         for labels, value in sorted(self._values.items()):
-            yield f"{self.name}{_braces(self._names, labels)} {value:g}"
+            yield f"{self.name}{_braces(self._names, labels)} {value:.15g}"
 
 
 class Gauge:
-    """Values that are read when metrics are requested."""
-
-    kind = "gauge"
+    """Values that are read when metrics are requested. With a name in `_total` it is a counter."""
 
     def __init__(
         self, name: str, labels: Sequence[str], read: Callable[[], Mapping[Labels, float]]
@@ -57,10 +57,26 @@ class Gauge:
         self.name = name
         self._names = tuple(labels)
         self._read = read
+        self.kind = "counter" if name.endswith("_total") else "gauge"
 
     def lines(self) -> Iterator[str]:
         for labels, value in sorted(self._read().items()):
-            yield f"{self.name}{_braces(self._names, labels)} {value:g}"
+            yield f"{self.name}{_braces(self._names, labels)} {value:.15g}"
+
+
+class Series:
+    """The observations of a histogram that have the same labels."""
+
+    __slots__ = ("_bounds", "counts", "total")
+
+    def __init__(self, bounds: Sequence[float]) -> None:
+        self._bounds = bounds
+        self.counts = [0] * (len(bounds) + 1)
+        self.total = 0.0
+
+    def observe(self, value: float) -> None:
+        self.counts[bisect_left(self._bounds, value)] += 1
+        self.total += value
 
 
 class Histogram:
@@ -72,29 +88,33 @@ class Histogram:
         self.name = name
         self._names = tuple(labels)
         self._bounds = tuple(bounds)
-        self._rows: dict[Labels, list[float]] = {}
+        self._series: dict[Labels, Series] = {}
+
+    def series(self, *labels: str) -> Series:
+        """For callers that observe often, and keep it. It is shown from its first observation."""
+        found = self._series.get(labels)
+        if found is None:
+            assert len(labels) == len(self._names), self.name
+            found = self._series[labels] = Series(self._bounds)
+        return found
 
     def observe(self, value: float, *labels: str) -> None:
-        row = self._rows.get(labels)
-        if row is None:
-            assert len(labels) == len(self._names), self.name
-            row = self._rows[labels] = [0.0] * (len(self._bounds) + 2)
-        row[bisect.bisect_left(self._bounds, value)] += 1
-        row[-1] += value
+        self.series(*labels).observe(value)
 
-    def count(self, *labels: str) -> float:
-        return sum(self._rows.get(labels, [0.0])[:-1])
+    def count(self, *labels: str) -> int:
+        return sum(self.series(*labels).counts)
 
     def lines(self) -> Iterator[str]:
-        names = (*self._names, "le")
-        for labels, row in sorted(self._rows.items()):
-            total = 0.0
-            for bound, number in zip((*self._bounds, float("inf")), row[:-1], strict=True):
-                total += number
-                told = "+Inf" if bound == float("inf") else f"{bound:g}"
-                yield f"{self.name}_bucket{_braces(names, (*labels, told))} {total:g}"
-            yield f"{self.name}_sum{_braces(self._names, labels)} {row[-1]:.6g}"
-            yield f"{self.name}_count{_braces(self._names, labels)} {total:g}"
+        bounds = [*(f"{bound:g}" for bound in self._bounds), "+Inf"]
+        for labels, series in sorted(self._series.items()):
+            if not any(series.counts):
+                continue
+            braces = _braces(self._names, labels)
+            opening = f"{braces[:-1]}," if braces else "{"
+            for bound, count in zip(bounds, accumulate(series.counts), strict=True):
+                yield f'{self.name}_bucket{opening}le="{bound}"}} {count}'
+            yield f"{self.name}_sum{braces} {series.total:.15g}"
+            yield f"{self.name}_count{braces} {sum(series.counts)}"
 
 
 class Metrics:
@@ -193,5 +213,5 @@ def _answer(request: bytes, metrics: Metrics) -> bytes:
     elif path in ("/healthz", "/livez", "/readyz"):
         status, body = "200 OK", "ok"
     data = body.encode()
-    head = f"HTTP/1.1 {status}\r\nContent-Type: text/plain; version=0.0.4; charset=utf-8\r\n"
+    head = f"HTTP/1.1 {status}\r\nContent-Type: {TEXT_TYPE}\r\n"
     return f"{head}Content-Length: {len(data)}\r\nConnection: close\r\n\r\n".encode() + data

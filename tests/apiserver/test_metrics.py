@@ -84,3 +84,13 @@ async def test_the_state_of_the_server(session: Session) -> None:
     assert all(value == 0 for _, value in found["aggregator_unavailable_apiservice"])
     assert found["kubernetes_build_info"][0][0]["git_version"].startswith("v1.36")
     assert found["process_resident_memory_bytes"][0][1] > 1e6
+
+
+async def test_sizes_of_responses_and_times_of_commits(session: Session) -> None:
+    await session.call("POST", MAPS, {**config_map("a"), "data": {"k": "v" * 5_000}})
+    await session.call("GET", f"{MAPS}/a")
+    found = await samples(session)
+    sizes = {labels["le"]: value for labels, value in found["apiserver_response_sizes_bucket"]}
+    assert (sizes["1000"], sizes["10000"]) == (0, 1)
+    created = {"group": "", "operation": "create", "resource": "configmaps"}
+    assert found["etcd_request_duration_seconds_count"] == [(created, 1)]

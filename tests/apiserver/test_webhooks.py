@@ -71,6 +71,12 @@ async def test_mutation_validation_and_denial(hooks: Hooks) -> None:
         assert hooks.asked[-1][1]["object"] is None
         assert hooks.asked[-1][1]["oldObject"]["metadata"]["name"] == "m"
         assert hooks.paths() == ["/add", "/check"]
+        _, metrics = await session.call("GET", "/metrics")
+        labels = 'name="check.example.org",operation="CREATE",type="validating"'
+        assert (
+            f'_rejection_count{{{labels},error_type="no_error",rejection_code="418"}} 1' in metrics
+        )
+        assert f'_admission_duration_seconds_count{{{labels},rejected="false"}} 1' in metrics
 
 
 async def test_metadata_that_hooks_have_broken_is_put_right(hooks: Hooks) -> None:

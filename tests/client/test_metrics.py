@@ -83,3 +83,9 @@ async def test_what_a_queue_shows(autojump_clock: trio.testing.MockClock) -> Non
     assert 'workqueue_retries_total{name="things"} 1' in text
     assert 'workqueue_work_duration_seconds_sum{name="things"} 3' in text
     assert 'workqueue_depth{name="things"} 2' in text
+
+
+def test_large_counts_keep_all_their_digits() -> None:
+    metrics = Metrics()
+    metrics.counter("requests_total").add(by=12_345_678)
+    assert "requests_total 12345678\n" in metrics.text()

@@ -2,46 +2,92 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
+from functools import partial
+
 from k8slite.api.kinds import API_SERVICES
 from k8slite.api.meta import condition_is
 from k8slite.apiserver.core import Core
+from k8slite.apiserver.flow.levels import Level
 from k8slite.apiserver.version import VERSION
 
-__all__ = ["gauges_of"]
+__all__ = ["add_gauges"]
 
-_BUILD_LABELS = {
-    "build_date": "buildDate",
-    "compiler": "compiler",
-    "git_commit": "gitCommit",
-    "git_tree_state": "gitTreeState",
-    "git_version": "gitVersion",
-    "go_version": "goVersion",
-    "major": "major",
-    "minor": "minor",
-    "platform": "platform",
+Values = Mapping[tuple[str, ...], float]
+
+_BUILD = {
+    "build_date": VERSION["buildDate"],
+    "compiler": VERSION["compiler"],
+    "git_commit": VERSION["gitCommit"],
+    "git_tree_state": VERSION["gitTreeState"],
+    "git_version": VERSION["gitVersion"],
+    "go_version": VERSION["goVersion"],
+    "major": VERSION["major"],
+    "minor": VERSION["minor"],
+    "platform": VERSION["platform"],
 }
-_BUILD = ",".join(f'{label}="{VERSION[key]}"' for label, key in _BUILD_LABELS.items())
+_OF_LEVELS: dict[str, Callable[[Level], int]] = {
+    "nominal_limit_seats": lambda level: level.seats or 0,
+    "current_limit_seats": lambda level: level.seats or 0,  # levels do not borrow seats
+    "current_executing_seats": lambda level: level.at_work,
+    "current_inqueue_requests": lambda level: level.waiting,
+    "dispatched_requests_total": lambda level: level.dispatched,
+    "rejected_requests_total": lambda level: level.refused,
+}
 
 
-def gauges_of(core: Core) -> dict[str, float]:
-    """Values by name and labels."""
-    gauges = {"apiserver_store_revision": float(core.mirror.revision)}
-    for cache in core.mirror.caches():
-        resource = f"{cache.plural}.{cache.group}" if cache.group else cache.plural
-        labels = f'group="{cache.group}",resource="{cache.plural}"'
-        gauges[f'apiserver_storage_objects{{resource="{resource}"}}'] = float(len(cache.entries))
-        gauges[f"apiserver_resource_objects{{{labels}}}"] = float(len(cache.entries))
-        if watchers := len(cache.audiences.members()):
-            labels = f'component="apiserver",{labels},verb="WATCH"'
-            gauges[f"apiserver_longrunning_requests{{{labels}}}"] = watchers
-    for level in core.flow.levels():
-        label = f'{{priority_level="{level.name}"}}'
-        gauges[f"apiserver_flowcontrol_current_executing_seats{label}"] = level.at_work
-        gauges[f"apiserver_flowcontrol_current_inqueue_requests{label}"] = level.waiting
-        gauges[f"apiserver_flowcontrol_dispatched_requests_total{label}"] = level.dispatched
-        gauges[f"apiserver_flowcontrol_rejected_requests_total{label}"] = level.refused
-    for entry in core.mirror.cache(API_SERVICES).entries.values():
-        away = not condition_is(entry.parsed(), "Available")
-        gauges[f'aggregator_unavailable_apiservice{{name="{entry.name}"}}'] = away
-    gauges[f"kubernetes_build_info{{{_BUILD}}}"] = 1
-    return gauges
+def add_gauges(core: Core) -> None:
+    """Register them with the server's metrics."""
+    gauge, caches, metrics = core.metrics.registry.gauge, core.mirror.caches, core.metrics
+    gauge("kubernetes_build_info", tuple(_BUILD), lambda: {tuple(_BUILD.values()): 1})
+    gauge("apiserver_store_revision", (), lambda: {(): core.mirror.revision})
+    gauge(
+        "apiserver_storage_objects",
+        ("resource",),
+        lambda: {(f"{c.plural}.{c.group}".removesuffix("."),): len(c.entries) for c in caches()},
+    )
+    gauge(
+        "apiserver_resource_objects",
+        ("group", "resource"),
+        lambda: {(c.group, c.plural): len(c.entries) for c in caches()},
+    )
+    gauge(
+        "apiserver_watch_cache_resource_version",
+        ("group", "resource"),
+        lambda: {(c.group, c.plural): c.revision for c in caches()},
+    )
+    gauge(
+        "apiserver_longrunning_requests",
+        ("component", "group", "resource", "verb"),
+        partial(_watchers, core),
+    )
+    gauge(
+        "apiserver_current_inflight_requests",
+        ("request_kind",),
+        lambda: {(kind,): count for kind, count in metrics.at_work.items()},
+    )
+    gauge(
+        "apiserver_requested_deprecated_apis",
+        ("group", "version", "resource", "subresource", "removed_release"),
+        lambda: {(*api, ""): 1 for api in metrics.deprecated},
+    )
+    gauge("aggregator_unavailable_apiservice", ("name",), partial(_unavailable, core))
+    for name, read in _OF_LEVELS.items():
+        gauge(f"apiserver_flowcontrol_{name}", ("priority_level",), partial(_of_levels, core, read))
+
+
+def _watchers(core: Core) -> Values:
+    return {
+        ("apiserver", cache.group, cache.plural, "WATCH"): count
+        for cache in core.mirror.caches()
+        if (count := len(cache.audiences.members()))
+    }
+
+
+def _unavailable(core: Core) -> Values:
+    entries = core.mirror.cache(API_SERVICES).entries.values()
+    return {(entry.name,): not condition_is(entry.parsed(), "Available") for entry in entries}
+
+
+def _of_levels(core: Core, read: Callable[[Level], int]) -> Values:
+    return {(level.name,): read(level) for level in core.flow.levels()}

@@ -14,7 +14,7 @@ from k8slite.apiserver.core import Core
 from k8slite.apiserver.http.message import Request, Response
 from k8slite.apiserver.routes import PAGE_NOT_FOUND
 
-__all__ = ["HEALTH_PATHS", "probe_store", "serve_health", "serve_indicators"]
+__all__ = ["HEALTH_PATHS", "probe_store", "serve_health"]
 
 log = logging.getLogger(__name__)
 
@@ -110,9 +110,3 @@ def serve_health(core: Core, request: Request) -> Response:
     lines.append(f"{name} check {'passed' if passed else 'failed'}")
     text = "\n".join(lines) + "\n"
     return Response(200 if passed else 500, text.encode(), _TEXT, _HEADERS)
-
-
-def serve_indicators(core: Core, request: Request) -> Response:
-    """Serve /metrics/slis: the last result of each health check, and counters."""
-    text = core.metrics.health_text()
-    return Response(200, text.encode(), b"text/plain; version=0.0.4")

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+import trio
+
 from k8slite.api.meta import Obj, copy
 from k8slite.api.status import conflict
 from k8slite.apiserver.admission.chain import review
@@ -70,7 +72,7 @@ async def commit(
             value = await stored_value(call.core, kind, new)
             written = [Write(key, value, expected), *companions]
             try:
-                revision = await call.core.store.commit(written, await claimed(call))
+                revision = await _store(call, "create" if old is None else "update", written)
             except Changed as changed:
                 current = changed.current[key]
                 if (current.revision if current else 0) != expected:
@@ -83,6 +85,16 @@ async def commit(
                 call.written = Written(new, value, revision)
             return await as_read(call.core, kind, new, value, revision)
     raise conflict(kind, metadata["name"])
+
+
+async def _store(call: Call, operation: str, writes: list[Write]) -> int:
+    """Returns the revision. Raises Changed."""
+    core, kind, begun = call.core, call.kind, trio.current_time()
+    revision = await core.store.commit(writes, await claimed(call))
+    core.metrics.commit_seconds.observe(
+        trio.current_time() - begun, kind.group, operation, kind.plural
+    )
+    return revision
 
 
 async def _companions(call: Call, strategy: Strategy, new: Obj, old: Obj | None) -> Sequence[Write]:
@@ -102,7 +114,7 @@ async def remove(call: Call, strategy: Strategy, obj: Obj, entry: Entry) -> int:
     companions = await strategy.companions(call, None, obj)
     written = [Write(key, None, entry.revision), *companions]
     try:
-        return await call.core.store.commit(written, await claimed(call))
+        return await _store(call, "delete", written)
     except Changed as changed:
         current = changed.current[key]
         if current is not None and current.revision == entry.revision:

@@ -167,7 +167,7 @@ async def delete_object(
         try:
             return await _attempt(call, entry, options, admitted=admitted)
         except Moved as moved:
-            call.core.metrics.conflicts_retried += 1
+            call.core.metrics.conflicts_retried.add()
             item = moved.current
             entry = item and Entry.of(entry.key, item.revision, item.value)
     raise conflict(kind, name)

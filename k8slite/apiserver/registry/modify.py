@@ -89,7 +89,7 @@ async def modify(
         except _Stale:
             entry, fresh = None, False
         except Moved as moved:
-            call.core.metrics.conflicts_retried += 1
+            call.core.metrics.conflicts_retried.add()
             fresh = True
             entry = None
             if moved.current is not None:

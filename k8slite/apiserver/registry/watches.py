@@ -77,7 +77,7 @@ async def watch(call: Call) -> StreamResponse:
         with cache.audiences.joined(interest, subscription):
             await stream.run(interest.select(past), marks_end, trio.current_time() + seconds)
 
-    core.metrics.watches_started += 1
+    core.metrics.watches_started.add()
     return StreamResponse(200, run, _BINARY if form.binary else b"application/json")
 
 

@@ -7,6 +7,7 @@ import logging
 from typing import Any, NamedTuple
 
 import orjson
+import trio
 
 from k8slite.api.cel import CompileError, EvaluationError
 from k8slite.api.kinds import Kind
@@ -77,20 +78,29 @@ async def ask(attributes: Attributes, hook: Obj, kind: Kind, *, mutating: bool) 
         raise bad_request(f'admission webhook "{name}" does not support dry run')
     request["object"] = await attributes.shown_as(kind, attributes.new)
     request["oldObject"] = await attributes.shown_as(kind, attributes.old)
+    metrics, type_ = attributes.call.core.metrics, "admit" if mutating else "validating"
+    labels, begun = (name, attributes.operation, type_), trio.current_time()
     try:
         response = await _exchange(attributes, hook, request, mutating)
     except _CallFailed as error:
-        if hook.get("failurePolicy") == "Ignore":
-            log.warning("webhook=%s failed open: %s", name, error)
-            return Verdict(failed_open=True)
-        raise internal(f'failed calling webhook "{name}": {error}') from None
+        ignored = hook.get("failurePolicy") == "Ignore"
+        code = 200 if ignored else 500
+        metrics.observe_webhook(labels, trio.current_time() - begun, code, failed=True)
+        if not ignored:
+            raise internal(f'failed calling webhook "{name}": {error}') from None
+        log.warning("webhook=%s failed open: %s", name, error)
+        metrics.webhooks_failed_open.add(name, type_)
+        return Verdict(failed_open=True)
+    denial = None if response.get("allowed") else _denial(name, response.get("status") or {})
+    code = 200 if denial is None else denial.code
+    metrics.observe_webhook(labels, trio.current_time() - begun, code, failed=False)
     for warning in response.get("warnings") or ():
         if isinstance(warning, str):
             attributes.call.warn(warning)
     for key, value in (response.get("auditAnnotations") or {}).items():
         attributes.call.annotate(f"{name}/{key}", str(value))
-    if response.get("allowed") is not True:
-        raise _denial(name, response.get("status") or {})
+    if denial is not None:
+        raise denial
     return Verdict(response.get("patch"))
 
 
