@@ -26,6 +26,8 @@ def default_pod(pod: Obj) -> None:
     for field in ("containers", "initContainers"):
         for container in spec.get(field) or ():
             _requests_from_limits(container)
+            if spec.get("hostNetwork"):
+                _default_host_ports(container)
     spec.setdefault("enableServiceLinks", True)
     default_pod_spec(spec)
     if spec.get("resources"):
@@ -45,13 +47,9 @@ def default_pod_spec(spec: Obj) -> None:
     spec.setdefault("terminationGracePeriodSeconds", 30)
     spec.setdefault("schedulerName", "default-scheduler")
     spec.pop("schedulingGroup", None)  # alpha, disabled by default
-    host_network = spec.get("hostNetwork", False)
-    for container in spec.get("containers") or ():
-        default_container(container, host_network)
-    for container in spec.get("initContainers") or ():
-        default_container(container, host_network)
-    for container in spec.get("ephemeralContainers") or ():
-        default_container(container, False)
+    for field in ("containers", "initContainers", "ephemeralContainers"):
+        for container in spec.get(field) or ():
+            default_container(container)
     for volume in spec.get("volumes") or ():
         default_volume(volume)
     account = spec.get("serviceAccountName") or spec.get("serviceAccount")
@@ -63,7 +61,13 @@ def _pull_policy(image: str) -> str:
     return "Always" if image_tag(image) == "latest" else "IfNotPresent"
 
 
-def default_container(container: Obj, host_network: bool) -> None:
+def _default_host_ports(container: Obj) -> None:
+    for port in container.get("ports") or ():
+        if "containerPort" in port:
+            port.setdefault("hostPort", port["containerPort"])
+
+
+def default_container(container: Obj) -> None:
     container.setdefault("resources", {})
     container.setdefault("terminationMessagePath", "/dev/termination-log")
     container.setdefault("terminationMessagePolicy", "File")
@@ -71,8 +75,6 @@ def default_container(container: Obj, host_network: bool) -> None:
         container["imagePullPolicy"] = _pull_policy(container.get("image", ""))
     for port in container.get("ports") or ():
         port.setdefault("protocol", "TCP")
-        if host_network and "containerPort" in port:
-            port.setdefault("hostPort", port["containerPort"])
     for field in ("livenessProbe", "readinessProbe", "startupProbe"):
         if field in container:
             default_probe(container[field])

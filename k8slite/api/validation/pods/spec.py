@@ -230,15 +230,15 @@ def _policies(spec: Obj, path: str, errors: Errors) -> None:
 
 
 def _host_ports(spec: Obj, containers: list[Obj], path: str, errors: Errors) -> None:
-    """With hostNetwork, hostPort must equal containerPort."""
+    """With hostNetwork, hostPort must equal containerPort. Only templates can lack it."""
     if not spec.get("hostNetwork"):
         return
     for i, container in enumerate(containers):
         for j, port in enumerate(container.get("ports") or ()):
-            if port.get("hostPort", 0) != port.get("containerPort", 0):
-                detail = "must match `hostPort` when `hostNetwork` is true"
-                at = f"{path}.containers[{i}].ports[{j}].containerPort"
-                errors.append(invalid_value(at, port.get("containerPort", 0), detail))
+            if port.get("hostPort", 0) not in (0, port.get("containerPort")):
+                detail = "must match `containerPort` when `hostNetwork` is true"
+                at = f"{path}.containers[{i}].ports[{j}].hostPort"
+                errors.append(invalid_value(at, port["hostPort"], detail))
 
 
 def _scheduling(spec: Obj, path: str, errors: Errors) -> None:
