@@ -53,10 +53,8 @@ async def commit(
     if is_dry_run(call):
         await _companions(call, strategy, new, before)
         await charges(call, new, before)
-        if old is None:
-            if await call.core.store.get(key) is not None:
-                raise Moved(None)
-            metadata.pop("resourceVersion", None)
+        if old is None and await call.core.store.get(key) is not None:
+            raise Moved(None)
         return new
     pristine = copy(new) if strategy.has_companions else new
     expected = 0 if old is None else old.revision

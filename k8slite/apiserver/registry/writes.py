@@ -24,6 +24,7 @@ from k8slite.apiserver.call import Call
 from k8slite.apiserver.forms import negotiate
 from k8slite.apiserver.http.message import Response
 from k8slite.apiserver.objects import body_of, object_bytes
+from k8slite.apiserver.options import is_dry_run
 from k8slite.apiserver.registry.commits import ATTEMPTS_MAX, Moved, commit
 from k8slite.apiserver.registry.escalation import refuse_escalation
 from k8slite.apiserver.registry.identity import clear_system_fields, fill_created, new_name
@@ -118,8 +119,6 @@ async def create_object(call: Call, obj: Obj, *, applied: bool = False) -> Obj:
     kind, core = call.kind, call.core
     metadata = obj["metadata"]
     call.check_namespace(metadata)
-    if metadata.get("resourceVersion"):
-        raise plain_internal("resourceVersion should not be set on objects to be created")
     strategy = strategy_of(kind)
     clear_system_fields(kind, obj, call.namespace)
     strategy.defaults(call, obj)
@@ -138,6 +137,9 @@ async def create_object(call: Call, obj: Obj, *, applied: bool = False) -> Obj:
         call.warn(warning)
     if not strategy.has_companions:  # else `commit` does it
         await review(call, obj, None)
+    version = metadata.pop("resourceVersion", "")
+    if version.isdecimal() and version.strip("0") and not is_dry_run(call):  # kubeadm sends "0"
+        raise plain_internal("resourceVersion should not be set on objects to be created")
     settle(kind, obj)
     for attempt in range(NAME_ATTEMPTS_MAX if generated else 1):
         if attempt:
