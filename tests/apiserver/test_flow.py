@@ -40,7 +40,7 @@ METRICS = RequestInfo("/metrics", "get")
         (NOBODY, HEALTH, "exempt", ("probes", "")),
         (NOBODY, METRICS, "global-default", ("global-default", "system:anonymous")),
         (MANAGER, LEASES, "leader-election", ("system-leader-election", MANAGER.name)),
-        (OPERATOR, LEASES, "leader-election", ("workload-leader-election", OPERATOR.name)),
+        (OPERATOR, LEASES, "leader-election", ("system-leader-election", OPERATOR.name)),
         (NODE, LEASES, "node-high", ("system-node-high", NODE.name)),
         (NODE, NODE_STATUS, "node-high", ("system-node-high", NODE.name)),
         (NODE, PODS, "system", ("system-nodes", NODE.name)),

@@ -99,25 +99,14 @@ def _schemas() -> Iterator[tuple[str, str, int, str, list[Any]]]:
     leases = _on("coordination.k8s.io", ["leases"], _WRITES_LEASES, cluster=False)
     node_leases = _on("coordination.k8s.io", ["leases"], ["*"], cluster=False)
     nodes = _on("", ["nodes", "nodes/status"], ["*"])
-    endpoints = _on("", ["endpoints"], ["get", "create", "update"], cluster=False)
-    slices = _on("discovery.k8s.io", ["endpointslices"], ["get", "create", "update"], cluster=False)
     manager, scheduler = "system:kube-controller-manager", "system:kube-scheduler"
-    endpoint_writers = _accounts("endpoint-controller", "endpointslicemirroring-controller")
     yield "exempt", "exempt", 1, "", _all(_group("system:masters"))
     yield (
         "probes", "exempt", 2, "", [{"subjects": _EVERYBODY, "nonResourceRules": [probes]}],
     )  # fmt: skip
     yield (
         "system-leader-election", "leader-election", 100, "ByUser",
-        _some(_users(manager, scheduler), leases),
-    )  # fmt: skip
-    yield (
-        "endpoint-controller", "workload-high", 150, "ByUser",
-        _some([*_users(manager), *endpoint_writers], endpoints, slices),
-    )  # fmt: skip
-    yield (
-        "workload-leader-election", "leader-election", 200, "ByUser",
-        _some(_accounts("*"), leases),
+        _some([*_users(manager, scheduler), *_accounts("*")], leases),
     )  # fmt: skip
     yield (
         "system-node-high", "node-high", 400, "ByUser",
