@@ -78,7 +78,7 @@ class Context:
         return ClientConfig(
             endpoints=tuple(endpoints[turn:] + endpoints[:turn]),
             tls=self.tls("ca", file).client,
-            user_agent=f"k8slite-{self.component.role}/{self.component.name}",
+            user_agent=f"{self.component.program}/{self.component.name}",
             connections_max=CONNECTIONS,
             patience_seconds=self.timings.request_patience,
             silence_seconds=self.timings.watch_silence,

@@ -199,7 +199,7 @@ async def open_controller_manager(context: Context) -> AsyncIterator[Running]:
         metrics=METRICS,
         controllers=tuple(filter(None, context.spec.controllers.split(","))),
     )
-    agent = f"k8slite-cloud-controller-manager/{context.component.name}"
+    agent = f"cloud-controller-manager/{context.component.name}"
     cloud = CloudConfig(
         client=attrs.evolve(config.client, user_agent=agent),  # it has its own Lease
         identity=context.component.name,

@@ -268,6 +268,11 @@ class Component:
         return f"{self.role}-{self.number}"
 
     @property
+    def program(self) -> str:
+        """Its name in Kubernetes, by which tools recognise its entries in managedFields."""
+        return "kubelet" if self.role in ("kubelet", "fleet") else f"kube-{self.role}"
+
+    @property
     def node(self) -> str:
         return f"node-{self.number}" if self.role in ("kubelet", "proxy") else ""
 

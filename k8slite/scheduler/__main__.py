@@ -61,7 +61,7 @@ def read_kubeconfig(path: str) -> ClientConfig:
     tls = _tls(cluster, user) if server.scheme == "https" else None
     address = Address(server.hostname or "", server.port or 443)
     return ClientConfig(
-        endpoints=(address,), tls=tls, token=user.get("token"), user_agent="k8slite-scheduler"
+        endpoints=(address,), tls=tls, token=user.get("token"), user_agent="kube-scheduler"
     )
 
 

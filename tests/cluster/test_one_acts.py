@@ -67,7 +67,7 @@ def audited(made: Cluster) -> Acts:
                 acts.leases[name].append((revision, obj["spec"].get("holderIdentity") or ""))
             continue
         agent, _, author = event.get("userAgent", "").partition("/")
-        if agent.removeprefix("k8slite-") not in ROLES:
+        if agent.removeprefix("kube-") not in ROLES:
             continue  # cloud controllers run in the same processes, but have their own Lease
         acts.acts.append(Act(revision, author, f"{event['verb']} {what}"))
     return acts
