@@ -284,7 +284,7 @@ class _Term:
         """No node fits: let the PostFilter plugins try to make room."""
         reasons: list[str] = []
         node: str | None = None
-        for plugin in attempt.profile.post_filters:
+        for plugin in attempt.profile.post_filters if self._snapshot.nodes else ():
             answer = plugin.post_filter(attempt.info, decision)
             result = await answer if inspect.isawaitable(answer) else answer
             if result.made_room:

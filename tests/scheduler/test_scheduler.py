@@ -75,6 +75,14 @@ async def test_a_pod_without_a_place_says_why_and_gets_the_first_one(
         assert where(api) == {"n/p": "b"}
 
 
+async def test_without_nodes_no_room_is_looked_for(autojump_clock: trio.testing.MockClock) -> None:
+    async with open_world() as api:
+        api.add(PODS, pod("p", "1"))
+        await trio.sleep(1)
+        [event] = api.all(EVENTS)
+        assert event["message"] == "no nodes available to schedule pods"
+
+
 def test_what_a_refusal_says() -> None:
     new = pod("p")
     new["metadata"]["generation"] = 3
