@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import trio
 
+from k8slite.api.apply import track_update
 from k8slite.api.custom.kinds import Names, accept_names, custom_kinds
 from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS, KIND, KINDS
 from k8slite.api.meta import Obj, condition_is, copy, format_time, set_condition
@@ -71,6 +72,7 @@ async def _round(core: Core, settled: _Settled) -> bool:
                 if not new["metadata"].get("deletionTimestamp"):
                     settled[entry.name] = state
                 continue
+            _own_status(core, old, new)
             key = storage_key(CUSTOM_RESOURCE_DEFINITIONS, "", entry.name)
             gone = new["metadata"].get("deletionTimestamp") and not new["metadata"].get(
                 "finalizers"
@@ -84,6 +86,12 @@ async def _round(core: Core, settled: _Settled) -> bool:
             log.warning("definition not updated, retrying name=%s: %s", entry.name, error)
             done = False
     return done
+
+
+def _own_status(core: Core, old: Obj, new: Obj) -> None:
+    if old["metadata"].get("managedFields"):
+        kind, now = CUSTOM_RESOURCE_DEFINITIONS, format_time(core.now())
+        track_update(kind, old, new, "kube-apiserver", now, subresource="status")
 
 
 def _accepted_names(entries: Sequence[Entry]) -> dict[str, dict[str, Obj]]:

@@ -1,7 +1,7 @@
 """Checks an applied configuration against its schema, like structured-merge-diff before merging.
 
 An apply cannot own fields that do not exist. So unknown fields are errors, whatever
-`fieldValidation` says.
+`fieldValidation` says. The first one ends the check of its map.
 """
 
 from __future__ import annotations
@@ -88,8 +88,8 @@ def _struct(type_: Type, value: Any, path: str, found: Problems) -> None:
         field = type_.fields.get(name)
         if field is None:
             found.append(f"{path}.{name}: {_NOT_DECLARED}")
-        else:
-            _field(field, field.shape, inner, f"{path}.{name}", found)
+            return
+        _field(field, field.shape, inner, f"{path}.{name}", found)
 
 
 _SCALARS = {
@@ -173,3 +173,4 @@ def _structural(schema: Obj, value: Any, path: str, found: Problems) -> None:
                 _structural(extra, inner, at, found)
             elif not free and not schema.get("x-kubernetes-embedded-resource"):
                 found.append(f"{at}: {_NOT_DECLARED}")
+                return
