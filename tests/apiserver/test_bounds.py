@@ -23,7 +23,7 @@ from k8slite.apiserver.http.message import Request, Response
 from k8slite.apiserver.registry import strategy
 from k8slite.apiserver.watchdog import Usage, watchdog
 from k8slite.apiserver.watching import cache
-from tests.apiserver.support import config_map, open_session, open_test_apiserver
+from tests.apiserver.support import Session, config_map, open_session, open_test_apiserver
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 LONG = "a" * 1_000_000
@@ -126,3 +126,10 @@ async def test_an_unread_response_makes_room(small: Server, autojump_clock: Mock
 async def test_too_many_headers(small: Server, autojump_clock: MockClock) -> None:
     stream = await small.send("GET / HTTP/1.1\r\n" + "".join(f"{n}: a\r\n" for n in range(300)))
     assert await stream.receive_some(12) == b"HTTP/1.1 431"
+
+
+async def test_a_client_that_sends_before_it_reads_learns_that_its_body_is_too_large(
+    session: Session,
+) -> None:
+    status, answer = await session.call("POST", "/api/v1/namespaces", b"x" * 20_000_000)
+    assert (status, answer["reason"]) == (413, "RequestEntityTooLarge")

@@ -139,7 +139,9 @@ async def test_continue_is_said_before_the_body_comes() -> None:
         (b"GET / HTTP/1.1\r\nHost: x\r\nA: " + b"x" * 300_000 + b"\r\n\r\n", 431),
     ],
 )
-async def test_what_cannot_be_served_is_refused_and_closed(sent: bytes, status: int) -> None:
+async def test_what_cannot_be_served_is_refused_and_closed(
+    sent: bytes, status: int, autojump_clock: trio.testing.MockClock
+) -> None:
     async with open_connection() as stream, trio.open_nursery() as nursery:
         nursery.start_soon(stream.send_all, sent)
         received = b""

@@ -49,6 +49,7 @@ GZIP_BYTES_MIN = 128 * 1024  # the size from which kube-apiserver compresses
 GZIP_STEP_BYTES = 256 * 1024  # compress this much, then let other tasks run
 PIECE_BYTES = 256 * 1024  # of a large response
 STALLED_SECONDS = 2.0  # if a piece takes longer while memory is short, the connection is closed
+LINGER_SECONDS = 2.0  # how long the rest of a body that is too large is read and dropped
 PENDING_BYTES_MAX = 64 * 1024  # of pipelined data; then the socket is not read until it is handled
 
 BROKEN = (trio.BrokenResourceError, trio.ClosedResourceError, ssl.SSLError, OSError)
@@ -170,6 +171,9 @@ class _Connection:
         self._paused = False
         self._ended = False
         self._problem: BadRequest | None = None
+        self._lingers = False
+        """Whether data is dropped. Many clients read only when they have sent their whole request:
+        closing before that would reset the connection, and they would never see the refusal."""
         self._waiting = False
         self._ahead = 0
         """Bytes that have arrived since the task last waited for a request."""
@@ -204,11 +208,14 @@ class _Connection:
         with suppress(*BROKEN):
             while await self._crowd.poller.feed(self._stream, self._take):
                 await self._resume_reading.wait()
+        self._lingers = False
         self._end()
 
     def _take(self, data: bytes | bytearray) -> bool:
         """Parse received data. Returns whether to read on."""
         parser = self._parser
+        if self._lingers:
+            return True
         self._held += len(data)
         if self._held > SMALL_BYTES_MAX:
             self._crowd.uploads.hold(self._refuse_upload, self._held)
@@ -221,8 +228,9 @@ class _Connection:
         except BadRequest as error:
             self._problem = error
             parser.ready.clear()
+            self._lingers = error.status == 413
             self._end()
-            return False
+            return self._lingers
         self._news.set()
         self._paused = parser.upgraded is not None or self._ahead > PENDING_BYTES_MAX
         return not self._paused
@@ -367,6 +375,9 @@ class _Connection:
         body = answer.body + answer.tail
         data = head(answer.status, answer.content_type, (), len(body), close=True)
         await _send_all(self._stream, data + body)
+        with trio.move_on_after(LINGER_SECONDS):
+            while self._lingers:
+                await self._news.wait()
 
     async def _stream_answer(self, answer: StreamResponse, close: bool) -> None:
         begun = False
