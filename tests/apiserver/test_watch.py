@@ -112,6 +112,17 @@ async def test_timeouts_end_a_watch_cleanly(server: Apiserver) -> None:
         assert watch.ended
 
 
+async def test_a_bookmark_comes_before_the_timeout(server: Apiserver, session: Session) -> None:
+    path = f"{MAPS}?watch=1&timeoutSeconds=3&allowWatchBookmarks=true"
+    async with open_watch(server, path) as watch:
+        _, other = await session.call("POST", "/api/v1/namespaces", {"metadata": {"name": "a"}})
+        mark = await watch.next()
+        assert mark["type"] == "BOOKMARK"
+        assert mark["object"]["metadata"] == {
+            "resourceVersion": other["metadata"]["resourceVersion"]
+        }
+
+
 async def test_history_that_is_gone_is_told(session: Session) -> None:
     async with open_test_apiserver(watch_history_events=3) as server:
         async with open_session(server) as mine:

@@ -269,3 +269,12 @@ async def test_changes_of_others_cost_a_watch_nothing(
         stage.join(Subscription(1), wanting(labels=f"app=db,instance={n}"))
     stage.write("0/0", pod("0", app="db", instance="0"))
     assert [len(each.members) for each in offered] == [2, 2, 2, 2]
+
+
+async def test_a_wait_that_was_interrupted_does_not_forget_half_an_event(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    subscription = Subscription(10)
+    subscription.hand_over(b"rest")
+    with trio.fail_after(1):
+        assert await subscription.take() == []

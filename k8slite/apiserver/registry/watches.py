@@ -7,6 +7,7 @@ is closed, and its client lists again.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from math import inf
 
 import orjson
 import trio
@@ -22,7 +23,7 @@ from k8slite.apiserver.forms import Form, message, negotiate
 from k8slite.apiserver.http.message import StreamResponse, Writer, chunk
 from k8slite.apiserver.options import ListOptions, list_options
 from k8slite.apiserver.versions.custom import prepare, with_current_schema
-from k8slite.apiserver.watching.audiences import pieces
+from k8slite.apiserver.watching.audiences import Audience, pieces
 from k8slite.apiserver.watching.cache import Entry, KindCache
 from k8slite.apiserver.watching.events import ADDED, DELETED, Event, Filter, Interest, Pair
 from k8slite.apiserver.watching.subscription import Connection, Subscription
@@ -30,6 +31,8 @@ from k8slite.apiserver.watching.subscription import Connection, Subscription
 __all__ = ["watch"]
 
 _INITIAL_EVENTS_END = "k8s.io/initial-events-end"
+LAST_BOOKMARK_SECONDS = 2
+"""So long before its timeout a watch gets a bookmark, from which the client's next one begins."""
 
 
 async def watch(call: Call) -> StreamResponse:
@@ -74,8 +77,8 @@ async def watch(call: Call) -> StreamResponse:
         stream = _Stream(core, form, call.kind, writer, subscription, late_selection)
         interest = Interest(scope, selection, stream.look)
         marks_end = mirror.revision if options.send_initial_events and options.bookmarks else 0
-        with cache.audiences.joined(interest, subscription):
-            await stream.run(interest.select(past), marks_end, trio.current_time() + seconds)
+        with cache.audiences.joined(interest, subscription) as audience:
+            await stream.run(audience, interest.select(past), marks_end, seconds)
 
     core.metrics.watches_started.add()
     return StreamResponse(200, run, _BINARY if form.binary else b"application/json")
@@ -144,30 +147,43 @@ class _Stream:
         """Watches with equal values share encoded events."""
         self._sending = False
 
-    async def run(self, initial: list[Pair], marks_end: int, deadline: float) -> None:
-        """Send until the deadline (trio's clock) or until the subscription is closed.
+    async def run(
+        self, audience: Audience, initial: list[Pair], marks_end: int, seconds: float
+    ) -> None:
+        """Send for so many seconds, or until the subscription is closed.
 
         Raises BrokenResourceError if that happens in the middle of a write.
         """
+        deadline = trio.current_time() + seconds
+        bookmark_at = deadline - LAST_BOOKMARK_SECONDS if seconds > LAST_BOOKMARK_SECONDS else inf
         try:
             with trio.move_on_at(deadline):
-                await self._run(initial, marks_end)
+                await self._begin(initial, marks_end)
+                await self._follow(until=bookmark_at)
+                audience.offer_bookmark(self._core.mirror.revision, (self._subscription,))
+                await self._follow(until=inf)
         except ApiError as error:  # a conversion webhook failed
             await self._writer.send(_frame(self._form, "ERROR", orjson.dumps(error.to_status())))
         if self._sending or self._subscription.unsent is not None:
             raise trio.BrokenResourceError("the watch timed out in the middle of a write")
 
-    async def _run(self, initial: list[Pair], marks_end: int) -> None:
-        subscription = self._subscription
+    async def _begin(self, initial: list[Pair], marks_end: int) -> None:
         await self._send_events(initial)
         initial.clear()  # or these objects would stay in memory as long as the watch
         if marks_end:
             await self._send(self._bookmark(marks_end, initial=True))
+
+    async def _follow(self, until: float) -> None:
+        """Send new events until this time, which interrupts no write."""
+        subscription = self._subscription
         connection = Connection(self._encode_all, self._writer.send_now)
         while not subscription.closed:
             # A table's first event has the columns, and a conversion may have to wait.
             shares_bytes = not (self._first or self._kind.stored_as)
-            events = await subscription.take(connection if shares_bytes else None)
+            with trio.move_on_at(until) as waiting:
+                events = await subscription.take(connection if shares_bytes else None)
+            if waiting.cancelled_caught:
+                return
             if subscription.unsent is not None:
                 rest, subscription.unsent = subscription.unsent, None
                 await self._send_rest(rest)

@@ -8,7 +8,7 @@ the others. The Waker decides when they are served. Nothing here waits for a cli
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from math import inf
 
@@ -71,9 +71,9 @@ class Audience:
             self._count += 1
             self._waker.add(self)
 
-    def offer_bookmark(self, revision: int) -> None:
-        """Offer it to the present members after their events. Later ones may have seen more."""
-        self._bookmarks = dict.fromkeys(self.members, revision)
+    def offer_bookmark(self, revision: int, members: Iterable[Subscription]) -> None:
+        """Offer it to these members after their events. Later members may have seen more."""
+        self._bookmarks |= dict.fromkeys(members, revision)
         self._waker.add(self)
 
     def tell(self) -> Iterator[None]:
@@ -135,12 +135,12 @@ class Audiences:
         return [member for audience in self._all.values() for member in audience.members]
 
     @contextmanager
-    def joined(self, interest: Interest, member: Subscription) -> Iterator[None]:
+    def joined(self, interest: Interest, member: Subscription) -> Iterator[Audience]:
         """Within the context, the subscription gets all new events of this interest."""
         audience = self._all.get(interest) or self._add(interest)
         audience.join(member)
         try:
-            yield
+            yield audience
         finally:
             audience.leave(member)
             if not audience.members:
@@ -189,7 +189,7 @@ class Audiences:
     def bookmark(self, revision: int) -> None:
         """Send a bookmark to all watchers that want them."""
         for audience in self._all.values():
-            audience.offer_bookmark(revision)
+            audience.offer_bookmark(revision, audience.members)
 
     def close(self) -> None:
         """End all present watches."""

@@ -91,7 +91,7 @@ class Subscription:
 
         Also returns, perhaps without events, if closed, for `unsent` bytes, or for a bookmark.
         """
-        if self._queue or self.closed or self._bookmark_due:
+        if self._queue or self.closed or self._bookmark_due or self.unsent is not None:
             await trio.lowlevel.checkpoint()
         else:
             self._news.clear()
