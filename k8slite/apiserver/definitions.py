@@ -20,10 +20,11 @@ from k8slite.api.validation.definitions.spec import approval
 from k8slite.api.validation.extensions import bundle_problem
 from k8slite.apiserver.call import internal_call
 from k8slite.apiserver.core import Core
-from k8slite.apiserver.objects import encode, resource_prefix, storage_key
+from k8slite.apiserver.objects import resource_prefix
 from k8slite.apiserver.registry.custom import CLEANUP
 from k8slite.apiserver.registry.deletes import DeleteOptions, delete_object
-from k8slite.apiserver.rounds import run_rounds
+from k8slite.apiserver.registry.ownership import track_own_status
+from k8slite.apiserver.rounds import rewrite, run_rounds
 from k8slite.apiserver.store.base import Changed, Write
 from k8slite.apiserver.watching.cache import Entry
 from raftkv.errors import KvError
@@ -71,15 +72,12 @@ async def _round(core: Core, settled: _Settled) -> bool:
                 if not new["metadata"].get("deletionTimestamp"):
                     settled[entry.name] = state
                 continue
-            key = storage_key(CUSTOM_RESOURCE_DEFINITIONS, "", entry.name)
-            gone = new["metadata"].get("deletionTimestamp") and not new["metadata"].get(
-                "finalizers"
-            )
-            value = None if gone else encode(new)
-            with trio.fail_after(core.config.store_seconds):
-                await core.store.commit([Write(key, value, entry.revision)])
+            track_own_status(core, CUSTOM_RESOURCE_DEFINITIONS, old, new)
+            metadata = new["metadata"]
+            gone = metadata.get("deletionTimestamp") and not metadata.get("finalizers")
+            done &= await rewrite(core, CUSTOM_RESOURCE_DEFINITIONS, entry, None if gone else new)
         except Changed:
-            log.debug("definition changed meanwhile name=%s", entry.name)
+            log.debug("an object changed meanwhile definition=%s", entry.name)
         except (KvError, ApiError, trio.TooSlowError) as error:
             log.warning("definition not updated, retrying name=%s: %s", entry.name, error)
             done = False

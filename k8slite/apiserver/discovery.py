@@ -16,6 +16,7 @@ from k8slite.api.openapi import v2_protobuf
 from k8slite.api.openapi import v3 as openapi
 from k8slite.api.openapi.v2 import swagger
 from k8slite.api.status import not_acceptable
+from k8slite.apiserver.accept import clauses
 from k8slite.apiserver.core import Core
 from k8slite.apiserver.http.caching import tagged
 from k8slite.apiserver.http.message import Request, Response, encoded, json_response
@@ -23,6 +24,7 @@ from k8slite.apiserver.http.message import Request, Response, encoded, json_resp
 __all__ = ["serve_api", "serve_apis", "serve_openapi", "serve_swagger"]
 
 YEAR_SECONDS = 365 * 86400
+_VARY = ((b"Vary", b"Accept"),)
 
 
 def _remember(core: Core, key: tuple[str, ...], make: Callable[[], Obj | None]) -> Response | None:
@@ -39,27 +41,24 @@ def _remember(core: Core, key: tuple[str, ...], make: Callable[[], Obj | None]) 
 
 def _aggregated(core: Core, request: Request, *, of_core: bool) -> Response | None:
     """The aggregated discovery document, if the client prefers it."""
-    for clause in request.header(b"accept").split(","):
-        compact = clause.replace(" ", "")
-        for version, media in (
-            ("v2", discovery.AGGREGATED_V2),
-            ("v2beta1", discovery.AGGREGATED_V2BETA1),
-        ):
-            if compact == media:
-                make = partial(
-                    discovery.aggregated,
-                    core.kinds.all(),
-                    core=of_core,
-                    version=version,
-                    remotes=core.remotes.served(),
-                )
-                answer = _remember(core, ("aggregated", version, str(of_core)), make)
-                assert answer is not None
-                answer.content_type = media.encode()
-                answer.headers = ((b"Vary", b"Accept"), (b"Cache-Control", b"public"))
-                return tagged(request, answer, openapi.digest(answer.body))
-        if compact in ("application/json", "*/*"):
+    for media, params in clauses(request.header(b"accept")):
+        if "as" not in params:
             return None
+        version = params.get("v", "")
+        asked = f"{media};g={params.get('g')};v={version};as={params['as']}"
+        if asked in (discovery.AGGREGATED_V2, discovery.AGGREGATED_V2BETA1):
+            make = partial(
+                discovery.aggregated,
+                core.kinds.all(),
+                core=of_core,
+                version=version,
+                remotes=core.remotes.served(),
+            )
+            answer = _remember(core, ("aggregated", version, str(of_core)), make)
+            assert answer is not None
+            answer.content_type = asked.encode()
+            answer.headers = (*_VARY, (b"Cache-Control", b"public"))
+            return tagged(request, answer, openapi.digest(answer.body))
     return None
 
 
@@ -118,7 +117,7 @@ def serve_openapi(core: Core, request: Request) -> Response | None:
     if document is None or path != openapi.group_path(group, version):
         return None
     digest = openapi.digest(document)
-    answer = Response(200, document, headers=((b"Vary", b"Accept"),))
+    answer = Response(200, document, headers=_VARY)
     asked = request.param("hash")
     if asked and asked != digest:
         where = f"/openapi/v3/{path}?hash={digest}".encode()
@@ -148,10 +147,10 @@ def serve_swagger(core: Core, request: Request) -> Response:
         media = clause.partition(";")[0].strip()
         if media in ("application/json", "application/*", "*/*"):
             body = _swagger(core, "json", swagger)
-            return tagged(request, Response(200, body), openapi.digest(body))
+            return tagged(request, Response(200, body, headers=_VARY), openapi.digest(body))
         if media in v2_protobuf.ASKED_FOR:
             body = _swagger(core, "protobuf", v2_protobuf.encode)
-            answer = Response(200, body, v2_protobuf.MEDIA_TYPE.encode())
+            answer = Response(200, body, v2_protobuf.MEDIA_TYPE.encode(), _VARY)
             return tagged(request, answer, openapi.digest(body))
     raise not_acceptable(["application/json", v2_protobuf.MEDIA_TYPE])
 

@@ -29,6 +29,7 @@ from k8slite.apiserver.accept import (
 )
 from k8slite.apiserver.call import Call
 from k8slite.apiserver.http.message import Request, Response, encoded
+from k8slite.apiserver.kind_table import is_custom
 from k8slite.apiserver.objects import decode_body, list_bytes, list_metadata, object_bytes
 from k8slite.apiserver.options import asks_for_watch_list
 from k8slite.apiserver.versions.conversion import from_stored, is_stored_version
@@ -98,6 +99,8 @@ class Form:
     ) -> bytes:
         """Encode a list of objects as of `revision`."""
         metadata = list_metadata(revision, continue_, remaining)
+        if self.style == "json" and is_custom(kind):
+            metadata.setdefault("continue", "")  # clients that page by hand rely on it
         if self.style == "json" and is_stored_version(kind):
             return list_bytes(kind, metadata, [entry.body for entry in entries])
         if self.style == "table":

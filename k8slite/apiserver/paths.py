@@ -18,7 +18,7 @@ from k8slite.apiserver.observability.health import (
 )
 from k8slite.apiserver.observability.zpages import serve_flagz, serve_statusz
 from k8slite.apiserver.requestinfo import RequestInfo
-from k8slite.apiserver.routes import PAGE_NOT_FOUND
+from k8slite.apiserver.routes import no_page, unknown_path
 from k8slite.apiserver.version import VERSION
 from k8slite.client.metrics import TEXT_TYPE
 from k8slite.client.process_metrics import process_text
@@ -26,6 +26,7 @@ from k8slite.client.process_metrics import process_text
 __all__ = ["serve_path"]
 
 _TEXT = b"text/plain; charset=utf-8"
+_CACHED = ((b"Cache-Control", b"public, max-age=3600"),)
 
 
 async def serve_path(core: Core, request: Request, info: RequestInfo) -> Response:
@@ -40,7 +41,7 @@ async def serve_path(core: Core, request: Request, info: RequestInfo) -> Respons
                 found = handler
                 break
     if found is None:
-        raise ApiError(404, PAGE_NOT_FOUND, "404 page not found")
+        raise no_page()
     if request.method not in ("GET", "HEAD"):
         raise method_not_supported()
     return found(core, request)
@@ -85,30 +86,32 @@ def _openid(core: Core, request: Request) -> Response:
                 "id_token_signing_alg_values_supported": ["RS256", "ES256"],
             }
         ),
+        headers=_CACHED,
     )
 
 
 def _api(core: Core, request: Request) -> Response:
-    return _or_not_found(serve_api(core, request))
+    return _found(serve_api(core, request), unknown_path(""))
 
 
 def _apis(core: Core, request: Request) -> Response:
-    return _or_not_found(serve_apis(core, request))
+    group = request.path.removeprefix("/apis/").partition("/")[0]
+    return _found(serve_apis(core, request), unknown_path(group))
 
 
 def _openapi(core: Core, request: Request) -> Response:
-    return _or_not_found(serve_openapi(core, request))
+    return _found(serve_openapi(core, request), no_page())
 
 
-def _or_not_found(answer: Response | None) -> Response:
+def _found(answer: Response | None, otherwise: ApiError) -> Response:
     if answer is None:
-        raise ApiError(404, PAGE_NOT_FOUND, "404 page not found")
+        raise otherwise
     return answer
 
 
 def _key_set(core: Core, request: Request) -> Response:
     body = orjson.dumps(core.authenticator.key_set())
-    return Response(200, body, b"application/jwk-set+json")
+    return Response(200, body, b"application/jwk-set+json", _CACHED)
 
 
 PATHS: dict[str, Callable[[Core, Request], Response]] = {

@@ -39,7 +39,7 @@ from k8slite.apiserver.options import check_write_options
 from k8slite.apiserver.paths import serve_path
 from k8slite.apiserver.registry.identity import new_uid
 from k8slite.apiserver.requestinfo import RequestInfo, request_info
-from k8slite.apiserver.routes import PAGE_NOT_FOUND, Handler, route, unknown_resource
+from k8slite.apiserver.routes import PAGE_NOT_FOUND, Handler, route, unknown_path
 from k8slite.streaming.upgrade import is_upgrade
 from k8slite.unforeseen import SURVIVED
 
@@ -167,7 +167,7 @@ class Pipeline:
         await self._has_caught_up()
         kind = self._core.kinds.find(info.group, info.version, info.resource)
         if kind is None:
-            raise unknown_resource(self._core.kinds, info)
+            raise unknown_path(info.group)
         return kind
 
     async def _pass_on(
@@ -256,7 +256,8 @@ def _too_late() -> ApiError:
 
 def _refusal(error: ApiError) -> Response:
     if error.reason == PAGE_NOT_FOUND:
-        return Response(404, b"404 page not found\n", b"text/plain; charset=utf-8")
+        plain = b"text/plain; charset=utf-8", ((b"X-Content-Type-Options", b"nosniff"),)
+        return Response(404, b"404 page not found\n", *plain)
     headers: tuple[tuple[bytes, bytes], ...] = ()
     if error.retry_after:
         headers = ((b"Retry-After", str(error.retry_after).encode()),)

@@ -6,6 +6,7 @@ Pure. The rules are those of Kubernetes' RequestInfoFactory: paths below /api/VE
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 
 from attrs import define
@@ -32,6 +33,8 @@ _VERBS = {
     "DELETE": "delete",
 }
 _NAMESPACE_SUBRESOURCES = frozenset(("status", "finalize"))
+_NO_NAMESPACE = re.compile(r"^(/api/[^/]+|/apis/[^/]+/[^/]+)/namespaces//")
+"""Generated clients that are given the namespace "" ask for all namespaces in this way."""
 
 
 @define
@@ -66,7 +69,7 @@ def request_info(request: Request) -> RequestInfo:
     """Never fails: a path that cannot be parsed is a non-resource request."""
     parts = request.path.strip("/").split("/")
     if "" in parts:
-        parts = [part for part in parts if part]
+        parts = [part for part in _NO_NAMESPACE.sub(r"\1/", request.path).split("/") if part]
     if len(parts) >= 3 and parts[0] == "api":
         group, version, rest = "", parts[1], parts[2:]
     elif len(parts) >= 4 and parts[0] == "apis":

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from k8slite.api.kinds import Kind
+from k8slite.api.kinds import KINDS, Kind
 from k8slite.api.resource_metrics import RESOURCE_METRICS
 from k8slite.api.status import (
     ApiError,
     bad_request,
     method_not_supported,
+    not_found,
     resource_not_found,
 )
 from k8slite.apiserver.call import Call
 from k8slite.apiserver.http.message import Response, StreamResponse, UpgradeResponse
-from k8slite.apiserver.kind_table import KindTable, is_custom
+from k8slite.apiserver.kind_table import is_custom
 from k8slite.apiserver.registry import (
     component_statuses,
     deletes,
@@ -28,7 +29,7 @@ from k8slite.apiserver.registry.reviews import REVIEWS
 from k8slite.apiserver.registry.subresources import SCALE, SUBRESOURCES
 from k8slite.apiserver.requestinfo import RequestInfo
 
-__all__ = ["Handler", "route", "unknown_resource"]
+__all__ = ["PAGE_NOT_FOUND", "Handler", "no_page", "route", "unknown_path"]
 
 Handler = Callable[[Call], Awaitable[Response | StreamResponse | UpgradeResponse]]
 
@@ -56,11 +57,12 @@ COMPUTED: dict[str, dict[str, Handler]] = {
 COMPUTED["componentstatuses"] = {"get": component_statuses.get, "list": component_statuses.list_}
 """Resources that are computed for each request."""
 PAGE_NOT_FOUND = "PageNotFound"
+_BUILT_IN_GROUPS = frozenset(kind.group for kind in (*KINDS, *RESOURCE_METRICS))
 
 
-def unknown_resource(kinds: KindTable, info: RequestInfo) -> ApiError:
-    """The 404 for a resource that is not served."""
-    return resource_not_found() if kinds.serves(info.group, info.version) else _no_page()
+def unknown_path(group: str) -> ApiError:
+    """The 404 for a version or resource that is not served: a Status only in built-in groups."""
+    return resource_not_found() if group in _BUILT_IN_GROUPS else no_page()
 
 
 def route(kind: Kind, info: RequestInfo) -> Handler:
@@ -81,7 +83,8 @@ def route(kind: Kind, info: RequestInfo) -> Handler:
     return COMPUTED.get(kind.resource, VERBS)[info.verb]
 
 
-def _no_page() -> ApiError:
+def no_page() -> ApiError:
+    """The 404 that is plain text, not a Status."""
     return ApiError(404, PAGE_NOT_FOUND, "404 page not found")
 
 
@@ -97,15 +100,17 @@ def _check_scope(info: RequestInfo, kind: Kind) -> None:
     if across and info.verb in ("list", "watch"):
         return
     if is_custom(kind):
-        raise _no_page()
+        raise no_page()
     raise method_not_supported() if across else resource_not_found()
 
 
 def _subresource(info: RequestInfo, kind: Kind) -> Handler:
     found = kind.subresources.get(info.subresource)
+    if found is None and is_custom(kind):
+        raise not_found(kind, info.name)
     if found is None or (info.rest and info.subresource != "proxy"):
         raise resource_not_found()
-    if info.verb not in found.verbs:
+    if info.verb not in found.verbs and info.subresource != "proxy":
         raise method_not_supported()
     handlers = SUBRESOURCES.get(f"{kind.resource}/{info.subresource}")
     if handlers is None and info.subresource == "status":

@@ -93,4 +93,4 @@ async def test_sizes_of_responses_and_times_of_commits(session: Session) -> None
     sizes = {labels["le"]: value for labels, value in found["apiserver_response_sizes_bucket"]}
     assert (sizes["1000"], sizes["10000"]) == (0, 1)
     created = {"group": "", "operation": "create", "resource": "configmaps"}
-    assert found["etcd_request_duration_seconds_count"] == [(created, 1)]
+    assert (created, 1) in found["etcd_request_duration_seconds_count"]

@@ -60,8 +60,16 @@ async def test_paths(session: Session, path: str, status: int, part: str) -> Non
     assert part in session.text.decode()
 
 
-async def test_aggregated_discovery_says_so_in_its_type(session: Session) -> None:
-    _, text = await session.call("GET", "/apis", accept=f"{AGGREGATED},application/json")
+@pytest.mark.parametrize(
+    "accept",
+    [
+        f"{AGGREGATED},application/json",
+        f"{AGGREGATED};profile=nopeer",
+        "*/*, application/json; as=APIGroupDiscoveryList;v=v2;g=apidiscovery.k8s.io",
+    ],
+)
+async def test_aggregated_discovery_says_so_in_its_type(session: Session, accept: str) -> None:
+    _, text = await session.call("GET", "/apis", accept=accept)
     assert session.headers["content-type"] == AGGREGATED
     assert "APIGroupDiscoveryList" in text
 

@@ -301,7 +301,7 @@ async def test_proxies() -> None:
             status, _ = await session.call("GET", prefix)
             assert status == 301
             assert session.headers["location"] == f"{prefix}/"
-            for method in ("POST", "PUT", "PATCH", "DELETE"):
+            for method in ("POST", "PUT", "PATCH", "DELETE", "OPTIONS"):
                 answer = await session.call(method, f"{prefix}/x", b"body")
                 assert answer == (200, "ok")
                 assert backend.heads.pop().startswith(f"{method} /x HTTP/1.1\r\n")

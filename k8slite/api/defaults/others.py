@@ -186,6 +186,10 @@ def default_priority_level(o: Obj) -> None:
 
 def default_resource_claim(o: Obj) -> None:
     _device_requests(o.setdefault("spec", {}))
+    allocation = (o.get("status") or {}).get("allocation") or {}
+    for result in (allocation.get("devices") or {}).get("results") or ():
+        for toleration in result.get("tolerations") or ():
+            toleration.setdefault("operator", "Equal")
 
 
 def default_resource_claim_template(o: Obj) -> None:

@@ -28,6 +28,8 @@ def default_pod(pod: Obj) -> None:
             _requests_from_limits(container)
     spec.setdefault("enableServiceLinks", True)
     default_pod_spec(spec)
+    if spec["terminationGracePeriodSeconds"] < 0:
+        spec["terminationGracePeriodSeconds"] = 1
     if spec.get("resources"):
         _default_pod_level_requests(spec)
     pod.setdefault("status", {})

@@ -56,8 +56,6 @@ def create_pod(pod: Obj) -> None:
     _merge_label_keys(pod)
     _app_armor(pod)
     pod["status"] = {"phase": "Pending", "qosClass": qos_class(pod)}
-    if spec.get("terminationGracePeriodSeconds", 0) < 0:
-        spec["terminationGracePeriodSeconds"] = 1
     if spec.get("schedulingGates"):
         pod["status"]["conditions"] = [
             {

@@ -68,11 +68,17 @@ async def admit(call: Call, new: Obj, old: Obj | None) -> None:
 
 
 async def admit_part(
-    call: Call, body: Expected, new: Obj, old: Obj | None = None, *, operation: str = CREATE
+    call: Call,
+    body: Expected,
+    new: Obj,
+    old: Obj | None = None,
+    *,
+    operation: str = CREATE,
+    validate: Callable[[Obj], None] = lambda _: None,
 ) -> None:
     """Run all of admission on the body of a subresource, or on a review. Raises ApiError.
 
-    `new` may be changed. The subresource's handler must validate it afterwards.
+    `new` may be changed. Then it is given to `validate`, before those that may only refuse see it.
     """
     if "metadata" in new:
         call.check_namespace(new["metadata"])
@@ -80,11 +86,12 @@ async def admit_part(
             new["metadata"]["namespace"] = call.namespace
     if operation == CREATE and "NamespaceLifecycle" in call.core.plugins.names:
         await namespace_lifecycle(call, new, None)
-    if is_exempt(call):
-        return
     attributes = Attributes(call, operation, new, old, body)
-    await _mutate(attributes, _no_plugins)
-    await _ask(attributes)
+    if _is_configured(call, _MUTATING) and not is_exempt(call):
+        await _mutate(attributes, _no_plugins)
+    validate(new)
+    if not is_exempt(call):
+        await _ask(attributes)
 
 
 async def _no_plugins() -> None:

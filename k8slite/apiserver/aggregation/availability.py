@@ -15,7 +15,6 @@ from k8slite.api.discovery import AGGREGATED_V2, from_resource_list
 from k8slite.api.kinds import API_SERVICES, ENDPOINT_SLICES, SERVICES
 from k8slite.api.meta import Obj, copy, format_time, get_condition, set_condition
 from k8slite.api.openapi import v2_protobuf
-from k8slite.api.status import ApiError
 from k8slite.api.strategies import LOCAL
 from k8slite.apiserver.aggregation.proxy import AGGREGATOR, user_headers
 from k8slite.apiserver.aggregation.remotes import Heard, Service
@@ -23,12 +22,10 @@ from k8slite.apiserver.backends import BackendError
 from k8slite.apiserver.core import Core
 from k8slite.apiserver.endpoints import ready_endpoints
 from k8slite.apiserver.forms import read
-from k8slite.apiserver.objects import encode, storage_key
-from k8slite.apiserver.rounds import run_rounds
-from k8slite.apiserver.store.base import Changed, Write
+from k8slite.apiserver.registry.ownership import track_own_status
+from k8slite.apiserver.rounds import rewrite, run_rounds
 from k8slite.apiserver.watching.cache import Entry
 from k8slite.unforeseen import UNFORESEEN
-from raftkv.errors import KvError
 
 __all__ = ["run_availability"]
 
@@ -231,12 +228,6 @@ async def _write(core: Core, entry: Entry, condition: Obj) -> None:
     set_condition(new.setdefault("status", {}), condition, format_time(core.now()))
     if new == old:
         return
-    key = storage_key(API_SERVICES, "", entry.name)
-    try:
-        with trio.fail_after(core.config.store_seconds):
-            await core.store.commit([Write(key, encode(new), entry.revision)])
-        log.info("apiservice=%s available=%s", entry.name, condition["status"])
-    except Changed:
-        log.debug("apiservice changed meanwhile name=%s", entry.name)
-    except (KvError, ApiError, trio.TooSlowError) as error:
-        log.warning("apiservice status not written, retrying name=%s: %s", entry.name, error)
+    log.info("apiservice=%s available=%s", entry.name, condition["status"])
+    track_own_status(core, API_SERVICES, old, new)
+    await rewrite(core, API_SERVICES, entry, new)

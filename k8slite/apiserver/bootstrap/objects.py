@@ -26,6 +26,7 @@ from k8slite.apiserver.flow.dangling import with_condition
 from k8slite.apiserver.forms import read
 from k8slite.apiserver.objects import encode, storage_key
 from k8slite.apiserver.registry.identity import fill_created
+from k8slite.apiserver.registry.ownership import SERVER_MANAGER
 from k8slite.apiserver.store.base import Changed, Write
 from raftkv.errors import KvError
 
@@ -35,7 +36,6 @@ log = logging.getLogger(__name__)
 
 COMMIT_WRITES = 50
 KEEP_SECONDS = 60.0
-MANAGER = "kube-apiserver"
 NAMES = ("default", "kube-system", "kube-public", "kube-node-lease")
 TRACKING = "kube-apiserver-legacy-service-account-token-tracking"
 """The ConfigMap that says since when the use of tokens in Secrets is recorded."""
@@ -67,7 +67,7 @@ def objects(core: Core) -> Iterator[tuple[Kind, Obj]]:
     yield CONFIG_MAPS, {"metadata": tracking, "data": {"since": format_time(core.now())[:10]}}
 
 
-def new_object(core: Core, kind: Kind, obj: Obj, manager: str = MANAGER) -> Obj:
+def new_object(core: Core, kind: Kind, obj: Obj, manager: str = SERVER_MANAGER) -> Obj:
     """A complete object, ready to be stored: metadata, defaults, strategy."""
     obj = {"apiVersion": kind.api_version, "kind": kind.kind, **obj}
     namespace = obj["metadata"].get("namespace", "")
@@ -81,7 +81,7 @@ def new_object(core: Core, kind: Kind, obj: Obj, manager: str = MANAGER) -> Obj:
 
 async def bootstrap(core: Core) -> None:
     """Create missing objects and update old ones. Raises KvError if the store fails."""
-    await _ensure(core, objects(core), MANAGER)
+    await _ensure(core, objects(core), SERVER_MANAGER)
     await _ensure(core, flow_objects(), PRODUCER)
 
 
@@ -94,7 +94,7 @@ async def keep_objects(core: Core) -> None:
     while True:
         await trio.sleep(KEEP_SECONDS)
         try:
-            await _ensure(core, lasting_objects(core), MANAGER)
+            await _ensure(core, lasting_objects(core), SERVER_MANAGER)
             await _ensure(core, flow_objects(), PRODUCER)
         except KvError as error:
             log.warning("built-in objects wait for the store: %s", error)

@@ -195,4 +195,5 @@ def rbac_objects() -> Iterator[tuple[Kind, Obj]]:
     for namespace, name, rows, subjects in _NAMESPACED:
         rules = [_rule(row) for row in rows]
         yield ROLES, {"metadata": _metadata(name, namespace), "rules": rules}
-        yield ROLE_BINDINGS, _binding(name, "Role", name, subjects, namespace)
+        bound = name if ":" in name else f"system::{name}"
+        yield ROLE_BINDINGS, _binding(bound, "Role", name, subjects, namespace)

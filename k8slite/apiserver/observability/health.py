@@ -12,7 +12,7 @@ import trio
 from k8slite.api.status import ApiError
 from k8slite.apiserver.core import Core
 from k8slite.apiserver.http.message import Request, Response
-from k8slite.apiserver.routes import PAGE_NOT_FOUND
+from k8slite.apiserver.routes import no_page
 
 __all__ = ["HEALTH_PATHS", "probe_store", "serve_health"]
 
@@ -87,7 +87,7 @@ def serve_health(core: Core, request: Request) -> Response:
     checks = _checks(core, name)
     if check:
         if check not in checks:
-            raise ApiError(404, PAGE_NOT_FOUND, "404 page not found")
+            raise no_page()
         if checks[check]:
             return Response(200, b"ok", _TEXT, _HEADERS)
         return Response(500, f"internal server error: {check} failed\n".encode(), _TEXT, _HEADERS)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from k8slite.api.codec import EVICTION
 from k8slite.api.kinds import POD_DISRUPTION_BUDGETS
-from k8slite.api.meta import Obj, condition_is, disruption_target, format_time, set_condition
+from k8slite.api.meta import Obj, condition_is, copy, disruption_target, format_time, set_condition
 from k8slite.api.selectors import from_object
 from k8slite.api.status import (
     ApiError,
@@ -26,6 +26,7 @@ from k8slite.apiserver.http.message import Response, json_response
 from k8slite.apiserver.registry import deletes
 from k8slite.apiserver.registry.commits import ATTEMPTS_MAX
 from k8slite.apiserver.registry.modify import modify
+from k8slite.apiserver.registry.ownership import track_answer, track_own_status
 from k8slite.apiserver.registry.pods import DONE
 from k8slite.apiserver.registry.writes import read_as
 from k8slite.apiserver.watching.cache import Entry
@@ -43,8 +44,9 @@ async def evict(call: Call) -> Response:
     eviction = read_as(call, EVICTION)
     if (eviction["metadata"].get("name") or "") != call.info.name:
         raise bad_request("name in URL does not match name in Eviction object")
-    options = deletes.options_of(eviction.get("deleteOptions") or {}, call)
+    track_answer(call, eviction)
     await admit_part(call, EVICTION, eviction)
+    options = deletes.options_of(eviction.get("deleteOptions") or {}, call)
     for _ in range(ATTEMPTS_MAX):
         await call.core.mirror.wait_fresh()
         entry = call.core.mirror.cache(call.kind).get(call.namespace, call.info.name)
@@ -121,7 +123,8 @@ async def _charge(call: Call, budget: str, pod: str) -> None:
     now = format_time(call.core.now())
 
     def transform(old: Obj) -> Obj:
-        status = old.setdefault("status", {})
+        new = copy(old)
+        status = new.setdefault("status", {})
         _check(old, status)
         status["disruptionsAllowed"] -= 1
         status.setdefault("disruptedPods", {})[pod] = now
@@ -134,7 +137,8 @@ async def _charge(call: Call, budget: str, pod: str) -> None:
                 "observedGeneration": old["metadata"].get("generation", 0),
             }
             set_condition(status, condition, now)
-        return old
+        track_own_status(call.core, POD_DISRUPTION_BUDGETS, old, new)
+        return new
 
     kind = POD_DISRUPTION_BUDGETS
     info = type(call.info)(

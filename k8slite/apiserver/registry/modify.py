@@ -219,7 +219,7 @@ _FILLED_FIELDS = ("uid", "deletionTimestamp", "deletionGracePeriodSeconds")
 
 def _keep_system_fields(new: Obj, old: Obj, *, raw: bool) -> None:
     mine, theirs = new["metadata"], old["metadata"]
-    for field in (*_SYSTEM_FIELDS, *_FILLED_FIELDS, "managedFields") if raw else _SYSTEM_FIELDS:
+    for field in (*_SYSTEM_FIELDS, *_FILLED_FIELDS) if raw else _SYSTEM_FIELDS:
         if field in theirs:
             mine[field] = theirs[field]
         else:

@@ -36,10 +36,12 @@ from k8slite.api.status import (
     required,
 )
 from k8slite.apiserver.call import Call
+from k8slite.apiserver.core import Core
 from k8slite.apiserver.kind_table import is_custom
 from k8slite.apiserver.versions.custom import answer_steps, differing
 
 __all__ = [
+    "SERVER_MANAGER",
     "Configuration",
     "check_apply_options",
     "is_apply",
@@ -47,10 +49,12 @@ __all__ = [
     "manager_of",
     "track",
     "track_answer",
+    "track_own_status",
 ]
 
 APPLY_PATCH = "application/apply-patch+yaml"
 MANAGER_BYTES_MAX = 128
+SERVER_MANAGER = "kube-apiserver"
 _UNKNOWN = "unknown"
 
 
@@ -152,12 +156,19 @@ def _with_owners(obj: Obj, owners: list[Obj]) -> Obj:
     return {**obj, "metadata": {**obj["metadata"], "managedFields": owners}}
 
 
-def track_answer(call: Call, obj: Obj, subresource: str = "") -> None:
-    """Set managedFields in a response that is not stored, such as a review or a token."""
+def track_own_status(core: Core, kind: Kind, old: Obj, new: Obj) -> None:
+    """Update managedFields in `new` after the server itself has changed the status of `old`."""
+    if old["metadata"].get("managedFields"):
+        now = format_time(core.now())
+        track_update(kind, old, new, SERVER_MANAGER, now, subresource="status")
+
+
+def track_answer(call: Call, obj: Obj) -> None:
+    """Set managedFields in an object that is not stored, such as a review or a token."""
     group, _, version = obj["apiVersion"].rpartition("/")
     kind = Kind(group=group, version=version, kind=obj["kind"], plural=call.kind.plural)
     manager, now = manager_of(call), format_time(call.core.now())
-    track_update(kind, None, obj, manager, now, subresource=subresource)
+    track_update(kind, None, obj, manager, now, subresource=call.info.subresource)
 
 
 def is_apply(call: Call) -> bool:

@@ -15,7 +15,7 @@ import trio
 
 from k8slite.api.kinds import KIND, Kind
 from k8slite.api.protobuf_writer import enveloped, write_list
-from k8slite.api.status import ApiError, expired, not_found
+from k8slite.api.status import ApiError, bad_request, expired, not_found
 from k8slite.apiserver.accept import PROTOBUF_TYPE
 from k8slite.apiserver.call import Call
 from k8slite.apiserver.failures import store_unavailable
@@ -73,6 +73,8 @@ async def find(call: Call, *, version: int | None = None) -> Entry:
 async def get(call: Call) -> Response:
     """GET of one object, or of its status."""
     form = negotiate(call)
+    if call.request.query_string and call.flag("export"):
+        raise bad_request("the export parameter, deprecated since v1.14, is no longer supported")
     entry = await find(call, version=resource_version(call.param("resourceVersion")))
     if len(entry.body) > LARGE_BYTES:
         await call.core.crowd.downloads.wait_room()

@@ -8,12 +8,14 @@ from typing import Any, NamedTuple
 import orjson
 
 from k8slite.api.apply import give_owners_back, take_owners, track_update
+from k8slite.api.apply.ownership import without_owners
 from k8slite.api.codec import SCALE, from_parsed, media_type
 from k8slite.api.kinds import Column, Kind
 from k8slite.api.meta import Obj, copy, format_time
 from k8slite.api.selectors import SelectorError, from_object
-from k8slite.api.status import invalid_kind, invalid_value
+from k8slite.api.status import internal, invalid_kind, invalid_value
 from k8slite.apiserver.admission.chain import admit_part
+from k8slite.apiserver.admission.dynamic.attributes import UPDATE
 from k8slite.apiserver.call import Call
 from k8slite.apiserver.forms import negotiate, read
 from k8slite.apiserver.http.message import Response
@@ -118,7 +120,10 @@ async def get_scale(call: Call) -> Response:
     """GET .../scale"""
     entry = await find(call)
     await prepare(call.core, call.kind, (entry,))
-    return _answer(call, read(call.kind, entry))
+    obj, wanted = read(call.kind, entry), _paths(call).wanted
+    if is_custom(call.kind) and _find(obj, wanted) is None:
+        raise internal(f'the spec replicas field "{wanted}" does not exist')
+    return _answer(call, obj)
 
 
 async def put_scale(call: Call) -> Response:
@@ -147,31 +152,36 @@ async def patch_scale(call: Call) -> Response:
     return await _change(call, transform)
 
 
+def _replicas(scale: Obj) -> int:
+    return int((scale.get("spec") or {}).get("replicas") or 0)
+
+
+def _validate(scale: Obj) -> None:
+    if (replicas := _replicas(scale)) < 0:
+        problem = invalid_value("spec.replicas", replicas, "must be greater than or equal to 0")
+        raise invalid_kind("Scale", "autoscaling", scale["metadata"].get("name", ""), [problem])
+
+
 async def _change(call: Call, transform: Transform, *, applied: bool = False) -> Response:
     kind, paths = call.kind, _paths(call)
     replicas_field = tuple(f"f:{name}" for name in paths.wanted.strip(".").split("."))
 
     async def scaled(old: Obj) -> Obj:
         before = to_scale(kind, old, paths)
-        owned = copy(before)
-        take_owners(owned, old, replicas_field)
-        made = transform(copy(owned if applied else before))
+        take_owners(before, old, replicas_field)
+        made = transform(copy(before if applied else without_owners(before)))
         scale = await made if isinstance(made, Awaitable) else made
         writes.check_name(call, scale)
-        await admit_part(call, SCALE, scale, before, operation="UPDATE")
-        replicas = (scale.get("spec") or {}).get("replicas") or 0
-        if replicas < 0:
-            problem = invalid_value("spec.replicas", replicas, "must be greater than or equal to 0")
-            raise invalid_kind("Scale", "autoscaling", call.info.name, [problem])
-        if not applied and owned["metadata"].get("managedFields"):
+        if not applied and before["metadata"].get("managedFields"):
             manager, now = manager_of(call), format_time(call.core.now())
-            track_update(SCALE_KIND, owned, scale, manager, now, subresource="scale")
+            track_update(SCALE_KIND, before, scale, manager, now, subresource="scale")
+        await admit_part(call, SCALE, scale, before, operation=UPDATE, validate=_validate)
         give_owners_back(scale, old, replicas_field, kind.api_version)
         *parents, last = paths.wanted.strip(".").split(".")
         inner = old
         for name in parents:
             inner = inner.setdefault(name, {})
-        inner[last] = replicas
+        inner[last] = _replicas(scale)
         for field in ("resourceVersion", "uid"):
             if scale["metadata"].get(field):
                 old["metadata"][field] = scale["metadata"][field]

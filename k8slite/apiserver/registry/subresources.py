@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from k8slite.api.meta import Obj
+from k8slite.api.meta import Obj, copy
 from k8slite.api.status import invalid, invalid_value
 from k8slite.api.validation.objectmeta import check_finalizer
 from k8slite.apiserver.call import Call
@@ -28,28 +28,21 @@ SCALE: dict[str, Handler] = {"get": get_scale, "update": put_scale, "patch": pat
 
 
 async def finalize(call: Call) -> Response:
-    """PUT namespaces/NAME/finalize: sets spec.finalizers. Emptying them completes a deletion."""
+    """PUT namespaces/NAME/finalize: the only update that may change spec.finalizers.
+
+    Emptying them completes a deletion.
+    """
     given = writes.read_named(call)
+    problems = [
+        invalid_value(f"spec.finalizers[{i}]", name, message)
+        for i, name in enumerate(given["spec"].get("finalizers") or ())
+        for message in check_finalizer(name)
+    ]
+    if problems:
+        raise invalid(call.kind, call.info.name, problems)
 
     def transform(old: Obj) -> Obj:
-        new = dict(old)
-        new["metadata"] = dict(old["metadata"])
-        for precondition in given["metadata"].keys() & {"resourceVersion", "uid"}:
-            new["metadata"][precondition] = given["metadata"][precondition]
-        new["spec"] = {**(old.get("spec") or {})}
-        finalizers = (given.get("spec") or {}).get("finalizers")
-        problems = [
-            invalid_value(f"spec.finalizers[{i}]", name, message)
-            for i, name in enumerate(finalizers or ())
-            for message in check_finalizer(name)
-        ]
-        if problems:
-            raise invalid(call.kind, call.info.name, problems)
-        if finalizers:
-            new["spec"]["finalizers"] = finalizers
-        else:
-            new["spec"].pop("finalizers", None)
-        return new
+        return {**copy(given), "status": old["status"]}
 
     change = await modify(call, transform, part="finalize")
     return writes.answer(call, 200, change.obj)

@@ -44,18 +44,10 @@ async def create_token(call: Call) -> Response:
     _check_account(call, request["metadata"], entry.parsed()["metadata"])
     if request.setdefault("spec", {}).get("expirationSeconds") is None:
         request["spec"]["expirationSeconds"] = DEFAULT_SECONDS
-    await admit_part(call, TOKEN_REQUEST, request)
+    track_answer(call, request)
+    await admit_part(call, TOKEN_REQUEST, request, validate=_validate)
     spec = request.get("spec") or {}
     seconds = spec.get("expirationSeconds", DEFAULT_SECONDS)
-    problems: list[FieldError] = []
-    if seconds < SECONDS_MIN:
-        detail = "may not specify a duration less than 10 minutes"
-        problems.append(invalid_value("spec.expirationSeconds", seconds, detail))
-    if seconds > SECONDS_MAX:
-        detail = "may not specify a duration larger than 2^32 seconds"
-        problems.append(invalid_value("spec.expirationSeconds", seconds, detail))
-    if problems:
-        raise invalid_kind("TokenRequest", _GROUP, "", problems)
     audiences = list(spec.get("audiences") or [core.config.service_account_issuer])
     account = entry.parsed()["metadata"]
     now = int(core.now())
@@ -102,11 +94,22 @@ async def create_token(call: Call) -> Response:
             "expirationTimestamp": format_time(now + seconds),
         },
     }
-    tracked = {**answer, "metadata": {}, "spec": request.get("spec") or {}}
-    del tracked["status"]
-    track_answer(call, tracked, "token")
-    answer["metadata"].update(tracked["metadata"])
+    if owners := request["metadata"].get("managedFields"):
+        answer["metadata"]["managedFields"] = owners
     return json_response(201, answer)
+
+
+def _validate(request: Obj) -> None:
+    seconds = (request.get("spec") or {}).get("expirationSeconds", DEFAULT_SECONDS)
+    problems: list[FieldError] = []
+    if seconds < SECONDS_MIN:
+        detail = "may not specify a duration less than 10 minutes"
+        problems.append(invalid_value("spec.expirationSeconds", seconds, detail))
+    if seconds > SECONDS_MAX:
+        detail = "may not specify a duration larger than 2^32 seconds"
+        problems.append(invalid_value("spec.expirationSeconds", seconds, detail))
+    if problems:
+        raise invalid_kind("TokenRequest", _GROUP, "", problems)
 
 
 def _check_account(call: Call, given: Obj, account: Obj) -> None:

@@ -86,4 +86,5 @@ def _headers(call: Call, target: Target, prefix: str, path: str) -> list[Header]
     return headers + forwarded
 
 
-PROXY = dict.fromkeys(("get", "create", "update", "patch", "delete"), proxy)
+PROXY = dict.fromkeys(("get", "create", "update", "patch", "delete", ""), proxy)
+"""By verb. Other methods, such as OPTIONS, have none, and need a rule that allows all verbs."""

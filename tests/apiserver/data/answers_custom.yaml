@@ -89,4 +89,4 @@ custom resources:
   - - "GET /apis/x.io/v1/namespaces/default/as/a/scale"
     - null
     - 404
-    - "the server could not find the requested resource"
+    - "as.x.io \"a\" not found"
