@@ -11,6 +11,7 @@ import pytest
 
 from k8slite.api.cel import CompileError, EvaluationError, compile_expression
 from k8slite.api.cel.budget import Account, account
+from k8slite.api.cel.guards import FUNCTIONS
 from k8slite.api.cel.library import new_environment
 
 VARIABLES = {"x": {"a": [1, 2], "b": {"a": "a"}, "c": None}}
@@ -62,3 +63,9 @@ def test_no_expression_ends_the_process(seed: int) -> None:
     for _ in range(500):
         with suppress(CompileError, EvaluationError):
             value(expression(rng, FORMS + DANGEROUS))
+
+
+def test_an_expression_cannot_refill_its_budget() -> None:
+    for name, *_ in FUNCTIONS:
+        with pytest.raises(CompileError, match="Syntax error"):
+            value(f"{name}(-1)")

@@ -41,11 +41,11 @@ def _listed() -> bool:
 
 
 FUNCTIONS: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (
-    ("__charge", "i", "b", charge),
-    ("__weigh", "L", "b", lambda one: charge(weight(one[0]))),  # no parameter can have any type
-    ("__refuse", "", "b", _refuse),
-    ("__listed", "", "b", _listed),
-    ("__hasListed", "", "b", lambda: account.get().has_listed_optional),
+    ("@charge", "i", "b", charge),
+    ("@weigh", "L", "b", lambda one: charge(weight(one[0]))),  # no parameter can have any type
+    ("@refuse", "", "b", _refuse),
+    ("@listed", "", "b", _listed),
+    ("@hasListed", "", "b", lambda: account.get().has_listed_optional),
 )
 
 
@@ -86,7 +86,7 @@ def _checks(guards: _Guards, node: Any) -> list[list[Any]]:
             if is_weighed or is_list or is_map or function in _TAKE_LISTS:
                 yield guards.convertible()
             if (is_list or is_map) and operand.id not in unwrapped:
-                yield guards.if_optional("__listed" if is_list else "__refuse")
+                yield guards.if_optional("@listed" if is_list else "@refuse")
         if is_weighed:
             yield guards.charge(0)  # after the end of the budget, nothing is converted
             yield guards.weighed(maps=function != "@in")
@@ -123,16 +123,16 @@ class _Guards(Builder):
         operand.CopyFrom(self.let(_HELD, operand, result))
 
     def charge(self, cost: int) -> Any:
-        return self.call("__charge", self.constant("int64_value", cost))
+        return self.call("@charge", self.constant("int64_value", cost))
 
     def copied(self) -> Any:
         size = self.call("size", self.ident(_HELD))
         return self.call(
-            "__charge", self.call("_*_", size, self.constant("int64_value", _COPIED_ITEM))
+            "@charge", self.call("_*_", size, self.constant("int64_value", _COPIED_ITEM))
         )
 
     def weighed(self, *, maps: bool) -> Any:
-        weighed = self.call("__weigh", self.list(self._content()))
+        weighed = self.call("@weigh", self.list(self._content()))
         return weighed if maps else self._if(self._is_like(self.ident(_HELD), self.list()), weighed)
 
     def if_optional(self, function: str) -> Any:
@@ -147,7 +147,7 @@ class _Guards(Builder):
         loop.loop_condition.CopyFrom(self.ident(RESULT))
         loop.loop_step.CopyFrom(self._no_optional(self.ident(_ITEM)))
         suspect = self.call(
-            "_&&_", self._is_like(self._content(), self.list()), self.call("__hasListed")
+            "_&&_", self._is_like(self._content(), self.list()), self.call("@hasListed")
         )
         return self.provided(self._no_optional(self._content()), self._if(suspect, search))
 
@@ -169,4 +169,4 @@ class _Guards(Builder):
         return self._is_like(value, self.call("optional.none"))
 
     def _no_optional(self, value: Any) -> Any:
-        return self._if(self._is_optional(value), self.call("__refuse"))
+        return self._if(self._is_optional(value), self.call("@refuse"))

@@ -213,7 +213,7 @@ def _functions(tables: Iterable[Iterable[tuple[Any, ...]]]) -> list[Any]:
     named: dict[str, dict[str, list[_Signature]]] = {}
     for table in tables:
         for name, parameters, result, implementation in table:
-            if "__" not in name:  # those that trees are rewritten with charge themselves
+            if "@" not in name:  # those that trees are rewritten with charge themselves
                 implementation = metered(implementation)
             for types in _each(parameters):
                 # The evaluator only knows that a value is a message, not its type.

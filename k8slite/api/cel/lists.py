@@ -12,7 +12,7 @@ from k8slite.api.cel.budget import STEP, charge
 
 __all__ = ["FUNCTIONS", "SORT_PAIRS"]
 
-SORT_PAIRS = "__sortPairs"
+SORT_PAIRS = "@sortPairs"
 """For the macro `sortBy`: sorts pairs of key and item, and returns the items."""
 
 

@@ -24,7 +24,7 @@ __all__ = [
     "wrap_optional_results",
 ]
 
-_MERGE, _SELECT, _HAS = "__merge", "__select", "__has"
+_MERGE, _SELECT, _HAS = "@merge", "@select", "@has"
 _OPTIONAL_RESULTS = frozenset(("validate", "format.named"))
 _MENTIONS = re.compile(r"\bvalidate\s*\(|\bformat\.named\b")
 

@@ -13,7 +13,7 @@ from k8slite.api.patterns import find_all, matches, search_steps
 
 __all__ = ["FUNCTIONS", "MATCHES"]
 
-MATCHES = "__matches"
+MATCHES = "@matches"
 """Replaces the library's `matches`, whose work cannot be charged."""
 SEARCHED_MAX = 16 * 1024
 """The limit for findAll, which may read the rest of the text for each match."""
