@@ -129,6 +129,7 @@ MIB3 = 3 * 1024 * 1024
         ("[self.short, 'a'][0] == self.s", 19),
         ("format.dns1123Label().validate(self.short).hasValue()", 132),
         ("sets.equivalent(self.few, self.few)", 4 + 19),
+        ("self.few.all(i, x, size(x) > i)", 2 + 3 * 7 + 1),
     ],
 )
 def test_costs(rule: str, cost: int) -> None:

@@ -39,6 +39,7 @@ def value(expression: str) -> Any:
         "!format.datetime().validate('2020-01-01T00:00:00Z').hasValue()",
         "!format.uri().validate('https://x/').hasValue()",
         "!format.byte().validate('YQ==').hasValue()",
+        "self.m.all(k, v, !format.dns1123Label().validate(k).hasValue())",
         "[1, 2].all(x, x > 0 && !format.qualifiedName().validate('a/b').hasValue())",
     ],
 )  # fmt: skip
@@ -53,6 +54,7 @@ def test_what_has_no_fields_lacks_every_one(nothing: Any) -> None:
 
     assert run("!has(self.a.b) && [1].all(x, !has(self.a.b)) && self.a.b == 1 || true") is True
     assert run("has(self.a.b) ? self.a.b : 'none'") == "none"
+    assert run("self.a.?b.orValue(1) == 1 && !has(self.?a.b) && !self.?a.?b.c.hasValue()") is True
     with pytest.raises(EvaluationError, match="no such key: b"):
         run("self.a.b.c == 1")
 
@@ -67,6 +69,6 @@ def test_names_that_nobody_declared() -> None:
 def test_rules_with_two_variables() -> None:
     schema = {"type": "object", "additionalProperties": {"type": "integer"}}
     types = SchemaTypes([schema])
-    assert types.check(schema, "self.all(k, v, v > 0)").tree is None
-    with pytest.raises(CompileError):
-        types.check(schema, "self.all(k, v, x > 0)")
+    assert types.check(schema, "self.all(k, v, v > 0)").result == "BOOL"
+    with pytest.raises(CompileError, match="no matching overload"):
+        types.check(schema, "self.all(k, v, v > k)")

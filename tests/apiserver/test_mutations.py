@@ -105,6 +105,16 @@ CHANGES: list[tuple[list[dict[str, Any]], dict[str, Any], dict[str, Any]]] = [
         {"data": {"x": "y"}},
     ),
     (
+        [applies("Object{data: object.data.transformMapEntry(k, v, {v: k})}")],
+        {},
+        {"data": {"x": "y", "y": "x"}},
+    ),
+    (
+        [applies("Object{data: {'x': has(oldObject.data) ? 'a' : oldObject.?b.orValue('c')}}")],
+        {},
+        {"data": {"x": "c"}},
+    ),
+    (
         [applies("variables.made")],
         {
             "variables": [

@@ -243,6 +243,21 @@ def _sets(times: int) -> Callable[[Call], _Cost]:
     )
 
 
+def _rearranged(call: Call) -> _Cost | None:
+    """A list of the same items. Here and for slices and ranges, the original estimates more."""
+    return None if call.target is None else (call.target.size, call.target.size)
+
+
+def _sliced(call: Call) -> _Cost | None:
+    return _rearranged(call) if call.args[-1].integer is None else _counted(call)
+
+
+def _counted(call: Call) -> _Cost:
+    count = call.args[-1].integer
+    size = ANY_SIZE if count is None else Range(0, max(count, 0))
+    return size, size
+
+
 _ORDERS = ("less", "less_equals", "greater", "greater_equals")
 _THEIRS: dict[str, Callable[[Call], _Cost | None]] = {
     "format": _formatted,
@@ -257,6 +272,11 @@ _THEIRS: dict[str, Callable[[Call], _Cost | None]] = {
     **dict.fromkeys(("add_string", "add_bytes", "add_list"), _added),
     **dict.fromkeys(("equals", "not_equals"), _compared),
     **{f"{order}_{kind}": _compared for order in _ORDERS for kind in ("string", "bytes")},
+    **dict.fromkeys(
+        ("sort", "@sortByAssociatedKeys", "distinct", "reverse", "flatten"), _rearranged
+    ),
+    "slice": _sliced,
+    "lists.range": _counted,
     "sets.contains": _sets(1),
     "sets.intersects": _sets(1),
     "sets.equivalent": _sets(2),

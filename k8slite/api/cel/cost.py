@@ -25,6 +25,7 @@ from k8slite.api.cel.call_costs import (
 from k8slite.api.cel.limits import max_elements
 from k8slite.api.cel.names import spellings
 from k8slite.api.cel.schema_types import Checked
+from k8slite.api.cel.syntax import RESULT
 from k8slite.api.meta import Obj
 
 __all__ = ["rule_cost"]
@@ -33,8 +34,6 @@ _LIST_COST, _MAP_COST, _STRUCT_COST = Range(10, 10), Range(30, 30), Range(40, 40
 _SCALARS = frozenset((1, 2, 3, 4))  # BOOL, INT64, UINT64, DOUBLE
 _TEXTS = frozenset((5, 6))  # STRING, BYTES
 _TIMES = frozenset((2, 3))  # TIMESTAMP, DURATION
-_INTERNAL = ("@", "__")
-"""Prefixes of internal names of macros."""
 _ITEMS, _KEYS, _VALUES = "@items", "@keys", "@values"
 _KEY: Obj = {}
 """Keys of maps have no size in the original."""
@@ -147,9 +146,12 @@ class _Estimate:
             self._copy_size(expr, loop.result)
             self._variables[loop.accu_var].pop()
             return cost
-        self._push(loop.iter_var, self._looped(loop.iter_range))
+        looped = self._looped(loop)
+        for name, variable in looped:
+            self._push(name, variable)
         each = self.cost(loop.loop_condition).plus(self.cost(loop.loop_step))
-        self._variables[loop.iter_var].pop()
+        for name, _ in looped:
+            self._variables[name].pop()
         cost = cost.plus(self.cost(loop.result))
         times = self._size(loop.iter_range)
         if loop.accu_init.HasField("const_expr"):
@@ -162,8 +164,9 @@ class _Estimate:
         self._variables[loop.accu_var].pop()
         return cost.plus(times.times(each))
 
-    def _looped(self, over: Any) -> _Variable:
-        """The loop variable: a list item or a map key."""
+    def _looped(self, loop: Any) -> list[tuple[str, _Variable]]:
+        """The loop's variables. A single one is a list's item or a map's key."""
+        over = loop.iter_range
         entries = self._find_entries(over)
         type_ = self._types.get(over.id)
         (schema,) = self._path(over) or (None,)
@@ -173,8 +176,13 @@ class _Estimate:
             is_map = schema["type"] == "object"
         else:
             is_map = type_ is not None and type_.HasField("map_type")
-        path = self._below(over, _KEYS if is_map else _ITEMS)
-        return _Variable(path, entries and (entries.keys if is_map else entries.values))
+        key = _Variable(self._below(over, _KEYS) if is_map else (None,), entries and entries.keys)
+        item = _Variable(
+            self._below(over, _VALUES if is_map else _ITEMS), entries and entries.values
+        )
+        if loop.iter_var2:
+            return [(loop.iter_var, key), (loop.iter_var2, item)]
+        return [(loop.iter_var, key if is_map else item)]
 
     def _call(self, expr: Any) -> Range:
         call = expr.call_expr
@@ -316,7 +324,7 @@ def _is_binding(loop: Any) -> bool:
         and not over.list_expr.elements
         and condition.HasField("const_expr")
         and not condition.const_expr.bool_value
-        and not loop.accu_var.startswith(_INTERNAL)
+        and loop.accu_var != RESULT
     )
 
 

@@ -10,18 +10,18 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from k8slite.api.cel import lists, macros, strings
+from k8slite.api.cel import lists, strings
 from k8slite.api.cel.budget import STEP, account, charge, weight
-from k8slite.api.cel.syntax import RESULT, Builder, children, nodes
+from k8slite.api.cel.syntax import HELD, RESULT, Builder, children, nodes
 
 __all__ = ["FUNCTIONS", "add_guards"]
 
-_HELD, _ITEM = "@held", "@item"
+_ITEM = "@item"
 _READ_ALL = frozenset(("_+_", "bytes", "string", "contains"))
 _COMPARE = frozenset(("_==_", "_!=_"))
 _TAKE_LISTS = frozenset(
     name.removeprefix(".")
-    for name, parameters, *_ in (*lists.FUNCTIONS, *strings.FUNCTIONS, *macros.FUNCTIONS)
+    for name, parameters, *_ in (*lists.FUNCTIONS, *strings.FUNCTIONS)
     if "L" in parameters or "S" in parameters
 )
 _MAKE_OPTIONALS = frozenset(("_?._", "_[?_]", "of", "ofNonZeroValue", "none", "first", "last"))
@@ -49,10 +49,10 @@ FUNCTIONS: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (
 )
 
 
-def add_guards(tree: Any) -> None:
-    """Change a parsed or checked tree in place."""
-    guards = _Guards(tree.expr)
-    found = [(node, _iteration_cost(node), _checks(guards, node)) for node in nodes(tree.expr)]
+def add_guards(expr: Any) -> None:
+    """Change a tree in place."""
+    guards = _Guards(expr)
+    found = [(node, _iteration_cost(node), _checks(guards, node)) for node in nodes(expr)]
     for node, cost, checks in reversed(found):  # inner ones first, since they are copied
         for operand, own in zip(children(node), checks, strict=True):
             if own:
@@ -60,8 +60,6 @@ def add_guards(tree: Any) -> None:
         if cost:
             condition = node.comprehension_expr.loop_condition
             condition.CopyFrom(guards.provided(guards.charge(cost), condition))
-        if node.call_expr.function == "matches":
-            node.call_expr.function = strings.MATCHES
 
 
 def _iteration_cost(node: Any) -> int:
@@ -109,7 +107,7 @@ def _is_paid(node: Any) -> bool:
 
 
 class _Guards(Builder):
-    """Makes checks: expressions about the value `_HELD` that are true or an error."""
+    """Makes checks: expressions about the value `HELD` that are true or an error."""
 
     def __init__(self, root: Any) -> None:
         super().__init__(root)
@@ -117,26 +115,26 @@ class _Guards(Builder):
         self.has_optionals = not _MAKE_OPTIONALS.isdisjoint(called)
 
     def insert(self, operand: Any, checks: list[Any]) -> None:
-        result = self.ident(_HELD)
+        result = self.ident(HELD)
         for check in reversed(checks):
             result = self.provided(check, result)
-        operand.CopyFrom(self.let(_HELD, operand, result))
+        operand.CopyFrom(self.let(HELD, operand, result))
 
     def charge(self, cost: int) -> Any:
         return self.call("@charge", self.constant("int64_value", cost))
 
     def copied(self) -> Any:
-        size = self.call("size", self.ident(_HELD))
+        size = self.call("size", self.ident(HELD))
         return self.call(
             "@charge", self.call("_*_", size, self.constant("int64_value", _COPIED_ITEM))
         )
 
     def weighed(self, *, maps: bool) -> Any:
         weighed = self.call("@weigh", self.list(self._content()))
-        return weighed if maps else self._if(self._is_like(self.ident(_HELD), self.list()), weighed)
+        return weighed if maps else self._if(self.is_like(self.ident(HELD), self.list()), weighed)
 
     def if_optional(self, function: str) -> Any:
-        return self._if(self._is_optional(self.ident(_HELD)), self.call(function))
+        return self._if(self._is_optional(self.ident(HELD)), self.call(function))
 
     def convertible(self) -> Any:
         """Lists are searched only if any has got an optional, since iterations are limited."""
@@ -147,26 +145,22 @@ class _Guards(Builder):
         loop.loop_condition.CopyFrom(self.ident(RESULT))
         loop.loop_step.CopyFrom(self._no_optional(self.ident(_ITEM)))
         suspect = self.call(
-            "_&&_", self._is_like(self._content(), self.list()), self.call("@hasListed")
+            "_&&_", self.is_like(self._content(), self.list()), self.call("@hasListed")
         )
         return self.provided(self._no_optional(self._content()), self._if(suspect, search))
 
     def _content(self) -> Any:
         """The value, or what it contains if it is an optional."""
         if not self.has_optionals:
-            return self.ident(_HELD)
-        inner = self.call("orValue", self.list())
-        inner.call_expr.target.CopyFrom(self.ident(_HELD))
-        return self.call("_?_:_", self._is_optional(self.ident(_HELD)), inner, self.ident(_HELD))
+            return self.ident(HELD)
+        inner = self.method(self.ident(HELD), "orValue", self.list())
+        return self.call("_?_:_", self._is_optional(self.ident(HELD)), inner, self.ident(HELD))
 
     def _if(self, condition: Any, check: Any) -> Any:
         return self.call("_?_:_", condition, check, self.constant("bool_value", True))
 
-    def _is_like(self, value: Any, example: Any) -> Any:
-        return self.call("_==_", self.call("type", value), self.call("type", example))
-
     def _is_optional(self, value: Any) -> Any:
-        return self._is_like(value, self.call("optional.none"))
+        return self.is_like(value, self.call("optional.none"))
 
     def _no_optional(self, value: Any) -> Any:
         return self._if(self._is_optional(value), self.call("@refuse"))

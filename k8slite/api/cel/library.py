@@ -29,8 +29,8 @@ from k8slite.api.cel import (
     formats,
     guards,
     lists,
-    macros,
     quantities,
+    rewrites,
     strings,
     urls,
     versions,
@@ -87,7 +87,7 @@ _CLASSES = {
 }
 _CODES = frozenset(_CLASSES.values())
 _HIDDEN = {"f": "F"}
-"""Results whose type is hidden from the checker, since `macros` makes them optional."""
+"""Results whose type is hidden from the checker, since `rewrites` makes them optional."""
 _T = cel.Type
 _KINDS = {
     "b": _T.BOOL,
@@ -190,7 +190,7 @@ _TABLES = (
     addresses.FUNCTIONS,
     versions.FUNCTIONS,
     formats.FUNCTIONS,
-    macros.FUNCTIONS,
+    rewrites.FUNCTIONS,
     guards.FUNCTIONS,
     _AUTHORIZER,
 )
@@ -213,7 +213,7 @@ def _functions(tables: Iterable[Iterable[tuple[Any, ...]]]) -> list[Any]:
     named: dict[str, dict[str, list[_Signature]]] = {}
     for table in tables:
         for name, parameters, result, implementation in table:
-            if "@" not in name:  # those that trees are rewritten with charge themselves
+            if table is not guards.FUNCTIONS:
                 implementation = metered(implementation)
             for types in _each(parameters):
                 # The evaluator only knows that a value is a message, not its type.
@@ -245,15 +245,30 @@ def _functions(tables: Iterable[Iterable[tuple[Any, ...]]]) -> list[Any]:
 
 
 def _each(parameters: str) -> Iterable[str]:
-    """`?` means any scalar type. The evaluator needs an overload for each."""
+    """`?` means any type of data. The evaluator needs an overload for each."""
     if "?" not in parameters:
         return (parameters,)
-    return [parameters.replace("?", code) for code in "bidsyte"]
+    return [parameters.replace("?", code) for code in "biudsyteLm"]
+
+
+_DECLARED = {
+    **{
+        name: {
+            f"list<~T>.{name}(~T)": "int",
+            f"string.{name}(string)": "int",
+            f"string.{name}(string,int)": "int",
+        }
+        for name in ("indexOf", "lastIndexOf")
+    },
+    "unwrapOpt": {"list<optional_type<~T>>.unwrapOpt()": "list<~T>"},
+    "optional.unwrap": {r"optional\.unwrap(list<optional_type<~T>>)": "list<~T>"},
+}
+"""Signatures with type parameters, for the checker only, and their results."""
 
 
 @cache
-def _with_mixed_comparisons() -> Any:
-    """A configuration that allows `1 < 1.5`, which the evaluator knows but the checker does not.
+def _configuration() -> Any:
+    """The library's extensions, `_DECLARED`, and `1 < 1.5`, which only its evaluator knows.
 
     A standard function cannot be extended, only left out and declared anew. So is `string`, which
     `_functions` declares.
@@ -270,12 +285,13 @@ def _with_mixed_comparisons() -> Any:
             "return": {"type_name": "bool"},
         }
 
+    functions = {name: [overload(word, pair) for pair in pairs] for name, word in operators.items()}
+    for name, results in _DECLARED.items():
+        functions[name] = [{"signature": each, "return": results[each]} for each in results]
     config = {
         "stdlib": {"exclude_functions": [{"name": name} for name in (*operators, "string")]},
-        "functions": [
-            {"name": name, "overloads": [overload(word, pair) for pair in pairs]}
-            for name, word in operators.items()
-        ],
+        "extensions": [{"name": "two-var-comprehensions"}, {"name": "lists"}],
+        "functions": [{"name": name, "overloads": each} for name, each in functions.items()],
     }
     return cel.NewEnvConfigFromYaml(orjson.dumps(config).decode())
 
@@ -299,7 +315,7 @@ def new_environment(
         declared["authorizer.requestResource"] = _KINDS["R"]
     return cel.NewEnv(
         _POOL if messages is None else _make_pool(messages),
-        config=_with_mixed_comparisons(),
+        config=_configuration(),
         variables=declared,
         extensions=[ext_optional.ExtOptional()],
         functions=_functions((*_TABLES, _PATCHES) if patches else _TABLES) if functions else (),

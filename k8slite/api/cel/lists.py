@@ -5,15 +5,11 @@ from __future__ import annotations
 import datetime
 from collections.abc import Callable
 from itertools import pairwise
-from operator import itemgetter
 from typing import Any
 
 from k8slite.api.cel.budget import STEP, charge
 
-__all__ = ["FUNCTIONS", "SORT_PAIRS"]
-
-SORT_PAIRS = "@sortPairs"
-"""For the macro `sortBy`: sorts pairs of key and item, and returns the items."""
+__all__ = ["FUNCTIONS"]
 
 
 def _same(left: Any, right: Any) -> bool:
@@ -74,13 +70,13 @@ def _intersects(left: list[Any], right: list[Any]) -> bool:
     return any(_index(right, value) >= 0 for value in left)
 
 
-def _sorted(values: list[Any], key: Callable[[Any], Any] = lambda value: value) -> list[Any]:
-    types = {type(key(value)) for value in values}
+def _sorted_by(values: list[Any], keys: list[Any]) -> list[Any]:
+    types = set(map(type, keys))
     if len(types) > 1:
         raise ValueError("list elements must have the same type")
     if types & {list, dict, type(None)}:
         raise ValueError("list elements must be comparable")
-    return sorted(values, key=key)
+    return [values[i] for i in sorted(range(len(values)), key=keys.__getitem__)]
 
 
 def _distinct(values: list[Any]) -> list[Any]:
@@ -118,16 +114,16 @@ FUNCTIONS: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (
     (".sum", "L", "*", _sum),
     (".min", "L", "*", _extreme(min, "min")),
     (".max", "L", "*", _extreme(max, "max")),
-    (".indexOf", "L?", "i", _index),
-    (".lastIndexOf", "L?", "i", _last_index),
-    (".sort", "L", "L", _sorted),
-    (SORT_PAIRS, "L", "L", lambda pairs: [pair[1] for pair in _sorted(pairs, itemgetter(0))]),
-    (".distinct", "L", "L", _distinct),
-    (".flatten", "L", "L", _flatten),
-    (".flatten", "Li", "L", _flatten),
-    (".reverse", "L", "L", lambda values: values[::-1]),
-    (".slice", "Lii", "L", _slice),
-    ("lists.range", "i", "L", _range),
+    (".@indexOf", "L?", "i", _index),
+    (".@lastIndexOf", "L?", "i", _last_index),
+    (".@sort", "L", "L", lambda values: _sorted_by(values, values)),
+    (".@@sortByAssociatedKeys", "LL", "L", _sorted_by),
+    (".@distinct", "L", "L", _distinct),
+    (".@flatten", "L", "L", _flatten),
+    (".@flatten", "Li", "L", _flatten),
+    (".@reverse", "L", "L", lambda values: values[::-1]),
+    (".@slice", "Lii", "L", _slice),
+    ("@lists.range", "i", "L", _range),
     ("sets.contains", "LL", "b", _contains),
     ("sets.equivalent", "LL", "b", lambda a, b: _contains(a, b) and _contains(b, a)),
     ("sets.intersects", "LL", "b", _intersects),

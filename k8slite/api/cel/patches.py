@@ -16,8 +16,8 @@ from typing import Any, NamedTuple
 from google.protobuf import descriptor_pb2, struct_pb2
 
 from k8slite.api.cel.library import new_environment
-from k8slite.api.cel.program import ANY, PROGRAMS_KEPT, CompileError, Program, compile_with, words
-from k8slite.api.cel.syntax import nodes, pack, unpack
+from k8slite.api.cel.program import ANY, PROGRAMS_KEPT, CompileError, Program, check, words
+from k8slite.api.cel.syntax import nodes, unpack
 
 __all__ = ["APPLY_CONFIGURATION", "JSON_PATCH", "compile_patch", "mismatches", "plain"]
 
@@ -38,31 +38,20 @@ def compile_patch(source: str, variables: tuple[str, ...], result: str = ANY) ->
     """Compile an expression with these variables and object types. Raises CompileError."""
     bare = _environment(variables)
     made = _made(bare, source)
-    if not made:
-        if result not in _RESULTS:
-            return compile_with(bare, source, result, variables)
-        program = compile_with(bare, source, ANY, variables)
-        if _VARIABLES.search(source) is None:
-            raise CompileError(f"must evaluate to {result}")
-        return program
-    env = new_environment(variables, patches=True, messages=_declare(made))
+    env = new_environment(variables, patches=True, messages=_declare(made)) if made else bare
     spelt, names = _without_dots(source, made)
     try:
-        checked = env.compile(spelt)
-    except RuntimeError as error:
-        raise CompileError(f"compilation failed: {_with_dots(words(str(error)), names)}") from None
-    found = str(checked.return_type())
-    if result in _RESULTS and found != _RESULTS[result]:
+        tree, found = check(env, spelt, result)
+    except CompileError as error:
+        raise CompileError(_with_dots(str(error), names)) from None
+    is_unknown = not made and _VARIABLES.search(source)
+    if result in _RESULTS and str(found) != _RESULTS[result] and not is_unknown:
         raise CompileError(f"must evaluate to {result}")
-    tree = unpack(checked.serialize())
     types = {at.node: at.name for at in made}
-    references = [entry for entry in tree.reference_map if entry.key not in types]
-    del tree.reference_map[:]
-    tree.reference_map.extend(references)
     for node in nodes(tree.expr):
         if node.id in types:
             _become_map(node.struct_expr, types[node.id])
-    return Program(source, bare, bare.deserialize(pack(tree)))
+    return Program(source, bare, tree.expr)
 
 
 @lru_cache(maxsize=16)
@@ -87,10 +76,9 @@ class _Made(NamedTuple):
 def _made(env: Any, source: str) -> list[_Made]:
     """The object creations in an expression. Raises CompileError."""
     try:
-        parsed = env.compile(source, disable_check=True)
+        tree = unpack(env.compile(source, disable_check=True).serialize())
     except RuntimeError as error:
         raise CompileError(f"compilation failed: {words(str(error))}") from None
-    tree = unpack(parsed.serialize())
     positions = {entry.key: entry.value for entry in tree.source_info.positions}
     return [
         _Made(
@@ -153,7 +141,6 @@ def _become_map(made: Any, name: str) -> None:
         key = entry.field_key
         entry.ClearField("field_key")
         entry.map_key.const_expr.string_value = _unescape(key)
-        entry.map_key.id = entry.id
     marker = made.entries.add()
     marker.map_key.const_expr.string_value = TYPE
     marker.value.const_expr.string_value = name

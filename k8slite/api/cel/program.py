@@ -8,7 +8,7 @@ library's limit, and by their `budget`.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import Any
 
@@ -49,14 +49,19 @@ class EvaluationError(Exception):
 class Program:
     """A compiled expression."""
 
-    __slots__ = ("_env", "_expression", "_soft", "source")
+    __slots__ = ("_env", "_expression", "_null_safe", "source")
 
-    def __init__(self, source: str, env: Any, expression: Any) -> None:
+    def __init__(self, source: str, env: Any, expr: Any) -> None:
+        """Takes over a checked tree. Raises CompileError."""
+        from k8slite.api.cel.guards import add_guards
+        from k8slite.api.cel.rewrites import rewrite
+
+        rewrite(expr)
+        add_guards(expr)
         self.source = source
         self._env = env
-        self._expression = _guarded(env, expression)
-        self._soft: Any = None
-        """A variant for values without fields; created when it is first needed."""
+        self._expression = _loaded(env, expr)
+        self._null_safe: Any = None
 
     def evaluate(
         self,
@@ -71,116 +76,68 @@ class Program:
             try:
                 return _value(self._expression, variables)
             except EvaluationError as error:
-                if _NO_FIELDS not in str(error):
-                    raise EvaluationError(_reason(str(error))) from None
-            self._soft = self._soft or _null_safe(self._env, self.source) or self._expression
-            try:
-                return _value(self._soft, variables)
-            except EvaluationError as error:
-                raise EvaluationError(_reason(str(error))) from None
+                if str(error) == EXCEEDED:
+                    raise
+            return _value(self._null_safe or self._make_null_safe(), variables)
+
+    def _make_null_safe(self) -> Any:
+        """A variant for the second attempt, since it is slower and nested twice as deep."""
+        from k8slite.api.cel.rewrites import make_null_safe
+        from k8slite.api.cel.syntax import unpack
+
+        try:
+            make_null_safe(expr := unpack(self._expression.serialize()).expr)
+            self._null_safe = _loaded(self._env, expr)
+        except (CompileError, RuntimeError):
+            self._null_safe = self._expression
+        return self._null_safe
 
 
-def _guarded(env: Any, expression: Any) -> Any:
-    """Keep an expression from ending the process. Raises CompileError."""
-    from k8slite.api.cel.guards import add_guards
-    from k8slite.api.cel.syntax import pack, unpack
+def _loaded(env: Any, expr: Any) -> Any:
+    from k8slite.api.cel.syntax import pack
 
     try:
-        tree = unpack(expression.serialize())
-        add_guards(tree)
-        return env.deserialize(pack(tree))
-    except RuntimeError as error:
-        raise CompileError(f"compilation failed: {words(str(error))}") from None
+        return env.deserialize(pack(expr))
+    except RuntimeError:
+        raise CompileError("compilation failed: the expression is nested too deeply") from None
 
 
 def _value(expression: Any, variables: Mapping[str, Any]) -> Any:
-    """Raises EvaluationError with the library's message."""
+    """Raises EvaluationError."""
     account.set(spent := Account())
     try:
         result = expression.eval(data=variables)
     except (RuntimeError, TypeError) as error:
-        raise EvaluationError(str(error)) from None
+        raise EvaluationError(_reason(str(error))) from None
     if spent.left < 0:
         raise EvaluationError(EXCEEDED)
     try:
         if result.type().name() == "ERROR":
-            raise EvaluationError(str(result.value()))
+            raise EvaluationError(_reason(str(result.value())))
         return result.plain_value()
     except (RuntimeError, TypeError, SystemError):
         raise EvaluationError(OPTIONAL_RESULT) from None
 
 
-def _null_safe(env: Any, source: str) -> Any:
-    """A variant of the expression in which null has no fields; None if that is impossible."""
-    from k8slite.api.cel import guards, macros
-    from k8slite.api.cel.syntax import pack, unpack
-
-    if macros.has_optional_results(source):
-        return None
-    try:
-        tree = unpack(env.compile(source, disable_check=True).serialize())
-        macros.expand(tree)
-        macros.make_null_safe(tree, frozenset((*_NAMED_EVERYWHERE, "authorizer")))
-        guards.add_guards(tree)
-        return env.deserialize(pack(tree))
-    except RuntimeError:
-        return None
-
-
 @lru_cache(maxsize=PROGRAMS_KEPT)
 def compile_expression(source: str, variables: tuple[str, ...], result: str = ANY) -> Program:
     """Compile an expression that may use these variables. Raises CompileError."""
-    return compile_with(_environment(variables), source, result, variables)
+    env = _environment(variables)
+    return Program(source, env, check(env, source, result)[0].expr)
 
 
-def compile_with(env: Any, source: str, result: str, variables: tuple[str, ...]) -> Program:
-    """Compile in an existing environment. Raises CompileError."""
-    from k8slite.api.cel import macros
-    from k8slite.api.cel.syntax import pack, unpack
+def check(env: Any, source: str, result: str = ANY) -> tuple[Any, Any]:
+    """The checked tree of an expression, and the type of its result. Raises CompileError."""
+    from k8slite.api.cel.syntax import unpack
 
     try:
         expression = env.compile(source)
-    except RuntimeError as error:
-        expanded = expand_macros(env, source, variables)
-        if expanded is not None:
-            return Program(source, env, expanded)
-        raise CompileError(f"compilation failed: {words(str(error))}") from None
-    wanted = _ALLOWED.get(result)
-    if wanted is not None and expression.return_type().name() not in wanted:
-        raise CompileError(_MUST[result])
-    if macros.has_optional_results(source):
         tree = unpack(expression.serialize())
-        macros.wrap_optional_results(tree)
-        expression = env.deserialize(pack(tree))
-    return Program(source, env, expression)
-
-
-def expand_macros(env: Any, source: str, variables: Iterable[str]) -> Any:
-    """Expand comprehensions with two variables, without type checks; None if there are none.
-
-    Raises CompileError for undeclared names.
-    """
-    from k8slite.api.cel import macros
-    from k8slite.api.cel.syntax import pack, unpack
-
-    try:
-        tree = unpack(env.compile(source, disable_check=True).serialize())
-    except RuntimeError:
-        return None
-    if not macros.expand(tree):
-        return None
-    known = frozenset((*variables, *_NAMED_EVERYWHERE))
-    for name in macros.undeclared(tree.expr, known):
-        text = f"undeclared reference to '{name}' (in container '')"
-        raise CompileError(f"compilation failed: ERROR: <input>:1:1: {text}")
-    return env.deserialize(pack(tree))
-
-
-_NAMED_EVERYWHERE = (
-    "int", "uint", "double", "bool", "string", "bytes", "list", "map", "null_type", "type", "sets",
-    "format", "strings", "optional", "google", "jsonpatch", "lists", "ip",
-)  # fmt: skip
-"""Names of types, and prefixes of function names."""
+    except RuntimeError as error:
+        raise CompileError(f"compilation failed: {words(str(error))}") from None
+    if result in _ALLOWED and expression.return_type().name() not in _ALLOWED[result]:
+        raise CompileError(_MUST[result])
+    return tree, expression.return_type()
 
 
 @lru_cache(maxsize=64)
@@ -217,23 +174,20 @@ def _first_name(match: re.Match[str]) -> str:
     return f"ERROR: <input>:{line}:{start}: undeclared reference to '{name}'{rest}{dots}^"
 
 
-_NO_FIELDS = "Applying SELECT to non-message type"
 _SAME = {
-    "Key not found in map : ": "no such key: ",
-    "divide by zero": "division by zero",
-    "modulus by zero": "modulus by zero",
-    "No matching overloads found : ": "no such overload: ",
-    _NO_FIELDS: "no such overload",
-    "Iteration budget exceeded": EXCEEDED,
-    "Index error: ": "index out of bounds: ",
+    r'Key not found in map : "?(.*?)"?': r"no such key: \1",
+    r"divide by zero": "division by zero",
+    r"No matching overloads found : (?:\(.*?\)\.)?@?([a-z][\w.]*)\(.*": r"no such overload: \1",
+    r"(No matching overloads found|Applying SELECT to non-message type).*": "no such overload",
+    r"Iteration budget exceeded.*": EXCEEDED,
+    r"index out of bounds: index=(\S+) .*": r"index out of bounds: \1",
 }
 
 
 def _reason(text: str) -> str:
     """An evaluation error in the words of the original."""
-    text = words(text)
+    text = words(text).replace("Index error: ", "index out of bounds: ")
     for theirs, ours in _SAME.items():
-        if text.startswith(theirs):
-            rest = text[len(theirs) :]
-            return ours + (rest.strip('"') if ours.endswith("key: ") else rest)
+        if match := re.fullmatch(theirs, text, re.DOTALL):
+            return match.expand(ours)
     return text

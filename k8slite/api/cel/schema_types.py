@@ -15,7 +15,7 @@ from typing import Any
 from cel_expr_python import cel
 
 from k8slite.api.cel.library import new_environment
-from k8slite.api.cel.program import CompileError, expand_macros, words
+from k8slite.api.cel.program import CompileError, check, words
 from k8slite.api.cel.syntax import nodes, unpack
 from k8slite.api.cel.type_table import ROOT, TypeTable
 from k8slite.api.meta import Obj
@@ -36,7 +36,7 @@ def with_root(schema: Obj) -> Obj:
 
 
 class Checked:
-    """A rule without type errors: its tree (None if it could not be checked), and its variables."""
+    """A rule without type errors: its tree, its result, and its variables."""
 
     __slots__ = ("old", "result", "self", "tree")
 
@@ -75,14 +75,11 @@ class SchemaTypes:
         old = _old_list(number) if optional_old else _old(number)
         spelt = self._renamed(source, {"self": _self(number), "oldSelf": old})
         try:
-            expression = self._env.compile(spelt)
-        except RuntimeError as error:
-            if expand_macros(self._env, spelt, (_self(number), old)) is not None:
-                return Checked(None, "DYN", _self(number), old)
-            text = words(str(error)).replace(old, "oldSelf").replace(_self(number), "self")
-            raise CompileError(f"compilation failed: {without_struct(text)}") from None
-        tree = unpack(expression.serialize())
-        return Checked(tree, expression.return_type().name(), _self(number), old)
+            tree, result = check(self._env, spelt)
+        except CompileError as error:
+            text = str(error).replace(old, "oldSelf").replace(_self(number), "self")
+            raise CompileError(without_struct(text)) from None
+        return Checked(tree, result.name(), _self(number), old)
 
     def _renamed(self, source: str, names: dict[str, str]) -> str:
         try:

@@ -11,10 +11,8 @@ from typing import Any
 from k8slite.api.cel.budget import EXCEEDED, STEP, charge
 from k8slite.api.patterns import find_all, matches, search_steps
 
-__all__ = ["FUNCTIONS", "MATCHES"]
+__all__ = ["FUNCTIONS"]
 
-MATCHES = "@matches"
-"""Replaces the library's `matches`, whose work cannot be charged."""
 SEARCHED_MAX = 16 * 1024
 """The limit for findAll, which may read the rest of the text for each match."""
 
@@ -178,10 +176,10 @@ def _find_all(text: str, pattern: str, limit: int = -1) -> list[str]:
 
 FUNCTIONS: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (
     (".charAt", "si", "s", _char_at),
-    (".indexOf", "ss", "i", _index_of),
-    (".indexOf", "ssi", "i", _index_of),
-    (".lastIndexOf", "ss", "i", _last_index_of),
-    (".lastIndexOf", "ssi", "i", _last_index_of),
+    (".@indexOf", "ss", "i", _index_of),
+    (".@indexOf", "ssi", "i", _index_of),
+    (".@lastIndexOf", "ss", "i", _last_index_of),
+    (".@lastIndexOf", "ssi", "i", _last_index_of),
     (".lowerAscii", "s", "s", _lower),
     (".upperAscii", "s", "s", _upper),
     (".replace", "sss", "s", _replace),
@@ -195,8 +193,8 @@ FUNCTIONS: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (
     (".join", "Ss", "s", _join),
     (".format", "sL", "s", _format),
     ("strings.quote", "s", "s", _quote),
-    (MATCHES, "ss", "b", _matches),
-    (f".{MATCHES}", "ss", "b", _matches),
+    ("@matches", "ss", "b", _matches),
+    (".@matches", "ss", "b", _matches),
     (".find", "ss", "s", _find),
     (".findAll", "ss", "S", _find_all),
     (".findAll", "ssi", "S", _find_all),

@@ -13,10 +13,12 @@ from typing import Any
 from google.protobuf import any_pb2, descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.message import DecodeError
 
-__all__ = ["RESULT", "Builder", "children", "nodes", "pack", "unpack"]
+__all__ = ["HELD", "RESULT", "Builder", "children", "nodes", "pack", "unpack"]
 
 RESULT = "@result"
 """The variable in which a loop accumulates."""
+HELD = "@held"
+"""The variable for a value that is looked at before it is used."""
 _PACKAGE = "cel.expr"
 _SCALARS = {"bool": 8, "string": 9, "bytes": 12, "int64": 3, "uint64": 4, "double": 1, "int32": 5}
 _MESSAGE, _ONE, _MANY = 11, 1, 3
@@ -135,8 +137,10 @@ def unpack(serialized: bytes) -> Any:
         raise RuntimeError("the expression is nested too deeply") from None
 
 
-def pack(tree: Any) -> bytes:
-    """Encode a tree for `Env.deserialize`."""
+def pack(expr: Any) -> bytes:
+    """Encode an Expr for `Env.deserialize`. The evaluator needs neither types nor unique ids."""
+    tree = _CLASSES["ParsedExpr"]()
+    tree.expr.CopyFrom(expr)
     url = f"type.googleapis.com/{tree.DESCRIPTOR.full_name}"
     packed: bytes = any_pb2.Any(type_url=url, value=tree.SerializeToString()).SerializeToString()
     return packed
@@ -188,6 +192,15 @@ class Builder:
         made.call_expr.function = function
         made.call_expr.args.extend(args)
         return made
+
+    def method(self, target: Any, function: str, *args: Any) -> Any:
+        made = self.call(function, *args)
+        made.call_expr.target.CopyFrom(target)
+        return made
+
+    def is_like(self, value: Any, example: Any) -> Any:
+        """Whether both have the same type. Loop variables can hide the names of types."""
+        return self.call("_==_", self.call("type", value), self.call("type", example))
 
     def ident(self, name: str) -> Any:
         made = self.node()
