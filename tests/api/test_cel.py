@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
+import orjson
 import pytest
 
 from k8slite.api.cel import CompileError, EvaluationError, compile_expression
 from k8slite.api.cel.library import message
-from k8slite.api.cel.program import BOOL
+from k8slite.api.cel.program import BOOL, Undecided
 from k8slite.api.patterns import matches
 
 SELF: dict[str, Any] = {
@@ -144,23 +145,22 @@ def test_strings_do_not_grow_without_bound() -> None:
         compile_expression(grow, ("self",)).evaluate({"self": "x"})
 
 
-def test_the_authorizer_is_asked() -> None:
-    asked = []
+def test_the_authorizer_is_asked_twice_at_most() -> None:
+    source = "self.all(v, authorizer.group('a').resource('b').check(v).allowed() || v == 'list')"
+    program = compile_expression(source, ("self", "authorizer"))
+    decisions: dict[str, str] = {}
 
-    def authorize(question: Any) -> tuple[bool, str]:
-        asked.append(question)
-        return question["verb"] == "get", "because"
+    def run(*verbs: str) -> Any:
+        return program.evaluate({"self": list(verbs), "authorizer": message("A", "")}, decisions)
 
-    program = compile_expression(
-        "authorizer.group('apps').resource('deployments').namespace('n').check(self).allowed()",
-        ("self", "authorizer"),
-    )
-    for verb in ("get", "create"):
-        variables = {"self": verb, "authorizer": message("A", "")}
-        assert program.evaluate(variables, authorize) is (verb == "get")
-    assert asked[0] == {
-        "group": "apps", "resource": "deployments", "namespace": "n", "verb": "get",
-    }  # fmt: skip
+    for verb in ("list", "get"):
+        with pytest.raises(Undecided) as asked:
+            run("list", "get")
+        assert orjson.loads(str(asked.value)) == {"group": "a", "resource": "b", "verb": verb}
+        decisions[str(asked.value)] = '{"allowed": true}'
+    assert run("list", "get") is True
+    with pytest.raises(EvaluationError, match="cost limit"):
+        run("list", "get", "watch")
 
 
 def test_patterns_match_in_linear_time() -> None:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 
+from tests.apiserver.outside import open_outside
 from tests.apiserver.support import ALICE, Session, open_session, open_test_apiserver
 
 GROUP = "/apis/admissionregistration.k8s.io/v1"
@@ -119,6 +122,39 @@ async def test_validations(spec: dict[str, Any], message: str) -> None:
         assert answer["message"] == denied(message)
         told = answer["details"]["causes"][0]["message"]
         assert told == answer["message"].partition(" is forbidden: ")[2]
+
+
+async def test_the_authorizer_asks_webhooks(tmp_path: Path) -> None:
+    def review(asked: Any) -> Any:
+        attributes = asked["spec"]["resourceAttributes"]
+        status = {"allowed": "labelSelector" in attributes, "reason": "by mood"}
+        return {"status": None if attributes["verb"] == "break" else status}
+
+    pods = "authorizer.serviceAccount('a', 'b').group('').resource('pods')"
+    expressions = (
+        f"{pods}.labelSelector('a=b').check('list').allowed() && !{pods}.check('list').allowed()",
+        f"{pods}.check('list').reason() == 'by mood' && {pods}.check('break').errored()",
+    )
+    async with open_outside(tmp_path) as outside:
+        outside.answers["/rights"] = review
+        connection = {"type": "KubeConfigFile", "kubeConfigFile": outside.kubeconfig("/rights")}
+        hook = {"timeout": "5s", "failurePolicy": "Deny", "connectionInfo": connection}
+        configuration = {
+            "apiVersion": "apiserver.config.k8s.io/v1",
+            "kind": "AuthorizationConfiguration",
+            "authorizers": [{"type": "Webhook", "name": "outside", "webhook": hook}],
+        }
+        (file := tmp_path / "authorization.yaml").write_text(yaml.safe_dump(configuration))
+        async with (
+            open_test_apiserver(authorization_config=str(file)) as server,
+            open_session(server) as session,
+        ):
+            await enforce(session, validations=[{"expression": each} for each in expressions])
+            status, answer = await create(session)
+            assert status == 201, answer
+            assert [each["spec"]["user"] for each in outside.asked] == 3 * [
+                "system:serviceaccount:a:b"
+            ]
 
 
 async def test_warnings_and_narrower_bindings() -> None:

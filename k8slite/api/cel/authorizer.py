@@ -1,51 +1,56 @@
 """The variable `authorizer` in CEL expressions: collects the parts of a request, then checks it.
 Pure.
 
-Requests are passed through the evaluator as JSON. `using` sets the function that decides.
-Evaluations run one at a time and never wait, so a variable of this module is sufficient.
+Requests and decisions pass through the evaluator as JSON. An evaluation cannot wait for a webhook,
+so it ends with the first request that is undecided, and is repeated when the decision is known.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable
 from typing import Any
 
 import orjson
 
-__all__ = ["ask", "question", "using", "with_part"]
+from k8slite.api.cel.budget import BUDGET, account, charge
 
-_Authorize = Callable[[Mapping[str, Any]], tuple[bool, str]]
-_current: list[_Authorize] = []
+__all__ = ["FUNCTIONS"]
 
-
-@contextmanager
-def using(authorize: _Authorize | None) -> Iterator[None]:
-    """Within the context, `authorize` makes the decisions."""
-    if authorize is None:
-        yield
-        return
-    _current.append(authorize)
-    try:
-        yield
-    finally:
-        _current.pop()
+_CHECK = BUDGET * 35 // 100
+"""As in Kubernetes, an expression can afford two checks."""
 
 
-def question(text: str) -> dict[str, Any]:
-    """The parts collected so far."""
-    found: dict[str, Any] = orjson.loads(text) if text else {}
-    return found
+def _part(key: str, *, required: bool = False) -> Callable[..., str]:
+    def add(text: str, *values: str) -> str:
+        if required and not values[0].strip():
+            raise ValueError(f"{key} must not be empty")
+        return orjson.dumps({**orjson.loads(text or "{}"), key: ":".join(values)}).decode()
+
+    return add
 
 
-def with_part(text: str, key: str, value: str) -> str:
-    """Add a part to the request."""
-    return orjson.dumps({**question(text), key: value}).decode()
+def _check(text: str, verb: str) -> str:
+    charge(_CHECK)
+    current, question = account.get(), _part("verb")(text, verb)
+    if question not in current.decisions:
+        current.undecided = current.undecided or question
+        raise ValueError("undecided")
+    return current.decisions[question]
 
 
-def ask(text: str, verb: str) -> str:
-    """Return the decision as JSON. Raises ValueError without an authorizer."""
-    if not _current:
-        raise ValueError("no authorizer is there to be asked")
-    allowed, reason = _current[-1]({**question(text), "verb": verb})
-    return orjson.dumps({"allowed": allowed, "reason": reason}).decode()
+FUNCTIONS: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (
+    (".path", "As", "P", _part("path", required=True)),
+    (".group", "As", "G", _part("group")),
+    (".serviceAccount", "Ass", "A", _part("account")),
+    (".resource", "Gs", "R", _part("resource", required=True)),
+    *(
+        (f".{key}", "Rs", "R", _part(key))
+        for key in ("subresource", "namespace", "name", "fieldSelector", "labelSelector")
+    ),
+    (".check", "Ps", "D", _check),
+    (".check", "Rs", "D", _check),
+    (".allowed", "D", "b", lambda text: orjson.loads(text)["allowed"]),
+    (".reason", "D", "s", lambda text: orjson.loads(text)["reason"]),
+    (".errored", "D", "b", lambda text: bool(orjson.loads(text)["error"])),
+    (".error", "D", "s", lambda text: orjson.loads(text)["error"]),
+)

@@ -7,12 +7,12 @@ these calls). No value can then be larger than the variables and the budget toge
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from typing import Any
 
 import orjson
-from attrs import define
+from attrs import Factory, define
 
 __all__ = ["BUDGET", "EXCEEDED", "STEP", "Account", "account", "charge", "metered", "weight"]
 
@@ -27,6 +27,10 @@ EXCEEDED = "operation cancelled: actual cost limit exceeded"
 class Account:
     """The state of one evaluation."""
 
+    decisions: Mapping[str, str] = Factory(dict)
+    """What `authorizer` has answered so far, by request."""
+    undecided: str = ""
+    """The first request without a decision."""
     left: int = BUDGET
     """To be checked at the end, too, since `||` and `&&` can discard the error of `charge`."""
     has_listed_optional: bool = False

@@ -26,6 +26,7 @@ from google.protobuf import (
 
 from k8slite.api.cel import (
     addresses,
+    authorizer,
     formats,
     guards,
     lists,
@@ -35,7 +36,6 @@ from k8slite.api.cel import (
     urls,
     versions,
 )
-from k8slite.api.cel.authorizer import ask, question, with_part
 from k8slite.api.cel.budget import metered
 
 __all__ = ["returnable", "message", "new_environment"]
@@ -156,32 +156,6 @@ def _dispatch(signatures: list[_Signature]) -> Callable[..., Any]:
     return call
 
 
-def _decision(key: str) -> Callable[[str], Any]:
-    return lambda text: question(text)[key]
-
-
-def _part(key: str) -> Callable[[str, str], str]:
-    return lambda text, value: with_part(text, key, value)
-
-
-_AUTHORIZER: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (
-    (".path", "As", "P", _part("path")),
-    (".group", "As", "G", _part("group")),
-    (".serviceAccount", "Ass", "A", lambda t, ns, name: with_part(t, "account", f"{ns}:{name}")),
-    (".resource", "Gs", "R", _part("resource")),
-    (".subresource", "Rs", "R", _part("subresource")),
-    (".namespace", "Rs", "R", _part("namespace")),
-    (".name", "Rs", "R", _part("name")),
-    (".fieldSelector", "Rs", "R", lambda text, _: text),
-    (".labelSelector", "Rs", "R", lambda text, _: text),
-    (".check", "Ps", "D", ask),
-    (".check", "Rs", "D", ask),
-    (".allowed", "D", "b", _decision("allowed")),
-    (".reason", "D", "s", _decision("reason")),
-    (".errored", "D", "b", lambda _: False),
-    (".error", "D", "s", lambda _: ""),
-)
-
 _TABLES = (
     strings.FUNCTIONS,
     lists.FUNCTIONS,
@@ -192,7 +166,7 @@ _TABLES = (
     formats.FUNCTIONS,
     rewrites.FUNCTIONS,
     guards.FUNCTIONS,
-    _AUTHORIZER,
+    authorizer.FUNCTIONS,
 )
 
 

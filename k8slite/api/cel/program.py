@@ -8,11 +8,10 @@ library's limit, and by their `budget`.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any
 
-from k8slite.api.cel.authorizer import using
 from k8slite.api.cel.budget import EXCEEDED, Account, account
 
 __all__ = [
@@ -20,6 +19,7 @@ __all__ = [
     "CompileError",
     "EvaluationError",
     "Program",
+    "Undecided",
     "compile_expression",
 ]
 
@@ -46,6 +46,10 @@ class EvaluationError(Exception):
     """The expression fails for this input, because of a missing key, a division by zero..."""
 
 
+class Undecided(EvaluationError):
+    """`authorizer` was asked something new. The text is the request, as JSON."""
+
+
 class Program:
     """A compiled expression."""
 
@@ -64,21 +68,19 @@ class Program:
         self._null_safe: Any = None
 
     def evaluate(
-        self,
-        variables: Mapping[str, Any],
-        authorize: Callable[[Mapping[str, Any]], tuple[bool, str]] | None = None,
+        self, variables: Mapping[str, Any], decisions: Mapping[str, str] | None = None
     ) -> Any:
-        """Evaluate into plain Python values. `authorize` decides for the variable `authorizer`.
+        """Evaluate into plain Python values. `decisions` are those of the variable `authorizer`.
 
         Raises EvaluationError.
         """
-        with using(authorize):
-            try:
-                return _value(self._expression, variables)
-            except EvaluationError as error:
-                if str(error) == EXCEEDED:
-                    raise
-            return _value(self._null_safe or self._make_null_safe(), variables)
+        try:
+            return _value(self._expression, variables, Account(decisions or {}))
+        except EvaluationError as error:
+            if isinstance(error, Undecided) or str(error) == EXCEEDED:
+                raise
+        expression = self._null_safe or self._make_null_safe()
+        return _value(expression, variables, Account(decisions or {}))
 
     def _make_null_safe(self) -> Any:
         """A variant for the second attempt, since it is slower and nested twice as deep."""
@@ -102,13 +104,15 @@ def _loaded(env: Any, expr: Any) -> Any:
         raise CompileError("compilation failed: the expression is nested too deeply") from None
 
 
-def _value(expression: Any, variables: Mapping[str, Any]) -> Any:
+def _value(expression: Any, variables: Mapping[str, Any], spent: Account) -> Any:
     """Raises EvaluationError."""
-    account.set(spent := Account())
+    account.set(spent)
     try:
         result = expression.eval(data=variables)
     except (RuntimeError, TypeError) as error:
         raise EvaluationError(_reason(str(error))) from None
+    if spent.undecided:
+        raise Undecided(spent.undecided)
     if spent.left < 0:
         raise EvaluationError(EXCEEDED)
     try:

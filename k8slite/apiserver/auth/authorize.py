@@ -55,9 +55,8 @@ class Authorizer:
 
     async def decide(self, user: User, asked: Attributes) -> Decision:
         """Decide whether the user is allowed to do this."""
-        known = self._always(user, asked)
-        if known is not None:
-            return known
+        if MASTERS in user.groups or asked.path in ALWAYS_ALLOWED:
+            return ALLOWED
         last = NO_OPINION
         for each in self._chain:
             if each.type == "Webhook":
@@ -68,22 +67,6 @@ class Authorizer:
                 return decision
             last = decision if decision.reason else last
         return last
-
-    def decide_here(self, user: User, asked: Attributes) -> Decision:
-        """Like `decide`, but without webhooks. For CEL expressions."""
-        known = self._always(user, asked)
-        if known is not None:
-            return known
-        for each in self._chain:
-            decision = self._local(each.type, user, asked)
-            if decision.allowed or decision.denied:
-                return decision
-        return NO_OPINION
-
-    def _always(self, user: User, asked: Attributes) -> Decision | None:
-        if MASTERS in user.groups or (asked.path and asked.path in ALWAYS_ALLOWED):
-            return ALLOWED
-        return None
 
     def _local(self, type_: str, user: User, asked: Attributes) -> Decision:
         match type_:

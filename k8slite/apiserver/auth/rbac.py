@@ -60,6 +60,8 @@ class Decision(NamedTuple):
     reason: str = ""
     denied: bool = False
     """Denied explicitly, so later authorizers are not asked."""
+    failed: bool = False
+    """A webhook could not decide, and `reason` says why."""
 
 
 class Rule:

@@ -186,7 +186,7 @@ class WebhookAuthorizer:
 
     def _failed(self, reason: str) -> Decision:
         log.warning("authorization webhook=%s failed: %s", self._settings.name, reason)
-        return Decision(False, reason, denied=self._settings.fails_closed)
+        return Decision(False, reason, denied=self._settings.fails_closed, failed=True)
 
 
 def _decision(status: dict[str, Any]) -> Decision:

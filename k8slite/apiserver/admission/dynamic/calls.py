@@ -60,7 +60,7 @@ async def kind_for_webhook(attributes: Attributes, hook: Obj) -> Kind | None:
     if conditions:
         try:
             bindings = await Bindings.make(attributes, kind)
-            if not conditions_hold(conditions, bindings, CONDITION_VARIABLES):
+            if not await conditions_hold(conditions, bindings, CONDITION_VARIABLES):
                 return None
         except (CompileError, EvaluationError) as error:
             if hook.get("failurePolicy") == "Ignore":

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 from k8slite.api.cel import CompileError, EvaluationError, Program, compile_expression
 from k8slite.api.cel.budget import BUDGET, EXCEEDED, weight
 from k8slite.api.cel.patches import compile_patch
-from k8slite.api.cel.program import ANY, BOOL, OPTIONAL_RESULT
+from k8slite.api.cel.program import ANY, OPTIONAL_RESULT
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.api.selectors import from_object
@@ -172,17 +172,16 @@ class Evaluation:
         """`patches`: expressions may construct objects. Raises ApiError."""
         return cls(await Bindings.make(attributes, kind), spec, parameter, patches=patches)
 
-    def applies(self) -> bool:
+    async def applies(self) -> bool:
         """Whether the match conditions hold. Raises EvaluationError."""
         conditions = self._spec.get("matchConditions") or []
-        conditions = [{"expression": self._prepared(each["expression"])} for each in conditions]
-        return conditions_hold(conditions, self._bindings, self._names)
+        return await conditions_hold(conditions, self._bindings, self._names)
 
-    def value(self, source: str, result: str) -> Any:
+    async def value(self, source: str, result: str) -> Any:
         """Evaluate an expression. Raises CompileError, EvaluationError."""
-        source = self._prepared(source)
+        source = await self._prepared(source)
         try:
-            return self._bindings.run(self._compile(source.strip(), result))
+            return await self._bindings.run(self._compile(source.strip(), result))
         except EvaluationError as error:
             name = str(error).removeprefix("no such key: ")
             if name not in self._failed:
@@ -190,35 +189,31 @@ class Evaluation:
             text = f'composited variable "{name}" fails to evaluate: {self._failed[name]}'
             raise EvaluationError(text) from None
 
-    def holds(self, source: str) -> bool:
-        """Whether an expression is true. Raises CompileError, EvaluationError."""
-        return self.value(source, BOOL) is True
-
     def _compile(self, source: str, result: str) -> Program:
         if self._patches:
             return compile_patch(source, self._names, result)
         return compile_expression(source, self._names, result)
 
-    def _prepared(self, source: str) -> str:
+    async def _prepared(self, source: str) -> str:
         """Compute the variables that an expression uses, and return it ready to compile."""
         used = _VARIABLE.findall(source)
         for name in used:
             if name in self._pending:
-                self._compute(name, self._pending.pop(name))
+                await self._compute(name, self._pending.pop(name))
         if not 0 < sum(len(self._inlined.get(name, "")) for name in used) <= INLINED_LENGTH_MAX:
             return source
         return _VARIABLE.sub(lambda match: self._inlined.get(match[1], match[0]), source)
 
-    def _compute(self, name: str, expression: str) -> None:
+    async def _compute(self, name: str, expression: str) -> None:
         """After an error the variable stays undefined."""
         from k8slite.api.cel.library import returnable
 
         try:
-            value = self.value(expression, ANY)
+            value = await self.value(expression, ANY)
         except (CompileError, EvaluationError) as error:
             self._failed[name] = str(error)
             if str(error) == OPTIONAL_RESULT:
-                self._inlined[name] = f"({self._prepared(expression)}\n)"
+                self._inlined[name] = f"({await self._prepared(expression)}\n)"
             return
         self._weight += weight(value)
         if self._weight > BUDGET:

@@ -2,20 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
 import orjson
 
 from k8slite.api.cel import EvaluationError, Program, compile_expression
-from k8slite.api.cel.program import BOOL
+from k8slite.api.cel.budget import EXCEEDED
+from k8slite.api.cel.program import BOOL, Undecided
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
+from k8slite.api.selectors import SelectorError, parse_fields, parse_labels
 from k8slite.apiserver.admission.dynamic.attributes import Attributes
 from k8slite.apiserver.auth import rbac
 from k8slite.apiserver.call import User
 
 __all__ = ["Bindings", "conditions_hold"]
+
+ATTEMPTS_MAX = 8
+"""Of one evaluation, each with one more decision of the authorizer."""
+_PARTS = ("verb", "group", "resource", "subresource", "namespace", "name", "path")
 
 
 class Bindings:
@@ -42,15 +48,18 @@ class Bindings:
         """Add the variable `namespaceObject`."""
         self.values["namespaceObject"] = self._attributes.namespace_object()
 
-    def evaluate(self, source: str, variables: tuple[str, ...], result: str) -> Any:
-        """The value of an expression. Raises CompileError, EvaluationError."""
-        return self.run(compile_expression(source.strip(), variables, result))
-
-    def run(self, program: Program) -> Any:
+    async def run(self, program: Program) -> Any:
         """The value of a compiled expression. Raises EvaluationError."""
         if "authorizer" in program.source:
             self._add_authorizer()
-        return program.evaluate(self.values, self._authorize)
+        decisions: dict[str, str] = {}
+        for _ in range(ATTEMPTS_MAX):
+            try:
+                return program.evaluate(self.values, decisions)
+            except Undecided as undecided:
+                question = str(undecided)
+            decisions[question] = await self._decide(orjson.loads(question))
+        raise EvaluationError(EXCEEDED)
 
     def _add_authorizer(self) -> None:
         from k8slite.api.cel.library import message
@@ -66,31 +75,27 @@ class Bindings:
         self.values["authorizer"] = message("A", "")
         self.values["authorizer.requestResource"] = message("R", orjson.dumps(asked).decode())
 
-    def _authorize(self, question: Mapping[str, Any]) -> tuple[bool, str]:
-        user = self._attributes.call.user
-        account = question.get("account")
-        if account:
-            namespace, _, name = account.partition(":")
-            groups = ("system:serviceaccounts", f"system:serviceaccounts:{namespace}")
-            user = User(
-                f"system:serviceaccount:{namespace}:{name}",
-                "",
-                (*groups, "system:authenticated"),
-            )
-        asked = rbac.Attributes(
-            question.get("verb", ""),
-            question.get("group", ""),
-            question.get("resource", ""),
-            question.get("subresource", ""),
-            question.get("namespace", ""),
-            question.get("name", ""),
-            question.get("path", ""),
-        )
-        decision = self._attributes.call.core.authorizer.decide_here(user, asked)
-        return decision.allowed, decision.reason
+    async def _decide(self, question: Obj) -> str:
+        call = self._attributes.call
+        user = call.user
+        if account := question.get("account"):
+            groups = ("system:serviceaccounts", f"system:serviceaccounts:{account.split(':')[0]}")
+            user = User(f"system:serviceaccount:{account}", "", groups)
+        asked = rbac.Attributes(*(question.get(part, "") for part in _PARTS))
+        with suppress(SelectorError):  # an invalid selector selects everything
+            asked = asked._replace(fields=parse_fields(question.get("fieldSelector", "")))
+        with suppress(SelectorError):
+            asked = asked._replace(labels=parse_labels(question.get("labelSelector", "")))
+        decision = await call.core.authorizer.decide(user, asked)
+        reason, error = ("", decision.reason) if decision.failed else (decision.reason, "")
+        return orjson.dumps(
+            {"allowed": decision.allowed, "reason": reason, "error": error}
+        ).decode()
 
 
-def conditions_hold(conditions: list[Obj], bindings: Bindings, variables: tuple[str, ...]) -> bool:
+async def conditions_hold(
+    conditions: list[Obj], bindings: Bindings, variables: tuple[str, ...]
+) -> bool:
     """Whether all match conditions hold. A false condition takes precedence over errors.
 
     Raises EvaluationError.
@@ -99,7 +104,7 @@ def conditions_hold(conditions: list[Obj], bindings: Bindings, variables: tuple[
     for condition in conditions:
         source = condition["expression"]
         try:
-            if bindings.evaluate(source, variables, BOOL) is not True:
+            if await bindings.run(compile_expression(source.strip(), variables, BOOL)) is not True:
                 return False
         except EvaluationError as error:
             failed.append(f"expression '{source}' resulted in error: {error}")

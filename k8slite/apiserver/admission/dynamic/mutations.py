@@ -68,7 +68,7 @@ async def _invoke(
     """Evaluate one policy with one parameter. Raises _MutationError, EvaluationError."""
     spec, kind = invocation.spec, invocation.kind
     evaluation = await Evaluation.make(attributes, kind, spec, parameter, patches=True)
-    if not evaluation.applies():
+    if not await evaluation.applies():
         return
     named = ((parameter or {}).get("metadata") or {}).get("name")
     who = (invocation.policy.name, invocation.binding.name, named)
@@ -99,26 +99,26 @@ async def _mutate(
     shown = await attributes.shown_as(kind, attributes.new)
     assert shown is not None
     if mutation.get("patchType") == "JSONPatch":
-        patched = _json_patched(evaluation, mutation["jsonPatch"]["expression"], shown)
+        patched = await _json_patched(evaluation, mutation["jsonPatch"]["expression"], shown)
     else:
         source = mutation["applyConfiguration"]["expression"]
-        patched = _applied(attributes, kind, evaluation, source, shown)
+        patched = await _applied(attributes, kind, evaluation, source, shown)
     try:
         return await attributes.take(kind, patched)
     except ApiError as error:
         raise _MutationError(error.message) from None
 
 
-def _value(evaluation: Evaluation, source: str, result: str) -> object:
+async def _value(evaluation: Evaluation, source: str, result: str) -> object:
     try:
-        return evaluation.value(source, result)
+        return await evaluation.value(source, result)
     except (CompileError, EvaluationError) as error:
         text = f"expression '{source.strip()}' resulted in error: {error}"
         raise _MutationError(text) from None
 
 
-def _json_patched(evaluation: Evaluation, source: str, shown: Obj) -> Obj:
-    operations = _value(evaluation, source, JSON_PATCH)
+async def _json_patched(evaluation: Evaluation, source: str, shown: Obj) -> Obj:
+    operations = await _value(evaluation, source, JSON_PATCH)
     if not isinstance(operations, list):
         raise _MutationError(
             "type mismatch: JSONPatchType.expression should evaluate to array of JSONPatch"
@@ -150,10 +150,10 @@ def _check_types(value: object, root: str) -> None:
         raise _MutationError("type mismatch: " + "\n".join(problems))
 
 
-def _applied(
+async def _applied(
     attributes: Attributes, kind: Kind, evaluation: Evaluation, source: str, shown: Obj
 ) -> Obj:
-    value = _value(evaluation, source, APPLY_CONFIGURATION)
+    value = await _value(evaluation, source, APPLY_CONFIGURATION)
     if not isinstance(value, dict) or TYPE not in value:
         raise _MutationError("unsupported return type from ApplyConfiguration expression")
     _check_types(value, "Object")

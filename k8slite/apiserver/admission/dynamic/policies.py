@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
 from typing import NamedTuple
 
 import orjson
 
 from k8slite.api.cel import CompileError, EvaluationError
-from k8slite.api.cel.program import STRING, STRING_OR_NULL
+from k8slite.api.cel.program import BOOL, STRING, STRING_OR_NULL
 from k8slite.api.kinds import KIND
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError, forbidden
@@ -85,16 +84,16 @@ async def _failures(attributes: Attributes, invocation: Invocation) -> list[_Fai
     for parameter in invocation.parameters:
         evaluation = await Evaluation.make(attributes, invocation.kind, spec, parameter)
         try:
-            if not evaluation.applies():
+            if not await evaluation.applies():
                 continue
         except EvaluationError as error:
             if not ignores:
                 found.append(_Failure(str(error)))
             continue
-        found += _that_fail(evaluation, spec, ignores=ignores)
+        found += await _that_fail(evaluation, spec, ignores=ignores)
         for audit in spec.get("auditAnnotations") or ():
             try:
-                _note(attributes, invocation.policy.name, audit, evaluation)
+                await _note(attributes, invocation.policy.name, audit, evaluation)
             except (CompileError, EvaluationError) as error:
                 if not ignores:
                     source = audit["valueExpression"].strip()
@@ -102,9 +101,9 @@ async def _failures(attributes: Attributes, invocation: Invocation) -> list[_Fai
     return found
 
 
-def _note(attributes: Attributes, policy: str, audit: Obj, evaluation: Evaluation) -> None:
+async def _note(attributes: Attributes, policy: str, audit: Obj, evaluation: Evaluation) -> None:
     """Add an audit annotation. Values of several parameters are joined."""
-    value = evaluation.value(audit["valueExpression"], STRING_OR_NULL)
+    value = await evaluation.value(audit["valueExpression"], STRING_OR_NULL)
     if not isinstance(value, str) or not value.strip():
         return
     key, text = f"{policy}/{audit['key']}", value.strip()[:NOTE_BYTES_MAX]
@@ -113,26 +112,28 @@ def _note(attributes: Attributes, policy: str, audit: Obj, evaluation: Evaluatio
         attributes.call.annotate(key, f"{known}, {text}" if known else text)
 
 
-def _that_fail(evaluation: Evaluation, spec: Obj, *, ignores: bool) -> Iterator[_Failure]:
+async def _that_fail(evaluation: Evaluation, spec: Obj, *, ignores: bool) -> list[_Failure]:
     """Failed validations. Errors count as failures, unless the policy ignores them."""
+    found = []
     for index, validation in enumerate(spec.get("validations") or ()):
         source = validation["expression"].strip()
         try:
-            good = evaluation.holds(source)
+            good = await evaluation.value(source, BOOL) is True
         except (CompileError, EvaluationError) as error:
             if not ignores:
                 text = f"expression '{source}' resulted in error: {error}"
-                yield _Failure(text, expression=index)
+                found.append(_Failure(text, expression=index))
             continue
         if not good:
             reason = validation.get("reason") or "Invalid"
-            yield _Failure(_message(evaluation, validation), reason, index)
+            found.append(_Failure(await _message(evaluation, validation), reason, index))
+    return found
 
 
-def _message(evaluation: Evaluation, validation: Obj) -> str:
+async def _message(evaluation: Evaluation, validation: Obj) -> str:
     if validation.get("messageExpression"):
         try:
-            text = evaluation.value(validation["messageExpression"], STRING)
+            text = await evaluation.value(validation["messageExpression"], STRING)
         except (CompileError, EvaluationError) as error:
             log.info("messageExpression failed: %s", error)
         else:
