@@ -97,6 +97,14 @@ def test_true(expression: str) -> None:
             "ERROR: <input>:1:5: found no matching overload for '_>_' applied to '(string, int)'\n"
             " | 'a' > 1\n | ....^",
         ),
+        (
+            "'a'.matches('(')",
+            "ERROR: <input>:1:13: invalid matches argument\n | 'a'.matches('(')\n | ............^",
+        ),
+        (
+            "duration('1d')",
+            "ERROR: <input>:1:10: invalid duration argument\n | duration('1d')\n | .........^",
+        ),
     ],
 )
 def test_what_is_no_expression(expression: str, message: str) -> None:
@@ -127,7 +135,7 @@ def test_the_result_must_be_of_the_wanted_type() -> None:
         ("[{?'a': optional.of(dyn(optional.none()))}].reverse()", "cannot hold an optional"),
         ("{'a': 1}.transformMap(k, v, optional.of(v))", "cannot hold an optional"),
         ("[optional.none()]", "contains an optional"),
-        ("'a'.find('(?=a)')", "invalid or unsupported Perl syntax"),
+        ("'a'.find('(?=' + 'a)')", "invalid or unsupported Perl syntax"),
         ("quantity('nonsense')", "quantities must match"),
         ("self.s.substring(9)", "index out of range: 9"),
         ("url('no url')", "URL parse error"),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from typing import Any
 
@@ -73,12 +74,27 @@ CASES: list[tuple[dict[str, Any], str]] = [
     (
         {
             "variables": [
-                {"name": "n", "expression": "size(variables.names)"},
                 {"name": "names", "expression": "object.data.map(k, k)"},
+                {"name": "n", "expression": "size(variables.names)"},
                 {"name": "broken", "expression": "object.nothing.at.all"},
             ],
             "validations": [
                 {"expression": "has(object.spec) ? variables.broken == 1 : variables.n == 2"}
+            ],
+        },
+        "",
+    ),
+    (
+        {
+            "variables": [
+                {"name": "key", "expression": "'x'"},
+                {"name": "x", "expression": "object.data[?variables.key]"},
+                {"name": "both", "expression": "[variables.x, object.?none]"},
+            ],
+            "validations": [
+                {"expression": "['y'].all(object, variables . both[0].value() == object)"},
+                {"expression": "variables.x.hasValue() && size('a variables.x') == 13"},
+                {"expression": "variables.?key.hasValue()"},
             ],
         },
         "",
@@ -122,6 +138,17 @@ async def test_validations(spec: dict[str, Any], message: str) -> None:
         assert answer["message"] == denied(message)
         told = answer["details"]["causes"][0]["message"]
         assert told == answer["message"].partition(" is forbidden: ")[2]
+
+
+async def test_variables_with_optionals_do_not_multiply() -> None:
+    variables = [{"name": "v0", "expression": "object.?data"}] + [
+        {"name": f"v{i + 1}", "expression": f"variables.v{i}.or(variables.v{i})"} for i in range(99)
+    ]
+    validations = [{"expression": f"!variables.v{i}.hasValue()"} for i in (25, 99)]
+    async with open_test_apiserver() as server, open_session(server) as session:
+        await enforce(session, variables=variables, validations=validations)
+        _, answer = await create(session)
+        assert re.search(r"expression '!variables.v99.* too many variables", answer["message"])
 
 
 async def test_the_authorizer_asks_webhooks(tmp_path: Path) -> None:
@@ -224,6 +251,10 @@ async def test_deletions_and_updates() -> None:
             {"validations": [{"expression": "params.x == 1"}]},
             'spec.validations[0].expression: Invalid value: "params.x == 1": compilation failed: '
             "ERROR: <input>:1:1: undeclared reference to 'params' (in container '')",
+        ),
+        (
+            {"variables": [{"name": "a", "expression": "1 +\nvariables.a"}]},
+            "ERROR: <input>:2:10: undefined field 'a'\n | variables.a\n | .........^",
         ),
         (
             {"validations": [{"expression": "1 + 1"}]},

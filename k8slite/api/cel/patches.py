@@ -17,7 +17,7 @@ from google.protobuf import descriptor_pb2, struct_pb2
 
 from k8slite.api.cel.library import new_environment
 from k8slite.api.cel.program import ANY, PROGRAMS_KEPT, CompileError, Program, check, words
-from k8slite.api.cel.syntax import nodes, unpack
+from k8slite.api.cel.syntax import members, nodes, positions, unpack
 
 __all__ = ["APPLY_CONFIGURATION", "JSON_PATCH", "compile_patch", "mismatches", "plain"]
 
@@ -44,14 +44,14 @@ def compile_patch(source: str, variables: tuple[str, ...], result: str = ANY) ->
         tree, found = check(env, spelt, result)
     except CompileError as error:
         raise CompileError(_with_dots(str(error), names)) from None
-    is_unknown = not made and _VARIABLES.search(source)
+    is_unknown = not made and any(members(tree.expr, "variables"))  # they have no static types
     if result in _RESULTS and str(found) != _RESULTS[result] and not is_unknown:
         raise CompileError(f"must evaluate to {result}")
     types = {at.node: at.name for at in made}
     for node in nodes(tree.expr):
         if node.id in types:
             _become_map(node.struct_expr, types[node.id])
-    return Program(source, bare, tree.expr)
+    return Program(source, bare, tree)
 
 
 @lru_cache(maxsize=16)
@@ -59,8 +59,6 @@ def _environment(variables: tuple[str, ...]) -> Any:
     return new_environment(variables, patches=True)
 
 
-_VARIABLES = re.compile(r"\bvariables\.")
-"""The types of variables are unknown until they have a value."""
 _RESULTS = {APPLY_CONFIGURATION: "Object", JSON_PATCH: "LIST<JSONPatch>"}
 
 
@@ -79,13 +77,13 @@ def _made(env: Any, source: str) -> list[_Made]:
         tree = unpack(env.compile(source, disable_check=True).serialize())
     except RuntimeError as error:
         raise CompileError(f"compilation failed: {words(str(error))}") from None
-    positions = {entry.key: entry.value for entry in tree.source_info.positions}
+    at = positions(tree)
     return [
         _Made(
             node.id,
             node.struct_expr.message_name.removeprefix("."),
             tuple(entry.field_key for entry in node.struct_expr.entries),
-            positions.get(node.id, 0),
+            at.get(node.id, 0),
         )
         for node in nodes(tree.expr)
         if node.HasField("struct_expr") and _OURS.fullmatch(node.struct_expr.message_name)

@@ -13,18 +13,23 @@ from functools import lru_cache
 from typing import Any
 
 from k8slite.api.cel.budget import EXCEEDED, Account, account
+from k8slite.api.patterns import pattern_error
 
 __all__ = [
-    "OPTIONAL_RESULT",
     "CompileError",
     "EvaluationError",
+    "OptionalResult",
     "Program",
     "Undecided",
+    "check",
     "compile_expression",
+    "error_at",
+    "with_variables",
 ]
 
 PROGRAMS_KEPT = 4_096
-OPTIONAL_RESULT = "the result is or contains an optional"
+BOUND_MAX, BOUND_BYTES_MAX = 32, 256 * 1024
+"""Limits for the variables that become part of one expression."""
 ANY, BOOL, STRING, STRING_OR_NULL = "any", "bool", "string", "string or null"
 _ALLOWED = {
     BOOL: ("BOOL", "DYN"),
@@ -46,6 +51,10 @@ class EvaluationError(Exception):
     """The expression fails for this input, because of a missing key, a division by zero..."""
 
 
+class OptionalResult(EvaluationError):
+    """The result is or contains an optional, for which Python has no value."""
+
+
 class Undecided(EvaluationError):
     """`authorizer` was asked something new. The text is the request, as JSON."""
 
@@ -53,13 +62,20 @@ class Undecided(EvaluationError):
 class Program:
     """A compiled expression."""
 
-    __slots__ = ("_env", "_expression", "_null_safe", "source")
+    __slots__ = ("_env", "_expression", "_null_safe", "_tree", "source", "variables")
 
-    def __init__(self, source: str, env: Any, expr: Any) -> None:
+    def __init__(self, source: str, env: Any, tree: Any) -> None:
         """Takes over a checked tree. Raises CompileError."""
         from k8slite.api.cel.guards import add_guards
         from k8slite.api.cel.rewrites import rewrite
+        from k8slite.api.cel.syntax import members, pack, positions
 
+        at = positions(tree)
+        self.variables = {
+            name: at.get(node.id, 0) for name, node in members(tree.expr, "variables")
+        }
+        """The variables of a policy that it uses, with their positions in the source."""
+        self._tree = pack(expr := tree.expr)
         rewrite(expr)
         add_guards(expr)
         self.source = source
@@ -77,7 +93,7 @@ class Program:
         try:
             return _value(self._expression, variables, Account(decisions or {}))
         except EvaluationError as error:
-            if isinstance(error, Undecided) or str(error) == EXCEEDED:
+            if isinstance(error, OptionalResult | Undecided) or str(error) == EXCEEDED:
                 raise
         expression = self._null_safe or self._make_null_safe()
         return _value(expression, variables, Account(decisions or {}))
@@ -93,6 +109,24 @@ class Program:
         except (CompileError, RuntimeError):
             self._null_safe = self._expression
         return self._null_safe
+
+
+@lru_cache(maxsize=256)
+def with_variables(program: Program, bound: tuple[tuple[str, Program], ...]) -> Program:
+    """A program that computes these variables of its policy itself. Raises CompileError."""
+    from k8slite.api.cel.syntax import Builder, members, unpack
+
+    if len(bound) > BOUND_MAX or sum(len(each._tree) for _, each in bound) > BOUND_BYTES_MAX:
+        raise CompileError("compilation failed: too many variables have optionals")
+    tree = unpack(program._tree)
+    build = Builder(tree.expr)
+    for name, each in reversed(bound):
+        local = f"variables:{name}"
+        for node in [node for used, node in members(tree.expr, "variables") if used == name]:
+            if not node.call_expr.function and not node.select_expr.test_only:
+                node.CopyFrom(build.ident(local))
+        tree.expr.CopyFrom(build.let(local, unpack(each._tree).expr, tree.expr))
+    return Program(program.source, program._env, tree)
 
 
 def _loaded(env: Any, expr: Any) -> Any:
@@ -120,14 +154,14 @@ def _value(expression: Any, variables: Mapping[str, Any], spent: Account) -> Any
             raise EvaluationError(_reason(str(result.value())))
         return result.plain_value()
     except (RuntimeError, TypeError, SystemError):
-        raise EvaluationError(OPTIONAL_RESULT) from None
+        raise OptionalResult("the result is or contains an optional") from None
 
 
 @lru_cache(maxsize=PROGRAMS_KEPT)
 def compile_expression(source: str, variables: tuple[str, ...], result: str = ANY) -> Program:
     """Compile an expression that may use these variables. Raises CompileError."""
     env = _environment(variables)
-    return Program(source, env, check(env, source, result)[0].expr)
+    return Program(source, env, check(env, source, result)[0])
 
 
 def check(env: Any, source: str, result: str = ANY) -> tuple[Any, Any]:
@@ -141,7 +175,35 @@ def check(env: Any, source: str, result: str = ANY) -> tuple[Any, Any]:
         raise CompileError(f"compilation failed: {words(str(error))}") from None
     if result in _ALLOWED and expression.return_type().name() not in _ALLOWED[result]:
         raise CompileError(_MUST[result])
+    _check_literals(source, tree)
     return tree, expression.return_type()
+
+
+def _check_literals(source: str, tree: Any) -> None:
+    """Refuse constant patterns and times that are invalid."""
+    from k8slite.api.cel.syntax import nodes, positions
+
+    for node in nodes(tree.expr):
+        function, args = node.call_expr.function, node.call_expr.args
+        if not args or not args[0].const_expr.HasField("string_value"):
+            continue
+        if function in ("duration", "timestamp"):
+            is_invalid = _loaded(_environment(()), node).eval().type().name() == "ERROR"
+        elif function in ("matches", "find", "findAll") and node.call_expr.HasField("target"):
+            is_invalid = bool(pattern_error(args[0].const_expr.string_value))
+        else:
+            continue
+        if is_invalid:
+            raise error_at(source, positions(tree)[args[0].id], f"invalid {function} argument")
+
+
+def error_at(source: str, position: int, text: str) -> CompileError:
+    """An error in the form of the library's."""
+    *above, left = source[:position].split("\n")
+    line, where = source.split("\n")[len(above)], f"<input>:{len(above) + 1}:{len(left) + 1}"
+    return CompileError(
+        f"compilation failed: ERROR: {where}: {text}\n | {line}\n | {'.' * len(left)}^"
+    )
 
 
 @lru_cache(maxsize=64)

@@ -16,7 +16,7 @@ from cel_expr_python import cel
 
 from k8slite.api.cel.library import new_environment
 from k8slite.api.cel.program import CompileError, check, words
-from k8slite.api.cel.syntax import nodes, unpack
+from k8slite.api.cel.syntax import nodes, positions, unpack
 from k8slite.api.cel.type_table import ROOT, TypeTable
 from k8slite.api.meta import Obj
 
@@ -86,11 +86,11 @@ class SchemaTypes:
             tree = unpack(self._env.compile(source, disable_check=True).serialize())
         except RuntimeError as error:
             raise CompileError(f"compilation failed: {words(str(error))}") from None
-        positions = {entry.key: entry.value for entry in tree.source_info.positions}
+        starts = positions(tree)
         text = list(source)
         for node in nodes(tree.expr):
             name = node.ident_expr.name if node.HasField("ident_expr") else ""
-            at = positions.get(node.id, -1)
+            at = starts.get(node.id, -1)
             if name in names and source.startswith(name, at):
                 text[at : at + len(name)] = names[name]
         return "".join(text)

@@ -13,7 +13,17 @@ from typing import Any
 from google.protobuf import any_pb2, descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.message import DecodeError
 
-__all__ = ["HELD", "RESULT", "Builder", "children", "nodes", "pack", "unpack"]
+__all__ = [
+    "HELD",
+    "RESULT",
+    "Builder",
+    "children",
+    "members",
+    "nodes",
+    "pack",
+    "positions",
+    "unpack",
+]
 
 RESULT = "@result"
 """The variable in which a loop accumulates."""
@@ -144,6 +154,21 @@ def pack(expr: Any) -> bytes:
     url = f"type.googleapis.com/{tree.DESCRIPTOR.full_name}"
     packed: bytes = any_pb2.Any(type_url=url, value=tree.SerializeToString()).SerializeToString()
     return packed
+
+
+def positions(tree: Any) -> dict[int, int]:
+    """Where the nodes are in the source, by id."""
+    return {entry.key: entry.value for entry in tree.source_info.positions}
+
+
+def members(expr: Any, variable: str) -> Iterator[tuple[str, Any]]:
+    """The fields that are selected from a variable, each with the node that selects it."""
+    for node in nodes(expr):
+        call = node.call_expr
+        if node.select_expr.operand.ident_expr.name == variable:
+            yield node.select_expr.field, node
+        elif call.function == "_?._" and call.args[0].ident_expr.name == variable:
+            yield call.args[1].const_expr.string_value, node
 
 
 def nodes(expr: Any) -> Iterator[Any]:

@@ -7,7 +7,7 @@ import re
 from k8slite.api import names
 from k8slite.api.cel import CompileError, compile_expression
 from k8slite.api.cel.patches import APPLY_CONFIGURATION, JSON_PATCH, compile_patch
-from k8slite.api.cel.program import ANY, BOOL, STRING, STRING_OR_NULL
+from k8slite.api.cel.program import ANY, BOOL, STRING, STRING_OR_NULL, error_at
 from k8slite.api.internal_types import internal
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
@@ -48,8 +48,13 @@ def _expression(
     *,
     patches: bool = False,
 ) -> None:
+    """`variables` include those that a policy has defined so far, as `variables.NAME`."""
+    compile_, text = compile_patch if patches else compile_expression, source.strip()
     try:
-        (compile_patch if patches else compile_expression)(source.strip(), variables, result)
+        program = compile_(text, tuple(each for each in variables if "." not in each), result)
+        for name, position in program.variables.items():
+            if f"variables.{name}" not in variables:
+                raise error_at(text, position, f"undefined field '{name}'")
     except CompileError as error:
         errors.append(invalid_value(path, source, str(error)))
 
@@ -222,6 +227,7 @@ def validate_admission_policy(o: Obj) -> list[FieldError]:
         else:
             patches = o["kind"] == MUTATING
             _expression(source, known, ANY, f"{at}.expression", errors, patches=patches)
+        known += (f"variables.{name}",)
     if o["kind"] == MUTATING:
         _mutations(spec, known, errors)
     else:

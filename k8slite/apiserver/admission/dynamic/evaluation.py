@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from typing import Any, NamedTuple
 
 from k8slite.api.cel import CompileError, EvaluationError, Program, compile_expression
 from k8slite.api.cel.budget import BUDGET, EXCEEDED, weight
 from k8slite.api.cel.patches import compile_patch
-from k8slite.api.cel.program import ANY, OPTIONAL_RESULT
+from k8slite.api.cel.program import ANY, OptionalResult, with_variables
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.api.selectors import from_object
@@ -22,10 +21,6 @@ from k8slite.apiserver.versions.custom import prepare
 from k8slite.apiserver.watching.cache import Entry
 
 __all__ = ["Evaluation", "Invocation", "invocations"]
-
-
-INLINED_LENGTH_MAX = 1024 * 1024
-_VARIABLE = re.compile(r"(?<![\w.'\"])variables\.([A-Za-z_][A-Za-z0-9_]*)")
 
 
 class Invocation(NamedTuple):
@@ -154,10 +149,15 @@ class Evaluation:
         self._known: Obj = {}
         self._weight = 0
         self._failed: dict[str, str] = {}
-        self._inlined: dict[str, str] = {}
-        """The expressions of variables with optionals, for which Python has no values."""
+        self._inlined: dict[str, Program] = {}
+        """Variables with optionals. The expressions that use them compute them anew."""
         bindings.values.update(params=parameter, variables=self._known)
-        self._pending = {v["name"]: v["expression"] for v in spec.get("variables") or ()}
+        self._pending: dict[str, Program] = {}
+        for variable in spec.get("variables") or ():
+            try:
+                self._pending[variable["name"]] = self._compile(variable["expression"], ANY)
+            except CompileError as error:
+                self._failed[variable["name"]] = str(error)
 
     @classmethod
     async def make(
@@ -179,9 +179,16 @@ class Evaluation:
 
     async def value(self, source: str, result: str) -> Any:
         """Evaluate an expression. Raises CompileError, EvaluationError."""
-        source = await self._prepared(source)
+        program = self._compile(source, result)
+        for name, _ in _needed(program, self._pending):
+            await self._compute(name, self._pending.pop(name))
+        return await self._run(program)
+
+    async def _run(self, program: Program) -> Any:
+        if inlined := _needed(program, self._inlined):
+            program = with_variables(program, inlined)
         try:
-            return await self._bindings.run(self._compile(source.strip(), result))
+            return await self._bindings.run(program)
         except EvaluationError as error:
             name = str(error).removeprefix("no such key: ")
             if name not in self._failed:
@@ -190,33 +197,32 @@ class Evaluation:
             raise EvaluationError(text) from None
 
     def _compile(self, source: str, result: str) -> Program:
-        if self._patches:
-            return compile_patch(source, self._names, result)
-        return compile_expression(source, self._names, result)
+        compile_ = compile_patch if self._patches else compile_expression
+        return compile_(source.strip(), self._names, result)
 
-    async def _prepared(self, source: str) -> str:
-        """Compute the variables that an expression uses, and return it ready to compile."""
-        used = _VARIABLE.findall(source)
-        for name in used:
-            if name in self._pending:
-                await self._compute(name, self._pending.pop(name))
-        if not 0 < sum(len(self._inlined.get(name, "")) for name in used) <= INLINED_LENGTH_MAX:
-            return source
-        return _VARIABLE.sub(lambda match: self._inlined.get(match[1], match[0]), source)
-
-    async def _compute(self, name: str, expression: str) -> None:
+    async def _compute(self, name: str, program: Program) -> None:
         """After an error the variable stays undefined."""
         from k8slite.api.cel.library import returnable
 
         try:
-            value = await self.value(expression, ANY)
+            value = await self._run(program)
+        except OptionalResult:
+            self._inlined[name] = program
+            return
         except (CompileError, EvaluationError) as error:
             self._failed[name] = str(error)
-            if str(error) == OPTIONAL_RESULT:
-                self._inlined[name] = f"({await self._prepared(expression)}\n)"
             return
         self._weight += weight(value)
         if self._weight > BUDGET:
             self._failed[name] = EXCEEDED
         else:
             self._known[name] = returnable(value)
+
+
+def _needed(program: Program, among: dict[str, Program]) -> tuple[tuple[str, Program], ...]:
+    """The variables that a program uses, directly or not. Each uses only those before it."""
+    wanted = set(program.variables)
+    for name in reversed(among):
+        if name in wanted:
+            wanted.update(among[name].variables)
+    return tuple((name, each) for name, each in among.items() if name in wanted)

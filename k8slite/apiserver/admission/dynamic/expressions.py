@@ -30,6 +30,7 @@ class Bindings:
     def __init__(self, attributes: Attributes, values: dict[str, Any]) -> None:
         self._attributes = attributes
         self.values = values
+        self._add_authorizer()
 
     @classmethod
     async def make(cls, attributes: Attributes, kind: Kind) -> Bindings:
@@ -50,8 +51,6 @@ class Bindings:
 
     async def run(self, program: Program) -> Any:
         """The value of a compiled expression. Raises EvaluationError."""
-        if "authorizer" in program.source:
-            self._add_authorizer()
         decisions: dict[str, str] = {}
         for _ in range(ATTEMPTS_MAX):
             try:
