@@ -113,6 +113,7 @@ MIB3 = 3 * 1024 * 1024
         ("self.tags.size() == 1", 4),
         ("self.few + ['a'] == ['b']", 24),
         ("self.any == 5", 3),
+        ("string(self.any).matches('a')", 2 + 2 * 314573),
         ("self.tags.all(k, k.contains(self.tags[k]))", 3 + (MIB3 - 2) // 8 * 8),
         # Kubernetes' functions that are not methods cost 1; comparing their results costs 1.
         ("isCIDR(self.s) && cidr(self.s).ip().family() == 6", 9),
@@ -180,6 +181,7 @@ OVER: list[tuple[dict[str, Any], list[tuple[str, str]]]] = [
         array(with_rule({"type": "string", "maxLength": 100}, "self.matches('[a-z]*')")),
         [(f".items{RULE}", f"estimated rule cost exceeds budget by factor of 8.7x {BUDGET}")],
     ),
+    (with_rule(array(TEXT, maxItems=9), "self.sortBy(x, size(x)).slice(0, 2).all(x, true)"), []),
     (array(with_rule({"type": "string", "maxLength": 9}, "self.size() > 1"), maxItems=9), []),
     (
         with_rule(INTEGER, "self"),

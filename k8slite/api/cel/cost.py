@@ -208,7 +208,7 @@ class _Estimate:
         for overload in self._overloads.get(expr.id) or [""]:
             cost, result = call_cost(Call(call.function, overload, target, args))
             own = _union(own, cost)
-            size = result if size is None or result is None else size.union(result)
+            size = size if result is None else _union(size, result)
         if call.function == "_+_":
             self._join_entries(expr, *call.args)
         if call.function == "_[_]":

@@ -54,7 +54,6 @@ FUNCTIONS: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (
     ("quantity", "s", "Q", _canonical),
     ("isQuantity", "s", "b", _is_quantity),
     ("sign", "Q", "i", lambda text: _compare(text, "0")),
-    (".sign", "Q", "i", lambda text: _compare(text, "0")),
     (".isInteger", "Q", "b", _is_integer),
     (".asInteger", "Q", "i", _as_integer),
     (".asApproximateFloat", "Q", "d", lambda text: float(_number(text))),

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import datetime
+import math
 import re
 from collections.abc import Callable
+from decimal import Decimal
 from itertools import islice
 from typing import Any
 
@@ -115,7 +117,7 @@ def _shown(value: Any, verb: str, precision: int) -> str:
         case "d" if isinstance(value, int) and not isinstance(value, bool):
             return str(value)
         case "f" if number:
-            return f"{value:.{min(precision, 100)}f}"
+            return f"{value:,.{min(precision, 100)}f}"
         case "e" if number:
             return f"{value:.{min(precision, 100)}e}"
         case "b" if isinstance(value, int):
@@ -123,7 +125,7 @@ def _shown(value: Any, verb: str, precision: int) -> str:
         case "o" if isinstance(value, int) and not isinstance(value, bool):
             return f"{value:o}"
         case "x" | "X":
-            if isinstance(value, (str, bytes)):
+            if isinstance(value, (str, bytes, bytearray)):
                 raw = value.encode() if isinstance(value, str) else value
                 return raw.hex() if verb == "x" else raw.hex().upper()
             if isinstance(value, int) and not isinstance(value, bool):
@@ -135,17 +137,22 @@ def _inner(value: Any) -> str:
     return _quote(value) if isinstance(value, str) else as_text(value)
 
 
+def _short(number: float) -> str:
+    return repr(number).removesuffix(".0")
+
+
 def as_text(value: Any) -> str:
     """Format a value like `%s`."""
     if value is None or isinstance(value, bool):
         return {None: "null", True: "true", False: "false"}[value]
     if isinstance(value, float):
-        return f"{value:g}"
+        digits = len(Decimal(repr(value)).normalize().as_tuple().digits)
+        return f"{value:.{digits - 1}e}" if 1e6 <= abs(value) < math.inf else _short(value)
     if isinstance(value, datetime.timedelta):
-        return f"{value.total_seconds():g}s"
+        return f"{_short(value.total_seconds())}s"
     if isinstance(value, datetime.datetime):
         return value.isoformat().replace("+00:00", "Z")
-    if isinstance(value, bytes):
+    if isinstance(value, (bytes, bytearray)):
         return value.decode(errors="replace")
     if isinstance(value, list):
         return "[" + ", ".join(map(_inner, value)) + "]"
