@@ -15,6 +15,7 @@ from k8slite.api.cel.guards import FUNCTIONS
 from k8slite.api.cel.library import new_environment
 
 VARIABLES = {"x": {"a": [1, 2], "b": {"a": "a"}, "c": None}}
+SHAPES = b'{"x": {"fields": {"a": {"keys": []}}}}'
 ATOMS = "x", "x.a", "x.b", "x.c", "1", "'a'", "b'a'", "true", "[]", "['a', 'b']", "quantity('1')"
 FORMS = (
     "[_]", "[_, _]", "{'a': _}", "{_: 1}", "_ + _", "_ == _", "_ in _", "_.a", "_[0]", "has(_.a)",
@@ -26,6 +27,7 @@ DANGEROUS = (
     "_.orValue(_)", "_.optMap(x, _)", "_.sortBy(x, _)", "x.transformMap(k, x, _)", "type(_)",
     "x.transformList(k, x, _)", "x.transformMapEntry(k, x, _)", "format.named('uri')",
     "format.uri().validate('')", "[has(x.c.a), _][1]", "duration('1s')", "timestamp(0)",
+    "_.unwrapOpt()", "_.indexOf(_)", "_.sort()", "x.a + _", "x.a == _", "_.all(k, x, _)",
 )  # fmt: skip
 
 
@@ -37,8 +39,8 @@ def expression(rng: random.Random, forms: tuple[str, ...], depth: int = 3) -> st
     )
 
 
-def value(source: str) -> Any:
-    return compile_expression(source, ("x",)).evaluate(VARIABLES)
+def value(source: str, shapes: bytes = b"") -> Any:
+    return compile_expression(source, ("x",), shapes=shapes).evaluate(VARIABLES)
 
 
 @pytest.mark.parametrize("seed", range(4))
@@ -62,7 +64,7 @@ def test_no_expression_ends_the_process(seed: int) -> None:
     rng = random.Random(seed)
     for _ in range(500):
         with suppress(CompileError, EvaluationError):
-            value(expression(rng, FORMS + DANGEROUS))
+            value(expression(rng, FORMS + DANGEROUS), rng.choice((b"", SHAPES)))
 
 
 def test_an_expression_cannot_refill_its_budget() -> None:

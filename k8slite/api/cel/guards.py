@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from k8slite.api.cel import lists, strings
+from k8slite.api.cel import lists, strings, unordered
 from k8slite.api.cel.budget import STEP, account, charge, weight
 from k8slite.api.cel.syntax import HELD, RESULT, Builder, children, nodes
 
@@ -21,7 +21,7 @@ _READ_ALL = frozenset(("_+_", "bytes", "string", "contains"))
 _COMPARE = frozenset(("_==_", "_!=_"))
 _TAKE_LISTS = frozenset(
     name.removeprefix(".")
-    for name, parameters, *_ in (*lists.FUNCTIONS, *strings.FUNCTIONS)
+    for name, parameters, *_ in (*lists.FUNCTIONS, *strings.FUNCTIONS, *unordered.FUNCTIONS)
     if "L" in parameters or "S" in parameters
 )
 _MAKE_OPTIONALS = frozenset(("_?._", "_[?_]", "of", "ofNonZeroValue", "none", "first", "last"))

@@ -33,6 +33,7 @@ from k8slite.api.cel import (
     quantities,
     rewrites,
     strings,
+    unordered,
     urls,
     versions,
 )
@@ -166,6 +167,7 @@ _TABLES = (
     formats.FUNCTIONS,
     rewrites.FUNCTIONS,
     guards.FUNCTIONS,
+    unordered.FUNCTIONS,
     authorizer.FUNCTIONS,
 )
 
@@ -187,7 +189,7 @@ def _functions(tables: Iterable[Iterable[tuple[Any, ...]]]) -> list[Any]:
     named: dict[str, dict[str, list[_Signature]]] = {}
     for table in tables:
         for name, parameters, result, implementation in table:
-            if table is not guards.FUNCTIONS:
+            if table not in (guards.FUNCTIONS, unordered.FUNCTIONS):  # guards charge for these
                 implementation = metered(implementation)
             for types in _each(parameters):
                 # The evaluator only knows that a value is a message, not its type.

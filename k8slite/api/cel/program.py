@@ -12,6 +12,8 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any
 
+import orjson
+
 from k8slite.api.cel.budget import EXCEEDED, Account, account
 from k8slite.api.patterns import pattern_error
 
@@ -158,10 +160,20 @@ def _value(expression: Any, variables: Mapping[str, Any], spent: Account) -> Any
 
 
 @lru_cache(maxsize=PROGRAMS_KEPT)
-def compile_expression(source: str, variables: tuple[str, ...], result: str = ANY) -> Program:
-    """Compile an expression that may use these variables. Raises CompileError."""
+def compile_expression(
+    source: str, variables: tuple[str, ...], result: str = ANY, shapes: bytes = b""
+) -> Program:
+    """Compile an expression that may use these variables. Raises CompileError.
+
+    `shapes` is JSON with the shapes of those that contain `unordered` lists.
+    """
+    from k8slite.api.cel.unordered import ignore_order
+
     env = _environment(variables)
-    return Program(source, env, check(env, source, result)[0])
+    tree, _ = check(env, source, result)
+    if shapes:
+        ignore_order(tree.expr, orjson.loads(shapes))
+    return Program(source, env, tree)
 
 
 def check(env: Any, source: str, result: str = ANY) -> tuple[Any, Any]:

@@ -10,7 +10,6 @@ from __future__ import annotations
 import base64
 import binascii
 import re
-from functools import partial
 from typing import Any
 
 import orjson
@@ -78,10 +77,6 @@ def has_rules(schema: Any) -> bool:
     return any(has_rules(each) for each in inner)
 
 
-def _source(rule: Obj) -> str:
-    return with_optional_old(rule, rule["rule"])
-
-
 def with_optional_old(rule: Obj, source: str) -> str:
     """A rule's expression. An optional oldSelf is passed as a list with at most one item."""
     return _OLD.sub(_OPTIONAL, source) if rule.get("optionalOldSelf") else source
@@ -108,12 +103,22 @@ class _Walk:
         self.errors: list[FieldError] = []
         self._left = EVALUATIONS_MAX
         self._known: dict[int, bool] = {}
+        self._shapes: dict[tuple[int, bool], bytes] = {}
 
     def _has_rules(self, schema: Any) -> bool:
         found = self._known.get(id(schema))
         if found is None:
             found = self._known[id(schema)] = has_rules(schema)
         return found
+
+    def _evaluate(self, rule: Obj, key: str, schema: Obj, variables: Obj) -> Any:
+        """The value of `rule` or `messageExpression`. Raises CompileError, EvaluationError."""
+        place = (id(schema), bool(rule.get("optionalOldSelf")))
+        if place not in self._shapes:
+            self._shapes[place] = _shapes(schema, optional_old=place[1])
+        source, result = with_optional_old(rule, rule[key]), BOOL if key == "rule" else STRING
+        program = compile_expression(source, VARIABLES, result, self._shapes[place])
+        return program.evaluate(variables)
 
     def check(self, schema: Obj, value: Any, old: Any, path: str, *, root: bool = False) -> None:
         """`old`: the counterpart of the value, or None."""
@@ -139,9 +144,7 @@ class _Walk:
         self, rules: Any, schema: Obj, value: Any, old: Any, path: str, *, root: bool
     ) -> None:
         variables = {"self": convert(schema, value, root=root), "oldSelf": None}
-        before = (
-            None if old is None else convert(schema, _in_order_of(value, schema, old), root=root)
-        )
+        before = None if old is None else convert(schema, old, root=root)
         for rule in rules:
             if self._left <= 0:
                 return
@@ -168,7 +171,7 @@ class _Walk:
         told = (rule.get("message") or "").strip() or f"failed rule: {rule['rule'].strip()}"
         shown = path or "<nil>"
         try:
-            good = compile_expression(_source(rule), VARIABLES, BOOL).evaluate(variables)
+            good = self._evaluate(rule, "rule", schema, variables)
         except (CompileError, EvaluationError) as error:
             message = (rule.get("message") or rule["rule"]).strip()
             if "cost limit" in str(error):
@@ -188,21 +191,25 @@ class _Walk:
         if good is True:
             return None
         if rule.get("messageExpression"):
-            told = _told(rule, variables) or told
+            told = self._told(rule, schema, variables) or told
         type_ = _REASONS.get(rule.get("reason", ""), INVALID)
         at = f"{path}{rule.get('fieldPath', '')}".removeprefix(".") or "<nil>"
         return FieldError(type_, at, OMITTED if isinstance(value, dict | list) else value, told)
 
+    def _told(self, rule: Obj, schema: Obj, variables: Obj) -> str:
+        try:
+            text = self._evaluate(rule, "messageExpression", schema, variables)
+        except (CompileError, EvaluationError):
+            return ""
+        return text.strip() if isinstance(text, str) and "\n" not in text.strip() else ""
 
-def _told(rule: Obj, variables: Obj) -> str:
-    source = with_optional_old(rule, rule["messageExpression"])
-    try:
-        text = compile_expression(source, VARIABLES, STRING).evaluate(variables)
-    except (CompileError, EvaluationError):
-        return ""
-    if not isinstance(text, str) or "\n" in text.strip():
-        return ""
-    return text.strip()
+
+def _shapes(schema: Obj, *, optional_old: bool) -> bytes:
+    from k8slite.api.cel.unordered import shape_of
+
+    shape = shape_of(schema)
+    old = {"items": shape} if optional_old else shape
+    return orjson.dumps({"self": shape, "oldSelf": old}) if shape else b""
 
 
 def _join(path: str, name: str) -> str:
@@ -250,23 +257,6 @@ def is_same(schema: Any, new: Any, old: Any) -> bool:
         item is not None and is_same(schema.get("items"), item, counterpart)
         for item, counterpart in zip(new, counterparts(schema, new, old), strict=True)
     )
-
-
-def _in_order_of(new: Any, schema: Any, old: Any) -> Any:
-    """`old`, with its sets and list maps ordered as in `new`, so that `==` ignores their order."""
-    if not isinstance(schema, dict) or new == old:
-        return old
-    if isinstance(old, dict) and isinstance(new, dict):
-        known, extra = schema.get("properties") or {}, schema.get("additionalProperties")
-        return {k: _in_order_of(new.get(k), known.get(k, extra), v) for k, v in old.items()}
-    if not (isinstance(old, list) and isinstance(new, list) and len(old) == len(new)):
-        return old
-    if schema.get("x-kubernetes-list-type") in ("set", "map"):
-        identity = partial(_identity, schema)
-        places = {identity(item): place for place, item in enumerate(new)}
-        if places.keys() == set(map(identity, old)):
-            old = sorted(old, key=lambda item: places[identity(item)])
-    return [_in_order_of(a, schema.get("items"), b) for a, b in zip(new, old, strict=True)]
 
 
 # --- values -------------------------------------------------------------------------------------
