@@ -13,6 +13,7 @@ from k8slite.api.cel import CompileError, EvaluationError, compile_expression
 from k8slite.api.cel.budget import Account, account
 from k8slite.api.cel.guards import FUNCTIONS
 from k8slite.api.cel.library import new_environment
+from k8slite.api.cel.rules import check_rules
 
 VARIABLES = {"x": {"a": [1, 2], "b": {"a": "a"}, "c": None}}
 SHAPES = b'{"x": {"fields": {"a": {"keys": []}}}}'
@@ -65,6 +66,15 @@ def test_no_expression_ends_the_process(seed: int) -> None:
     for _ in range(500):
         with suppress(CompileError, EvaluationError):
             value(expression(rng, FORMS + DANGEROUS), rng.choice((b"", SHAPES)))
+
+
+def test_reserved_names_do_not_double_a_value() -> None:
+    schema: dict[str, Any] = {"type": "string"}
+    nested: Any = "a"
+    for _ in range(22):
+        schema, nested = {"type": "object", "properties": {"in": schema}}, {"in": nested}
+    schema["x-kubernetes-validations"] = [{"rule": "self.__in__ == self.?__in__.value()"}]
+    assert check_rules(schema, nested, None) == []
 
 
 def test_an_expression_cannot_refill_its_budget() -> None:

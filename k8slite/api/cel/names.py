@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-__all__ = ["spellings"]
+__all__ = ["spellings", "usual_spelling"]
 
 _RESERVED = frozenset(
     (
@@ -24,3 +24,8 @@ def spellings(name: str) -> tuple[str, ...]:
         return f"__{name}__", name
     name = name.replace("__", "__underscores__").replace(".", "__dot__")
     return (name.replace("-", "__dash__").replace("/", "__slash__"),)
+
+
+def usual_spelling(spelt: str) -> str:
+    """The last of a property's spellings. With both, a value would double at each level."""
+    return spelt[2:-2] if spelt[2:-2] in _RESERVED and spelt == f"__{spelt[2:-2]}__" else spelt

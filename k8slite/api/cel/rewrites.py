@@ -9,6 +9,7 @@ import re
 from collections.abc import Callable
 from typing import Any
 
+from k8slite.api.cel.names import usual_spelling
 from k8slite.api.cel.syntax import HELD, Builder, nodes
 
 __all__ = ["FUNCTIONS", "make_null_safe", "rewrite"]
@@ -40,7 +41,12 @@ def rewrite(expr: Any) -> None:
     build = Builder(expr)
     for node in reversed(list(nodes(expr))):  # inner ones first, since they are copied
         call = node.call_expr
-        if call.function in _REPLACED:
+        if node.HasField("select_expr"):
+            node.select_expr.field = usual_spelling(node.select_expr.field)
+        elif call.function == "_?._":
+            field = call.args[1].const_expr
+            field.string_value = usual_spelling(field.string_value)
+        elif call.function in _REPLACED:
             call.function = f"@{call.function}"
         elif call.function in _OPTIONAL_RESULTS:
             node.CopyFrom(build.call("optional.ofNonZeroValue", node))

@@ -298,7 +298,7 @@ def _convert_object(schema: Obj, value: Obj, *, root: bool) -> Obj:
             continue
         if name in known:
             if item is not None:  # null counts as absent
-                converted |= dict.fromkeys(spellings(name), convert(known[name], item))
+                converted |= dict.fromkeys(spellings(name)[-1:], convert(known[name], item))
         elif isinstance(extra, dict):
             converted[name] = convert(extra, item)
         elif schema.get("x-kubernetes-preserve-unknown-fields") and not known:

@@ -15,7 +15,7 @@ from typing import Any
 
 import orjson
 
-from k8slite.api.cel.names import spellings
+from k8slite.api.cel.names import spellings, usual_spelling
 from k8slite.api.cel.syntax import HELD, Builder, children
 from k8slite.api.meta import Obj
 
@@ -51,8 +51,7 @@ def _made_of(**parts: Obj) -> Obj:
 
 def _member(shape: Obj, name: str) -> Obj:
     """The shape of a field, or of any value or item."""
-    fields = shape.get("fields", {})
-    found = fields.get(name) or fields.get(name.strip("_"))  # reserved words have two spellings
+    found = shape.get("fields", {}).get(usual_spelling(name))
     return found or shape.get("values") or shape.get("items") or {}
 
 
