@@ -60,12 +60,9 @@ def rewrite(expr: Any) -> None:
 
 def _as_text(build: Builder) -> Any:
     """The library pads fractions of seconds with zeros."""
-    held, zero = build.ident(HELD), build.constant("int64_value", 0)
-    times = (
-        build.call("timestamp", zero),
-        build.call("duration", build.constant("string_value", "0s")),
-    )
-    is_time = build.call("_||_", *(build.is_like(held, time) for time in times))
+    held = build.ident(HELD)
+    times = (build.ident(f"google.protobuf.{name}") for name in ("Timestamp", "Duration"))
+    is_time = build.call("_||_", *(build.call("_==_", build.call("type", held), t) for t in times))
     text = build.call("string", held)
     return build.call("_?_:_", is_time, build.call("@trimFraction", text), text)
 
