@@ -193,3 +193,8 @@ OVER: list[tuple[dict[str, Any], list[tuple[str, str]]]] = [
 @pytest.mark.parametrize(("schema", "expected"), OVER)
 def test_budgets(schema: dict[str, Any], expected: list[tuple[str, str]]) -> None:
     assert problems(schema) == expected
+
+
+def test_an_optional_old_value_has_the_size_of_its_schema() -> None:
+    rule = {"rule": "oldSelf == optional.none()", "optionalOldSelf": True}
+    assert problems({**TEXT, "x-kubernetes-validations": [rule]}) == []

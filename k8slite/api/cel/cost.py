@@ -75,6 +75,7 @@ class _Estimate:
         self._types = {entry.key: entry.value for entry in tree.type_map}
         self._overloads = {entry.key: list(entry.value.overload_id) for entry in tree.reference_map}
         self._schema = schema
+        self._old_list = checked.old_list
         self._paths: dict[int, _Path] = {}
         self._sizes: dict[int, Range] = {}
         self._entries: dict[int, _Entries] = {}
@@ -186,6 +187,8 @@ class _Estimate:
 
     def _call(self, expr: Any) -> Range:
         call = expr.call_expr
+        if call.function == "_[?_]" and call.args[0].ident_expr.name == self._old_list:
+            return self._ident(expr)  # a plain variable in the original
         costs = [self.cost(arg) for arg in call.args]
         target = None
         before = NOTHING

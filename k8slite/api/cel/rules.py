@@ -58,7 +58,7 @@ def names_old(source: str) -> bool:
     return _OLD.search(source) is not None
 
 
-_OPTIONAL = "(oldSelf.size() == 0 ? optional.none() : optional.of(oldSelf[0]))"
+_OPTIONAL = "oldSelf[?0]"
 _REASONS = {
     "FieldValueForbidden": FORBIDDEN,
     "FieldValueRequired": REQUIRED,

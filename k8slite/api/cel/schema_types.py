@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
 from cel_expr_python import cel
 
@@ -35,16 +35,13 @@ def with_root(schema: Obj) -> Obj:
     return {**schema, "properties": {**(schema.get("properties") or {}), **ROOT}}
 
 
-class Checked:
-    """A rule without type errors: its tree, its result, and its variables."""
+class Checked(NamedTuple):
+    """A rule without type errors."""
 
-    __slots__ = ("old", "result", "self", "tree")
-
-    def __init__(self, tree: Any, result: str, self_: str, old: str) -> None:
-        self.tree = tree
-        self.result = result
-        self.self = self_
-        self.old = old
+    tree: Any
+    result: str
+    old_list: str
+    """The variable that stands for an optional oldSelf."""
 
 
 class SchemaTypes:
@@ -79,7 +76,7 @@ class SchemaTypes:
         except CompileError as error:
             text = str(error).replace(old, "oldSelf").replace(_self(number), "self")
             raise CompileError(without_struct(text)) from None
-        return Checked(tree, result.name(), _self(number), old)
+        return Checked(tree, result.name(), _old_list(number))
 
     def _renamed(self, source: str, names: dict[str, str]) -> str:
         try:
