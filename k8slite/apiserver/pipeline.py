@@ -151,6 +151,7 @@ class Pipeline:
         call = Call(core, request, info, user, kind)
         if outdated := DEPRECATED.get(kind.resource) or core.kinds.deprecation(kind):
             call.warn(outdated)
+            call.annotate("k8s.io/deprecated", "true")
             core.metrics.deprecated.add((kind.group, kind.version, kind.plural, info.subresource))
         try:
             if request.query_string and info.subresource not in _ENDLESS:

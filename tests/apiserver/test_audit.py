@@ -199,3 +199,29 @@ async def test_a_creation_is_named_and_no_body_hides_a_request(tmp_path: Path) -
         await session.call("GET", "/apis/apps/v1/deployments", "[" * 300 + "]" * 300)
     created, listed = map(orjson.loads, log.read_bytes().splitlines())
     assert (created["objectRef"]["name"], listed["verb"]) == ("s", "list")
+
+
+async def test_events_have_what_rules_of_intrusion_detection_look_at(tmp_path: Path) -> None:
+    policy, log = tmp_path / "policy.yaml", tmp_path / "audit.log"
+    policy.write_text(
+        "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [level: RequestResponse]}"
+    )
+    space = "/api/v1/namespaces/default"
+    pod = {"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}}
+    async with open_test_apiserver(audit_policy=str(policy), audit_log=str(log)) as server:
+        async with open_session(server) as session:
+            await session.call("POST", f"{space}/pods", pod)
+            await session.call("GET", f"{space}/endpoints?fieldSelector=metadata.name=e")
+            await session.call("GET", "/version")
+    events = [orjson.loads(line) for line in log.read_bytes().splitlines()]
+    created, listed, version = [e for e in events if e["stage"] == "ResponseComplete"][-3:]
+    assert created["requestObject"]["kind"] == "Pod"
+    assert created["requestObject"]["spec"]["containers"][0]["imagePullPolicy"] == "Always"
+    assert "tolerations" not in created["requestObject"]["spec"]  # admission comes later
+    enforced = created["annotations"]["pod-security.kubernetes.io/enforce-policy"]
+    assert enforced == "privileged:latest"
+    assert (listed["objectRef"]["name"], listed["annotations"]["k8s.io/deprecated"]) == (
+        "e",
+        "true",
+    )
+    assert "responseObject" not in version

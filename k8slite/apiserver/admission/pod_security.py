@@ -29,7 +29,7 @@ def _judge(call: Call, metadata: Obj, spec: Obj, name: str, *, enforced: bool) -
     namespace = call.core.mirror.cache(NAMESPACES).get("", call.namespace)
     labels = (namespace.parsed()["metadata"].get("labels") or {}) if namespace else {}
     labels = {**settings.defaults, **labels}
-    if not any(label.startswith(_NOTE) for label in labels):
+    if not (call.request.audit or any(label.startswith(_NOTE) for label in labels)):
         return
     for reason, let_off in (
         ("namespace", call.namespace in settings.namespaces),

@@ -46,10 +46,12 @@ class AuditLog:
         decision = self._policy.decide(user, info)
         if decision.level == "None":
             return
-        ident = request.header(b"audit-id")[:IDENT_MAX] or new_uid(self._host.rng)
-        request.audit = Record(request, info, decision, ident)
+        request.audit = Record(request, info, decision, self._ident(request))
         request.audit.of_user(user)
         self._tell(request.audit, "RequestReceived")
+
+    def _ident(self, request: Request) -> str:
+        return request.header(b"audit-id")[:IDENT_MAX] or new_uid(self._host.rng)
 
     def decided(self, request: Request, decision: Decision) -> None:
         """Add the decision of the authorizers."""
@@ -81,7 +83,7 @@ class AuditLog:
         """Log a request that failed authentication."""
         decision = self._policy.decide(User(""), info)
         if decision.level != "None":
-            record = Record(request, info, decision, new_uid(self._host.rng))
+            record = Record(request, info, decision, self._ident(request))
             self._tell(record, "ResponseStarted", answer)
 
     def _tell(self, record: Record, stage: str, answer: Answer | None = None) -> None:

@@ -14,6 +14,7 @@ from k8slite.api.meta import Obj, format_micro_time
 from k8slite.api.protobuf import MAGIC, ProtobufError, read_envelope, read_object
 from k8slite.api.schema import type_of_gvk
 from k8slite.apiserver.audit.policy import Decision
+from k8slite.apiserver.auth.authorize import attributes_of
 from k8slite.apiserver.call import User
 from k8slite.apiserver.http.message import Request, Response, StreamResponse, UpgradeResponse
 from k8slite.apiserver.requestinfo import RequestInfo
@@ -63,6 +64,10 @@ class Record:
         """Of a creation, whose path has no name."""
         self._event["objectRef"]["name"] = name
 
+    def decoded(self, obj: Obj) -> None:
+        """Log this object, which must not change any more, instead of the request's body."""
+        self._object = self._trimmed(obj)
+
     def annotate(self, key: str, value: str) -> None:
         self._event.setdefault("annotations", {})[key] = value
 
@@ -77,7 +82,7 @@ class Record:
             if isinstance(answer, Response) and (decision.logs_response or answer.status >= 400):
                 told = readable(answer.body, answer.content_type.decode("latin-1"))
             event["responseStatus"] = _status(answer, told)
-            if decision.logs_response and told is not None:
+            if decision.logs_response and isinstance(told, dict) and "kind" in told:
                 event["responseObject"] = self._trimmed(told)
         if decision.logs_request and stage != "RequestReceived" and self._request.body:
             if self._object is None:
@@ -133,7 +138,7 @@ def _reference(info: RequestInfo) -> Obj:
     given = {
         "resource": info.resource,
         "namespace": info.namespace,
-        "name": info.name,
+        "name": attributes_of(info).name,
         "apiGroup": info.group,
         "apiVersion": info.version,
         "subresource": info.subresource,

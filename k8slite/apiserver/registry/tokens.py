@@ -75,6 +75,7 @@ async def create_token(call: Call) -> Response:
     ):
         private["warnafter"] = claims["exp"]
         claims["exp"] = now + EXTENDED_SECONDS
+    call.annotate("authentication.kubernetes.io/issued-credential-id", f"JTI={claims['jti']}")
     answer: Obj = {
         "kind": "TokenRequest",
         "apiVersion": "authentication.k8s.io/v1",

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from k8slite.api.codec import IGNORE, STRICT, WARN, Expected, decode, from_parsed, media_type
 from k8slite.api.kinds import Kind
-from k8slite.api.meta import Obj
+from k8slite.api.meta import Obj, copy
 from k8slite.api.status import (
     ApiError,
     already_exists,
@@ -86,8 +86,12 @@ def read_as(call: Call, expected: Kind | Expected) -> Obj:
 
 def read_body(call: Call) -> Obj:
     """The body as an object of the call's kind. Raises ApiError 400, 415."""
-    obj = read_as(call, call.kind)
-    strategy_of(call.kind).decoded(call, obj, validation_level(call))
+    obj, strategy, audit = read_as(call, call.kind), strategy_of(call.kind), call.request.audit
+    strategy.decoded(call, obj, validation_level(call))
+    if audit is not None and audit.decision.logs_request:
+        logged = copy(obj)
+        strategy.defaults(call, logged)
+        audit.decoded(logged)
     return obj
 
 
