@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
+import orjson
 import pytest
 
 from k8slite.api.cel import CompileError, EvaluationError, compile_expression
 from k8slite.api.cel.library import message
-from k8slite.api.cel.program import BOOL
+from k8slite.api.cel.program import BOOL, Undecided
 from k8slite.api.patterns import matches
 
 SELF: dict[str, Any] = {
@@ -33,6 +34,11 @@ def value(expression: str) -> Any:
         "!self.l.isSorted() && self.words.isSorted() && self.l.indexOf(2) == 2",
         "self.words.indexOf('b') == 1 && self.words.lastIndexOf('c') == -1",
         "sets.contains(self.l, [1, 2]) && !sets.intersects(self.l, [9])",
+        "[self.m].indexOf({'k': 'v'}) == 0 && [[1], [1]].lastIndexOf([1]) == 1",
+        "[self.?n, self.?none].unwrapOpt() == [3] && optional.unwrap([self.?none]) == []",
+        "string(duration('1.5s')) == '1.5s' && string(duration('100s')) == '100s'",
+        "string(timestamp('2020-01-10T00:00:00.01Z')) == '2020-01-10T00:00:00.01Z'",
+        "[{'IP': 1}].all(net, net.IP == 1) && [1].all(type, string(type) == '1')",
         "sets.equivalent([1, 1, 2], [2, 1])",
         "1 < 1.5 && 2u >= 1 && size(self.l) > 2.5 && 'a' < 'b' && duration('1s') < duration('1m')",
         "timestamp('2020-01-01T00:00:00Z') <= timestamp('2021-01-01T00:00:00Z')",
@@ -41,6 +47,7 @@ def value(expression: str) -> Any:
         "[[1], [2, 1]].flatten().distinct() == [1, 2] && [[[1]]].flatten(2) == [1]",
         "lists.range(4).slice(1, 3).reverse() == [2, 1]",
         "'%s-%d %.2f %x'.format([self.s, self.n, self.f, 255]) == 'hello-3 1.50 ff'",
+        "'%s %s %s'.format([duration('1000h'), 1234567.5, b'a']) == '3600000s 1.2345675e+06 a'",
         "'a,b'.split(',') == self.words && self.words.join('-') == 'a-b'",
         "'Hello'.lowerAscii() == self.s && self.s.substring(1, 3) == 'el'",
         "self.s.replace('l', 'L', 1) == 'heLlo' && self.s.charAt(1) == 'e'",
@@ -56,7 +63,7 @@ def value(expression: str) -> Any:
         "isURL('https://x') && !isURL('../x') && url('/p').getEscapedPath() == '/p'",
         "quantity('1Gi') == quantity('1024Mi') && quantity('1').isLessThan(quantity('1500m'))",
         "quantity('1k').add(quantity('1')).asInteger() == 1001 && !isQuantity('1X')",
-        "quantity('100m').compareTo(quantity('0.1')) == 0 && quantity('-1').sign() == -1",
+        "quantity('100m').compareTo(quantity('0.1')) == 0 && sign(quantity('-1')) == -1",
         "ip('127.0.0.1').isLoopback() && ip('::1').family() == 6 && !isIP('1.2.3')",
         "cidr('10.0.0.0/8').containsIP('10.1.1.1') && cidr('10.1.0.0/8').prefixLength() == 8",
         "cidr('10.0.0.0/8').containsCIDR('10.2.0.0/16')",
@@ -91,6 +98,14 @@ def test_true(expression: str) -> None:
             "ERROR: <input>:1:5: found no matching overload for '_>_' applied to '(string, int)'\n"
             " | 'a' > 1\n | ....^",
         ),
+        (
+            "'a'.matches('(')",
+            "ERROR: <input>:1:13: invalid matches argument\n | 'a'.matches('(')\n | ............^",
+        ),
+        (
+            "duration('1d')",
+            "ERROR: <input>:1:10: invalid duration argument\n | duration('1d')\n | .........^",
+        ),
     ],
 )
 def test_what_is_no_expression(expression: str, message: str) -> None:
@@ -110,16 +125,18 @@ def test_the_result_must_be_of_the_wanted_type() -> None:
     [
         ("self.missing > 1", "no such key: missing"),
         ("1 / (self.n - 3)", "division by zero"),
-        ("self.s + 1", "no such overload: _+_(string, int64)"),
+        ("self.s + 1", "no such overload"),
+        ("self.n.indexOf(1)", "no such overload: indexOf"),
+        ("self.l[3]", "index out of bounds: 3"),
         ("self.big.all(x, self.big.all(y, x + y >= 0))", "actual cost limit exceeded"),
         ("[[optional.none()]].flatten()", "cannot hold an optional"),
-        ("self.l.sortBy(x, optional.of(x))", "cannot hold an optional"),
+        ("self.l.sortBy(x, dyn(optional.of(x)))", "cannot hold an optional"),
         ("[optional.of(self.?s)].size()", "cannot hold an optional"),
         ("{'a': optional.none()}", "cannot hold an optional"),
         ("[{?'a': optional.of(dyn(optional.none()))}].reverse()", "cannot hold an optional"),
         ("{'a': 1}.transformMap(k, v, optional.of(v))", "cannot hold an optional"),
         ("[optional.none()]", "contains an optional"),
-        ("'a'.find('(?=a)')", "invalid or unsupported Perl syntax"),
+        ("'a'.find('(?=' + 'a)')", "invalid or unsupported Perl syntax"),
         ("quantity('nonsense')", "quantities must match"),
         ("self.s.substring(9)", "index out of range: 9"),
         ("url('no url')", "URL parse error"),
@@ -137,23 +154,22 @@ def test_strings_do_not_grow_without_bound() -> None:
         compile_expression(grow, ("self",)).evaluate({"self": "x"})
 
 
-def test_the_authorizer_is_asked() -> None:
-    asked = []
+def test_the_authorizer_is_asked_twice_at_most() -> None:
+    source = "self.all(v, authorizer.group('a').resource('b').check(v).allowed() || v == 'list')"
+    program = compile_expression(source, ("self", "authorizer"))
+    decisions: dict[str, str] = {}
 
-    def authorize(question: Any) -> tuple[bool, str]:
-        asked.append(question)
-        return question["verb"] == "get", "because"
+    def run(*verbs: str) -> Any:
+        return program.evaluate({"self": list(verbs), "authorizer": message("A", "")}, decisions)
 
-    program = compile_expression(
-        "authorizer.group('apps').resource('deployments').namespace('n').check(self).allowed()",
-        ("self", "authorizer"),
-    )
-    for verb in ("get", "create"):
-        variables = {"self": verb, "authorizer": message("A", "")}
-        assert program.evaluate(variables, authorize) is (verb == "get")
-    assert asked[0] == {
-        "group": "apps", "resource": "deployments", "namespace": "n", "verb": "get",
-    }  # fmt: skip
+    for verb in ("list", "get"):
+        with pytest.raises(Undecided) as asked:
+            run("list", "get")
+        assert orjson.loads(str(asked.value)) == {"group": "a", "resource": "b", "verb": verb}
+        decisions[str(asked.value)] = '{"allowed": true}'
+    assert run("list", "get") is True
+    with pytest.raises(EvaluationError, match="cost limit"):
+        run("list", "get", "watch")
 
 
 def test_patterns_match_in_linear_time() -> None:

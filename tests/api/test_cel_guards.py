@@ -11,9 +11,12 @@ import pytest
 
 from k8slite.api.cel import CompileError, EvaluationError, compile_expression
 from k8slite.api.cel.budget import Account, account
+from k8slite.api.cel.guards import FUNCTIONS
 from k8slite.api.cel.library import new_environment
+from k8slite.api.cel.rules import check_rules
 
 VARIABLES = {"x": {"a": [1, 2], "b": {"a": "a"}, "c": None}}
+SHAPES = b'{"x": {"fields": {"a": {"keys": []}}}}'
 ATOMS = "x", "x.a", "x.b", "x.c", "1", "'a'", "b'a'", "true", "[]", "['a', 'b']", "quantity('1')"
 FORMS = (
     "[_]", "[_, _]", "{'a': _}", "{_: 1}", "_ + _", "_ == _", "_ in _", "_.a", "_[0]", "has(_.a)",
@@ -25,6 +28,7 @@ DANGEROUS = (
     "_.orValue(_)", "_.optMap(x, _)", "_.sortBy(x, _)", "x.transformMap(k, x, _)", "type(_)",
     "x.transformList(k, x, _)", "x.transformMapEntry(k, x, _)", "format.named('uri')",
     "format.uri().validate('')", "[has(x.c.a), _][1]", "duration('1s')", "timestamp(0)",
+    "_.unwrapOpt()", "_.indexOf(_)", "_.sort()", "x.a + _", "x.a == _", "_.all(k, x, _)",
 )  # fmt: skip
 
 
@@ -36,8 +40,8 @@ def expression(rng: random.Random, forms: tuple[str, ...], depth: int = 3) -> st
     )
 
 
-def value(source: str) -> Any:
-    return compile_expression(source, ("x",)).evaluate(VARIABLES)
+def value(source: str, shapes: bytes = b"") -> Any:
+    return compile_expression(source, ("x",), shapes=shapes).evaluate(VARIABLES)
 
 
 @pytest.mark.parametrize("seed", range(4))
@@ -61,4 +65,19 @@ def test_no_expression_ends_the_process(seed: int) -> None:
     rng = random.Random(seed)
     for _ in range(500):
         with suppress(CompileError, EvaluationError):
-            value(expression(rng, FORMS + DANGEROUS))
+            value(expression(rng, FORMS + DANGEROUS), rng.choice((b"", SHAPES)))
+
+
+def test_reserved_names_do_not_double_a_value() -> None:
+    schema: dict[str, Any] = {"type": "string"}
+    nested: Any = "a"
+    for _ in range(22):
+        schema, nested = {"type": "object", "properties": {"in": schema}}, {"in": nested}
+    schema["x-kubernetes-validations"] = [{"rule": "self.__in__ == self.?__in__.value()"}]
+    assert check_rules(schema, nested, None) == []
+
+
+def test_an_expression_cannot_refill_its_budget() -> None:
+    for name, *_ in FUNCTIONS:
+        with pytest.raises(CompileError, match="Syntax error"):
+            value(f"{name}(-1)")

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import re
+from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 
+from tests.apiserver.outside import open_outside
 from tests.apiserver.support import ALICE, Session, open_session, open_test_apiserver
 
 GROUP = "/apis/admissionregistration.k8s.io/v1"
@@ -70,12 +74,27 @@ CASES: list[tuple[dict[str, Any], str]] = [
     (
         {
             "variables": [
-                {"name": "n", "expression": "size(variables.names)"},
                 {"name": "names", "expression": "object.data.map(k, k)"},
+                {"name": "n", "expression": "size(variables.names)"},
                 {"name": "broken", "expression": "object.nothing.at.all"},
             ],
             "validations": [
                 {"expression": "has(object.spec) ? variables.broken == 1 : variables.n == 2"}
+            ],
+        },
+        "",
+    ),
+    (
+        {
+            "variables": [
+                {"name": "key", "expression": "'x'"},
+                {"name": "x", "expression": "object.data[?variables.key]"},
+                {"name": "both", "expression": "[variables.x, object.?none]"},
+            ],
+            "validations": [
+                {"expression": "['y'].all(object, variables . both[0].value() == object)"},
+                {"expression": "variables.x.hasValue() && size('a variables.x') == 13"},
+                {"expression": "variables.?key.hasValue()"},
             ],
         },
         "",
@@ -119,6 +138,50 @@ async def test_validations(spec: dict[str, Any], message: str) -> None:
         assert answer["message"] == denied(message)
         told = answer["details"]["causes"][0]["message"]
         assert told == answer["message"].partition(" is forbidden: ")[2]
+
+
+async def test_variables_with_optionals_do_not_multiply() -> None:
+    variables = [{"name": "v0", "expression": "object.?data"}] + [
+        {"name": f"v{i + 1}", "expression": f"variables.v{i}.or(variables.v{i})"} for i in range(99)
+    ]
+    validations = [{"expression": f"!variables.v{i}.hasValue()"} for i in (25, 99)]
+    async with open_test_apiserver() as server, open_session(server) as session:
+        await enforce(session, variables=variables, validations=validations)
+        _, answer = await create(session)
+        assert re.search(r"expression '!variables.v99.* too many variables", answer["message"])
+
+
+async def test_the_authorizer_asks_webhooks(tmp_path: Path) -> None:
+    def review(asked: Any) -> Any:
+        attributes = asked["spec"]["resourceAttributes"]
+        status = {"allowed": "labelSelector" in attributes, "reason": "by mood"}
+        return {"status": None if attributes["verb"] == "break" else status}
+
+    pods = "authorizer.serviceAccount('a', 'b').group('').resource('pods')"
+    expressions = (
+        f"{pods}.labelSelector('a=b').check('list').allowed() && !{pods}.check('list').allowed()",
+        f"{pods}.check('list').reason() == 'by mood' && {pods}.check('break').errored()",
+    )
+    async with open_outside(tmp_path) as outside:
+        outside.answers["/rights"] = review
+        connection = {"type": "KubeConfigFile", "kubeConfigFile": outside.kubeconfig("/rights")}
+        hook = {"timeout": "5s", "failurePolicy": "Deny", "connectionInfo": connection}
+        configuration = {
+            "apiVersion": "apiserver.config.k8s.io/v1",
+            "kind": "AuthorizationConfiguration",
+            "authorizers": [{"type": "Webhook", "name": "outside", "webhook": hook}],
+        }
+        (file := tmp_path / "authorization.yaml").write_text(yaml.safe_dump(configuration))
+        async with (
+            open_test_apiserver(authorization_config=str(file)) as server,
+            open_session(server) as session,
+        ):
+            await enforce(session, validations=[{"expression": each} for each in expressions])
+            status, answer = await create(session)
+            assert status == 201, answer
+            assert [each["spec"]["user"] for each in outside.asked] == 3 * [
+                "system:serviceaccount:a:b"
+            ]
 
 
 async def test_warnings_and_narrower_bindings() -> None:
@@ -188,6 +251,10 @@ async def test_deletions_and_updates() -> None:
             {"validations": [{"expression": "params.x == 1"}]},
             'spec.validations[0].expression: Invalid value: "params.x == 1": compilation failed: '
             "ERROR: <input>:1:1: undeclared reference to 'params' (in container '')",
+        ),
+        (
+            {"variables": [{"name": "a", "expression": "1 +\nvariables.a"}]},
+            "ERROR: <input>:2:10: undefined field 'a'\n | variables.a\n | .........^",
         ),
         (
             {"validations": [{"expression": "1 + 1"}]},

@@ -10,13 +10,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
 from cel_expr_python import cel
 
 from k8slite.api.cel.library import new_environment
-from k8slite.api.cel.program import CompileError, expand_macros, words
-from k8slite.api.cel.syntax import nodes, unpack
+from k8slite.api.cel.program import CompileError, check, words
+from k8slite.api.cel.syntax import nodes, positions, unpack
 from k8slite.api.cel.type_table import ROOT, TypeTable
 from k8slite.api.meta import Obj
 
@@ -35,16 +35,13 @@ def with_root(schema: Obj) -> Obj:
     return {**schema, "properties": {**(schema.get("properties") or {}), **ROOT}}
 
 
-class Checked:
-    """A rule without type errors: its tree (None if it could not be checked), and its variables."""
+class Checked(NamedTuple):
+    """A rule without type errors."""
 
-    __slots__ = ("old", "result", "self", "tree")
-
-    def __init__(self, tree: Any, result: str, self_: str, old: str) -> None:
-        self.tree = tree
-        self.result = result
-        self.self = self_
-        self.old = old
+    tree: Any
+    result: str
+    old_list: str
+    """The variable that stands for an optional oldSelf."""
 
 
 class SchemaTypes:
@@ -75,25 +72,22 @@ class SchemaTypes:
         old = _old_list(number) if optional_old else _old(number)
         spelt = self._renamed(source, {"self": _self(number), "oldSelf": old})
         try:
-            expression = self._env.compile(spelt)
-        except RuntimeError as error:
-            if expand_macros(self._env, spelt, (_self(number), old)) is not None:
-                return Checked(None, "DYN", _self(number), old)
-            text = words(str(error)).replace(old, "oldSelf").replace(_self(number), "self")
-            raise CompileError(f"compilation failed: {without_struct(text)}") from None
-        tree = unpack(expression.serialize())
-        return Checked(tree, expression.return_type().name(), _self(number), old)
+            tree, result = check(self._env, spelt)
+        except CompileError as error:
+            text = str(error).replace(old, "oldSelf").replace(_self(number), "self")
+            raise CompileError(without_struct(text)) from None
+        return Checked(tree, result.name(), _old_list(number))
 
     def _renamed(self, source: str, names: dict[str, str]) -> str:
         try:
             tree = unpack(self._env.compile(source, disable_check=True).serialize())
         except RuntimeError as error:
             raise CompileError(f"compilation failed: {words(str(error))}") from None
-        positions = {entry.key: entry.value for entry in tree.source_info.positions}
+        starts = positions(tree)
         text = list(source)
         for node in nodes(tree.expr):
             name = node.ident_expr.name if node.HasField("ident_expr") else ""
-            at = positions.get(node.id, -1)
+            at = starts.get(node.id, -1)
             if name in names and source.startswith(name, at):
                 text[at : at + len(name)] = names[name]
         return "".join(text)

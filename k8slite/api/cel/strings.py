@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 import datetime
+import math
 import re
 from collections.abc import Callable
+from decimal import Decimal
 from itertools import islice
 from typing import Any
 
 from k8slite.api.cel.budget import EXCEEDED, STEP, charge
 from k8slite.api.patterns import find_all, matches, search_steps
 
-__all__ = ["FUNCTIONS", "MATCHES"]
+__all__ = ["FUNCTIONS"]
 
-MATCHES = "__matches"
-"""Replaces the library's `matches`, whose work cannot be charged."""
 SEARCHED_MAX = 16 * 1024
 """The limit for findAll, which may read the rest of the text for each match."""
 
@@ -117,7 +117,7 @@ def _shown(value: Any, verb: str, precision: int) -> str:
         case "d" if isinstance(value, int) and not isinstance(value, bool):
             return str(value)
         case "f" if number:
-            return f"{value:.{min(precision, 100)}f}"
+            return f"{value:,.{min(precision, 100)}f}"
         case "e" if number:
             return f"{value:.{min(precision, 100)}e}"
         case "b" if isinstance(value, int):
@@ -125,7 +125,7 @@ def _shown(value: Any, verb: str, precision: int) -> str:
         case "o" if isinstance(value, int) and not isinstance(value, bool):
             return f"{value:o}"
         case "x" | "X":
-            if isinstance(value, (str, bytes)):
+            if isinstance(value, (str, bytes, bytearray)):
                 raw = value.encode() if isinstance(value, str) else value
                 return raw.hex() if verb == "x" else raw.hex().upper()
             if isinstance(value, int) and not isinstance(value, bool):
@@ -137,17 +137,22 @@ def _inner(value: Any) -> str:
     return _quote(value) if isinstance(value, str) else as_text(value)
 
 
+def _short(number: float) -> str:
+    return repr(number).removesuffix(".0")
+
+
 def as_text(value: Any) -> str:
     """Format a value like `%s`."""
     if value is None or isinstance(value, bool):
         return {None: "null", True: "true", False: "false"}[value]
     if isinstance(value, float):
-        return f"{value:g}"
+        digits = len(Decimal(repr(value)).normalize().as_tuple().digits)
+        return f"{value:.{digits - 1}e}" if 1e6 <= abs(value) < math.inf else _short(value)
     if isinstance(value, datetime.timedelta):
-        return f"{value.total_seconds():g}s"
+        return f"{_short(value.total_seconds())}s"
     if isinstance(value, datetime.datetime):
         return value.isoformat().replace("+00:00", "Z")
-    if isinstance(value, bytes):
+    if isinstance(value, (bytes, bytearray)):
         return value.decode(errors="replace")
     if isinstance(value, list):
         return "[" + ", ".join(map(_inner, value)) + "]"
@@ -178,10 +183,10 @@ def _find_all(text: str, pattern: str, limit: int = -1) -> list[str]:
 
 FUNCTIONS: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (
     (".charAt", "si", "s", _char_at),
-    (".indexOf", "ss", "i", _index_of),
-    (".indexOf", "ssi", "i", _index_of),
-    (".lastIndexOf", "ss", "i", _last_index_of),
-    (".lastIndexOf", "ssi", "i", _last_index_of),
+    (".@indexOf", "ss", "i", _index_of),
+    (".@indexOf", "ssi", "i", _index_of),
+    (".@lastIndexOf", "ss", "i", _last_index_of),
+    (".@lastIndexOf", "ssi", "i", _last_index_of),
     (".lowerAscii", "s", "s", _lower),
     (".upperAscii", "s", "s", _upper),
     (".replace", "sss", "s", _replace),
@@ -195,8 +200,8 @@ FUNCTIONS: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (
     (".join", "Ss", "s", _join),
     (".format", "sL", "s", _format),
     ("strings.quote", "s", "s", _quote),
-    (MATCHES, "ss", "b", _matches),
-    (f".{MATCHES}", "ss", "b", _matches),
+    ("@matches", "ss", "b", _matches),
+    (".@matches", "ss", "b", _matches),
     (".find", "ss", "s", _find),
     (".findAll", "ss", "S", _find_all),
     (".findAll", "ssi", "S", _find_all),
