@@ -43,8 +43,9 @@ class _Change:
 def _was_so(change: _Change, error: FieldError) -> bool:
     """Follow the error's path through both objects, up to a value that is unchanged."""
     rest = error.field
-    if rest == "<nil>":  # errors of combined schemas have the path in their text
-        rest = error.detail.split('"')[1]
+    if rest == "<nil>":  # errors of combined schemas and of ranges have the path in their text
+        text = error.detail
+        rest = text.split('"')[1] if text.startswith('"') else text.partition(" in ")[2]
     while rest and not change.is_same:
         ends = (match.start() for match in re.finditer(r"[.\[]|$", rest))  # keys may contain dots
         end = max((each for each in ends if rest[:each] in change.inner), default=None)
