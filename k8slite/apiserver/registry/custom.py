@@ -54,6 +54,7 @@ class CustomStrategy(Strategy):
         obj["metadata"]["generation"] = 1
         if "status" in call.kind.subresources:
             obj.pop("status", None)
+            self.defaults(call, obj)  # a default status tells that no controller has seen it yet
 
     def prepare_update(self, call: Call, new: Obj, old: Obj) -> None:
         ignored = {"metadata"}
@@ -88,7 +89,11 @@ class CustomStrategy(Strategy):
         ]
 
     def validate_status(self, call: Call, new: Obj, old: Obj) -> list[FieldError]:
-        return self.validate_update(call, new, old)
+        """kube-apiserver checks the status alone, so the paths in its texts begin below it."""
+        return [
+            error._replace(detail=error.detail.removeprefix("status."))
+            for error in self.validate_update(call, new, old)
+        ]
 
 
 class DefinitionStrategy(Strategy):

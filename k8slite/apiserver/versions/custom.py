@@ -186,15 +186,12 @@ async def stored_value(core: Core, kind: Kind, obj: Obj) -> bytes:
 
 
 async def as_read(core: Core, kind: Kind, obj: Obj, value: bytes, revision: int) -> Obj:
-    """The object for the response to a write. It includes defaults of the stored version, too.
-    Raises ApiError 500.
+    """The object for the response to a write: with the defaults of the stored version, and without
+    what that cannot hold. Raises ApiError 500.
     """
     if kind.stored_as in ("", kind.api_version):
         return obj
     entry = Entry.of("", revision, value)
-    with_current_schema(core, kind, (entry,))
-    if not entry.reshaped:
-        return obj
     await prepare(core, kind, (entry,))
     return read(kind, entry)
 

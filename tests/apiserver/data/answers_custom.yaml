@@ -61,7 +61,7 @@ custom resources:
   - - "PATCH:merge /apis/x.io/v1/namespaces/default/as/a/status"
     - {"status": {"z": 1}}
     - 422
-    - "A.x.io \"a\" is invalid: status.z: Invalid value: \"integer\": status.z in body must be of type string: \"integer\""
+    - "A.x.io \"a\" is invalid: status.z: Invalid value: \"integer\": z in body must be of type string: \"integer\""
   - - "PATCH:strategic /apis/x.io/v1/namespaces/default/as/a"
     - {"spec": {"a": 2}}
     - 415
