@@ -266,7 +266,7 @@
     - - {"spec": {"volumes": [{"name": "v", "configMap": {"name": "a", "items": [{"key": "a", "path": "../x"}]}}]}}
       - "spec.volumes[0].configMap.items[0].path: Invalid value: \"../x\": must not contain '..'"
     - - {"spec": {"volumes": [{"name": "v", "projected": {"sources": [{"configMap": {"name": "a"}, "secret": {"name": "b"}}]}}]}}
-      - "spec.volumes[0].projected.sources[0].secret: Forbidden: may not specify more than 1 volume type"
+      - "spec.volumes[0].projected.sources[0]: Forbidden: may not specify more than 1 volume type per source"
     - - {"spec": {"volumes": [{"name": "v", "projected": {"sources": [{"serviceAccountToken": {"path": "a", "expirationSeconds": 5}}]}}]}}
       - "spec.volumes[0].projected.sources[0].serviceAccountToken.expirationSeconds: Invalid value: 5: may not specify a duration less than 10 minutes"
     - - {"spec": {"containers": [{"name": "c", "image": "i", "livenessProbe": {}}]}}
@@ -386,6 +386,13 @@
       - "spec.securityContext.shareProcessNamespace: Invalid value: true: ShareProcessNamespace and HostPID cannot both be enabled"
     - - {"spec": {"hostUsers": false, "hostNetwork": true}}
       - "spec.hostNetwork: Forbidden: when `hostUsers` is false"
+    - - spec:
+          hostUsers: false
+          hostPID: true
+          volumes: [{name: v, persistentVolumeClaim: {claimName: v}}]
+          containers: [{name: c, image: i, volumeDevices: [{name: v, devicePath: /v}]}]
+      - "spec.HostPID: Forbidden: when `hostUsers` is false"
+      - "spec.containers[0].volumeDevices: Forbidden: when `hostUsers` is false"
     - - {"spec": {"resources": {"limits": {"cpu": 1}, "requests": {"cpu": 2}}}}
       - "spec.resources.requests: Invalid value: \"2\": must be less than or equal to cpu limit of 1"
     - - {"spec": {"resources": {"limits": {"foo": 1}}}}

@@ -65,6 +65,9 @@ def validate_whole(pod: Obj, errors: Errors) -> None:
                     at = f"spec.volumes[{i}].projected.sources[{j}].serviceAccountToken"
                     detail = "must not be specified when serviceAccountName is not set"
                     errors.append(forbidden_field(at, detail))
+    for i, volume in enumerate(spec.get("volumes") or ()):
+        if "image" in volume and not volume["image"].get("reference"):
+            errors.append(required(f"spec.volumes[{i}].image.reference"))
     at = "spec.terminationGracePeriodSeconds"
     not_negative(spec.get("terminationGracePeriodSeconds"), at, errors)
     for field in ("containers", "initContainers"):
@@ -259,10 +262,13 @@ def _scheduling(spec: Obj, path: str, errors: Errors) -> None:
 
 def _identity(spec: Obj, path: str, errors: Errors) -> None:
     if spec.get("hostUsers") is False:
-        for field in ("hostNetwork", "hostPID", "hostIPC"):
-            if spec.get(field):
-                detail = "when `hostUsers` is false"
-                errors.append(forbidden_field(f"{path}.{field}", detail))
+        shared = {"hostNetwork": "hostNetwork", "hostPID": "HostPID", "hostIPC": "HostIPC"}
+        refused = [shown for field, shown in shared.items() if spec.get(field)]
+        for field in ("containers", "initContainers", "ephemeralContainers"):
+            for i, container in enumerate(spec.get(field) or ()):
+                if container.get("volumeDevices"):
+                    refused.append(f"{field}[{i}].volumeDevices")
+        errors += [forbidden_field(f"{path}.{at}", "when `hostUsers` is false") for at in refused]
     account = spec.get("serviceAccountName")
     if account:
         at = f"{path}.serviceAccountName"

@@ -238,8 +238,7 @@ def _projected_source(
     item: Obj, path: str, outer: str, claim: Callable[[str, str], None], errors: Errors
 ) -> None:
     if len(item) > 1:
-        at = f"{path}.{list(item)[1]}"
-        errors.append(forbidden_field(at, "may not specify more than 1 volume type"))
+        errors.append(forbidden_field(path, "may not specify more than 1 volume type per source"))
     for field in ("secret", "configMap"):
         if field in item:
             if not item[field].get("name"):
@@ -445,8 +444,6 @@ def _ephemeral(source: Obj, path: str, errors: Errors) -> None:
 
 
 def _image(source: Obj, path: str, errors: Errors) -> None:
-    if not source.get("reference"):
-        errors.append(required(f"{path}.reference"))
     policy = source.get("pullPolicy", "")
     if policy:
         one_of(policy, ("Always", "IfNotPresent", "Never"), f"{path}.pullPolicy", errors)
