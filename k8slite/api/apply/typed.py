@@ -45,7 +45,7 @@ def _go(value: Any) -> str:
         return f"map[string]interface {{}}{{{inner}}}"
     if isinstance(value, list):
         return f"[]interface {{}}{{{', '.join(map(_go, value))}}}"
-    return orjson.dumps(value).decode()
+    return "interface {}(nil)" if value is None else orjson.dumps(value).decode()
 
 
 def _is_map(value: Any, path: str, found: Problems) -> bool:
@@ -74,9 +74,9 @@ def _scalar(wanted: str, value: Any, path: str, found: Problems) -> None:
     if wanted == "numeric" and (is_bool or not isinstance(value, (int, float))):
         got = _GO_TYPES[type(value)]
         found.append(f"{path}: expected numeric (int or float), got {got}")
-    elif (wanted == "string" and not isinstance(value, str)) or (
-        wanted == "boolean" and not is_bool
-    ):
+    elif wanted == "boolean" and not is_bool:
+        found.append(f"{path}: expected boolean, got &{{{go_text(value)}}}")
+    elif wanted == "string" and not isinstance(value, str):
         shown = f"&value.valueUnstructured{{Value:{_go(value)}}}"
         found.append(f"{path}: expected {wanted}, got {shown}")
 

@@ -9,16 +9,16 @@ from k8slite.api.meta import Obj, copy
 
 def merge_patch(obj: Any, patch: Any) -> Any:
     """Returns a new value. The arguments are not changed, and nothing is shared with the patch."""
+    if isinstance(patch, list):  # unlike the RFC, Go's library drops nulls in the maps of lists
+        return [merge_patch(None, item) for item in patch]
     if not isinstance(patch, dict):
-        return copy(patch)
+        return patch
     out: Obj = dict(obj) if isinstance(obj, dict) else {}
     for key, value in patch.items():
         if value is None:
             out.pop(key, None)
-        elif isinstance(value, dict):
-            out[key] = merge_patch(out.get(key), value)
         else:
-            out[key] = copy(value)
+            out[key] = merge_patch(out.get(key), value)
     return out
 
 
