@@ -1,6 +1,6 @@
 """The steps that every request goes through, and the one place where errors become responses.
 
-    parse -> authenticate -> impersonate -> authorize -> take a seat -> route
+    parse -> authenticate -> impersonate -> authorize -> take a seat -> rest -> route
           -> handler (admit, validate, store)
 
 Expected failures are ApiErrors, raised anywhere below and answered here as Status objects.
@@ -27,6 +27,7 @@ from k8slite.apiserver.auth.impersonation import Impersonator, wanted_user
 from k8slite.apiserver.call import Call, User
 from k8slite.apiserver.core import Core
 from k8slite.apiserver.failures import TooCostly, as_api_error
+from k8slite.apiserver.flow.rests import Rests
 from k8slite.apiserver.forms import indented, may_need_rewriting, translated
 from k8slite.apiserver.http.message import (
     Request,
@@ -69,6 +70,7 @@ class Pipeline:
         self._core = core
         self._name = new_uid(core.host.rng)[:24].encode()
         self._numbers = count(1)
+        self._rests = Rests()
         self._impersonator = Impersonator(core.authorizer)
 
     async def handle(self, request: Request) -> Answer:
@@ -124,7 +126,7 @@ class Pipeline:
             user = await self._identify(request, info)
         seat = await core.flow.take_seat(user, info, len(request.body))
         try:
-            answer = await self._serve(request, info, user)
+            answer = await self._rests.run(user.name, self._serve(request, info, user))
             if seat is not None:
                 answer.headers += seat.told
             return answer
