@@ -24,7 +24,7 @@ async def wait(seconds: float) -> None:
 async def test_a_quiet_user_is_served_between_the_requests_of_a_noisy_one(
     autojump_clock: MockClock, waits_first: bool
 ) -> None:
-    rests, seats = Rests(), trio.Semaphore(1 if waits_first else 32)
+    rests, seats = Rests(trio.current_time), trio.Semaphore(1 if waits_first else 32)
 
     async def costly() -> None:
         if waits_first:  # as a list, for the store
@@ -51,7 +51,7 @@ async def test_a_quiet_user_is_served_between_the_requests_of_a_noisy_one(
 
 
 async def test_only_long_steps_cost_a_rest_and_only_their_user(autojump_clock: MockClock) -> None:
-    rests = Rests()
+    rests = Rests(trio.current_time)
     await rests.run("a", compute(autojump_clock, 0.004))
     await rests.run("a", wait(9.996))
     assert await rests.run("a", compute(autojump_clock, 2)) == 10
@@ -61,7 +61,7 @@ async def test_only_long_steps_cost_a_rest_and_only_their_user(autojump_clock: M
 
 
 async def test_errors_and_cancellations_pass_through(autojump_clock: MockClock) -> None:
-    rests = Rests()
+    rests = Rests(trio.current_time)
 
     async def refused() -> None:
         await compute(autojump_clock, 1)
@@ -75,3 +75,9 @@ async def test_errors_and_cancellations_pass_through(autojump_clock: MockClock) 
         await rests.run("a", refused())
     assert (running.cancelled_caught, resting.cancelled_caught) == (True, True)
     assert await rests.run("a", compute(autojump_clock, 0)) == 2.25
+
+
+async def test_time_that_other_processes_took_costs_nothing(autojump_clock: MockClock) -> None:
+    rests = Rests(processor_seconds=lambda: 0)
+    await rests.run("a", compute(autojump_clock, 1))
+    assert await rests.run("a", compute(autojump_clock, 0)) == 1

@@ -9,8 +9,9 @@ Owns the users who rest, and their requests in line. Those hold seats, which lim
 
 from __future__ import annotations
 
+import time
 import types
-from collections.abc import Coroutine, Generator
+from collections.abc import Callable, Coroutine, Generator
 from typing import Any, TypeVar
 
 import trio
@@ -36,7 +37,8 @@ class _Rest:
 class Rests:
     """See the module."""
 
-    def __init__(self) -> None:
+    def __init__(self, processor_seconds: Callable[[], float] = time.thread_time) -> None:
+        self._processor_seconds = processor_seconds
         self._rests: dict[str, _Rest] = {}
 
     @types.coroutine
@@ -47,40 +49,35 @@ class Rests:
         task of the server.
         """
         try:
-            if user in self._rests:
-                yield from self._wait(user).__await__()
+            if (rest := self._rests.get(user)) and trio.current_time() < rest.until:
+                yield from _wait(rest).__await__()
             resumed_with = None
             while True:
-                begun = trio.current_time()
+                begun, used = trio.current_time(), self._processor_seconds()
                 try:
                     waits_for = request.send(resumed_with)
                 except StopIteration as end:
                     result: T = end.value
                     return result
                 finally:
-                    if (seconds := trio.current_time() - begun) > LONG_SECONDS:
-                        self._charge(user, seconds)
+                    # Both clocks: a busy machine takes time, too, and a simulation takes none.
+                    if trio.current_time() - begun > LONG_SECONDS:
+                        self._charge(user, self._processor_seconds() - used)
                 resumed_with = yield waits_for
         finally:
             request.close()  # it has not begun if the wait was cancelled
 
-    async def _wait(self, user: str) -> None:
-        rest = self._rests[user]
-        async with rest.line:
-            while trio.current_time() < rest.until:
-                await trio.sleep_until(rest.until)
-        self._forget_rested()
-
     def _charge(self, user: str, seconds: float) -> None:
-        self._forget_rested()
+        if seconds <= LONG_SECONDS:
+            return
         now = trio.current_time()
+        self._rests = {u: r for u, r in self._rests.items() if r.until > now or r.line.locked()}
         rest = self._rests.setdefault(user, _Rest(now))
         rest.until = min(max(rest.until, now) + seconds * REST_SHARE, now + REST_SECONDS_MAX)
 
-    def _forget_rested(self) -> None:
-        now = trio.current_time()
-        self._rests = {
-            user: rest
-            for user, rest in self._rests.items()
-            if rest.until > now or rest.line.locked()
-        }
+
+async def _wait(rest: _Rest) -> None:
+    """The line moves by one request in each turn, since each may begin another rest."""
+    async with rest.line:
+        while trio.current_time() < rest.until:
+            await trio.sleep_until(rest.until)
