@@ -28,6 +28,7 @@ def validate_value(schema: Obj, value: Any) -> list[FieldError]:
     return errors
 
 
+_COMBINATIONS = ("allOf", "anyOf", "not", "oneOf")
 _TYPE_NAMES = {
     bool: "boolean",
     str: "string",
@@ -53,7 +54,7 @@ def _validate(schema: Obj, value: Any, path: str, errors: list[FieldError]) -> N
     is_allowed_null = value is None and schema.get("nullable")
     if not is_allowed_null and not _check_type(schema, value, path, errors):
         return
-    if not is_allowed_null:
+    if not (is_allowed_null or schema.keys().isdisjoint(_COMBINATIONS)):
         _validate_combinations(schema, value, path, errors)
     if isinstance(value, str):
         _validate_string(schema, value, path, errors)
