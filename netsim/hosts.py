@@ -71,6 +71,10 @@ class SimHost:
         elapsed = self._world.time()
         return self._world.epoch + elapsed * self.clock_rate + self.clock_offset
 
+    def processor_seconds(self) -> float:
+        """Computing takes no time here."""
+        return 0.0
+
     # For scenarios
 
     def platter(self, directory: str) -> SimDisk:

@@ -160,6 +160,10 @@ class Host(Protocol):
         """Wall clock in seconds since 1970 (UTC)."""
         ...
 
+    def processor_seconds(self) -> float:
+        """For how long this thread has computed."""
+        ...
+
 
 class Tls(NamedTuple):
     """The TLS contexts of one identity, as server and as client. If such a value may be None, that

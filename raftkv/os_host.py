@@ -147,6 +147,7 @@ class OsHost:
         self.net = TcpNet()
         self.rng: random.Random = random.SystemRandom()
         self.now = clock
+        self.processor_seconds = time.thread_time
 
     def disk(self, directory: str) -> Disk:
         return OsDisk(directory)

@@ -70,7 +70,7 @@ class Pipeline:
         self._core = core
         self._name = new_uid(core.host.rng)[:24].encode()
         self._numbers = count(1)
-        self._rests = Rests()
+        self._rests = Rests(core.host.processor_seconds)
         self._impersonator = Impersonator(core.authorizer)
 
     async def handle(self, request: Request) -> Answer:

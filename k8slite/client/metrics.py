@@ -98,6 +98,10 @@ class Histogram:
             found = self._series[labels] = Series(self._bounds)
         return found
 
+    def show(self, series: Series, *labels: str) -> None:
+        """Show the series of another histogram with the same bounds here, too."""
+        self._series[labels] = series
+
     def observe(self, value: float, *labels: str) -> None:
         self.series(*labels).observe(value)
 

@@ -78,6 +78,6 @@ async def test_errors_and_cancellations_pass_through(autojump_clock: MockClock) 
 
 
 async def test_time_that_other_processes_took_costs_nothing(autojump_clock: MockClock) -> None:
-    rests = Rests(processor_seconds=lambda: 0)
+    rests = Rests(lambda: 0)
     await rests.run("a", compute(autojump_clock, 1))
     assert await rests.run("a", compute(autojump_clock, 0)) == 1

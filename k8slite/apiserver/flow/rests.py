@@ -9,7 +9,6 @@ Owns the users who rest, and their requests in line. Those hold seats, which lim
 
 from __future__ import annotations
 
-import time
 import types
 from collections.abc import Callable, Coroutine, Generator
 from typing import Any, TypeVar
@@ -22,7 +21,7 @@ __all__ = ["Rests"]
 T = TypeVar("T")
 
 LONG_SECONDS = 0.005
-"""A step is what a request does between two waits. Shorter ones are free."""
+"""Of processor time, for a step: what a request does between two waits. Shorter ones are free."""
 REST_SHARE = 0.25
 """Of the time that a long step took."""
 REST_SECONDS_MAX = 1.0
@@ -37,7 +36,7 @@ class _Rest:
 class Rests:
     """See the module."""
 
-    def __init__(self, processor_seconds: Callable[[], float] = time.thread_time) -> None:
+    def __init__(self, processor_seconds: Callable[[], float]) -> None:
         self._processor_seconds = processor_seconds
         self._rests: dict[str, _Rest] = {}
 
@@ -53,23 +52,20 @@ class Rests:
                 yield from _wait(rest).__await__()
             resumed_with = None
             while True:
-                begun, used = trio.current_time(), self._processor_seconds()
+                begun = self._processor_seconds()
                 try:
                     waits_for = request.send(resumed_with)
                 except StopIteration as end:
                     result: T = end.value
                     return result
                 finally:
-                    # Both clocks: a busy machine takes time, too, and a simulation takes none.
-                    if trio.current_time() - begun > LONG_SECONDS:
-                        self._charge(user, self._processor_seconds() - used)
+                    if (seconds := self._processor_seconds() - begun) > LONG_SECONDS:
+                        self._charge(user, seconds)
                 resumed_with = yield waits_for
         finally:
             request.close()  # it has not begun if the wait was cancelled
 
     def _charge(self, user: str, seconds: float) -> None:
-        if seconds <= LONG_SECONDS:
-            return
         now = trio.current_time()
         self._rests = {u: r for u, r in self._rests.items() if r.until > now or r.line.locked()}
         rest = self._rests.setdefault(user, _Rest(now))

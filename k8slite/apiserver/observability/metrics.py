@@ -4,6 +4,7 @@ work. For what is read from its state at each scrape, see `gauges`.
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import NamedTuple
 
 from k8slite.api.kinds import Kind
@@ -28,8 +29,10 @@ _WEBHOOK = ("name", "operation", "type")
 class _Row(NamedTuple):
     """Where requests are counted that have the same labels, except for the status code."""
 
+    dry_run: str
     labels: tuple[str, ...]
-    durations: tuple[Series, ...]
+    codes: Counter[int]
+    seconds: Series
     sizes: Series | None
 
 
@@ -39,7 +42,6 @@ class Metrics:
     def __init__(self) -> None:
         self.registry, self.health = metrics.Metrics(), metrics.Metrics()
         counter, histogram = self.registry.counter, self.registry.histogram
-        self.requests = 0
         self.at_work = {"mutating": 0, "readOnly": 0}
         self.deprecated: set[tuple[str, str, str, str]] = set()
         """Deprecated APIs that were requested: group, version, resource and subresource."""
@@ -53,8 +55,9 @@ class Metrics:
             "etcd_request_duration_seconds", ("group", "operation", "resource"), _SECONDS
         )
         self._rows: dict[tuple[str, ...], _Row] = {}
-        self._total = counter("apiserver_request_total", ("code", "dry_run", *_REQUEST))
-        self._terminations = counter("apiserver_request_terminations_total", ("code", *_REQUEST))
+        gauge = self.registry.gauge
+        gauge("apiserver_request_total", ("code", "dry_run", *_REQUEST), self._totals)
+        gauge("apiserver_request_terminations_total", ("code", *_REQUEST), self._terminations)
         self._seconds = histogram(
             "apiserver_request_duration_seconds", ("dry_run", *_REQUEST), _SECONDS
         )
@@ -97,26 +100,41 @@ class Metrics:
                 subresource = info.subresource
         verb = "apply" if applied else info.verb
         key = ("All" if dry_run else "", group, resource, _scope(info), subresource, verb, version)
-        labels, durations, sizes = self._rows.get(key) or self._add_row(key)
-        self.requests += 1
-        self._total.add(str(code), key[0], *labels)
-        if code in (429, 504):
-            self._terminations.add(str(code), *labels)
+        _, _, codes, seconds, sizes = self._rows.get(key) or self._add_row(key)
+        codes[code] += 1
         if complete is not None:
-            for series in durations:
-                series.observe(complete[0])
+            seconds.observe(complete[0])
             if sizes is not None:
                 sizes.observe(complete[1])
 
     def _add_row(self, key: tuple[str, ...]) -> _Row:
         dry_run, *place, verb, version = key
         labels = ("apiserver", *place, _VERBS.get(verb, verb.upper()), version)
-        durations: tuple[Series, ...] = (self._seconds.series(dry_run, *labels),)
+        seconds = self._seconds.series(dry_run, *labels)
         if not dry_run:
-            durations += (self._sli_seconds.series(*labels),)
+            self._sli_seconds.show(seconds, *labels)
         sizes = self._sizes.series(*labels) if verb in ("get", "list") else None
-        row = self._rows[key] = _Row(labels, durations, sizes)
+        row = self._rows[key] = _Row(dry_run, labels, Counter(), seconds, sizes)
         return row
+
+    @property
+    def requests(self) -> int:
+        """The number of all responses."""
+        return sum(row.codes.total() for row in self._rows.values())
+
+    def _totals(self) -> dict[tuple[str, ...], int]:
+        return {
+            (str(code), row.dry_run, *row.labels): count
+            for row in self._rows.values()
+            for code, count in row.codes.items()
+        }
+
+    def _terminations(self) -> dict[tuple[str, ...], int]:
+        return {
+            (code, *labels): count
+            for (code, dry_run, *labels), count in self._totals().items()
+            if code in ("429", "504") and not dry_run
+        }
 
     def observe_webhook(
         self, labels: tuple[str, str, str], seconds: float, code: int, *, failed: bool
