@@ -179,12 +179,14 @@ def handle_heartbeat_response(core: Core, message: HeartbeatResponse) -> None:
 
 
 def _confirm_reads(core: Core) -> None:
-    own, sequence = core.id, core.reads.sequence
-    answered = [
-        sequence if voter == own else core.progress[voter].read_sequence
+    reads, own = core.reads, core.id
+    answered = {
+        voter: reads.sequence if voter == own else core.progress[voter].read_sequence
         for voter in core.configuration.voters
-    ]
-    core.reads.confirm(majority_index(answered))
+    }
+    reads.confirm(majority_index(list(answered.values())))
+    if not reads.unconfirmed:
+        reads.quickest = [voter for voter, round_ in answered.items() if round_ == reads.sequence]
 
 
 def handle_rival(core: Core, message: object) -> None:
@@ -343,6 +345,7 @@ def _check_quorum(core: Core) -> bool:
 
 def _send_heartbeats(core: Core) -> None:
     commit, sequence = core.log.commit, core.reads.sequence
+    core.reads.quickest = []
     for member, peer in core.progress.items():
         peer.nudge_due = True
         known = min(peer.match, commit)  # never beyond what it acknowledged

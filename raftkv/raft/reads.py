@@ -21,6 +21,7 @@ class Reads:
         "failed",
         "last_id",
         "pending",
+        "quickest",
         "ready",
         "sequence",
     )
@@ -34,6 +35,9 @@ class Reads:
         self._rounds: deque[tuple[int, list[tuple[int, int]]]] = deque()
         self.ready: list[tuple[int, int]] = []
         self.failed: list[int] = []
+        self.quickest: list[int] = []
+        """The voters whose answers confirmed the last round. Only they get the next one. A regular
+        heartbeat goes to all and clears this, so one that is gone delays reads only until then."""
 
     def wait(self, read_id: int) -> None:
         """Queue a read until this leader's first commit: its commit index may still be too old."""
@@ -89,4 +93,5 @@ class Reads:
         self._waiting.clear()
         self._rounds.clear()
         self._fresh.clear()
+        self.quickest = []
         self.pending = 0

@@ -118,9 +118,10 @@ def nudge(core: Core, member: int, peer: Progress) -> None:
 
 
 def _begin_read_round(core: Core) -> None:
-    sequence = core.reads.begin_round()
+    """Under load, ask only a bare majority: every other answer costs two wake-ups for nothing."""
+    sequence, quickest = core.reads.begin_round(), core.reads.quickest
     commit = core.log.commit
     for member in core.configuration.voters:
-        if member != core.id:
+        if member != core.id and (not quickest or member in quickest):
             known = min(core.progress[member].match, commit)
             core.before_sync.append(Heartbeat(member, core.id, core.term, known, sequence))
