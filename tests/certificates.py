@@ -17,6 +17,7 @@ from raftkv.os_host import load_tls
 __all__ = ["Authority"]
 
 PEM = serialization.Encoding.PEM
+KUBERNETES_UID = x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")
 START = datetime.datetime(2020, 1, 1, tzinfo=datetime.UTC)
 END = datetime.datetime(2080, 1, 1, tzinfo=datetime.UTC)
 
@@ -66,10 +67,11 @@ class Authority:
         path.write_bytes(data)
         return str(path)
 
-    def files(self, user: str, *groups: str) -> tuple[str, str, str]:
+    def files(self, user: str, *groups: str, uid: str = "") -> tuple[str, str, str]:
         """Paths of CA, certificate and key. The certificate contains the user and groups."""
         key = ec.generate_private_key(ec.SECP256R1())
-        certificate = self._sign(_subject(user, *groups), key, x509.BasicConstraints(False, None))
+        subject = _subject(user, *groups, uid=uid)
+        certificate = self._sign(subject, key, x509.BasicConstraints(False, None))
         secret = key.private_bytes(
             PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
         )
@@ -80,14 +82,16 @@ class Authority:
             self._write(f"{file}.key", secret),
         )
 
-    def tls(self, user: str, *groups: str, require_client: bool = True) -> Tls:
-        ca, certificate, key = self.files(user, *groups)
+    def tls(self, user: str, *groups: str, uid: str = "", require_client: bool = True) -> Tls:
+        ca, certificate, key = self.files(user, *groups, uid=uid)
         return load_tls(ca=ca, certificate=certificate, key=key, require_client=require_client)
 
 
-def _subject(user: str, *groups: str) -> x509.Name:
+def _subject(user: str, *groups: str, uid: str = "") -> x509.Name:
     attributes = [x509.NameAttribute(NameOID.COMMON_NAME, user)]
     attributes += [x509.NameAttribute(NameOID.ORGANIZATION_NAME, group) for group in groups]
+    if uid:
+        attributes.append(x509.NameAttribute(KUBERNETES_UID, uid))
     return x509.Name(attributes)
 
 

@@ -69,7 +69,7 @@ async def open_hooks(context: ssl.SSLContext) -> AsyncIterator[tuple[int, list[H
 
     async def serve(stream: trio.abc.Stream) -> None:
         handle = found[0].handle
-        await serve_connection(stream, handle, tls=context, body_bytes_max=1 << 20)
+        await serve_connection(stream, handle, tls=context, body_bytes_max=4 << 20)
 
     async with trio.open_nursery() as nursery:
         listeners = await nursery.start(partial(trio.serve_tcp, serve, 0, host="127.0.0.1"))

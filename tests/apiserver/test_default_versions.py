@@ -6,8 +6,8 @@ from typing import Any
 
 import trio
 
+from tests.apiserver.disks import DEFINITIONS, TWO, definition, disk, establish, good
 from tests.apiserver.support import open_session, open_test_apiserver
-from tests.apiserver.test_versions import DEFINITIONS, TWO, definition, disk, establish, good
 
 
 async def test_objects_have_the_defaults_of_the_version_they_are_stored_in() -> None:

@@ -38,6 +38,14 @@ async def test_certificates_name_users(tmp_path: Path) -> None:
                 assert answer["status"]["userInfo"] == {"username": user, "groups": groups}
 
 
+async def test_a_certificate_may_name_a_uid(tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    server = authority.tls("apiserver", require_client=False).server
+    async with open_test_apiserver_over(server) as address:
+        _, answer = await who_am_i(address, authority.tls("alice", uid="42").client)
+        assert answer["status"]["userInfo"]["uid"] == "42"
+
+
 async def test_a_certificate_may_expire_on_its_connection(tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     server = authority.tls("apiserver", require_client=False).server

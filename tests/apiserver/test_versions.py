@@ -2,129 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from typing import Any
 
 import orjson
 import pytest
 import trio
 
-from k8slite.apiserver import Apiserver
 from k8slite.apiserver.store.memory import MemoryStore
+from tests.apiserver.disks import (
+    APPLY,
+    DEFINITIONS,
+    MERGE,
+    ONE,
+    TABLE,
+    TWO,
+    converts,
+    definition,
+    disk,
+    establish,
+    good,
+    stored,
+    world,
+)
 from tests.apiserver.hooks import Hooks
-from tests.apiserver.support import Session, open_session, open_test_apiserver, open_watch
-
-DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-MERGE = "application/merge-patch+json"
-APPLY = "application/apply-patch+yaml"
-ONE = "/apis/rec.io/v1/namespaces/default/disks"
-TWO = "/apis/rec.io/v2/namespaces/default/disks"
-TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
-
-
-def version(name: str, field: str, *, storage: bool = False) -> dict[str, Any]:
-    status = {"type": "object", "properties": {field: {"type": "string"}}}
-    properties = {field: {"type": "string"}, "replicas": {"type": "integer"}}
-    schema = {
-        "type": "object",
-        "properties": {"spec": {"type": "object", "properties": properties}, "status": status},
-    }
-    return {
-        "name": name,
-        "served": True,
-        "storage": storage,
-        "schema": {"openAPIV3Schema": schema},
-        "subresources": {
-            "status": {},
-            "scale": {
-                "specReplicasPath": ".spec.replicas",
-                "statusReplicasPath": ".status.replicas",
-            },
-        },
-        "selectableFields": [{"jsonPath": f".spec.{field}"}],
-        "additionalPrinterColumns": [
-            {"name": field, "type": "string", "jsonPath": f".spec.{field}"}
-        ],
-    }
-
-
-def definition(hooks: Hooks | None, *, storage: str = "v1") -> dict[str, Any]:
-    versions = [
-        version("v1", "size", storage=storage == "v1"),
-        version("v2", "size" if hooks is None else "capacity", storage=storage == "v2"),
-    ]
-    spec = {
-        "group": "rec.io",
-        "scope": "Namespaced",
-        "names": {"plural": "disks", "kind": "Disk"},
-        "versions": versions,
-    }
-    if hooks is not None:
-        client = {"url": f"{hooks.url}/convert", "caBundle": hooks.ca}
-        webhook = {"clientConfig": client, "conversionReviewVersions": ["v1"]}
-        spec["conversion"] = {"strategy": "Webhook", "webhook": webhook}
-    return {"metadata": {"name": "disks.rec.io"}, "spec": spec}
-
-
-RENAMED = {"rec.io/v2": ("size", "capacity"), "rec.io/v1": ("capacity", "size")}
-
-
-def converts(request: dict[str, Any]) -> dict[str, Any]:
-    wanted = request["desiredAPIVersion"]
-    old, new = RENAMED[wanted]
-    made = []
-    for obj in request["objects"]:
-        assert obj["apiVersion"] != wanted
-        obj["apiVersion"] = wanted
-        for part in ("spec", "status"):
-            if old in obj.get(part, {}):
-                obj[part][new] = obj[part].pop(old)
-        made.append(obj)
-    return {"result": {"status": "Success"}, "convertedObjects": made}
-
-
-async def establish(server: Apiserver, session: Session, body: dict[str, Any]) -> None:
-    name = body["metadata"]["name"]
-    async with open_watch(server, f"{DEFINITIONS}?watch=1") as watch:
-        status, answer = await session.call("POST", DEFINITIONS, body)
-        assert status == 201, answer
-        with trio.fail_after(30):
-            while True:
-                obj = (await watch.next())["object"]
-                conditions = (obj.get("status") or {}).get("conditions") or ()
-                if obj["metadata"]["name"] == name and any(
-                    c["type"] == "Established" and c["status"] == "True" for c in conditions
-                ):
-                    return
-
-
-@asynccontextmanager
-async def world(hooks: Hooks | None, **how: Any) -> AsyncIterator[tuple[Apiserver, Session]]:
-    if hooks is not None:
-        hooks.answers["/convert"] = converts
-    async with open_test_apiserver() as server, open_session(server) as session:
-        await establish(server, session, definition(hooks, **how))
-        yield server, session
-
-
-def disk(version: str, name: str, **spec: Any) -> dict[str, Any]:
-    return {
-        "apiVersion": f"rec.io/{version}", "kind": "Disk", "metadata": {"name": name},
-        "spec": spec,
-    }  # fmt: skip
-
-
-async def good(session: Session, method: str, path: str, body: Any = None, **more: Any) -> Any:
-    status, answer = await session.call(method, path, body, **more)
-    assert status in (200, 201), answer
-    return answer
-
-
-def stored(server: Apiserver, name: str) -> tuple[str, dict[str, Any]]:
-    entry = server.core.mirror.raw_cache("rec.io", "disks").get("default", name)
-    assert entry is not None
-    return entry.version, entry.parsed()["spec"]
+from tests.apiserver.support import open_session, open_test_apiserver, open_watch
 
 
 @pytest.mark.parametrize("with_webhook", [False, True])
@@ -204,62 +105,6 @@ async def test_selectable_fields_are_those_of_the_version(hooks: Hooks) -> None:
         assert [item["metadata"]["name"] for item in found["items"]] == ["a"]
         status, answer = await session.call("GET", f"{TWO}?fieldSelector=spec.size%3D2")
         assert (status, answer["message"].rpartition(": ")[2]) == (400, "spec.size")
-
-
-FAILURES: list[tuple[dict[str, Any] | None, str]] = [
-    ({"result": {"status": "Failed", "message": "no disk today"}}, "failed: no disk today"),
-    ({"result": {"status": "What"}}, "failed: response.result.status was 'What', not 'Success'"),
-    (
-        {"result": {"status": "Success"}, "convertedObjects": []},
-        "returned 0 objects, expected 1",
-    ),
-    (
-        {"result": {"status": "Success"}, "convertedObjects": [{"apiVersion": "rec.io/v1"}]},
-        "returned invalid object at index 0: invalid groupVersion (expected rec.io/v2, received "
-        "rec.io/v1)",
-    ),
-    (
-        {
-            "result": {"status": "Success"},
-            "convertedObjects": [
-                {"apiVersion": "rec.io/v2", "kind": "Disk", "metadata": {"name": "other"}}
-            ],
-        },
-        "returned invalid object: must have the same name: a != other",
-    ),
-]
-
-
-@pytest.mark.parametrize(("answer", "message"), FAILURES)
-async def test_failures_are_told(hooks: Hooks, answer: dict[str, Any], message: str) -> None:
-    async with world(hooks) as (server, session):
-        await good(session, "POST", ONE, disk("v1", "a", size="1"))
-        hooks.answers["/convert"] = lambda request: answer
-        for path in (f"{TWO}/a", TWO):
-            status, told = await session.call("GET", path)
-            assert status == 500
-            head = "conversion webhook for rec.io/v1, Kind=Disk "
-            assert told["message"] == head + message
-        async with open_watch(server, f"{TWO}?watch=1&resourceVersion=0") as watch:
-            event = await watch.next()
-            assert (event["type"], event["object"]["code"]) == ("ERROR", 500)
-        status, told = await session.call("GET", f"{ONE}/a")
-        assert (status, told["spec"]) == (200, {"size": "1"})
-
-
-async def test_an_unreachable_webhook(hooks: Hooks) -> None:
-    async with world(hooks) as (_, session):
-        await good(session, "POST", ONE, disk("v1", "a", size="1"))
-        service = {"name": "hook", "namespace": "default", "path": "/convert"}
-        patch = {"spec": {"conversion": {"webhook": {"clientConfig": {
-            "url": None, "service": service}}}}}  # fmt: skip
-        path = f"{DEFINITIONS}/disks.rec.io"
-        await good(session, "PATCH", path, patch, content_type=MERGE)
-        status, told = await session.call("GET", f"{TWO}/a")
-        assert (status, told["message"]) == (
-            500,
-            'conversion webhook for rec.io/v1, Kind=Disk failed: service "hook" not found',
-        )
 
 
 async def test_objects_are_rewritten_in_the_new_storage_version(hooks: Hooks) -> None:

@@ -234,7 +234,7 @@ async def _ask(
         made = _converted(response)
         if len(made) != len(objects):
             raise _ConversionError(f"returned {len(made)} objects, expected {len(objects)}")
-        return [_checked(old, new, wanted) for old, new in zip(objects, made, strict=True)]
+        return [_checked(index, old, made[index], wanted) for index, old in enumerate(objects)]
     except _ConversionError as error:
         raise ApiError(500, "", f"{head} {error}") from None
 
@@ -282,11 +282,11 @@ def _converted(response: Obj) -> list[Any]:
     return list(response.get("convertedObjects") or ())
 
 
-def _checked(old: Obj, new: Any, wanted: str) -> Obj:
+def _checked(index: int, old: Obj, new: Any, wanted: str) -> Obj:
     """Validate a converted object and restore its metadata. Raises _ConversionError."""
     if not isinstance(new, dict):
         raise _ConversionError("returned invalid object: it is no object")
-    place = "returned invalid object at index 0"
+    place = f"returned invalid object at index {index}"
     if new.get("apiVersion") != wanted:
         received = new.get("apiVersion", "")
         raise _ConversionError(
