@@ -8,11 +8,13 @@ from pathlib import Path
 import pytest
 
 from tests.clients.transcript import check
-from tests.cluster.real import Cluster
+from tests.cluster.real import Cluster, eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.tool("helm")]
 
 FILES = Path(__file__).parent / "helm"
+DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+OF_CHART = f"{DEFINITIONS}?fieldSelector=metadata.name=shelves.helm.example.org"
 
 
 def test_the_life_of_a_release(running: Cluster, tmp_path: Path) -> None:
@@ -23,4 +25,8 @@ def test_the_life_of_a_release(running: Cluster, tmp_path: Path) -> None:
         "KUBECONFIG": str(running.layout.kubeconfig),
         "HELM_NAMESPACE": "shop",
     }
-    check(FILES / "release.txt", shell, FILES)
+    try:
+        check(FILES / "release.txt", shell, FILES)
+    finally:  # Helm never deletes definitions, and other tests list the groups of this cluster
+        running.get(OF_CHART, method="DELETE")
+        assert eventually(lambda: "helm.example.org" not in running.text("/apis"))
