@@ -1,0 +1,1 @@
+"""Runs chaos experiments on real and simulated clusters, and shows what happened."""
