@@ -1,0 +1,323 @@
+"""Reads values from the plain data of a file, writes them back, and describes them. Pure.
+
+A `Type` does all three, so that the reader, the writer and the JSON Schema cannot disagree. The
+fields of a frozen class are declared with `option`, and `record` makes the type of the class:
+
+    @attrs.frozen(kw_only=True)
+    class Gap:
+        longest: float = option(DURATION, "the longest time without a write", key="max")
+
+    record(Gap).read({"max": "2s"}) == Gap(longest=2.0)
+"""
+
+from __future__ import annotations
+
+import contextlib
+import difflib
+import json
+import math
+import re
+from collections.abc import Callable, Collection, Iterator, Mapping
+from typing import Any, Final
+
+import attrs
+
+from k8slite.api.duration import parse_duration
+
+__all__ = [
+    "BOOLEAN", "DURATION", "PERCENT", "POSITIVE_DURATION", "TEXT", "Invalid", "Type", "at",
+    "choice", "duration_text", "integer", "list_of", "mapping", "matching", "number", "one_of",
+    "option", "record", "shown", "unknown",
+]  # fmt: skip
+
+Key = str | int
+LISTED_MAX: Final = 30
+
+
+class Invalid(ValueError):
+    """A mistake in the data. `path` has the keys and indexes that lead to it."""
+
+    def __init__(self, message: str, *path: Key) -> None:
+        super().__init__(message)
+        self.message = message
+        self.path = path
+
+    def __str__(self) -> str:
+        steps = "".join(f"[{key}]" if isinstance(key, int) else f".{key}" for key in self.path)
+        return f"{steps.removeprefix('.')}: {self.message}" if steps else self.message
+
+
+@contextlib.contextmanager
+def at(*path: Key) -> Iterator[None]:
+    """Turn each ValueError of the block into an `Invalid` below this path."""
+    try:
+        yield
+    except Invalid as error:
+        raise Invalid(error.message, *path, *error.path) from None
+    except ValueError as error:
+        field = getattr(error, "field", "")
+        raise Invalid(str(error), *path, *([field] if field else [])) from None
+
+
+def unknown(what: str, word: object, valid: Collection[str]) -> str:
+    """The message for a word that is not one of `valid`. It names the nearest one."""
+    lowered = {each.lower(): each for each in valid}
+    near = difflib.get_close_matches(str(word).lower(), lowered, n=1, cutoff=0.55)
+    hint = f": did you mean {lowered[near[0]]!r}?" if near else "."
+    known = f" Valid: {', '.join(valid)}" if 0 < len(valid) <= LISTED_MAX else ""
+    return f"unknown {what} {str(word)!r}{hint}{known}"
+
+
+def shown(value: object) -> str:
+    """A wrong value, in a few words for a message."""
+    if value is None:
+        return "nothing"
+    if isinstance(value, list | tuple | Mapping):
+        return "a mapping" if isinstance(value, Mapping) else "a list"
+    text = json.dumps(value, ensure_ascii=False, default=str)
+    return text if len(text) <= 60 else f"{text[:57]}..."
+
+
+def _same(value: Any) -> Any:
+    return value
+
+
+@attrs.frozen(eq=False)
+class Type:
+    """How a value is read (which raises ValueError), described by JSON Schema, and written."""
+
+    read: Callable[[Any], Any]
+    schema: Mapping[str, Any]
+    write: Callable[[Any], Any] = _same
+
+
+# Scalars
+
+
+def _read_text(value: Any) -> str:
+    if not isinstance(value, str):
+        quote = ": put it in quotes" if isinstance(value, int | float) else ""
+        raise Invalid(f"must be text, not {shown(value)}{quote}")
+    if "\0" in value:
+        raise Invalid("must not contain a zero byte")
+    return value
+
+
+def _read_boolean(value: Any) -> bool:
+    if not isinstance(value, bool):
+        raise Invalid(f"must be true or false, not {shown(value)}")
+    return value
+
+
+def _read_duration(value: Any) -> float:
+    text = "" if isinstance(value, bool) else str(value).strip()
+    if re.fullmatch(r"\d+(\.\d*)?|\.\d+", text):
+        raise Invalid(f"the duration {text} has no unit: write {text}s or {text}ms")
+    if not re.fullmatch(_DURATION_FORM, text):
+        raise Invalid(f"must be a duration such as 200ms, 5s or 1m30s, not {shown(value)}")
+    return parse_duration(text)
+
+
+def _read_positive_duration(value: Any) -> float:
+    seconds = _read_duration(value)
+    if not seconds:
+        raise Invalid("must be longer than 0s")
+    return seconds
+
+
+def duration_text(seconds: float) -> str:
+    """A duration as files have it, to the nanosecond: `200ms`, `1.5s`, `10m`."""
+    if seconds >= 60 and seconds % 60 == 0:
+        return f"{seconds / 60:.0f}m"
+    amount, unit = (f"{seconds * 1000:.6f}", "ms") if 0 < seconds < 1 else (f"{seconds:.9f}", "s")
+    return amount.rstrip("0").rstrip(".") + unit
+
+
+def _read_percent(value: Any) -> float:
+    match = re.fullmatch(r"(\d+(?:\.\d+)?) ?%", value.strip()) if isinstance(value, str) else None
+    if match is None or float(match[1]) > 100:
+        raise Invalid(f"must be a percentage from 0% to 100%, with its sign, not {shown(value)}")
+    return float(match[1]) / 100
+
+
+_DURATION_FORM: Final = r"^((\d+(\.\d*)?|\.\d+)(ns|us|µs|ms|s|m|h))+$"
+_DURATION_SCHEMA: Final = {"type": "string", "pattern": _DURATION_FORM}
+
+TEXT: Final = Type(_read_text, {"type": "string"})
+BOOLEAN: Final = Type(_read_boolean, {"type": "boolean"})
+DURATION: Final = Type(_read_duration, _DURATION_SCHEMA, duration_text)
+"""Seconds, written with a unit."""
+POSITIVE_DURATION: Final = Type(_read_positive_duration, _DURATION_SCHEMA, duration_text)
+PERCENT: Final = Type(
+    _read_percent,
+    {"type": "string", "pattern": r"^\d+(\.\d+)? ?%$"},
+    lambda share: f"{share * 100:.10g}%",
+)
+"""A share from 0 to 1, written as `20%`."""
+
+
+def integer(low: int, high: int) -> Type:
+    """A whole number from `low` to `high`."""
+
+    def read(value: Any) -> int:
+        if type(value) is not int or not low <= value <= high:
+            raise Invalid(f"must be a whole number from {low} to {high}, not {shown(value)}")
+        return value
+
+    return Type(read, {"type": "integer", "minimum": low, "maximum": high})
+
+
+def number(low: float, high: float) -> Type:
+    """A number from `low` to `high`."""
+
+    def read(value: Any) -> float:
+        if type(value) not in (int, float) or math.isnan(value) or not low <= value <= high:
+            raise Invalid(f"must be a number from {low:g} to {high:g}, not {shown(value)}")
+        return float(value)
+
+    def write(value: float) -> float:
+        return int(value) if value == int(value) else value
+
+    return Type(read, {"type": "number", "minimum": low, "maximum": high}, write)
+
+
+def choice(*words: str) -> Type:
+    """One of these words."""
+
+    def read(value: Any) -> str:
+        if not isinstance(value, str) or value not in words:
+            raise Invalid(unknown("value", value, words))
+        return value
+
+    return Type(read, {"enum": list(words)})
+
+
+def matching(pattern: str, description: str) -> Type:
+    """Text that matches the pattern. `description` completes "must be ..."."""
+
+    def read(value: Any) -> str:
+        if not isinstance(value, str) or not re.fullmatch(pattern, value):
+            raise Invalid(f"must be {description}, not {shown(value)}")
+        return value
+
+    return Type(read, {"type": "string", "pattern": f"^({pattern})$"})
+
+
+# Collections
+
+
+def mapping(value: Any) -> Mapping[str, Any]:
+    """The value if it is a mapping. An empty value counts as an empty mapping."""
+    if value is not None and not isinstance(value, Mapping):
+        raise Invalid(f"must be a mapping, not {shown(value)}")
+    return value or {}
+
+
+def list_of(item: Type, *, at_least: int = 0) -> Type:
+    """A list, which is read as a tuple."""
+
+    def read(value: Any) -> tuple[Any, ...]:
+        if value is not None and not isinstance(value, list | tuple):
+            raise Invalid(f"must be a list (each entry starts with '- '), not {shown(value)}")
+        if len(value or ()) < at_least:
+            raise Invalid(f"must have at least {at_least} {'entries' if at_least > 1 else 'entry'}")
+        items = []
+        for index, each in enumerate(value or ()):
+            with at(index):
+                items.append(item.read(each))
+        return tuple(items)
+
+    kinds: Any = "array" if at_least else ["array", "null"]
+    schema = {"type": kinds, "items": item.schema, "minItems": at_least}
+    return Type(read, schema, lambda items: [item.write(each) for each in items])
+
+
+def option(kind: Type, description: str, default: Any = attrs.NOTHING, *, key: str = "") -> Any:
+    """Declare a field of a class for `record`. Its `key` defaults to its name in camel case."""
+    return attrs.field(default=default, metadata={"type": kind, "help": description, "key": key})
+
+
+def _key_of(field: Any) -> str:
+    first, *rest = field.name.split("_")
+    key: str = field.metadata["key"] or first + "".join(word.title() for word in rest)
+    return key
+
+
+def record(cls: type, *, short: str = "") -> Type:
+    """The type of a class whose fields are options. Defaults are not written.
+
+    `short`: the key whose value may stand for the whole mapping, as in `run: date`.
+    """
+    fields = {_key_of(field): field for field in attrs.fields(cls) if "type" in field.metadata}
+    required = [key for key, field in fields.items() if field.default is attrs.NOTHING]
+
+    def read(value: Any) -> Any:
+        if short and value is not None and not isinstance(value, Mapping):
+            value = {short: value}
+        arguments = {}
+        for key, each in mapping(value).items():
+            if key not in fields:
+                raise Invalid(unknown("field", key, fields), key)
+            with at(key):
+                arguments[fields[key].name] = fields[key].metadata["type"].read(each)
+        for key in required:
+            if fields[key].name not in arguments:
+                raise Invalid(f"{key!r} is missing: {fields[key].metadata['help']}")
+        return cls(**arguments)
+
+    def write(value: Any) -> Any:
+        written = {
+            key: field.metadata["type"].write(getattr(value, field.name))
+            for key, field in fields.items()
+            if getattr(value, field.name) != field.default
+        }
+        is_short = list(written) == [short] and not isinstance(written[short], Mapping)
+        return written[short] if is_short else written
+
+    properties = {
+        key: {**field.metadata["type"].schema, "description": field.metadata["help"]}
+        for key, field in fields.items()
+    }
+    schema: dict[str, Any] = {
+        "type": "object" if required else ["object", "null"],
+        "description": (cls.__doc__ or "").partition("\n")[0],
+        "properties": properties,
+        "required": required,
+        "additionalProperties": False,
+    }
+    return Type(read, {"anyOf": [properties[short], schema]} if short else schema, write)
+
+
+def one_of(what: str, kinds: Mapping[str, Type], kind_of: Callable[[Any], str]) -> Type:
+    """A mapping with a single key, which says the type of its value: `kill: {...}`.
+
+    `kind_of` gives the key for a value that was read.
+    """
+
+    def read(value: Any) -> Any:
+        if isinstance(value, str):
+            hint = f"write '{value}:' and its fields"
+            raise Invalid(hint if value in kinds else unknown(what, value, kinds))
+        if not isinstance(value, Mapping) or not value:
+            raise Invalid(f"must be one {what} ({', '.join(kinds)}), not {shown(value or None)}")
+        key, *others = sorted(value, key=lambda each: each not in kinds)
+        if key not in kinds:
+            raise Invalid(unknown(what, key, kinds), key)
+        if others:
+            hint = "start it with '- '" if others[0] in kinds else f"indent it below {key!r}"
+            raise Invalid(f"{others[0]!r} stands beside {key!r}: {hint}", others[0])
+        with at(key):
+            return kinds[key].read(value[key])
+
+    def write(value: Any) -> dict[str, Any]:
+        key = kind_of(value)
+        return {key: kinds[key].write(value)}
+
+    schema = {
+        "type": "object",
+        "properties": {key: kind.schema for key, kind in kinds.items()},
+        "minProperties": 1,
+        "maxProperties": 1,
+        "additionalProperties": False,
+    }
+    return Type(read, schema, write)
