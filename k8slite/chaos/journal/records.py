@@ -1,0 +1,360 @@
+"""The records of a journal. Pure.
+
+`t` is the first field of each: seconds since the start of the run, virtual ones in a simulation.
+Records are written when they become known, so the lines of a file are only roughly in order of `t`.
+To keep old journals readable, give every new field a default; raise `VERSION` only if the meaning
+of a field changes. docs/journal.md describes the format for users.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from types import MappingProxyType
+from typing import Any, Final, Literal, NamedTuple
+
+VERSION: Final = 1
+NOTHING: Final[Mapping[str, Any]] = MappingProxyType({})
+
+
+# The run
+
+
+class Run(NamedTuple):
+    """The first record: what was run, and what is expected of it."""
+
+    t: float = 0.0
+    version: int = VERSION
+    name: str = ""
+    world: str = "processes"
+    """`processes` or `simulation`."""
+    seed: int | None = None
+    command: str = ""
+    """The command that repeats the run."""
+    started: str = ""
+    """The wall clock at `t` = 0, in RFC 3339. Empty in a simulation, whose journal never varies."""
+    scenario: Mapping[str, Any] = NOTHING
+    expect: Sequence[Mapping[str, Any]] = ()
+    """The entries of `expect`, as a scenario file has them."""
+    always: bool = True
+    """Whether the checks of the cluster itself apply. Without them, `Finding`s and `expect` do."""
+    about: Mapping[str, Any] = NOTHING
+    """Facts for the reader, such as versions and the load of the machine."""
+
+
+class Phase(NamedTuple):
+    """The run enters a phase.
+
+    `setup`: the cluster starts and manifests are applied. `steps`: load and steps begin.
+    `recovery`: the steps are over and all faults are healed; the cluster must become healthy.
+    """
+
+    t: float
+    name: Literal["setup", "steps", "recovery"]
+
+
+class Step(NamedTuple):
+    """A step that is no fault has ended, such as a wait, a manifest or a command."""
+
+    t: float
+    end: float
+    text: str
+    error: str = ""
+    """Why it failed. A failed step fails the run."""
+
+
+class End(NamedTuple):
+    """The last record. A journal without it was cut short."""
+
+    t: float
+    reason: Literal["completed", "interrupted", "error"] = "completed"
+    detail: str = ""
+
+
+# Faults
+
+
+class FaultStarted(NamedTuple):
+    """A fault is injected. `t` is the moment just before it can have an effect."""
+
+    t: float
+    id: int
+    kind: str
+    """The key of its step, such as `kill` or `partition`."""
+    text: str
+    """For people, such as "kill raft-leader"."""
+    targets: Sequence[str] = ()
+    """What its target was resolved to, such as `raft-2` or `pod/default/web-0`."""
+    name: str = ""
+    """The name that the scenario gave it, to which a window can refer."""
+    step: Mapping[str, Any] = NOTHING
+    """The step, as a scenario file has it."""
+    command: str = ""
+    """The command that injects the same fault."""
+    links: Sequence[tuple[str, str]] = ()
+    """The source and destination of each link that it affects."""
+
+
+class FaultEvidence(NamedTuple):
+    """An observation that a fault took effect, or with `effective` false that it did not.
+
+    A run is inconclusive unless each fault has at least one that is effective.
+    """
+
+    t: float
+    id: int
+    text: str
+    effective: bool = True
+
+
+class FaultEnded(NamedTuple):
+    """A fault is healed. One that acts only once, such as the deletion of a pod, ends at once."""
+
+    t: float
+    id: int
+
+
+# Load
+
+
+class LoadStarted(NamedTuple):
+    """A load begins. Its keys do not exist yet, unless a `Listing` with `initial` follows."""
+
+    t: float
+    load: str
+    """Its name, unique in the run."""
+    kind: str
+    """`api`, `store`, `http` or `command`."""
+    rate: float = 0.0
+    """Operations that are due per second."""
+
+
+class LoadEnded(NamedTuple):
+    """No more operations of a load become due."""
+
+    t: float
+    load: str
+
+
+class Op(NamedTuple):
+    """One request with its outcome, written when it has ended or was given up.
+
+    `t` is when it was due. Latency counts from then, consistency from `sent`. Every write that was
+    sent needs a record, also at the end of the run. Each key is a register that only this load
+    writes, and no two writes have the same value.
+    """
+
+    t: float
+    sent: float
+    end: float
+    load: str
+    kind: Literal["put", "cas", "delete", "get", "request"]
+    """`put` writes whatever is there. `cas` writes if the key's revision is `expected`. `get` is a
+    linearizable read. `request` is anything else; only its time and outcome are judged."""
+    outcome: Literal["ok", "fail", "unknown"]
+    """`fail`: it certainly had no effect. `unknown`: it may take effect at any time, or never."""
+    key: str = ""
+    value: str | None = None
+    """What was written or read. None: a deletion, or the key was absent."""
+    revision: int = 0
+    """Of a write, the revision that it made; of a read, that of the last change of the key. 0 if
+    the key was absent or the answer has no revision."""
+    expected: int = 0
+    """The condition of a `cas`; 0 means that the key is absent."""
+    rejected: bool = False
+    """With the outcome `ok`: the answer was that the condition of a `cas` did not hold, or that
+    there was no key to delete."""
+    error: str = ""
+
+
+class Listing(NamedTuple):
+    """A linearizable read of all keys of a load. One must follow the recovery."""
+
+    t: float
+    """When it was sent."""
+    end: float
+    load: str
+    revision: int
+    items: Sequence[tuple[str, str, int]] = ()
+    """Key, value, and the revision of its last change."""
+    initial: bool = False
+    """Whether this is the state before the first operation."""
+
+
+class WatchStarted(NamedTuple):
+    """A watcher asks for all changes of a load's keys after `revision`.
+
+    Write it again when the watcher has to skip changes (410 Gone), but not when it resumes.
+    """
+
+    t: float
+    load: str
+    watcher: int
+    revision: int
+
+
+class WatchEvent(NamedTuple):
+    """A watcher received a change. `value` is None for a deletion."""
+
+    t: float
+    load: str
+    watcher: int
+    revision: int
+    key: str
+    value: str | None = None
+
+
+# What components report
+
+
+class RoleChanged(NamedTuple):
+    """A member of the store changed its role, its term, or whom it follows."""
+
+    t: float
+    member: str
+    role: str
+    """`follower`, `pre-candidate`, `candidate` or `leader`."""
+    term: int
+    leader: str = ""
+    reason: str = ""
+
+
+class FirstCommit(NamedTuple):
+    """A new leader committed the first entry of its term, and can answer from now on."""
+
+    t: float
+    member: str
+    term: int
+    entry: int = 0
+
+
+class Checksum(NamedTuple):
+    """The checksum of a member's state after it applied the log up to this index."""
+
+    t: float
+    member: str
+    applied: int
+    digest: int
+
+
+class LeaseHeld(NamedTuple):
+    """The holder of a Lease changed with the write of `revision`. No holder: it was released."""
+
+    t: float
+    lease: str
+    """NAMESPACE/NAME."""
+    holder: str
+    revision: int
+    component: str = ""
+    """The component or pod that the holder's identity stands for, if that is known."""
+
+
+class LeaseWrite(NamedTuple):
+    """A write that `holder` made as the leader by this Lease was committed at `revision`."""
+
+    t: float
+    lease: str
+    holder: str
+    revision: int
+
+
+# What observers see
+
+
+class Member(NamedTuple):
+    """The status of a member of the store, sampled. `role` is `down` if it does not answer."""
+
+    t: float
+    member: str
+    role: str
+    term: int = 0
+    commit: int = 0
+    applied: int = 0
+    voter: bool = True
+
+
+class Readiness(NamedTuple):
+    """A node, pod or component was first seen, or changed its state."""
+
+    t: float
+    kind: Literal["node", "pod", "component"]
+    name: str
+    """Of a pod: NAMESPACE/NAME."""
+    state: Literal["ready", "unready", "gone"]
+    reason: str = ""
+    place: str = ""
+    """The node of a pod, or the zone of a node or component."""
+
+
+class Health(NamedTuple):
+    """The health of the cluster was first seen, or changed. No problems: it is healthy."""
+
+    t: float
+    problems: Sequence[str] = ()
+
+
+class LogLine(NamedTuple):
+    """A line of a component's log. It is shown, and never judged."""
+
+    t: float
+    source: str
+    text: str
+    level: str = "info"
+
+
+class Probe(NamedTuple):
+    """One look at an object, HTTP probe or command of `expect`."""
+
+    t: float
+    expectation: int
+    """The position of its entry in `Run.expect`, from 0."""
+    ok: bool
+    seen: str = ""
+
+
+class Finding(NamedTuple):
+    """The result of a check that was made while running, such as an oracle for an operator."""
+
+    t: float
+    check: str
+    result: Literal["pass", "fail", "inconclusive"]
+    text: str
+    details: Sequence[str] = ()
+    """Lines of evidence, such as the difference between two objects."""
+    repeat: str = ""
+    """A command that repeats it."""
+
+
+class Note(NamedTuple):
+    """A sentence for the reader."""
+
+    t: float
+    text: str
+
+
+Record = (
+    Run
+    | Phase
+    | Step
+    | End
+    | FaultStarted
+    | FaultEvidence
+    | FaultEnded
+    | LoadStarted
+    | LoadEnded
+    | Op
+    | Listing
+    | WatchStarted
+    | WatchEvent
+    | RoleChanged
+    | FirstCommit
+    | Checksum
+    | LeaseHeld
+    | LeaseWrite
+    | Member
+    | Readiness
+    | Health
+    | LogLine
+    | Probe
+    | Finding
+    | Note
+)
