@@ -1,0 +1,42 @@
+"""Simulated hosts, networks, disks and clocks for trio programs. One seed decides a whole run.
+
+    async def scenario(world: netsim.World) -> None:
+        server = world.host("server")
+        server.start(serve, server)
+        with world.partition("client", "server"):
+            ...
+
+    netsim.run(7, scenario)
+
+`open_relay` injects the same network faults between real processes.
+"""
+
+from netsim.disk import DiskSettings, SimDisk
+from netsim.errors import AddressTaken, HostDown, NetsimError, UnknownHost, UnsupportedTrio
+from netsim.hosts import SimHost
+from netsim.link import LinkSettings
+from netsim.relay import Relay, open_relay
+from netsim.swarm import Fault, carry_out, core_only, draw_plan
+from netsim.world import Outcome, World, open_world, run
+
+__all__ = [
+    "AddressTaken",
+    "DiskSettings",
+    "Fault",
+    "HostDown",
+    "LinkSettings",
+    "NetsimError",
+    "Outcome",
+    "Relay",
+    "SimDisk",
+    "SimHost",
+    "UnknownHost",
+    "UnsupportedTrio",
+    "World",
+    "carry_out",
+    "core_only",
+    "draw_plan",
+    "open_relay",
+    "open_world",
+    "run",
+]

@@ -16,15 +16,18 @@ from __future__ import annotations
 import collections
 import contextlib
 import gc
+import math
 import random
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any, TypeVar, cast
 
 import trio
 import trio._core._run as trio_run
-import trio.testing
 
-__all__ = ["deterministic_run", "require_hooks", "run_queue", "seeded_scheduler"]
+from netsim.errors import UnsupportedTrio
+from netsim.timeline import Timeline
+
+__all__ = ["VirtualClock", "deterministic_run", "require_hooks", "run_queue", "seeded_scheduler"]
 
 T = TypeVar("T")
 
@@ -35,12 +38,12 @@ _CONTEXT = "GLOBAL_RUN_CONTEXT"
 
 
 def require_hooks() -> None:
-    """Raise RuntimeError if this version of trio lacks a name that is needed here."""
+    """Raise UnsupportedTrio if this version of trio lacks a name that is needed here."""
     missing = [name for name in (_FLAG, _RANDOM, _CONTEXT) if not hasattr(trio_run, name)]
     if not missing and not isinstance(getattr(trio_run, _RANDOM), random.Random):
         missing.append(f"{_RANDOM} as a random.Random")
     if missing:
-        raise RuntimeError(
+        raise UnsupportedTrio(
             f"trio {trio.__version__} has no {', '.join(missing)} in trio._core._run; "
             "simulations need them: install a trio of the range in pyproject.toml"
         )
@@ -61,6 +64,57 @@ def seeded_scheduler(seed: int) -> Iterator[None]:
         shuffler.setstate(state)
 
 
+class VirtualClock(trio.abc.Clock):
+    """A clock that jumps to the next deadline when no task can run.
+
+    On the way it executes the events of a timeline. Compared to trio's MockClock and a task for the
+    timeline, that saves more than half of the rounds of trio's loop.
+    """
+
+    def __init__(self) -> None:
+        self.timeline: Timeline | None = None
+        self._now = 0.0
+        self._runner: Any = None
+
+    def start_clock(self) -> None:
+        self._runner = getattr(trio_run, _CONTEXT).runner
+
+    def current_time(self) -> float:
+        return self._now
+
+    def jump(self, seconds: float) -> None:
+        """Advance the clock, like `MockClock.jump`."""
+        if seconds < 0:
+            raise ValueError("time can't go backwards")
+        self._now += seconds
+
+    @contextlib.contextmanager
+    def driving(self, timeline: Timeline) -> Iterator[None]:
+        """Execute the events of this timeline during the block."""
+        self.timeline = timeline
+        try:
+            yield
+        finally:
+            self.timeline = None
+
+    def deadline_to_sleep_time(self, deadline: float) -> float:
+        """Jump to the deadline, or to an earlier event that wakes a task. trio asks when idle."""
+        runner, timeline = self._runner, self.timeline
+        # `wait_all_tasks_blocked` must return before time passes.
+        limit = self._now if runner.waiting_for_idle else deadline
+        while timeline is not None and (due := timeline.next_at()) <= limit and due != math.inf:
+            if due > self._now:
+                self._now = due
+            timeline.run_due(self._now)
+            if runner.runq:
+                return 0.0
+        if deadline > limit or deadline == math.inf:
+            return math.inf
+        if deadline > self._now:
+            self._now = deadline
+        return 0.0
+
+
 def deterministic_run(
     seed: int, main: Callable[..., Awaitable[T]], *args: Any, instruments: Any = ()
 ) -> T:
@@ -69,8 +123,7 @@ def deterministic_run(
     gc.disable()
     try:
         with seeded_scheduler(seed):
-            clock = trio.testing.MockClock(autojump_threshold=0)
-            return trio.run(main, *args, clock=clock, instruments=instruments)
+            return trio.run(main, *args, clock=VirtualClock(), instruments=instruments)
     finally:
         if collecting:
             gc.enable()

@@ -11,6 +11,7 @@ import socket
 import zlib
 from collections.abc import Callable
 
+from netsim.errors import AddressTaken
 from netsim.life import Machine
 from netsim.link import Link, LinkSettings
 from netsim.seeds import stream
@@ -67,9 +68,9 @@ class Fabric:
         return list(self._links.values())
 
     def own(self, address: str, host: str) -> None:
-        """Assign an address or another name to a host. Raises ValueError if it is taken."""
+        """Assign an address or another name to a host. Raises AddressTaken."""
         if self._owners.setdefault(address, host) != host:
-            raise ValueError(f"{address} belongs to {self._owners[address]} already")
+            raise AddressTaken(f"{address} belongs to {self._owners[address]} already")
 
     def resolve(self, address: str, asker: str) -> tuple[str, str]:
         """Resolve an address as seen from the host `asker`. Returns (host name, address).

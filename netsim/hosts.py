@@ -13,28 +13,36 @@ from __future__ import annotations
 import random
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 import trio
 
 from netsim.determinism import run_queue
 from netsim.disk import DiskSettings, LifeDisk, SimDisk
+from netsim.errors import HostDown
 from netsim.fabric import Fabric
 from netsim.life import CURRENT_LIFE, Life, Machine
 from netsim.net import SimNet
-
-if TYPE_CHECKING:
-    from netsim.world import World
 
 __all__ = ["SimHost"]
 
 T = TypeVar("T")
 
 
+class Surroundings(Protocol):
+    """What a host needs of its world."""
+
+    epoch: float
+    hosts: dict[str, SimHost]
+
+    def time(self) -> float: ...
+    def crash(self, host: SimHost, *, power: bool) -> None: ...
+
+
 class SimHost:
     """One machine of a World. Created by `World.host`."""
 
-    def __init__(self, world: World, fabric: Fabric, name: str, window: int) -> None:
+    def __init__(self, world: Surroundings, fabric: Fabric, name: str, window: int) -> None:
         self._world = world
         self._fabric = fabric
         self._machine = Machine(name)
@@ -46,8 +54,7 @@ class SimHost:
         """Seconds of `now()` per second of the world."""
         self.exit_on: tuple[type[Exception], ...] = ()
         """Errors that end only the process of a program, as a supervisor would see it."""
-        self.life = Life(self._machine, 1, [])
-        self.net = SimNet(fabric, self, window)
+        self.net = SimNet(fabric, self._machine, window)
         self.rng: random.Random = fabric.random(f"host {name}")
         fabric.machines[name] = self._machine
 
@@ -77,6 +84,11 @@ class SimHost:
 
     # For scenarios
 
+    @property
+    def life(self) -> Life:
+        """The current incarnation of its process, or the last one."""
+        return self._machine.life
+
     def platter(self, directory: str) -> SimDisk:
         """The directory itself, independent of incarnations. Used to set faults."""
         disk = self._disks.get(directory)
@@ -105,7 +117,7 @@ class SimHost:
     def start(self, program: Callable[..., Awaitable[object]], *args: Any) -> None:
         """Run a program now and after each restart of this host."""
         if not self.life.alive:
-            raise RuntimeError(f"{self.name} is down: restart it first")
+            raise HostDown(f"{self.name} is down: restart it first")
         self.life.programs.append((program, args))
         self._spawn(self.life, program, args)
 
@@ -164,7 +176,7 @@ class SimHost:
         elif self.exit_on:
             exits, serious = rest.split(self.exit_on)
             if serious is None and exits is not None:
-                self._world.note(f"{life} exits {_names(exits)}")
+                self._fabric.note(f"{life} exits {_names(exits)}")
                 self._world.crash(self, power=False)
         else:
             serious = rest

@@ -8,30 +8,48 @@ task's life is stored in its context.
 from __future__ import annotations
 
 import contextvars
+import random
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
-if TYPE_CHECKING:
-    import trio
-
-    from netsim.net import SimListener
-    from netsim.streams import SimStream
+import trio
 
 __all__ = ["CURRENT_LIFE", "Life", "Machine", "Program"]
 
 Program = tuple[Callable[..., Awaitable[object]], tuple[Any, ...]]
 
 
+class Connection(Protocol):
+    """One end of a connection, as the kernel sees it."""
+
+    @property
+    def hosts(self) -> tuple[str, str]: ...
+    def end_with_process(self) -> None: ...
+    def end_with_machine(self, rng: random.Random) -> None: ...
+    def break_off(self, rng: random.Random) -> None: ...
+
+
+class Port(Protocol):
+    """A listening socket, as the kernel sees it."""
+
+    @property
+    def full(self) -> bool: ...
+    def arrive(self, stream: Any) -> None: ...
+    def close(self) -> None: ...
+
+
 class Machine:
     """The kernel of a host, which works independently of the process."""
 
-    __slots__ = ("boots", "name", "paused", "powered")
+    __slots__ = ("boots", "life", "name", "paused", "powered")
 
     def __init__(self, name: str) -> None:
         self.name = name
         self.boots = 1
         self.powered = True
         self.paused = False
+        self.life = Life(self, 1, [])
+        """The current incarnation of its process, or the last one."""
 
 
 class Life:
@@ -56,8 +74,8 @@ class Life:
         self.boot = machine.boots
         self.alive = True
         self.programs = programs
-        self.streams: dict[SimStream, None] = {}
-        self.listeners: dict[tuple[str, int], SimListener[Any]] = {}
+        self.streams: dict[Connection, None] = {}
+        self.listeners: dict[tuple[str, int], Port] = {}
         self.scope: trio.CancelScope | None = None
         self.nursery: trio.Nursery | None = None
         self.frozen: list[trio.lowlevel.Task] = []

@@ -10,16 +10,13 @@ from __future__ import annotations
 import collections
 import errno
 import os
-from typing import TYPE_CHECKING, Any, Generic, NoReturn, Protocol, TypeVar
+from typing import Any, Generic, NoReturn, Protocol, TypeVar
 
 import trio
 
 from netsim.fabric import Fabric
-from netsim.life import CURRENT_LIFE, Life
+from netsim.life import CURRENT_LIFE, Life, Machine, Port
 from netsim.streams import SimStream, connect_streams
-
-if TYPE_CHECKING:
-    from netsim.hosts import SimHost
 
 __all__ = ["SimListener", "SimNet"]
 
@@ -106,17 +103,17 @@ class SimListener(Generic[A]):
 class SimNet:
     """The network of one host."""
 
-    def __init__(self, fabric: Fabric, host: SimHost, window: int) -> None:
+    def __init__(self, fabric: Fabric, machine: Machine, window: int) -> None:
         self._fabric = fabric
-        self._host = host
+        self._machine = machine
         self._window = window
         self._next_port = FIRST_FREE_PORT
 
     def _life(self) -> Life:
         """The caller's life. Callers from outside the simulation get the host's current one."""
         life = CURRENT_LIFE.get()
-        if life is None or life.machine is not self._host.life.machine:
-            life = self._host.life
+        if life is None or life.machine is not self._machine:
+            life = self._machine.life
         return life
 
     async def listen(self, address: A) -> SimListener[A]:
@@ -185,13 +182,14 @@ class SimNet:
                 errno.ECONNREFUSED,
                 f"Connection refused: {address.host} port {address.port}",
             )
-        near, far = connect_streams(self._fabric, life, listener._life, self._window)
+        server = self._fabric.machines[target].life
+        near, far = connect_streams(self._fabric, life, server, self._window)
         self._fabric.note(f"{near!r} opened to {where} {address.port}")
         listener.arrive(far)
         return near
 
-    def _find(self, target: str, where: str, port: int) -> SimListener[Any] | None:
-        life = self._host.neighbour(target).life
+    def _find(self, target: str, where: str, port: int) -> Port | None:
+        life = self._fabric.machines[target].life
         if not life.alive:
             return None
         listeners = life.listeners

@@ -25,13 +25,13 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 import trio
 
-from netsim.determinism import deterministic_run
+from netsim.determinism import VirtualClock, deterministic_run
+from netsim.errors import UnknownHost
 from netsim.fabric import Fabric
 from netsim.faults import Faults
 from netsim.hosts import Freezer, SimHost
 from netsim.life import Life
 from netsim.link import LinkSettings
-from netsim.streams import SimStream
 from netsim.trace import Trace
 
 __all__ = ["Outcome", "World", "open_world", "run"]
@@ -57,14 +57,14 @@ class World(Faults):
         self.trace = Trace(keep=keep_trace)
         self.hosts: dict[str, SimHost] = {}
         self._began = trio.current_time()
-        self.fabric = Fabric(seed, links, trio.current_time, self.trace)
+        self.fabric = Fabric(seed, links, trio.lowlevel.current_clock().current_time, self.trace)
         self._rng = self.fabric.random("world")
         self._nursery: trio.Nursery | None = None
         self._freezer: Freezer | None = None
 
     def time(self) -> float:
         """Seconds since the world began."""
-        return trio.current_time() - self._began
+        return self.fabric.now() - self._began
 
     def rng(self, purpose: str) -> random.Random:
         """A separate random stream for a part of the scenario."""
@@ -90,7 +90,12 @@ class World(Faults):
         return host
 
     def find(self, host: str | SimHost) -> SimHost:
-        return self.hosts[host] if isinstance(host, str) else host
+        """The host with this name. Raises UnknownHost."""
+        if not isinstance(host, str):
+            return host
+        if host not in self.hosts:
+            raise UnknownHost(f"there is no host {host!r}; there are {', '.join(self.hosts)}")
+        return self.hosts[host]
 
     # Crashes and pauses
 
@@ -131,7 +136,7 @@ class World(Faults):
             machine.powered = True
             machine.boots += 1
         previous = host.life
-        host.life = Life(machine, previous.number + 1, previous.programs if programs else [])
+        machine.life = Life(machine, previous.number + 1, previous.programs if programs else [])
         self.note(f"restart {host.life}")
         self._live(host)
 
@@ -162,9 +167,7 @@ class World(Faults):
         """Reset all connections between two hosts. A part of the data in flight may arrive."""
         first, second = self.find(a), self.find(b)
         self.note(f"reset {first.name} {second.name}")
-        streams: list[SimStream] = [
-            stream for stream in list(first.life.streams) if stream.hosts[1] == second.name
-        ]
+        streams = [stream for stream in list(first.life.streams) if stream.hosts[1] == second.name]
         for stream in streams:
             stream.break_off(self._rng)
 
@@ -172,7 +175,10 @@ class World(Faults):
 
     async def pump(self) -> None:
         """Execute the events of the timeline. Started by `running`."""
-        timeline = self.fabric.timeline
+        timeline, clock = self.fabric.timeline, trio.lowlevel.current_clock()
+        if isinstance(clock, VirtualClock) and clock.timeline is None:
+            with clock.driving(timeline):
+                await trio.sleep_forever()
         while True:
             when = timeline.next_at()
             with trio.CancelScope(deadline=when) as scope:
