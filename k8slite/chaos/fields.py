@@ -232,7 +232,9 @@ def list_of(item: Type, *, at_least: int = 0) -> Type:
     return Type(read, schema, lambda items: [item.write(each) for each in items])
 
 
-def option(kind: Type, description: str, default: Any = attrs.NOTHING, *, key: str = "") -> Any:
+def option(
+    kind: Type | None, description: str, default: Any = attrs.NOTHING, *, key: str = ""
+) -> Any:
     """Declare a field of a class for `record`. Its `key` defaults to its name in camel case."""
     return attrs.field(default=default, metadata={"type": kind, "help": description, "key": key})
 
@@ -243,12 +245,14 @@ def _key_of(field: Any) -> str:
     return key
 
 
-def record(cls: type, *, short: str = "") -> Type:
+def record(cls: type, *, short: str = "", **later: Type) -> Type:
     """The type of a class whose fields are options. Defaults are not written.
 
-    `short`: the key whose value may stand for the whole mapping, as in `run: date`.
+    `short`: the key whose value may stand for the whole mapping, as in `run: date`. `later`: by
+    name, the types of the fields that were declared with None, such as recursive ones.
     """
     fields = {_key_of(field): field for field in attrs.fields(cls) if "type" in field.metadata}
+    types = {key: field.metadata["type"] or later[field.name] for key, field in fields.items()}
     required = [key for key, field in fields.items() if field.default is attrs.NOTHING]
 
     def read(value: Any) -> Any:
@@ -259,7 +263,7 @@ def record(cls: type, *, short: str = "") -> Type:
             if key not in fields:
                 raise Invalid(unknown("field", key, fields), key)
             with at(key):
-                arguments[fields[key].name] = fields[key].metadata["type"].read(each)
+                arguments[fields[key].name] = types[key].read(each)
         for key in required:
             if fields[key].name not in arguments:
                 raise Invalid(f"{key!r} is missing: {fields[key].metadata['help']}")
@@ -267,7 +271,7 @@ def record(cls: type, *, short: str = "") -> Type:
 
     def write(value: Any) -> Any:
         written = {
-            key: field.metadata["type"].write(getattr(value, field.name))
+            key: types[key].write(getattr(value, field.name))
             for key, field in fields.items()
             if getattr(value, field.name) != field.default
         }
@@ -275,7 +279,7 @@ def record(cls: type, *, short: str = "") -> Type:
         return written[short] if is_short else written
 
     properties = {
-        key: {**field.metadata["type"].schema, "description": field.metadata["help"]}
+        key: {**types[key].schema, "description": field.metadata["help"]}
         for key, field in fields.items()
     }
     schema: dict[str, Any] = {

@@ -1,0 +1,1 @@
+"""Scenarios: their values, and the format of their files."""

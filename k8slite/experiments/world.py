@@ -1,0 +1,98 @@
+"""The interface between the runner and a cluster, which is real or simulated.
+
+The runner, the loads and the observers reach the cluster only through a `World`, and take the time
+only from trio. So the same code runs on real processes and on virtual time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import AbstractAsyncContextManager
+from typing import Any, Protocol, TypeAlias
+
+import attrs
+import trio
+
+from k8slite.chaos.scenario.commands import Command
+from k8slite.client.client import Client
+from raftkv.client import KvClient
+from raftkv.host import Host
+
+__all__ = ["CannotInject", "CommandResult", "Connect", "Injection", "World", "WorldError"]
+
+Connect: TypeAlias = Callable[[], Awaitable[trio.abc.Stream]]
+"""Opens a new connection. Raises OSError."""
+
+
+class WorldError(Exception):
+    """The cluster cannot be made or controlled. The message is for the user."""
+
+
+class CannotInject(Exception):
+    """A fault cannot start, for example because nothing matches its target."""
+
+
+@attrs.frozen
+class Injection:
+    """A fault that has started."""
+
+    id: str
+    chosen: tuple[str, ...]
+    """What its targets stood for at that moment: components, or pods as `namespace/name`."""
+
+
+@attrs.frozen
+class CommandResult:
+    """How a command ended, with the end of its output and errors."""
+
+    code: int
+    output: str
+
+
+class World(Protocol):
+    """A running cluster, as an experiment sees it."""
+
+    @property
+    def kind(self) -> str:
+        """`processes` or `simulation`."""
+        ...
+
+    @property
+    def host(self) -> Host:
+        """The machine of the clients, with its wall clock. No fault is aimed at it."""
+        ...
+
+    def open_api(self, connections: int = 32) -> AbstractAsyncContextManager[Client]:
+        """An administrator's client, which reaches the API as a kubeconfig does."""
+        ...
+
+    def open_store(self) -> AbstractAsyncContextManager[KvClient]:
+        """A client of the store's members."""
+        ...
+
+    async def status(self) -> Mapping[str, Any]:
+        """The state of the cluster, as `k8slite status -o json` has it: at least `health`,
+        `reasons` and `components`. Raises WorldError."""
+        ...
+
+    async def inject(self, fault: Any, seed: int) -> Injection:
+        """Resolve the fault's targets, with `seed` for any choice among them, and start it.
+
+        The caller ends it with `heal`. A world whose cluster can outlive the caller also ends it
+        when the caller dies. Raises CannotInject, WorldError.
+        """
+        ...
+
+    async def heal(self, injection: Injection) -> str:
+        """End a fault, even if its targets are gone. Returns the evidence that it took effect,
+        such as "dropped 212 packets", or "" if there is none. Raises WorldError."""
+        ...
+
+    async def reach_service(self, namespace: str, name: str, port: str) -> Connect:
+        """The way to a Service. `port` is a name, a number, or "" for the first one. Raises
+        WorldError if there is no such Service or port."""
+        ...
+
+    async def run_command(self, command: Command, directory: str) -> CommandResult:
+        """Run a command with KUBECONFIG set. Cancelling kills it together with its children."""
+        ...
