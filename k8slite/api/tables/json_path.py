@@ -13,7 +13,7 @@ from typing import Any
 
 from k8slite.api.recent import memoised
 
-__all__ = ["find"]
+__all__ = ["find", "is_supported"]
 
 VALUES_MAX = 10_000
 """After each step, since repeated `..` or `[0,0]` multiply them."""
@@ -46,6 +46,10 @@ def find(value: Any, path: str) -> list[Any]:
     for step in steps:
         found = list(islice(chain.from_iterable(map(step, found)), VALUES_MAX))
     return found
+
+
+def is_supported(path: str) -> bool:
+    return bool(_steps(path))
 
 
 @memoised
