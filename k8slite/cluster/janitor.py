@@ -1,0 +1,49 @@
+"""Deletes a temporary cluster even if the process that made it is killed.
+
+A shell in a session of its own waits on a pipe. If the pipe is closed before the word "done"
+arrives, its owner has died, and the shell becomes `python -m k8slite.cluster.janitor`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from k8slite.cluster import ending
+from k8slite.cluster.layout import Layout
+from raftkv.base.python import module_command
+
+__all__ = ["deleted_if_killed"]
+
+_WAIT: Final = 'read word; [ "$word" = done ] || exec "$@"'
+
+
+@contextlib.contextmanager
+def deleted_if_killed(name: str, layout: Layout) -> Iterator[None]:
+    """Have the cluster deleted if this process dies within the block. Raises OSError."""
+    delete = module_command("k8slite.cluster.janitor", name, str(layout.root))
+    janitor = subprocess.Popen(
+        ["/bin/sh", "-c", _WAIT, "k8slite-janitor", *delete],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+        start_new_session=True,
+    )
+    try:
+        yield
+    finally:
+        janitor.communicate(b"done\n")
+
+
+def main(name: str, root: str) -> None:
+    layout = Layout(Path(root))
+    if layout.is_ours():
+        ending.delete(name, layout)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
