@@ -1,0 +1,212 @@
+"""The table of all faults, and their notation as steps, command lines and a JSON Schema.
+
+>>> fault = parse_step({"kill": {"target": "raft-leader", "for": "5s"}})
+>>> command_of(fault)
+'k8slite chaos kill raft-leader --for 5s'
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from collections.abc import Mapping
+from typing import Any, Final
+
+from k8slite.chaos import faults
+from k8slite.chaos.faults import FailDns, Fault, TargetedFault
+from k8slite.chaos.options import InvalidFault, Option, options_of, suggestion
+from k8slite.chaos.targets import TARGET, LeaseHolder, Pods, Target, parts_of
+
+__all__ = [
+    "FAULTS", "POSITIONAL", "command_of", "describe", "fault_class", "flag_of", "help_of",
+    "make_fault", "parse_fault", "parse_step", "schema_of", "spellings_of", "targets_of",
+    "write_step",
+]  # fmt: skip
+
+FAULTS: Final[dict[str, type[Fault]]] = {cls.kind: cls for cls in faults.ALL}
+"""Every fault by its word. A class that is listed here is a step, a command and in the schema."""
+
+POSITIONAL: Final = ("target", "peers")
+"""The options that are arguments on the command line. All others are flags."""
+
+
+def spellings_of(cls: type[Fault]) -> list[str]:
+    """The words for a fault: its own first, then its aliases, and each also in camel case."""
+    words = [cls.kind, *cls.aliases]
+    camel = [re.sub("-(.)", lambda match: match[1].upper(), word) for word in words]
+    return list(dict.fromkeys([*words, *camel]))
+
+
+def fault_class(word: object) -> type[Fault] | None:
+    """The fault with this spelling, if there is one."""
+    return next((cls for cls in FAULTS.values() if word in spellings_of(cls)), None)
+
+
+def help_of(cls: type[Fault]) -> str:
+    """One sentence that says what a fault does."""
+    return (cls.__doc__ or cls.kind).splitlines()[0]
+
+
+def targets_of(fault: Fault) -> list[Target]:
+    """All single targets that a fault mentions, also as peers or in groups."""
+    groups = getattr(fault, "groups", ())
+    ends = groups or (getattr(fault, "target", None), getattr(fault, "peers", None))
+    return [part for end in ends for part in parts_of(end)]
+
+
+# --- steps ---------------------------------------------------------------------------------------
+
+
+def parse_step(step: object) -> Fault:
+    """Parse a mapping with one key, such as `{"kill": {...}}`. Raises InvalidFault."""
+    if not isinstance(step, Mapping) or len(step) != 1:
+        raise InvalidFault("a fault is a mapping with one key, such as kill: {target: raft-leader}")
+    ((word, body),) = step.items()
+    return parse_fault(word, body)
+
+
+def parse_fault(word: str, body: object) -> Fault:
+    """Parse the key and the value of a step. A text as the value is the target. Raises
+    InvalidFault, whose path begins with `word`.
+    """
+    cls = fault_class(word)
+    if cls is None:
+        raise InvalidFault(f"there is no fault {word!r}: {suggestion(word, FAULTS)}")
+    try:
+        return _parse(cls, {"target": body} if isinstance(body, str) else body or {})
+    except InvalidFault as error:
+        raise InvalidFault(error.reason, word, *error.path) from None
+
+
+def make_fault(word: str, **values: Any) -> Fault:
+    """Make a fault from arguments of Python or the command line, by the names of its attributes.
+
+    Unlike in files, a number is a time in seconds. None is the default. Raises InvalidFault.
+    """
+    options = {each.attribute: each for each in options_of(fault_class(word) or Fault)}
+    body = {
+        options[name].key if name in options else name: (
+            options[name].type.loosen(value) if name in options else value
+        )
+        for name, value in values.items()
+        if value is not None
+    }
+    return parse_fault(word, body)
+
+
+def _parse(cls: type[Fault], body: object) -> Fault:
+    options = {each.key: each for each in options_of(cls)}
+    if not isinstance(body, Mapping):
+        raise InvalidFault(f"takes a mapping with some of {', '.join(options)}")
+    values = {}
+    for key, value in body.items():
+        if key not in options:
+            raise InvalidFault(f"there is no such option: {suggestion(key, options)}", str(key))
+        try:
+            values[options[key].attribute] = options[key].type.read(value)
+        except ValueError as error:
+            raise InvalidFault(str(error), key) from None
+    for each in options.values():
+        if each.required and each.key not in body:
+            raise InvalidFault(f"needs `{each.key}`: {each.help}")
+    if cls is faults.Partition and not body.keys() & {"target", "groups", "shape"}:
+        raise InvalidFault("needs `target`, `groups` or `shape`")
+    fault = cls(**values)
+    _check_pods(fault)
+    return fault
+
+
+def _check_pods(fault: Fault) -> None:
+    if not isinstance(fault, TargetedFault):
+        return
+    targets = targets_of(fault)
+    if not fault.on_pods and any(isinstance(each, Pods) for each in targets):
+        possible = [word for word, cls in FAULTS.items() if getattr(cls, "on_pods", False)]
+        raise InvalidFault(f"cannot hit pods; these can: {', '.join(possible)}", "target")
+    if isinstance(fault, FailDns) and not all(isinstance(t, Pods | LeaseHolder) for t in targets):
+        raise InvalidFault("only pods use DNS: write pods:NAMESPACE/KEY=VALUE", "target")
+
+
+def _given(fault: Fault) -> list[tuple[Option, Any]]:
+    """The options of a fault that must be written down, with their values."""
+    values = [(each, getattr(fault, each.attribute)) for each in options_of(type(fault))]
+    is_divided = getattr(fault, "groups", None) or getattr(fault, "shape", None)
+    return [
+        (each, value)
+        for each, value in sorted(values, key=lambda pair: pair[0].key != "target")
+        if value != each.default or (each.key == "target" and value and not is_divided)
+    ]
+
+
+def write_step(fault: Fault) -> dict[str, Any]:
+    """The step that `parse_step` reads as this fault. It has only what JSON can hold."""
+    return {fault.kind: {each.key: each.type.write(value) for each, value in _given(fault)}}
+
+
+def schema_of(cls: type[Fault]) -> dict[str, Any]:
+    """The JSON Schema of the value of a step with this fault."""
+    options = options_of(cls)
+    mapping: dict[str, Any] = {
+        "type": "object",
+        "additionalProperties": False,
+        "required": [each.key for each in options if each.required],
+        "properties": {
+            each.key: {**each.type.schema, "description": each.help} for each in options
+        },
+    }
+    is_short = "target" in mapping["properties"] and mapping["required"] in ([], ["target"])
+    forms = {"anyOf": [mapping, {"type": "string"}]} if is_short else mapping
+    return {"description": help_of(cls), **forms}
+
+
+# --- command lines -------------------------------------------------------------------------------
+
+
+def flag_of(option: Option) -> str:
+    """The flag of an option, such as `--for`. That of a list is singular, as it is repeated."""
+    key = option.key.removesuffix("s") if option.type.schema.get("type") == "array" else option.key
+    return "--" + re.sub("[A-Z]", lambda match: f"-{match[0].lower()}", key)
+
+
+def _word(written: Any) -> str:
+    if isinstance(written, list) and all(isinstance(each, str) for each in written):
+        return str(TARGET.read(written))
+    return json.dumps(written) if isinstance(written, (dict, list)) else str(written)
+
+
+def _arguments(fault: Fault) -> list[str]:
+    words = [fault.kind]
+    for each, value in _given(fault):
+        written, flag = each.type.write(value), flag_of(each)
+        if each.key in POSITIONAL and each.type is TARGET:
+            words.append(_word(written))
+        elif isinstance(written, bool):
+            words.append(flag if written else f"--no-{flag[2:]}")
+        else:
+            for word in map(_word, written if each.type.schema.get("items") else [written]):
+                words += [f"{flag}={word}"] if word.startswith("-") else [flag, word]
+    return words
+
+
+def command_of(fault: Fault, cluster: str = "") -> str:
+    """The shell command that injects a fault, into the cluster with this name if one is given."""
+    name = ["--name", cluster] if cluster else []
+    return shlex.join(["k8slite", "chaos", *_arguments(fault), *name])
+
+
+def describe(fault: Fault) -> str:
+    """A short label, such as `delay raftkv-1 by 50ms for 5s`."""
+    words = [fault.kind]
+    for each, value in _given(fault):
+        written = each.type.write(value)
+        if each.key == "groups":
+            words.append(" | ".join(map(str, value)))
+        elif each.key == "target":
+            words.append(str(value))
+        elif each.key == "peers":
+            words.append(f"{'from' if fault.kind == 'partition' else 'with'} {value}")
+        else:
+            text = ",".join(map(str, written)) if isinstance(written, list) else written
+            words.append(each.key if written is True else f"{each.key} {text}")
+    return " ".join(words)
