@@ -2,8 +2,8 @@
 
 Owns: all uses of private names of trio in this project. If a new version of trio lacks one of them,
 `tests/netsim/test_determinism.py` fails, and `require_hooks` raises an error at run time.
-Assumes: the code keeps the rules of `raftkv.host`: time from `trio.current_time`, randomness from
-its host, no threads, no dependence on the order of a set.
+Assumes: the code keeps the rules of `raftkv.base.host`: time from `trio.current_time`, randomness
+from its host, no threads, no dependence on the order of a set.
 
 The clock is virtual: it starts at 0 and jumps ahead when every task waits. Scopes with equal
 deadlines expire in the order of their memory addresses. That is harmless, as the tasks that they

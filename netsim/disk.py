@@ -1,4 +1,4 @@
-"""A simulated host's disk: `raftkv.host.Disk` with the crash behaviour of a real one.
+"""A simulated host's disk: `raftkv.base.host.Disk` with the crash behaviour of a real one.
 
 Owns the files, and which part of them is durable:
 

@@ -1,4 +1,4 @@
-"""A simulated host's network: implements `raftkv.host.Net` by structure.
+"""A simulated host's network: implements `raftkv.base.host.Net` by structure.
 
 An address is any named tuple of (host, port), and a listener's address has the type that was passed
 in. Connecting takes a round trip. If the link is blocked or the machine is off, it is retried after
@@ -28,7 +28,7 @@ _ANY = ("", "0.0.0.0", "::")
 
 
 class AddressLike(Protocol):
-    """The interface of `raftkv.host.Address`."""
+    """The interface of `raftkv.base.host.Address`."""
 
     @property
     def host(self) -> str: ...

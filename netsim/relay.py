@@ -33,7 +33,7 @@ NO_DELAY = LinkSettings(latency=0.0, jitter=0.0)
 
 
 class RelayAddress(NamedTuple):
-    """Host and port, like `raftkv.host.Address`."""
+    """Host and port, like `raftkv.base.host.Address`."""
 
     host: str
     port: int
@@ -47,7 +47,7 @@ class _Listener(Protocol):
 
 
 class RelayNet(Protocol):
-    """The interface of `raftkv.host.Net`, for RelayAddress."""
+    """The interface of `raftkv.base.host.Net`, for RelayAddress."""
 
     async def open_stream(self, address: RelayAddress) -> trio.abc.Stream: ...
     async def listen(self, address: RelayAddress) -> _Listener: ...

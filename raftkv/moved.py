@@ -4,8 +4,35 @@ from typing import Final
 
 __all__ = ["MODULES", "NAMES"]
 
-MODULES: Final[dict[str, str]] = {}
+MODULES: Final[dict[str, str]] = {
+    "raftkv.base.http_server": "raftkv.base.http.server",
+    "raftkv.host": "raftkv.base.host",
+    "raftkv.os_file": "raftkv.base.linux.file",
+    "raftkv.os_host": "raftkv.base.linux.host",
+    "raftkv.os_slices": "raftkv.base.linux.timeslice",
+    "raftkv.os_sync": "raftkv.base.linux.fsync",
+    "raftkv.polling": "raftkv.base.polling",
+    "raftkv.server.comparing": "raftkv.server.corruption",
+    "raftkv.server.leasing": "raftkv.server.leases",
+    "raftkv.server.sessions": "raftkv.server.connections",
+    "raftkv.streams": "raftkv.base.streams",
+    "raftkv.tls": "raftkv.base.tls",
+}
 """The present module for each former one."""
 
-NAMES: Final[dict[str, dict[str, str]]] = {}
+NAMES: Final[dict[str, dict[str, str]]] = {
+    "raftkv.base.grpc.protocol": {"Gathered": "MessageBuffer", "Unreached": "NotSent"},
+    "raftkv.base.linux.timeslice": {"step_back": "set_low_priority"},
+    "raftkv.base.streams": {
+        "CROWDED_BYTES": "raftkv.outbox:CROWDED_BYTES",
+        "CROWDED_MESSAGES": "raftkv.outbox:CROWDED_MESSAGES",
+        "Outbox": "raftkv.outbox:Outbox",
+    },
+    "raftkv.bench.load.closed_loop": {"Conversation": "LoadConnection"},
+    "raftkv.bench.load.watch_receiver": {"Unsound": "WatchViolation"},
+    "raftkv.bench.scenarios.catchup": {"Absence": "CatchupScenario"},
+    "raftkv.server.batching": {"CommitNews": "CommitNotifier"},
+    "raftkv.server.corruption": {"Comparing": "CorruptionChecker"},
+    "raftkv.server.leases": {"Leasing": "LeaseManager"},
+}
 """By present module, the present name for each former one."""

@@ -17,8 +17,8 @@ from typing import Final, Literal
 
 import attrs
 
+from raftkv.base.host import Disk
 from raftkv.errors import Corrupt, DataLost, InvalidRequest, StorageFailed
-from raftkv.host import Disk
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.members import generation_of, next_lineage
 from raftkv.raft.membership import Configuration, decode

@@ -11,8 +11,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from raftkv.host import Tls
-from raftkv.os_host import load_tls
+from raftkv.base.host import Tls
+from raftkv.base.linux.host import load_tls
 
 __all__ = ["Authority"]
 

@@ -17,16 +17,16 @@ __all__ = ["Lanes", "lane_of", "turn_of"]
 MACHINE: Final = (
     "tests/campaign/",
     "tests/clients/",
-    "tests/cluster/",
-    "tests/demo/",
-    "tests/dns/test_from_pods.py",
+    "tests/k8slite/cluster/",
+    "tests/k8slite/demo/",
+    "tests/k8slite/dns/test_from_pods.py",
     "tests/examples/",
-    "tests/kubelet/",
-    "tests/network/",
-    "tests/proxy/",
-    "tests/streaming/",
+    "tests/k8slite/kubelet/",
+    "tests/k8slite/network/",
+    "tests/k8slite/proxy/",
+    "tests/k8slite/streaming/",
     "tests/test_virtual_machine.py",
-    "tests/testing/test_processes.py",
+    "tests/k8slite/testing/test_processes.py",
 )
 """Namespaces, mounts, rules, control groups, processes that are looked for by name."""
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import importlib
 import subprocess
 import sys
+from importlib import import_module
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -23,14 +24,21 @@ def run(*command, cwd):
 
 def test_a_former_module_is_the_present_one():
     for former, present in MODULES.items():
-        assert importlib.import_module(former) is importlib.import_module(present)
+        assert import_module(former) is import_module(present)
 
 
 def test_a_former_name_is_the_present_one():
     for name, names in NAMES.items():
-        module = importlib.import_module(name)
+        module = import_module(name)
         for former, present in names.items():
-            assert getattr(module, former) is getattr(module, present)
+            owner, _, method = former.rpartition(".")
+            home, _, found = present.rpartition(":")
+            if owner:
+                assert hasattr(getattr(module, owner), present)
+                double = SimpleNamespace(**{present: lambda *given, **named: (given, named)})
+                assert getattr(getattr(module, owner), method)(double, 1, b=2) == ((1,), {"b": 2})
+            else:
+                assert getattr(module, former) is getattr(import_module(home or name), found)
 
 
 @pytest.mark.parametrize(

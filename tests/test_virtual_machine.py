@@ -14,7 +14,7 @@ import pytest
 
 ROOT = Path(__file__).parents[1]
 PATIENCE_SECONDS = 900
-FILES = ("tests/proxy/test_kernel.py", "tests/kubelet/test_limits.py")
+FILES = ("tests/k8slite/proxy/test_kernel.py", "tests/k8slite/kubelet/test_limits.py")
 TESTS = "(ipvs and (ipv6 or who_a_pod_sees)) or (iptables and sctp) or runc"
 
 

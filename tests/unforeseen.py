@@ -12,7 +12,7 @@ from logging.handlers import BufferingHandler
 @contextmanager
 def nothing_unforeseen() -> Iterator[list[logging.LogRecord]]:
     """Fails unless the list of reports is empty at the end."""
-    logger, handler = logging.getLogger("k8slite.unforeseen"), BufferingHandler(sys.maxsize)
+    logger, handler = logging.getLogger("k8slite.recovery"), BufferingHandler(sys.maxsize)
     logger.addHandler(handler)
     try:
         yield handler.buffer

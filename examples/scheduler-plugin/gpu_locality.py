@@ -22,8 +22,8 @@ from k8slite.scheduler.framework import (
     Rejection,
     scale_to_max,
 )
-from k8slite.scheduler.pod_info import PodInfo
-from k8slite.scheduler.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.cache.pod_info import PodInfo
+from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
 
 GPU = "nvidia.com/gpu"
 

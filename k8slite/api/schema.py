@@ -1,8 +1,8 @@
 """The types of all built-in kinds: fields, list types, merge keys, protobuf numbers.
 
-Loaded on first use from `data/schema.json.gz` (created by `generate/schema.py`). A `Type` is a Go
-struct with its short name ("core.v1.Container"), a `Field` describes its contents. `normalise` uses
-these types to check and prune decoded bodies.
+Loaded on first use from `data/schema.json.gz` (created by `k8slite/codegen/schema.py`). A `Type` is
+a Go struct with its short name ("core.v1.Container"), a `Field` describes its contents. `normalise`
+uses these types to check and prune decoded bodies.
 """
 
 from __future__ import annotations
@@ -51,7 +51,8 @@ with a struct.
 class Field:
     """One field. `shape`: "" (one value), "[" (list), "{" (map), "[{", "{[": nested.
 
-    `code` is the element's scalar code (see generate/schema.py) or "@" for a struct, `type` below.
+    `code` is the element's scalar code (see k8slite/codegen/schema.py) or "@" for a struct, `type`
+    below.
     """
 
     __slots__ = (

@@ -10,11 +10,11 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from k8slite.api import names
 from k8slite.api.kinds import KIND, Kind
 from k8slite.api.meta import Obj
-from k8slite.api.numbers import parse_int
 from k8slite.api.status import ApiError, bad_request, quote
+from k8slite.api.values import names
+from k8slite.api.values.numbers import parse_int
 
 IN, NOT_IN, EXISTS, DOES_NOT_EXIST, GREATER, LESS = "in", "notin", "exists", "!", "gt", "lt"
 _OPERATOR_OF_OBJECT = {"In": IN, "NotIn": NOT_IN, "Exists": EXISTS, "DoesNotExist": DOES_NOT_EXIST}

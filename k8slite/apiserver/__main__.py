@@ -28,9 +28,9 @@ from k8slite.apiserver.config import (
 from k8slite.apiserver.features import enabled_by
 from k8slite.apiserver.server import open_apiserver
 from k8slite.apiserver.watchdog import watchdog
-from raftkv.host import parse_address
-from raftkv.os_host import OsHost
-from raftkv.tls import verifying_context
+from raftkv.base.host import parse_address
+from raftkv.base.linux.host import OsHost
+from raftkv.base.tls import verifying_context
 
 GC_THRESHOLDS = (50_000, 50, 100)
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from attrs import frozen
 
 from k8slite.apiserver.audit.files import NO_LIMITS, Rotation
-from raftkv.host import Address, Tls
+from raftkv.base.host import Address, Tls
 
 __all__ = [
     "COMPACT_SECONDS",
@@ -48,7 +48,7 @@ class StoreConfig:
 class EtcdConfig:
     """An etcd cluster as the store. `prefix` is kube-apiserver's --etcd-prefix.
 
-    The TLS context must offer the protocol `h2`: see `k8slite.grpc.tls`.
+    The TLS context must offer the protocol `h2`: see `raftkv.base.grpc.tls`.
     """
 
     endpoints: tuple[Address, ...]

@@ -12,19 +12,19 @@ from k8slite.apiserver.auth.authenticate import Authenticator
 from k8slite.apiserver.auth.authorize import Authorizer
 from k8slite.apiserver.auth.jwt import Signer
 from k8slite.apiserver.availability import Availability
-from k8slite.apiserver.backends import Backends
 from k8slite.apiserver.config import ApiserverConfig
 from k8slite.apiserver.flow.control import FlowControl
-from k8slite.apiserver.http.crowd import Crowd
+from k8slite.apiserver.http.connection_tracker import ConnectionTracker
 from k8slite.apiserver.kind_table import KindTable
 from k8slite.apiserver.objects import storage_key, storage_kind
 from k8slite.apiserver.observability.metrics import Metrics
+from k8slite.apiserver.outbound.backends import Backends
+from k8slite.apiserver.outbound.kubelet_stats import Summaries
 from k8slite.apiserver.store.base import Store
 from k8slite.apiserver.store.encrypted import EncryptedStore
-from k8slite.apiserver.summaries import Summaries
 from k8slite.apiserver.watching.cache import Entry
-from k8slite.apiserver.watching.mirror import Mirror
-from raftkv.host import Address, Host
+from k8slite.apiserver.watching.watch_cache import WatchCache
+from raftkv.base.host import Address, Host
 
 __all__ = ["Core"]
 
@@ -36,13 +36,13 @@ class Core:
     config: ApiserverConfig
     host: Host
     store: Store
-    mirror: Mirror
+    mirror: WatchCache
     kinds: KindTable
     authenticator: Authenticator
     authorizer: Authorizer
     signer: Signer | None
     backends: Backends
-    crowd: Crowd
+    crowd: ConnectionTracker
     flow: FlowControl
     remotes: Remotes
     availability: Availability

@@ -11,12 +11,12 @@ from typing import Any
 from attrs import evolve
 
 from k8slite.api.custom.kinds import CustomKind, custom_kinds
+from k8slite.api.helpers.resource_metrics import RESOURCE_METRICS, SCHEMAS
 from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS, KIND, KINDS, Kind
 from k8slite.api.meta import Obj, condition_is
-from k8slite.api.resource_metrics import RESOURCE_METRICS, SCHEMAS
 from k8slite.apiserver.objects import storage_kind
 from k8slite.apiserver.watching.cache import Entry
-from k8slite.apiserver.watching.mirror import Mirror
+from k8slite.apiserver.watching.watch_cache import WatchCache
 
 __all__ = ["KindTable", "is_custom"]
 
@@ -32,7 +32,7 @@ def is_custom(kind: Kind) -> bool:
 class KindTable:
     """See the module."""
 
-    def __init__(self, mirror: Mirror) -> None:
+    def __init__(self, mirror: WatchCache) -> None:
         self._cache = mirror.cache(CUSTOM_RESOURCE_DEFINITIONS)
         self._built_at = -1
         self._custom: dict[tuple[str, str, str], CustomKind] = {}

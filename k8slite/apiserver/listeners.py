@@ -15,8 +15,8 @@ import trio
 from k8slite.apiserver.core import Core
 from k8slite.apiserver.http.connection import serve_connection
 from k8slite.apiserver.http.message import Handler
-from k8slite.unforeseen import contained
-from raftkv.host import Address, Listener
+from k8slite.recovery import recover
+from raftkv.base.host import Address, Listener
 
 __all__ = ["Listeners"]
 
@@ -93,7 +93,7 @@ class Listeners:
         scope = trio.CancelScope()
         self._connections[scope] = None
         try:
-            with scope, contained("a connection"):
+            with scope, recover("a connection"):
                 await serve_connection(
                     stream,
                     self._handler,

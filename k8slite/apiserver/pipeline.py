@@ -4,7 +4,7 @@
           -> handler (admit, validate, store)
 
 Expected failures are ApiErrors, raised anywhere below and answered here as Status objects.
-For all others see `k8slite.unforeseen`.
+For all others see `k8slite.recovery`.
 """
 
 from __future__ import annotations
@@ -16,20 +16,17 @@ from itertools import count
 
 import trio
 
-from k8slite.api.duration import parse_duration
 from k8slite.api.kinds import Kind
 from k8slite.api.status import ApiError, bad_request
+from k8slite.api.values.duration import parse_duration
 from k8slite.apiserver.aggregation.proxy import AGGREGATOR, pass_to_server
 from k8slite.apiserver.aggregation.remotes import Service
 from k8slite.apiserver.audit.log import IDENT_MAX
 from k8slite.apiserver.auth.authorize import attributes_of, refusal
 from k8slite.apiserver.auth.impersonation import Impersonator, wanted_user
 from k8slite.apiserver.availability import OutOfRotation
-from k8slite.apiserver.call import Call, User
 from k8slite.apiserver.core import Core
-from k8slite.apiserver.failures import TooCostly, as_api_error
-from k8slite.apiserver.flow.rests import Rests
-from k8slite.apiserver.forms import indented, may_need_rewriting, translated
+from k8slite.apiserver.flow.cpu_throttle import CpuThrottle
 from k8slite.apiserver.http.message import (
     Request,
     Response,
@@ -37,20 +34,23 @@ from k8slite.apiserver.http.message import (
     UpgradeResponse,
     json_response,
 )
+from k8slite.apiserver.nonresource.paths import serve_path
 from k8slite.apiserver.observability.health import HEALTH_PATHS
-from k8slite.apiserver.options import check_write_options
-from k8slite.apiserver.paths import serve_path
 from k8slite.apiserver.registry.identity import new_uid
-from k8slite.apiserver.requestinfo import RequestInfo, request_info
+from k8slite.apiserver.request.call import Call, User
+from k8slite.apiserver.request.errors import TooCostly, as_api_error
+from k8slite.apiserver.request.info import RequestInfo, request_info
+from k8slite.apiserver.request.negotiation import indented, may_need_rewriting, translated
+from k8slite.apiserver.request.options import check_write_options
 from k8slite.apiserver.routes import PAGE_NOT_FOUND, Handler, route, unknown_path
+from k8slite.recovery import RECOVERABLE
 from k8slite.streaming.upgrade import is_upgrade
-from k8slite.unforeseen import SURVIVED
 
 __all__ = ["Pipeline"]
 
 
 Answer = Response | StreamResponse | UpgradeResponse
-_ANSWERED = (TooCostly, *SURVIVED)
+_ANSWERED = (TooCostly, *RECOVERABLE)
 _DOCUMENTS = "/openapi/v3/"
 _DIAGNOSTIC = (*HEALTH_PATHS, "/metrics")
 """Served whatever the state of the store."""
@@ -74,7 +74,7 @@ class Pipeline:
         self._core = core
         self._name = new_uid(core.host.rng)[:24].encode()
         self._numbers = count(1)
-        self._rests = Rests(core.host.processor_seconds)
+        self._rests = CpuThrottle(core.host.processor_seconds)
         self._impersonator = Impersonator(core.authorizer)
 
     async def handle(self, request: Request) -> Answer:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
+from k8slite.api.helpers.resource_metrics import RESOURCE_METRICS
 from k8slite.api.kinds import KINDS, Kind
-from k8slite.api.resource_metrics import RESOURCE_METRICS
 from k8slite.api.status import (
     ApiError,
     bad_request,
@@ -13,21 +13,15 @@ from k8slite.api.status import (
     not_found,
     resource_not_found,
 )
-from k8slite.apiserver.call import Call
 from k8slite.apiserver.http.message import Response, StreamResponse, UpgradeResponse
 from k8slite.apiserver.kind_table import is_custom
-from k8slite.apiserver.registry import (
-    component_statuses,
-    deletes,
-    reads,
-    resource_metrics,
-    watches,
-    writes,
-)
-from k8slite.apiserver.registry.pod_subresources import bind
-from k8slite.apiserver.registry.reviews import REVIEWS
-from k8slite.apiserver.registry.subresources import SCALE, SUBRESOURCES
-from k8slite.apiserver.requestinfo import RequestInfo
+from k8slite.apiserver.registry.subresource.pods import bind
+from k8slite.apiserver.registry.subresource.table import SCALE, SUBRESOURCES
+from k8slite.apiserver.registry.verbs import deletes, reads, watches, writes
+from k8slite.apiserver.registry.virtual import component_statuses, resource_metrics
+from k8slite.apiserver.registry.virtual.reviews import REVIEWS
+from k8slite.apiserver.request.call import Call
+from k8slite.apiserver.request.info import RequestInfo
 
 __all__ = ["PAGE_NOT_FOUND", "Handler", "no_page", "route", "unknown_path"]
 

@@ -14,7 +14,6 @@ from typing import Any
 import trio
 
 from k8slite.api.status import ApiError
-from k8slite.apiserver.account_secrets import run_account_secrets
 from k8slite.apiserver.admission.plugins import open_plugins
 from k8slite.apiserver.aggregation.availability import run_availability
 from k8slite.apiserver.aggregation.registrations import register_built_in, run_registrations
@@ -23,30 +22,31 @@ from k8slite.apiserver.audit.log import open_audit
 from k8slite.apiserver.auth.jwt import Signer
 from k8slite.apiserver.auth.open import make_authenticator, make_authorizer
 from k8slite.apiserver.availability import Availability
-from k8slite.apiserver.backends import Backends
 from k8slite.apiserver.bootstrap.identity import Membership
 from k8slite.apiserver.bootstrap.objects import bootstrap, keep_objects
 from k8slite.apiserver.bootstrap.trust import publish_trust
 from k8slite.apiserver.config import ApiserverConfig
+from k8slite.apiserver.controllers.crds import run_definitions
+from k8slite.apiserver.controllers.event_ttl import expire_events
+from k8slite.apiserver.controllers.token_secrets import run_account_secrets
+from k8slite.apiserver.controllers.token_usage import run_token_uses
 from k8slite.apiserver.core import Core
-from k8slite.apiserver.definitions import run_definitions
-from k8slite.apiserver.expiry import expire_events
 from k8slite.apiserver.flow.control import FlowControl
 from k8slite.apiserver.flow.dangling import run_dangling
-from k8slite.apiserver.http.crowd import Crowd
+from k8slite.apiserver.http.connection_tracker import ConnectionTracker
 from k8slite.apiserver.kind_table import KindTable
 from k8slite.apiserver.listeners import Listeners
 from k8slite.apiserver.observability.gauges import add_gauges
+from k8slite.apiserver.outbound.backends import Backends
 from k8slite.apiserver.pipeline import Pipeline
 from k8slite.apiserver.shutdown import Shutdown
 from k8slite.apiserver.store.base import Store
 from k8slite.apiserver.store.encrypted import open_encrypted
 from k8slite.apiserver.store.open import open_store
-from k8slite.apiserver.token_uses import run_token_uses
-from k8slite.apiserver.watching.former import end_former_watches
-from k8slite.apiserver.watching.mirror import Mirror
+from k8slite.apiserver.watching.crd_invalidation import end_former_watches
+from k8slite.apiserver.watching.watch_cache import WatchCache
+from raftkv.base.host import Address, Host
 from raftkv.errors import Compacted, KvError
-from raftkv.host import Address, Host
 
 __all__ = ["Apiserver", "open_apiserver"]
 
@@ -159,7 +159,7 @@ async def open_apiserver(
 
 
 def _make_core(config: ApiserverConfig, host: Host, store: Store) -> Core:
-    mirror = Mirror(
+    mirror = WatchCache(
         store,
         history_events=config.watch_history_events,
         store_seconds=config.store_seconds,
@@ -179,7 +179,7 @@ def _make_core(config: ApiserverConfig, host: Host, store: Store) -> Core:
         make_authorizer(config, mirror, backends),
         signer,
         backends,
-        Crowd(config.connections_max),
+        ConnectionTracker(config.connections_max),
         FlowControl(mirror, kinds, config.requests_max),
         Remotes(mirror, kinds, host),
         Availability(mirror.wait_fresh, config.store_check_seconds, config.store_outage_seconds),

@@ -17,7 +17,7 @@ import trio
 
 from k8slite.apiserver.bootstrap.identity import Membership
 from k8slite.apiserver.core import Core
-from raftkv.host import Listener
+from raftkv.base.host import Listener
 
 __all__ = ["Shutdown"]
 

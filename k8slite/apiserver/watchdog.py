@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 import trio
 
-from k8slite.apiserver.failures import TooCostly
+from k8slite.apiserver.request.errors import TooCostly
 
 __all__ = ["Usage", "watchdog"]
 

@@ -17,8 +17,8 @@ from typing import Any, NamedTuple
 
 import httptools
 
+from raftkv.base.tls import verifying_context
 from raftkv.bench.latency import summary
-from raftkv.tls import verifying_context
 
 __all__ = [
     "JSON",

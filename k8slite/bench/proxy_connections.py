@@ -94,22 +94,22 @@ def _connect(server: subprocess.Popen[str], cluster_ip: str, *, is_local: bool) 
 async def _open_writer(mode: str) -> AsyncIterator[Writer]:
     cidr = f"{NETWORK}.0/24"
     if mode == "iptables":
-        from k8slite.proxy.iptables import IptablesWriter
+        from k8slite.proxy.modes.iptables.writer import IptablesWriter
 
         yield IptablesWriter(cidr)
     elif mode == "nftables":
-        from k8slite.proxy.nftables import NftablesWriter
+        from k8slite.proxy.modes.nftables.writer import NftablesWriter
 
         writer = NftablesWriter(cidr)
         yield writer
         writer.close()
     elif mode == "ipvs":
-        from k8slite.proxy.ipvs import IpvsWriter
+        from k8slite.proxy.modes.ipvs.writer import IpvsWriter
 
         yield IpvsWriter(cidr, [CLIENT])
     else:
-        from k8slite.proxy.userspace import open_userspace_writer
-        from raftkv.os_host import OsHost
+        from k8slite.proxy.modes.userspace.writer import open_userspace_writer
+        from raftkv.base.linux.host import OsHost
 
         async with open_userspace_writer([CLIENT], OsHost("measure").net) as relays:
             yield relays

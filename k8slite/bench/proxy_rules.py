@@ -70,10 +70,10 @@ def _slice(number: int, endpoints: int, rng: random.Random) -> Obj:
 
 def _writer(mode: str) -> Writer:
     if mode == "iptables":
-        from k8slite.proxy.iptables import IptablesWriter
+        from k8slite.proxy.modes.iptables.writer import IptablesWriter
 
         return IptablesWriter("10.192.0.0/10")
-    from k8slite.proxy.nftables import NftablesWriter
+    from k8slite.proxy.modes.nftables.writer import NftablesWriter
 
     return NftablesWriter("10.192.0.0/10")
 

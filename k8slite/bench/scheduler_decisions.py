@@ -13,11 +13,11 @@ import sys
 import time
 
 from k8slite.api.meta import Obj
+from k8slite.scheduler.cache.pod_info import pod_info
+from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.config import default_profile
-from k8slite.scheduler.decide import decide
+from k8slite.scheduler.cycle.decide import decide
 from k8slite.scheduler.framework import Handle
-from k8slite.scheduler.pod_info import pod_info
-from k8slite.scheduler.snapshot import Snapshot
 
 __all__ = ["SHAPES", "a_node", "a_pod", "main"]
 

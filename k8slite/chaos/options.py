@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.api.duration import parse_duration
+from k8slite.api.values.duration import parse_duration
 
 __all__ = [
     "BOOLEAN", "DURATION", "OFFSET", "PERCENT", "RATE", "TEXT", "InvalidFault", "Option",

@@ -10,8 +10,8 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.api.names import check_dns_label, check_dns_subdomain
 from k8slite.api.selectors import parse_labels
+from k8slite.api.values.names import check_dns_label, check_dns_subdomain
 from k8slite.chaos.options import (
     BOOLEAN,
     PERCENT,

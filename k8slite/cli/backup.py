@@ -16,17 +16,17 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 import attrs
 
 from k8slite.cli.common import add_command, add_name, add_output, running
-from k8slite.cli.output import CommandFailed, print_json, several
+from k8slite.cli.output import CommandFailed, pluralize, print_json
 from k8slite.cli.version import own_version
-from k8slite.cluster import starting
+from k8slite.cluster.launcher import start
 from k8slite.cluster.layout import Layout, home, locate
 from k8slite.cluster.spec import PROXIES, ClusterSpec, Place, check_name
-from k8slite.terminal import colour
+from raftkv.base.cli.colour import colour
 
 if TYPE_CHECKING:
     from k8slite.cluster.backup.contents import Contents
     from k8slite.cluster.backup.manifest import Manifest
-    from k8slite.cluster.machine import Choice
+    from k8slite.cluster.host.capabilities import Choice
 
 __all__ = ["add_commands"]
 
@@ -119,7 +119,7 @@ def _backup(arguments: argparse.Namespace) -> int:
     also = ", volumes" * volumes + ", images" * images
     print(
         f"Saved cluster {name!r} to {path} ({saved.size / 1e6:.1f} MB): "
-        f"{several(saved.objects, 'object')} at revision {revision}{also}, keys and options."
+        f"{pluralize(saved.objects, 'object')} at revision {revision}{also}, keys and options."
     )
     if not volumes and any(layout.volumes.glob("[!.]*")):
         _tell("note: the contents of its volumes are not included; --volumes adds them")
@@ -144,7 +144,7 @@ def _restore(arguments: argparse.Namespace) -> int:
             _restore_from(file, arguments)
     except BadBackup as error:
         raise CommandFailed(f"{path} cannot be restored: {error}") from error
-    except (CannotRestore, starting.CannotStart) as error:
+    except (CannotRestore, start.CannotStart) as error:
         raise CommandFailed(str(error)) from error
     return 0
 
@@ -162,14 +162,14 @@ def _restore_from(file: BinaryIO, arguments: argparse.Namespace) -> None:
     spec = _spec(arguments, manifest, name, layout)
     step(f"checked the backup of {manifest.spec.name!r} from {manifest.created!s:.20}")
     with restored(file, contents, spec, layout, step) as place:
-        cluster = starting.start(name, layout, None, restoring=True)
+        cluster = start.start(name, layout, None, restoring=True)
         notices = cluster.wait_ready(lambda seconds, words: step(words))
         layout.restoring.unlink()
         cluster.detach()
     for note in (*notices, *_differences(contents, spec, place)):
         _tell(f"note: {note}")
     done = colour(f"Cluster {name!r} is restored and ready", "green")
-    print(f"{done}: {several(len(contents.items), 'object')} from revision {manifest.revision}.")
+    print(f"{done}: {pluralize(len(contents.items), 'object')} from revision {manifest.revision}.")
     print(f"export KUBECONFIG={shlex.quote(str(layout.kubeconfig))}")
 
 
@@ -212,7 +212,7 @@ def _runtime(arguments: argparse.Namespace, old: ClusterSpec, layout: Layout) ->
 
     A socket is used only if the user names it: the original's pods may run there.
     """
-    from k8slite.cluster.machine import CannotHave, choose, why_no_cri, why_no_ipvs
+    from k8slite.cluster.host.capabilities import UnsupportedOption, choose, why_no_cri, why_no_ipvs
 
     runtime, _, endpoint = (arguments.runtime or old.runtime).partition("=")
     if runtime == "cri" and (missing := why_no_cri(endpoint)):
@@ -223,7 +223,7 @@ def _runtime(arguments: argparse.Namespace, old: ClusterSpec, layout: Layout) ->
         runtime = "auto"
     try:
         choice = choose(runtime, arguments.proxy or "auto", layout.root)
-    except CannotHave as error:
+    except UnsupportedOption as error:
         raise CommandFailed(str(error)) from error
     is_alike = choice.runtime == old.runtime or (old.bridged and choice.runtime in ("oci", "cri"))
     lacks_ipvs = is_alike and old.proxy == "ipvs" and why_no_ipvs(old.ipvs_scheduler)
@@ -250,5 +250,5 @@ def _differences(contents: Contents, spec: ClusterSpec, place: Place) -> list[st
     if place.service_cidr != manifest.place.service_cidr:
         notes.append(f"Services have new addresses, in {place.service_cidr}")
     if not manifest.volumes and (count := len(contents.volumes())):
-        notes.append(f"the backup was made without --volumes: {several(count, 'volume')} empty")
+        notes.append(f"the backup was made without --volumes: {pluralize(count, 'volume')} empty")
     return notes

@@ -28,8 +28,8 @@ from k8slite.cli import (
     up,
     version,
 )
-from k8slite.cli.output import CommandFailed, Parser, UsageError, words_of
-from k8slite.cluster.environment import add_system_directories
+from k8slite.cli.output import CommandFailed, Parser, UsageError, error_message
+from k8slite.cluster.host.environment import add_system_directories
 from k8slite.cluster.layout import NoSuchCluster
 from k8slite.cluster.spec import InvalidSpec
 
@@ -120,5 +120,5 @@ def main(arguments: Sequence[str] | None = None) -> int:
         os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # `k8slite logs | head` has seen enough
         return 0
     except OSError as error:
-        sys.stderr.write(f"error: {words_of(error)}\n")
+        sys.stderr.write(f"error: {error_message(error)}\n")
         return 1

@@ -34,7 +34,7 @@ def add_commands(commands: Any) -> None:
 
 
 def _doctor(arguments: argparse.Namespace) -> int:
-    from k8slite.cluster.doctor import examine
+    from k8slite.cluster.host.doctor import examine
 
     runtime, findings = examine((arguments.dir or home()).resolve())
     if arguments.output == "json":

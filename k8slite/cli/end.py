@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from k8slite.cli.common import add_command, add_name, existing
 from k8slite.cli.output import CommandFailed
-from k8slite.cluster import ending
+from k8slite.cluster.launcher import stop
 from k8slite.cluster.layout import Layout, NoSuchCluster, find, home, unregister
 
 __all__ = ["add_commands"]
@@ -34,8 +34,8 @@ def add_commands(commands: Any) -> None:
 def _stop(arguments: argparse.Namespace) -> int:
     layout = existing(arguments.name)
     try:
-        held, was_there = ending.end(arguments.name, layout)
-    except ending.CannotEnd as error:
+        held, was_there = stop.end(arguments.name, layout)
+    except stop.CannotEnd as error:
         raise CommandFailed(str(error)) from error
     held.close()
     if was_there:
@@ -81,8 +81,8 @@ def _down(arguments: argparse.Namespace) -> int:
         return 0
     kept = "" if arguments.delete_etcd_data else _kept_in_etcd(layout)
     try:
-        ending.delete(name, layout, etcd_data=arguments.delete_etcd_data)
-    except ending.CannotEnd as error:
+        stop.delete(name, layout, etcd_data=arguments.delete_etcd_data)
+    except stop.CannotEnd as error:
         raise CommandFailed(str(error)) from error
     print(f"Cluster {name!r} is deleted.")
     if kept:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from k8slite.cli.common import add_command, add_name, existing
 from k8slite.cli.image_store import open_store
-from k8slite.cli.output import CommandFailed, UsageError, words_of
+from k8slite.cli.output import CommandFailed, UsageError, error_message
 
 if TYPE_CHECKING:
     from k8slite.kubelet.images.build import Recipe
@@ -156,4 +156,4 @@ def _explained(image: str) -> Iterator[None]:
     try:
         yield
     except (CannotBuild, BadArchive, InvalidReference, OSError) as error:
-        raise CommandFailed(f"cannot build {image}: {words_of(error)}") from error
+        raise CommandFailed(f"cannot build {image}: {error_message(error)}") from error

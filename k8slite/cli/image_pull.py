@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from k8slite.cli.common import add_command, add_name, add_output
 from k8slite.cli.image_store import open_store
-from k8slite.cli.output import CommandFailed, UsageError, print_json, several
+from k8slite.cli.output import CommandFailed, UsageError, pluralize, print_json
 
 __all__ = ["add_commands"]
 
@@ -51,7 +51,7 @@ def add_commands(actions: Any) -> None:
 
 
 def _size(text: str) -> int:
-    from k8slite.api import quantity
+    from k8slite.api.values import quantity
 
     try:
         if (size := quantity.value(text.removesuffix("B").replace("m", "M"))) >= 0:
@@ -62,7 +62,7 @@ def _size(text: str) -> int:
 
 
 def _duration(text: str) -> float:
-    from k8slite.api.duration import parse_duration
+    from k8slite.api.values.duration import parse_duration
 
     try:
         if (seconds := parse_duration(text)) >= 0:
@@ -81,7 +81,7 @@ def _pull(arguments: argparse.Namespace) -> int:
     from k8slite.kubelet.images.cache import user_cache
     from k8slite.kubelet.images.pull import PullFailed, pull
     from k8slite.kubelet.images.reference import InvalidReference, parse_reference
-    from raftkv.os_host import TcpNet
+    from raftkv.base.linux.host import TcpNet
 
     if bool(arguments.username) != arguments.password_stdin:
         raise UsageError("--username and --password-stdin must be given together")
@@ -118,7 +118,7 @@ def _prune(arguments: argparse.Namespace) -> int:
         print_json({"directory": str(directory), "dry_run": arguments.dry_run, **pruned._asdict()})
         return 0
     print(
-        f"{'would remove' if arguments.dry_run else 'removed'} {several(pruned.removed, 'file')} "
+        f"{'would remove' if arguments.dry_run else 'removed'} {pluralize(pruned.removed, 'file')} "
         f"({pruned.removed_bytes / 1e6:.1f} MB) from {directory}, "
         f"leaving {pruned.kept} ({pruned.kept_bytes / 1e6:.1f} MB)"
     )

@@ -6,7 +6,7 @@ import argparse
 from typing import TYPE_CHECKING
 
 from k8slite.cli.common import existing
-from k8slite.cli.output import CommandFailed, words_of
+from k8slite.cli.output import CommandFailed, error_message
 
 if TYPE_CHECKING:
     from k8slite.kubelet.images.store import ImageStore
@@ -18,7 +18,7 @@ def open_store(arguments: argparse.Namespace) -> ImageStore:
     """The store of the cluster `--name`. For an ordinary user's cluster, the process enters a user
     namespace, so it must have a single thread. Raises CommandFailed.
     """
-    from k8slite.cluster import user_namespace
+    from k8slite.cluster.host import user_namespace
 
     layout = existing(arguments.name)
     if layout.read()[0].user_namespace and user_namespace.is_needed():
@@ -26,7 +26,7 @@ def open_store(arguments: argparse.Namespace) -> ImageStore:
             user_namespace.enter()  # where files of an image can have other owners
         except OSError as error:
             raise CommandFailed(
-                f"the cluster's files are not accessible: {words_of(error)}"
+                f"the cluster's files are not accessible: {error_message(error)}"
             ) from error
     from k8slite.kubelet.images.store import ImageStore
 

@@ -10,7 +10,7 @@ from typing import Any
 from k8slite.cli import image_build, image_pull
 from k8slite.cli.common import add_name, add_output
 from k8slite.cli.image_store import open_store
-from k8slite.cli.output import CommandFailed, UsageError, print_json, print_table, words_of
+from k8slite.cli.output import CommandFailed, UsageError, error_message, print_json, print_table
 
 __all__ = ["add_commands"]
 
@@ -75,7 +75,7 @@ def _load(arguments: argparse.Namespace) -> int:
     try:
         images = open_store(arguments).load(source, name=arguments.reference, report=_show_layer)
     except (BadArchive, InvalidReference, OSError) as error:
-        words = error.reason if isinstance(error, InvalidReference) else words_of(error)
+        words = error.reason if isinstance(error, InvalidReference) else error_message(error)
         words = words.removeprefix(f"{'-' if is_stdin else source}: ")
         where = "standard input" if is_stdin else source
         raise CommandFailed(f"cannot load {where}: {words}") from error

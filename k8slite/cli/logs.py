@@ -13,13 +13,13 @@ from pathlib import Path
 from typing import Any, Final
 
 from k8slite.cli.common import add_command, add_name, add_output, existing
-from k8slite.cli.output import CommandFailed, UsageError, print_json, several
-from k8slite.cli.status import leads, look
+from k8slite.cli.output import CommandFailed, UsageError, pluralize, print_json
+from k8slite.cli.status import leads, read_status
 from k8slite.cli.version import own_version
 from k8slite.cluster.layout import Layout, find
 from k8slite.cluster.processes.log_reading import Line, Logs, follow
 from k8slite.cluster.spec import CONTROL_ROLES, LEADERS
-from k8slite.terminal import colour
+from raftkv.base.cli.colour import colour
 
 __all__ = ["add_commands", "follow"]
 
@@ -124,7 +124,7 @@ def _groups_of(log: str) -> list[str]:
 def _leader(target: str, cluster: str) -> str:
     """The component that leads now. Raises CommandFailed."""
     role = LEADERS[target]
-    rows: dict[str, dict[str, Any]] = look(cluster).get("components", {})
+    rows: dict[str, dict[str, Any]] = read_status(cluster).get("components", {})
     terms = {
         name: row["status"].get("term") or row["status"].get("transitions") or 0
         for name, row in rows.items()
@@ -166,7 +166,7 @@ def _export(arguments: argparse.Namespace, layout: Layout) -> int:
 
     if arguments.targets or arguments.follow or arguments.tail is not None:
         raise UsageError("--export writes all logs in full: it takes no TARGET, --follow or --tail")
-    status = look(arguments.name, memory=True) if layout.exists() else {}
+    status = read_status(arguments.name, memory=True) if layout.exists() else {}
     try:
         files, missing = export(layout, status, own_version(), arguments.export)
     except CannotExport as error:
@@ -176,5 +176,5 @@ def _export(arguments: argparse.Namespace, layout: Layout) -> int:
         return 0
     for words in missing:
         sys.stderr.write(f"note: {words}\n")
-    print(f"Wrote {several(len(files), 'file')} to {arguments.export}, without keys and Secrets.")
+    print(f"Wrote {pluralize(len(files), 'file')} to {arguments.export}, without keys and Secrets.")
     return 0

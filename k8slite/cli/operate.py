@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Any, Final
 import attrs
 
 from k8slite.cli.common import add_command, add_name, add_output, existing, running
-from k8slite.cli.output import CommandFailed, UsageError, print_json, several, words_of
+from k8slite.cli.output import CommandFailed, UsageError, error_message, pluralize, print_json
 from k8slite.cluster import lock
 from k8slite.cluster.durations import parse_seconds
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec
-from k8slite.terminal import colour
+from raftkv.base.cli.colour import colour
 
 if TYPE_CHECKING:
     from k8slite.cluster.changes.actions import LiveCluster
@@ -193,7 +193,9 @@ def _scale(arguments: argparse.Namespace) -> int:
             "cluster IPs of Services do not work: the cluster was created without nodes, so they "
             "are not loopback addresses"
         )
-    size = f"{several(after.control_planes, 'control plane')} and {several(after.nodes, 'node')}"
+    size = (
+        f"{pluralize(after.control_planes, 'control plane')} and {pluralize(after.nodes, 'node')}"
+    )
     return report.result(
         f"Cluster {arguments.name!r} has {size}.",
         control_planes=after.control_planes,
@@ -223,7 +225,7 @@ def _restart(arguments: argparse.Namespace) -> int:
 
     runner, _ = _operate(arguments, report, restart)
     names = runner.restarted
-    what = ", ".join(names) if len(names) <= 4 else several(len(names), "component")
+    what = ", ".join(names) if len(names) <= 4 else pluralize(len(names), "component")
     return report.result(f"Restarted {what}.", restarted=names)
 
 
@@ -258,17 +260,17 @@ def _survey(layout: Layout, spec: ClusterSpec, report: _Report) -> Survey:
     from k8slite.cluster.store.recovery import survey
     from raftkv.errors import KvError
 
-    report.step(f"checking the data of {several(spec.raft_members, 'member')}")
+    report.step(f"checking the data of {pluralize(spec.raft_members, 'member')}")
     try:
         return survey(layout, spec)
     except (KvError, ValueError) as error:
-        raise CommandFailed(words_of(error)) from error
+        raise CommandFailed(error_message(error)) from error
 
 
 def _repair_stopped(
     arguments: argparse.Namespace, layout: Layout, spec: ClusterSpec, report: _Report
 ) -> int:
-    from k8slite.cluster import cleanup
+    from k8slite.cluster.launcher import cleanup
     from k8slite.cluster.store.members import number_of
     from k8slite.cluster.store.recovery import force_quorum
     from raftkv.errors import KvError
@@ -288,7 +290,7 @@ def _repair_stopped(
     except lock.Held as error:
         raise CommandFailed(f"cluster {name!r} is being started or repaired: try again") from error
     except (KvError, ValueError) as error:
-        raise CommandFailed(words_of(error)) from error
+        raise CommandFailed(error_message(error)) from error
     if forced:
         report.warn(_loss(forced))
         return report.result(

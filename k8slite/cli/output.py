@@ -7,11 +7,11 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NoReturn
 
-from k8slite.terminal import colour
+from raftkv.base.cli.colour import colour
 
 __all__ = [
     "CommandFailed", "Parser", "UsageError", "age", "bytes_of", "print_json", "print_table",
-    "several", "words_of",
+    "pluralize", "error_message",
 ]  # fmt: skip
 
 GAP: Final = 3
@@ -32,7 +32,7 @@ class Parser(argparse.ArgumentParser):
         self.exit(2, f"error: {message}\nSee `{self.prog} --help`.\n")
 
 
-def words_of(error: Exception) -> str:
+def error_message(error: Exception) -> str:
     """The message for an exception; for OSError, the file and what is wrong with it."""
     if isinstance(error, OSError) and error.strerror:
         return f"{error.filename}: {error.strerror}" if error.filename else error.strerror
@@ -77,7 +77,7 @@ def age(seconds: float) -> str:
     return f"{hours // 24}d"
 
 
-def several(count: int, noun: str) -> str:
+def pluralize(count: int, noun: str) -> str:
     """A number with its noun: 1 node, 2 nodes."""
     return f"{count} {noun}" + ("" if count == 1 else "s")
 

@@ -17,14 +17,14 @@ from k8slite.cli.output import (
     UsageError,
     age,
     bytes_of,
+    pluralize,
     print_json,
     print_table,
-    several,
 )
 from k8slite.cluster.layout import NoSuchCluster, find, known
-from k8slite.terminal import colour
+from raftkv.base.cli.colour import colour
 
-__all__ = ["STOPPED", "add_commands", "leads", "look"]
+__all__ = ["STOPPED", "add_commands", "leads", "read_status"]
 
 STOPPED: Final = 3
 """The exit code of `status` for a cluster that does not run."""
@@ -107,7 +107,9 @@ def add_commands(commands: Any) -> None:
     add_name(add_command(commands, "kubeconfig", words, _kubeconfig, KUBECONFIG))
 
 
-def look(name: str, *, memory: bool = False, seconds: float = ANSWER_SECONDS) -> dict[str, Any]:
+def read_status(
+    name: str, *, memory: bool = False, seconds: float = ANSWER_SECONDS
+) -> dict[str, Any]:
     """The status of an existing cluster with its health, also if it is stopped or silent.
 
     It has `components` only if the supervisor has answered. Raises CommandFailed.
@@ -138,7 +140,7 @@ def _status(arguments: argparse.Namespace) -> int:
     name = arguments.name
     if arguments.watch:
         return _watch(name, arguments.output)
-    status = look(name, memory=True)
+    status = read_status(name, memory=True)
     is_silent = status["running"] and "components" not in status
     if arguments.output == "json":
         print_json(status)
@@ -155,12 +157,12 @@ def _watch(name: str, output: str) -> int:
     shown = None
     with contextlib.suppress(KeyboardInterrupt):
         while True:
-            status = look(name, memory=redraws)
+            status = read_status(name, memory=redraws)
             if redraws:
                 sys.stdout.write(CLEAR_SCREEN)
                 _print_status(status)
             elif _essence(status) != shown:
-                status = look(name, memory=True)
+                status = read_status(name, memory=True)
                 shown = _essence(status)
                 if output == "json":
                     print(json.dumps(status))
@@ -193,7 +195,7 @@ def _wait(arguments: argparse.Namespace) -> int:
         time.sleep(WAIT_SECONDS)
     told: list[str] = []
     while True:
-        status = look(name)
+        status = read_status(name)
         left = began + timeout - time.monotonic()
         if status["health"] == "healthy" or left <= 0:
             break
@@ -248,7 +250,7 @@ def _print_status(status: dict[str, Any]) -> None:
 def _tolerance(may_fail: int) -> str:
     if not may_fail:
         return "No more members of the store may fail."
-    return f"{several(may_fail, 'more member')} of the store may fail."
+    return f"{pluralize(may_fail, 'more member')} of the store may fail."
 
 
 def leads(row: dict[str, Any]) -> bool:

@@ -16,10 +16,10 @@ from typing import Any, Final
 import attrs
 
 from k8slite.cli.common import add_command, add_name, existing
-from k8slite.cli.output import CommandFailed, several
+from k8slite.cli.output import CommandFailed, pluralize
 from k8slite.cli.up_checks import check_configuration
 from k8slite.cli.up_flags import PLUGIN_DIRECTORIES, add_flags, flag_of
-from k8slite.cluster import starting
+from k8slite.cluster.launcher import start as starting
 from k8slite.cluster.layout import Layout, locate
 from k8slite.cluster.spec import (
     ADMISSION_PLUGINS,
@@ -28,7 +28,7 @@ from k8slite.cluster.spec import (
     ClusterSpec,
     Place,
 )
-from k8slite.terminal import colour
+from raftkv.base.cli.colour import colour
 
 __all__ = ["add_commands"]
 
@@ -88,7 +88,7 @@ def _start(arguments: argparse.Namespace) -> int:
 
 def _new_spec(arguments: argparse.Namespace, directory: Path) -> ClusterSpec:
     """Raises InvalidSpec, CommandFailed."""
-    from k8slite.cluster.machine import CannotHave, choose, why_no_cri, why_no_ipvs
+    from k8slite.cluster.host.capabilities import UnsupportedOption, choose, why_no_cri, why_no_ipvs
 
     tokens = arguments.token_auth_file
     check_configuration(arguments)
@@ -96,7 +96,7 @@ def _new_spec(arguments: argparse.Namespace, directory: Path) -> ClusterSpec:
     runtime, _, endpoint = (arguments.runtime or default).partition("=")
     try:
         choice = choose(runtime, arguments.proxy or "auto", directory)
-    except CannotHave as error:
+    except UnsupportedOption as error:
         raise CommandFailed(str(error)) from error
     settings = (*APISERVER_FILES, *ETCD_FILES)
     files: Any = {setting: _absolute(getattr(arguments, setting)) for setting in settings}
@@ -293,10 +293,10 @@ def _print_ready(
     for notice in notices:
         warning = colour("warning", "yellow", sys.stderr)
         _tell(f"{warning}: {notice}; the cluster works without it")
-    what = f"{several(spec.control_planes, 'control plane')}, {several(spec.nodes, 'node')}"
+    what = f"{pluralize(spec.control_planes, 'control plane')}, {pluralize(spec.nodes, 'node')}"
     what += f", {spec.runtime} pods, {spec.proxy} proxy"
     if spec.api_only:
-        what = f"{several(spec.control_planes, 'API server')} without controllers"
+        what = f"{pluralize(spec.control_planes, 'API server')} without controllers"
     done = colour(f"Cluster {name!r} is ready", "green")
     print(f"{done} after {seconds:.2f} s: {what}.")
     print(f"export KUBECONFIG={shlex.quote(str(layout.kubeconfig))}", flush=True)

@@ -9,7 +9,7 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from k8slite.cli.output import CommandFailed, words_of
+from k8slite.cli.output import CommandFailed, error_message
 from k8slite.cli.up_flags import PLUGIN_DIRECTORIES, flag_of
 from k8slite.cluster.spec import ADMISSION_PLUGINS, APISERVER_FILES, ETCD_FILES
 from k8slite.text_files import read_config
@@ -120,4 +120,4 @@ def _check_contents(arguments: argparse.Namespace) -> None:
 
             selected(arguments.controllers.split(","))
     except (ValueError, OSError) as error:
-        raise CommandFailed(f"{flag}: {words_of(error)}") from error
+        raise CommandFailed(f"{flag}: {error_message(error)}") from error

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import AbstractAsyncContextManager
 from typing import Any, NamedTuple, Protocol
 
-from k8slite.api.claims import Claim
+from k8slite.api.fencing import Claim
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 

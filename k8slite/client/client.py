@@ -18,19 +18,19 @@ import orjson
 import trio
 from attrs import frozen
 
-from k8slite.api.claims import CLAIM_HEADER, Claim
+from k8slite.api.fencing import CLAIM_HEADER, Claim
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj, name, namespace
 from k8slite.api.status import ApiError, from_status, not_found
 from k8slite.client.api import ObjList
-from k8slite.client.background import open_background
 from k8slite.client.dialler import Dialler
 from k8slite.client.endpoints import CONNECT_SECONDS_MAX, Endpoints
 from k8slite.client.errors import UnknownOutcome, Unreachable
-from k8slite.client.http import Connection, ConnectionLost, Response, encode_request
 from k8slite.client.pool import Pool
 from k8slite.client.watch import Stream, Watch
-from raftkv.host import Address, Host
+from raftkv.base.host import Address, Host
+from raftkv.base.http.client import Connection, ConnectionLost, Response, encode_request
+from raftkv.base.nursery import open_background
 
 __all__ = ["Client", "ClientConfig", "error_of", "open_client", "with_query"]
 

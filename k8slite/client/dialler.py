@@ -11,8 +11,8 @@ import ssl
 
 import trio
 
-from raftkv.host import Address, Net
-from raftkv.tls import TlsStream
+from raftkv.base.host import Address, Net
+from raftkv.base.tls import TlsStream
 
 __all__ = ["Dialler"]
 
@@ -27,7 +27,7 @@ class Dialler:
         self._sessions: dict[Address, ssl.SSLSession] = {}
 
     async def open(self, address: Address) -> trio.abc.Stream:
-        """Raises `k8slite.client.http.STREAM_ERRORS`."""
+        """Raises `raftkv.base.http.client.STREAM_ERRORS`."""
         stream = await self._net.open_stream(address)
         if self._tls is None:
             return stream

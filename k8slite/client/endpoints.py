@@ -17,8 +17,8 @@ from attrs import define, field
 
 from k8slite.client.dialler import Dialler
 from k8slite.client.errors import Unreachable
-from k8slite.client.http import STREAM_ERRORS, Connection, ConnectionLost, encode_request
-from raftkv.host import Address
+from raftkv.base.host import Address
+from raftkv.base.http.client import STREAM_ERRORS, Connection, ConnectionLost, encode_request
 
 __all__ = ["CONNECT_SECONDS_MAX", "FAILOVER_PINGS", "Endpoints"]
 

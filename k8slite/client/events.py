@@ -21,9 +21,9 @@ from k8slite.api.kinds import EVENTS
 from k8slite.api.meta import Obj, format_time, name, namespace, resource_version, uid
 from k8slite.api.status import ApiError
 from k8slite.client.api import Api
-from k8slite.client.background import open_background
 from k8slite.client.errors import REQUEST_ERRORS
-from raftkv.host import Host
+from raftkv.base.host import Host
+from raftkv.base.nursery import open_background
 
 __all__ = ["EventCorrelator", "EventRecorder", "open_event_recorder", "object_reference"]
 

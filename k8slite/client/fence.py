@@ -16,7 +16,7 @@ from typing import Any, Protocol
 
 import trio
 
-from k8slite.api.claims import LEADERSHIP_LOST, Claim
+from k8slite.api.fencing import LEADERSHIP_LOST, Claim
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
 from k8slite.client.api import Api, ObjList

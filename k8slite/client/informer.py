@@ -21,10 +21,10 @@ from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj, resource_version
 from k8slite.api.status import ApiError
 from k8slite.client.api import Api
-from k8slite.client.background import open_background
 from k8slite.client.cache import Change, Index, ObjectCache
 from k8slite.client.errors import ClientError
-from raftkv.host import Host
+from raftkv.base.host import Host
+from raftkv.base.nursery import open_background
 
 __all__ = [
     "Handler",

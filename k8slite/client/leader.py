@@ -27,14 +27,14 @@ from enum import Enum
 import trio
 from attrs import define, evolve, frozen
 
-from k8slite.api.claims import Claim
+from k8slite.api.fencing import Claim
 from k8slite.api.kinds import LEASES
 from k8slite.api.meta import Obj, copy, format_micro_time, resource_version
 from k8slite.api.status import ApiError
 from k8slite.client.api import Api
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.fence import Fenced
-from raftkv.host import Host
+from raftkv.base.host import Host
 
 __all__ = ["LeaderElectionConfig", "LeaderState", "run_leader_elected"]
 

@@ -10,11 +10,11 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
 
-from k8slite.client.background import open_background
-from raftkv.base.http_server import ONE_REQUEST, Answer, Request, serve
+from raftkv.base.host import Address, Host
+from raftkv.base.http.server import ONE_REQUEST, Answer, Request, serve
+from raftkv.base.nursery import open_background
 from raftkv.base.process_metrics import process_text
 from raftkv.base.prometheus import TEXT_TYPE, Counter, Gauge, Histogram, Metrics, Series
-from raftkv.host import Address, Host
 
 __all__ = ["TEXT_TYPE", "Counter", "Gauge", "Histogram", "Metrics", "Series", "open_metrics_server"]
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 import trio
 
 from k8slite.client.endpoints import Endpoints
-from k8slite.client.http import Connection
-from raftkv.host import Address
+from raftkv.base.host import Address
+from raftkv.base.http.client import Connection
 
 __all__ = ["Pool"]
 

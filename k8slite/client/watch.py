@@ -14,7 +14,7 @@ import trio
 from k8slite.api.meta import Obj
 from k8slite.api.status import from_status
 from k8slite.client.errors import Unreachable
-from k8slite.client.http import Connection, ConnectionLost, ResponseHead
+from raftkv.base.http.client import Connection, ConnectionLost, ResponseHead
 
 __all__ = ["LineBuffer", "Stream", "Watch"]
 

@@ -22,7 +22,7 @@ from k8slite.client.errors import ClientError
 from k8slite.client.events import EventRecorder
 from k8slite.client.informer import Informer
 from k8slite.cloud.machines import MachineProvider, NodeAddresses, RouteProvider, VirtualMachine
-from raftkv.host import Host
+from raftkv.base.host import Host
 
 __all__ = ["NodeController", "metadata_patch", "routes_of", "status_patch"]
 

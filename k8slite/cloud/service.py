@@ -20,7 +20,6 @@ from k8slite.api.kinds import NODES, SERVICES
 from k8slite.api.meta import Obj, key
 from k8slite.api.status import ApiError
 from k8slite.client.api import Api
-from k8slite.client.background import open_background
 from k8slite.client.client import ClientConfig, open_client
 from k8slite.client.errors import ClientError
 from k8slite.client.events import EventRecorder, open_event_recorder
@@ -29,7 +28,8 @@ from k8slite.client.leader import LeaderElectionConfig, LeaderState, run_leader_
 from k8slite.cloud.machines import MachineProvider, RouteProvider
 from k8slite.cloud.nodes import NodeController
 from k8slite.cloud.provider import BalancerProvider, addresses_of, is_balanced
-from raftkv.host import Host
+from raftkv.base.host import Host
+from raftkv.base.nursery import open_background
 
 __all__ = [
     "FINALIZER",

@@ -15,9 +15,9 @@ from k8slite.cluster.chaos.full_disk import FullableHost
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import CONTROL_PLANES_MAX, ClusterSpec, Component, Place
 from k8slite.cluster.timings import Timings, timings_of
-from k8slite.network.abroad import Abroad
-from raftkv.host import Address, Listener, Tls
-from raftkv.os_host import TcpListener, TcpNet, load_tls
+from k8slite.network.netns_thread import NetnsThread
+from raftkv.base.host import Address, Listener, Tls
+from raftkv.base.linux.host import TcpListener, TcpNet, load_tls
 
 if TYPE_CHECKING:
     from k8slite.client.client import ClientConfig
@@ -61,7 +61,7 @@ class Context:
     place: Place
     layout: Layout
     host: FullableHost
-    abroad: Abroad | None = None
+    abroad: NetnsThread | None = None
     """For nodes in a user namespace: the machine's network for components on a node, the nodes'
     network for API servers.
     """
@@ -105,7 +105,7 @@ class InheritingNet(TcpNet):
     """
 
     def __init__(
-        self, inherited: dict[Address, int], subnet: str = "", abroad: Abroad | None = None
+        self, inherited: dict[Address, int], subnet: str = "", abroad: NetnsThread | None = None
     ) -> None:
         super().__init__()
         self._inherited = inherited

@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
-from k8slite.client.background import open_background
 from k8slite.cluster import tuning
 from k8slite.cluster.context import Context, Running
 from k8slite.cluster.layout import NoSuchCluster
 from k8slite.cluster.nodes.machines import provider_prefix
 from k8slite.cluster.store import members
 from k8slite.cluster.store.advice import FORCE_INTERRUPTED
-from raftkv.host import Address
+from raftkv.base.host import Address
+from raftkv.base.nursery import open_background
 
 if TYPE_CHECKING:
     from k8slite.apiserver.config import StaticToken
@@ -34,7 +34,7 @@ METRICS: Final = Address("127.0.0.1", 0)
 @asynccontextmanager
 async def open_raftkv(context: Context) -> AsyncIterator[Running]:
     from k8slite.cluster.store.joining import join
-    from raftkv.os_slices import step_back
+    from raftkv.base.linux.timeslice import set_low_priority
     from raftkv.server import ServerConfig, open_server
 
     number, spec, place = context.component.number, context.spec, context.place
@@ -57,7 +57,7 @@ async def open_raftkv(context: Context) -> AsyncIterator[Running]:
         tls=tls,
         peer_tls=tls,
         campaign_at_start=id_ == 1,
-        step_back=step_back,
+        step_back=set_low_priority,
     )
     config = tuning.member(config, context.timings)
     async with open_server(config, context.host) as server, open_background() as nursery:

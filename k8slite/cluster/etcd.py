@@ -12,7 +12,7 @@ from k8slite.apiserver.config import EtcdConfig
 from k8slite.apiserver.store.etcd.servers import read_servers
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec, InvalidSpec
-from raftkv.os_host import OsHost
+from raftkv.base.linux.host import OsHost
 
 __all__ = ["check_etcd", "claim_objects", "compaction_seconds", "delete_objects", "etcd_config"]
 

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from k8slite.cluster import ending
+from k8slite.cluster.launcher import stop
 from k8slite.cluster.layout import Layout
 from raftkv.base.python import module_command
 
@@ -42,7 +42,7 @@ def deleted_if_killed(name: str, layout: Layout) -> Iterator[None]:
 def main(name: str, root: str) -> None:
     layout = Layout(Path(root))
     if layout.is_ours():
-        ending.delete(name, layout)
+        stop.delete(name, layout)
 
 
 if __name__ == "__main__":

@@ -12,11 +12,11 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.api.ranges import first_range
+from k8slite.api.values.cidrs import first_range
 from k8slite.cluster import address_ranges
 from k8slite.cluster.address_ranges import DEFAULT_PODS, DEFAULT_SERVICES, in_families
 from k8slite.network.addresses import second_subnet
-from raftkv.host import Address
+from raftkv.base.host import Address
 
 __all__ = [
     "LEADERS",

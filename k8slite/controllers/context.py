@@ -19,7 +19,7 @@ from k8slite.client.metrics import Metrics
 from k8slite.client.queue_metrics import watch_queue
 from k8slite.client.workqueue import K, WorkQueue
 from k8slite.controllers.volume_provider import VolumeProvider
-from raftkv.host import Host
+from raftkv.base.host import Host
 
 __all__ = ["Context", "Controller", "ControllerTimings", "Signing", "enqueue_to"]
 

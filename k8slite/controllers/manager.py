@@ -13,7 +13,6 @@ import trio
 from attrs import evolve, field, frozen
 
 from k8slite.client.api import Api
-from k8slite.client.background import open_background
 from k8slite.client.client import ClientConfig, open_client
 from k8slite.client.informer import open_informers
 from k8slite.client.leader import LeaderElectionConfig, LeaderState, run_leader_elected
@@ -21,7 +20,8 @@ from k8slite.client.metrics import Metrics, open_metrics_server
 from k8slite.controllers.context import Context, ControllerTimings, Signing
 from k8slite.controllers.table import CONTROLLERS, selected
 from k8slite.controllers.volume_provider import VolumeProvider
-from raftkv.host import Address, Host
+from raftkv.base.host import Address, Host
+from raftkv.base.nursery import open_background
 
 __all__ = [
     "ControllerManager",

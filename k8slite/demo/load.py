@@ -18,7 +18,7 @@ from k8slite.api.kinds import KIND
 from k8slite.api.meta import Obj, name
 from k8slite.client.api import Api
 from k8slite.client.errors import REQUEST_ERRORS, UnknownOutcome
-from k8slite.demo.show import NotHeld
+from k8slite.demo.show import GuaranteeViolated
 
 __all__ = ["Writes", "longest_gap", "run_writers"]
 
@@ -49,21 +49,23 @@ class Writes:
         self.acknowledged_at.append(trio.current_time())
 
     async def verify(self, api: Api, namespace: str) -> int:
-        """Check every write; return the number of objects. Raises NotHeld."""
+        """Check every write; return the number of objects. Raises GuaranteeViolated."""
         found = {
             name(o): o.get("data") or {} for o in (await api.list(CONFIG_MAPS, namespace)).items
         }
         for each, value in self.acknowledged.items():
             if found.get(each, {}).get("value") != value:
-                raise NotHeld(f"the acknowledged ConfigMap {each} is lost: {found.get(each)}")
+                raise GuaranteeViolated(
+                    f"the acknowledged ConfigMap {each} is lost: {found.get(each)}"
+                )
         for each, (acknowledged, tried) in self.counters.items():
             count = int(found.get(each, {}).get("count", -1))
             if not acknowledged <= count <= tried:
-                raise NotHeld(f"{each} counts {count}, not {acknowledged} to {tried}")
+                raise GuaranteeViolated(f"{each} counts {count}, not {acknowledged} to {tried}")
         for each, data in found.items():
             known = each in self.acknowledged or each in self.counters
             if not known and self.unknown.get(each) != data.get("value"):
-                raise NotHeld(f"ConfigMap {each} was never acknowledged: {data}")
+                raise GuaranteeViolated(f"ConfigMap {each} was never acknowledged: {data}")
         return len(found)
 
 

@@ -12,7 +12,7 @@ import trio
 
 from k8slite.network.namespaces import inside
 
-__all__ = ["Door", "Requests", "fetch", "run_requests"]
+__all__ = ["ServiceAddress", "Requests", "fetch", "run_requests"]
 
 PAUSE_SECONDS: Final = 0.05
 PATIENCE_SECONDS: Final = 2.0
@@ -20,7 +20,7 @@ CLIENTS: Final = 2
 
 
 @attrs.frozen
-class Door:
+class ServiceAddress:
     """How to reach a Service: an address, and the network namespace of a node if needed."""
 
     host: str
@@ -42,7 +42,7 @@ class Requests:
         return sum(1 for time in self.failed_at if time >= begin)
 
 
-async def fetch(door: Door) -> str:
+async def fetch(door: ServiceAddress) -> str:
     """The body of the response, which is the pod's name. Raises OSError, trio.TooSlowError."""
     with trio.fail_after(PATIENCE_SECONDS):
         with inside(door.netns):  # a socket stays in the namespace in which it was created
@@ -61,7 +61,7 @@ async def fetch(door: Door) -> str:
     return body.decode().strip()
 
 
-async def run_requests(door: Door, requests: Requests) -> None:
+async def run_requests(door: ServiceAddress, requests: Requests) -> None:
     """Send requests until cancelled."""
 
     async def ask() -> None:

@@ -9,12 +9,12 @@ from collections.abc import Iterator
 
 import attrs
 
-from k8slite.terminal import colour
+from raftkv.base.cli.colour import colour
 
-__all__ = ["NotHeld", "Show"]
+__all__ = ["GuaranteeViolated", "Show"]
 
 
-class NotHeld(Exception):
+class GuaranteeViolated(Exception):
     """A guarantee of the demo was violated; the message is for the user."""
 
 

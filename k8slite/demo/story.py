@@ -1,4 +1,4 @@
-"""The steps of the demo, in order. Raises NotHeld at the first violated guarantee."""
+"""The steps of the demo, in order. Raises GuaranteeViolated at the first violated guarantee."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ from k8slite.api.meta import Obj, name
 from k8slite.client.api import Api
 from k8slite.client.client import ClientConfig, open_client
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.cluster.cleanup import leftovers
+from k8slite.cluster.launcher.cleanup import leftovers
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec, Place
 from k8slite.demo.load import Writes, longest_gap, run_writers
-from k8slite.demo.requests import Door, Requests, fetch, run_requests
+from k8slite.demo.requests import Requests, ServiceAddress, fetch, run_requests
 from k8slite.demo.rules import rules_of_ours
-from k8slite.demo.show import NotHeld, Show
+from k8slite.demo.show import GuaranteeViolated, Show
 from k8slite.demo.tools import Tools, find_kubectl
 from k8slite.demo.victims import first_process
-from raftkv.host import Address
-from raftkv.os_host import OsHost, load_tls
+from raftkv.base.host import Address
+from raftkv.base.linux.host import OsHost, load_tls
 
 __all__ = ["tell"]
 
@@ -89,7 +89,7 @@ def tell(up: list[str]) -> int:
     home = Path(tempfile.mkdtemp(prefix="k8slite-demo-"))
     try:
         trio.run(_tell, show, home, up)
-    except NotHeld as error:
+    except GuaranteeViolated as error:
         show.verdict(str(error))
         show.lines(f"The logs are in {home / NAME / 'logs'}")
         return 1
@@ -136,24 +136,24 @@ async def _wait_roles(tools: Tools) -> str:
     """`up` waits for nodes, but not for every leader election."""
     with trio.move_on_after(RECOVERY_SECONDS):
         while True:
-            with contextlib.suppress(NotHeld):
+            with contextlib.suppress(GuaranteeViolated):
                 return _roles(await tools.status())
             await trio.sleep(0.2)
     return _roles(await tools.status())
 
 
 def _roles(status: dict[str, Any]) -> str:
-    """One line for each role: number of processes, leader, memory. Raises NotHeld."""
+    """One line for each role: number of processes, leader, memory. Raises GuaranteeViolated."""
     rows: dict[str, list[tuple[str, dict[str, Any]]]] = {}
     for component, row in status["components"].items():
         if row["state"] != "running":
-            raise NotHeld(f"{component} is {row['state']}")
+            raise GuaranteeViolated(f"{component} is {row['state']}")
         rows.setdefault(row["role"], []).append((component, row))
     lines = []
     for role, members in rows.items():
         leaders = [c for c, row in members if _leads(row)]
         if role in ("raftkv", "scheduler", "controller-manager") and len(leaders) != 1:
-            raise NotHeld(f"not one {role} leads, but {leaders}")
+            raise GuaranteeViolated(f"not one {role} leads, but {leaders}")
         memory = sum(row["memory"] for _, row in members) / 1e6
         leads = f", {leaders[0]} leads" if leaders else ""
         lines.append(f"{len(members)} x {role:20} {memory:4.0f} MB{leads}")
@@ -199,7 +199,7 @@ async def _play(stage: Stage) -> None:
             await _kill_container(stage)
             nursery.cancel_scope.cancel()
     except BaseExceptionGroup as group:
-        found: BaseException | None = group.subgroup((NotHeld, KeyboardInterrupt))
+        found: BaseException | None = group.subgroup((GuaranteeViolated, KeyboardInterrupt))
         if found is None:
             raise
         while isinstance(found, BaseExceptionGroup):
@@ -220,7 +220,7 @@ async def _deploy(stage: Stage) -> None:
     await kubectl("-n", WEB, "get", "pods", "-o", "wide")
 
 
-async def _reach(stage: Stage) -> Door:
+async def _reach(stage: Stage) -> ServiceAddress:
     """The first way that works: the Service's cluster IP, or a port of a node."""
     stage.show.title("Pods behind a Service")
     kubectl = stage.tools.kubectl
@@ -229,10 +229,10 @@ async def _reach(stage: Stage) -> Door:
     outer = await kubectl("-n", WEB, "get", "service", "web-outside", "-o", path, quiet=True)
     doors = []
     if not stage.spec.user_namespace:  # cluster IPs only work in pods there
-        doors.append(Door(inner[0], int(inner[1]), _node_namespace(stage)))
+        doors.append(ServiceAddress(inner[0], int(inner[1]), _node_namespace(stage)))
         await _ask(stage, "ClusterIP", doors[0], 2)
     for number in range(1, stage.spec.nodes + 1):
-        doors.append(Door(stage.place.outer_address(number), int(outer.split()[2])))
+        doors.append(ServiceAddress(stage.place.outer_address(number), int(outer.split()[2])))
         await _ask(stage, f"NodePort of node-{number}", doors[-1], 2)
     return doors[0]
 
@@ -247,7 +247,7 @@ def _node_namespace(stage: Stage) -> str | None:
     return path_of(namespace_name(stage.layout.network(stage.spec.name), "node-1"))
 
 
-async def _ask(stage: Stage, what: str, door: Door, pods_min: int) -> None:
+async def _ask(stage: Stage, what: str, door: ServiceAddress, pods_min: int) -> None:
     where = " from node-1" if door.netns else ""
     with stage.show.step(f"{REQUESTS} requests to the {what}, {door}{where}") as results:
         answers: Counter[str] = Counter()
@@ -261,10 +261,10 @@ async def _ask(stage: Stage, what: str, door: Door, pods_min: int) -> None:
             try:
                 answers[await fetch(door)] += 1
             except (OSError, trio.TooSlowError) as error:
-                raise NotHeld(f"a request to {door} failed: {error}") from error
+                raise GuaranteeViolated(f"a request to {door} failed: {error}") from error
         results.append("  ".join(f"{pod}: {count}" for pod, count in sorted(answers.items())))
     if len(answers) < pods_min:
-        raise NotHeld(f"only {len(answers)} of the pods answered at {door}")
+        raise GuaranteeViolated(f"only {len(answers)} of the pods answered at {door}")
 
 
 @contextmanager
@@ -273,7 +273,7 @@ def _bounded(words: str) -> Iterator[None]:
         with trio.fail_after(RECOVERY_SECONDS):
             yield
     except trio.TooSlowError:
-        raise NotHeld(f"{words} after {RECOVERY_SECONDS:.0f} s") from None
+        raise GuaranteeViolated(f"{words} after {RECOVERY_SECONDS:.0f} s") from None
 
 
 # --- chaos ---------------------------------------------------------------------------------------
@@ -343,7 +343,7 @@ async def _kill_scheduler(stage: Stage) -> None:
             await trio.sleep(0.05)
         holder = await _holder(stage, "kube-scheduler")
         if holder == victim:
-            raise NotHeld(f"{victim} is dead and still holds the Lease")
+            raise GuaranteeViolated(f"{victim} is dead and still holds the Lease")
         return f"{holder} leads, and has bound a new pod to {pod['spec']['nodeName']}"
 
     await _recover(
@@ -361,7 +361,7 @@ async def _kill_controller_manager(stage: Stage) -> None:
             await trio.sleep(0.05)
         holder = await _holder(stage, "kube-controller-manager")
         if holder == victim:
-            raise NotHeld(f"{victim} is dead and still holds the Lease")
+            raise GuaranteeViolated(f"{victim} is dead and still holds the Lease")
         return f"{holder} leads, and has scaled the Deployment to 4 ready pods"
 
     await _recover(
@@ -392,7 +392,7 @@ async def _kill_container(stage: Stage) -> None:
         hidden = stage.spec.user_namespace
         pid = first_process(stage.layout, node, container_id, hidden=hidden)
         if not pid:
-            raise NotHeld(f"container {container_id} of {name(pod)} has no process")
+            raise GuaranteeViolated(f"container {container_id} of {name(pod)} has no process")
         os.kill(pid, signal.SIGKILL)
         return f"{name(pod)} on {node}"
 
@@ -489,12 +489,12 @@ async def _end(show: Show, tools: Tools, layout: Layout, rules_before: list[str]
         if layout.root.exists():
             left.append(f"directory {layout.root}")
         if left:
-            raise NotHeld(f"not removed: {'; '.join(left)}")
+            raise GuaranteeViolated(f"not removed: {'; '.join(left)}")
 
 
 async def _end_quietly(tools: Tools) -> None:
     """After a failure: stop everything, but keep the logs."""
     try:
         await tools.k8slite("stop")
-    except NotHeld as error:
+    except GuaranteeViolated as error:
         tools.show.lines(str(error))

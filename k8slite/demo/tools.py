@@ -14,18 +14,18 @@ import attrs
 import trio
 
 from k8slite.cluster import control
-from k8slite.demo.show import NotHeld, Show
+from k8slite.demo.show import GuaranteeViolated, Show
 from raftkv.base.python import module_command
 
 __all__ = ["Tools", "find_kubectl"]
 
 
 def find_kubectl() -> str:
-    """kubectl from PATH, or from the Python interpreter's directory. Raises NotHeld."""
+    """kubectl from PATH, or from the Python interpreter's directory. Raises GuaranteeViolated."""
     beside = str(Path(sys.executable).parent)
     found = shutil.which("kubectl") or shutil.which("kubectl", path=beside)
     if found is None:
-        raise NotHeld("kubectl is not installed: `make setup` installs it")
+        raise GuaranteeViolated("kubectl is not installed: `make setup` installs it")
     return found
 
 
@@ -40,7 +40,7 @@ class Tools:
     kubectl_path: str
 
     async def kubectl(self, *arguments: str, quiet: bool = False) -> str:
-        """Run kubectl, and print the command with its output. Raises NotHeld."""
+        """Run kubectl, and print the command with its output. Raises GuaranteeViolated."""
         if not quiet:
             self.show.lines(f"$ kubectl {' '.join(arguments)}")
         output, _ = await self._run([self.kubectl_path, *arguments])
@@ -49,18 +49,18 @@ class Tools:
         return output
 
     async def k8slite(self, *arguments: str) -> str:
-        """Run k8slite; return its notices and its output. Raises NotHeld."""
+        """Run k8slite; return its notices and its output. Raises GuaranteeViolated."""
         command = module_command("k8slite.cli.main", *arguments, "--name", self.name)
         output, errors = await self._run(command)
         notices = [line for line in errors.splitlines() if line.startswith("note: ")]
         return "\n".join([*notices, output])
 
     async def status(self) -> dict[str, Any]:
-        """The result of `k8slite status`, without starting a process. Raises NotHeld."""
+        """The result of `k8slite status`, without starting a process. Raises GuaranteeViolated."""
         try:
             return await trio.to_thread.run_sync(control.ask, self.socket, {"op": "status"})
         except (control.NotRunning, control.Refused, TimeoutError) as error:
-            raise NotHeld(f"the supervisor does not answer: {error}") from error
+            raise GuaranteeViolated(f"the supervisor does not answer: {error}") from error
 
     async def kill(self, target: str) -> str:
         """Kill the target as with `k8slite chaos kill`, without a restart until it is resumed.
@@ -85,5 +85,7 @@ class Tools:
             words = " ".join(command).replace(
                 " ".join(module_command("k8slite.cli.main")), "k8slite"
             )
-            raise NotHeld(f"{words.replace(self.kubectl_path, 'kubectl')}: {errors.strip()}")
+            raise GuaranteeViolated(
+                f"{words.replace(self.kubectl_path, 'kubectl')}: {errors.strip()}"
+            )
         return done.stdout.decode(), errors

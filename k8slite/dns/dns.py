@@ -12,13 +12,13 @@ import attrs
 
 from k8slite.api.kinds import ENDPOINT_SLICES, NAMESPACES, SERVICES
 from k8slite.client.api import Api
-from k8slite.client.background import open_background
 from k8slite.client.informer import SharedInformers
 from k8slite.dns.forward import Forwarder, OpenSocket, open_socket
 from k8slite.dns.objects import Keeper, Place
 from k8slite.dns.server import DnsServer, bind
 from k8slite.dns.zone import Zone
-from raftkv.host import Address, Host
+from raftkv.base.host import Address, Host
+from raftkv.base.nursery import open_background
 
 __all__ = ["Dns", "DnsConfig", "cluster_dns_address", "open_dns"]
 

@@ -15,8 +15,8 @@ import trio
 
 from k8slite.chaos.scenario.commands import Command
 from k8slite.client.client import Client
+from raftkv.base.host import Host
 from raftkv.client import KvClient
-from raftkv.host import Host
 
 __all__ = ["CannotInject", "CommandResult", "Connect", "Injection", "World", "WorldError"]
 

@@ -15,9 +15,9 @@ import time
 from pathlib import Path
 
 from k8slite.kubelet.ids import own_ids
-from k8slite.kubelet.runtime import cgroups
 from k8slite.kubelet.runtime.cri.containerd_files import arguments_of, remove_sockets, run_directory
-from k8slite.kubelet.runtime.process import MARK, marked
+from k8slite.kubelet.runtime.local.oci import cgroups
+from k8slite.kubelet.runtime.local.process import MARK, marked
 from k8slite.kubelet.volumes.volume_files import mounts_below, unmount
 
 PATIENCE_SECONDS = 5.0

@@ -13,7 +13,7 @@ from k8slite.client.client import ClientConfig
 from k8slite.kubelet.devices.cdi import DIRECTORIES
 from k8slite.kubelet.eviction.thresholds import HARD, Threshold
 from k8slite.kubelet.images.garbage import Policy
-from raftkv.host import Address
+from raftkv.base.host import Address
 
 VERSION = "v1.36.0"
 DEFAULT_LISTEN = Address("127.0.0.1", 10250)

@@ -10,7 +10,6 @@ import attrs
 
 from k8slite.api.meta import Obj
 from k8slite.client.api import Api
-from k8slite.client.backoff import Backoff
 from k8slite.client.events import EventRecorder
 from k8slite.kubelet.config import KubeletConfig
 from k8slite.kubelet.containers.fields import NodeFacts
@@ -22,7 +21,8 @@ from k8slite.kubelet.pods import containers, ephemeral_containers, find_containe
 from k8slite.kubelet.runtime.interface import ConfigFailure, PodNetwork, Runtime
 from k8slite.kubelet.status_manager import StatusManager
 from k8slite.kubelet.volumes.csi.source import Source
-from raftkv.host import Host
+from raftkv.base.backoff import Backoff
+from raftkv.base.host import Host
 
 
 class Devices(Protocol):

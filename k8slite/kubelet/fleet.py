@@ -18,7 +18,6 @@ import trio
 from k8slite.api.kinds import PODS
 from k8slite.api.meta import Obj
 from k8slite.client.api import Api
-from k8slite.client.background import open_background
 from k8slite.client.client import open_client
 from k8slite.client.events import EventRecorder
 from k8slite.client.informer import Handler, Informer, open_informer
@@ -28,7 +27,8 @@ from k8slite.kubelet.metrics import KubeletMetrics
 from k8slite.kubelet.network import LoopbackNetwork
 from k8slite.kubelet.runtime.fake import open_fake_runtime
 from k8slite.kubelet.status_manager import StatusManager
-from raftkv.host import Host
+from raftkv.base.host import Host
+from raftkv.base.nursery import open_background
 
 __all__ = ["CAPACITY", "Fleet", "node_configs", "open_fleet"]
 

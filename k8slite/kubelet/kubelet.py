@@ -22,8 +22,6 @@ import trio
 from k8slite.api.kinds import PODS, SERVICES
 from k8slite.api.meta import Obj
 from k8slite.client.api import Api
-from k8slite.client.background import open_background
-from k8slite.client.backoff import Backoff
 from k8slite.client.client import open_client
 from k8slite.client.events import EventRecorder, open_event_recorder
 from k8slite.client.informer import Handler, Informer, open_informer
@@ -60,7 +58,9 @@ from k8slite.kubelet.status_manager import StatusManager
 from k8slite.kubelet.volumes.volume_files import remove_pod_directory, share
 from k8slite.kubelet.worker import PodWorker
 from k8slite.kubelet.workers import PodWorkers
-from raftkv.host import Address, Host, Listener
+from raftkv.base.backoff import Backoff
+from raftkv.base.host import Address, Host, Listener
+from raftkv.base.nursery import open_background
 
 log = logging.getLogger(__name__)
 

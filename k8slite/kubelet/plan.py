@@ -12,10 +12,9 @@ from typing import Final
 
 import attrs
 
-from k8slite.api.duration import format_duration
+from k8slite.api.helpers.restarts import restart_policy, should_restart
 from k8slite.api.meta import Obj
-from k8slite.api.restarts import restart_policy, should_restart
-from k8slite.client.backoff import Backoff
+from k8slite.api.values.duration import format_duration
 from k8slite.kubelet.pods import (
     Observed,
     all_containers,
@@ -28,6 +27,7 @@ from k8slite.kubelet.pods import (
 )
 from k8slite.kubelet.restarts import RESTARTING_ALL
 from k8slite.kubelet.runtime.interface import ContainerState, ContainerStatus
+from raftkv.base.backoff import Backoff
 
 SANDBOX: Final = ""
 """The key of the sandbox's failure among those of containers."""

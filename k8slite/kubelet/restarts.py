@@ -5,11 +5,11 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
+from k8slite.api.helpers.restarts import RESTART_ALL, may_restart_all, rule_of
 from k8slite.api.meta import Obj
-from k8slite.api.restarts import RESTART_ALL, may_restart_all, rule_of
 from k8slite.kubelet.pods import Observed, containers, init_containers
 from k8slite.kubelet.runtime.interface import ContainerState
-from k8slite.kubelet.runtime.records import read_json, write_json
+from k8slite.kubelet.runtime.local.records import read_json, write_json
 
 __all__ = ["RESTARTING_ALL", "JointRestarts"]
 

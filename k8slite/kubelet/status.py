@@ -12,10 +12,10 @@ from typing import Any
 
 import attrs
 
+from k8slite.api.helpers.quota import pod_total
+from k8slite.api.helpers.restarts import may_restart_all, restart_policy, should_restart
 from k8slite.api.meta import Obj, copy, format_time
-from k8slite.api.quota import pod_total
-from k8slite.api.ranges import addresses_of
-from k8slite.api.restarts import may_restart_all, restart_policy, should_restart
+from k8slite.api.values.cidrs import addresses_of
 from k8slite.kubelet.plan import Waiting
 from k8slite.kubelet.pods import (
     Observed,

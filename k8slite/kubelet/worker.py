@@ -55,7 +55,7 @@ from k8slite.kubelet.restarts import JointRestarts
 from k8slite.kubelet.runtime.interface import ContainerState, ContainerStatus
 from k8slite.kubelet.status import OWN_FIELDS, Facts, make_status
 from k8slite.kubelet.volumes.pod_volumes import PodVolumes
-from k8slite.unforeseen import contained
+from k8slite.recovery import recover
 
 log = logging.getLogger(__name__)
 
@@ -221,7 +221,7 @@ class PodWorker:
             if self._observed or not self._basis()["status"].get("containerStatuses"):
                 observed = self._observed or Observed()
                 self._waiting |= waiting_for_pod(self.pod, observed, Waiting("SyncError", message))
-                with contained("the status of a pod"):
+                with recover("the status of a pod"):
                     self._report(observed)
         return self._context.host.now() + self._retry_delay()
 

@@ -21,7 +21,7 @@ from typing import Final
 import trio
 
 from k8slite.api.meta import Obj
-from k8slite.api.ranges import addresses_of, first_range
+from k8slite.api.values.cidrs import addresses_of, first_range
 from k8slite.network.addresses import AddressPool, pod_interface
 from k8slite.network.host_ports import HostPorts
 from k8slite.network.namespaces import set_sysctls

@@ -11,9 +11,9 @@ from collections.abc import Mapping
 from typing import Protocol
 
 from k8slite.network import namespaces
-from k8slite.network.abroad import Abroad
 from k8slite.network.addresses import namespace_name
 from k8slite.network.netlink import Rtnl
+from k8slite.network.netns_thread import NetnsThread
 
 __all__ = ["NodeRoutes"]
 
@@ -32,7 +32,7 @@ class NodeRoutes:
     networks and return, if the caller cannot.
     """
 
-    def __init__(self, cluster: str, abroad: Abroad | None = None) -> None:
+    def __init__(self, cluster: str, abroad: NetnsThread | None = None) -> None:
         self._cluster = cluster
         self._abroad = abroad
 

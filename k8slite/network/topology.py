@@ -30,8 +30,8 @@ from k8slite.network.addresses import (
     namespace_name,
     second_subnet,
 )
+from k8slite.network.egress import close_way_out, open_way_out
 from k8slite.network.netlink import Rtnl
-from k8slite.network.way_out import close_way_out, open_way_out
 
 __all__ = [
     "NodeNetwork",

@@ -6,9 +6,9 @@ import shutil
 from collections.abc import Sequence
 from typing import Final
 
-from k8slite.proxy.iptables import TOOLS, IptablesWriter
-from k8slite.proxy.ipvs import BALANCER, Enter, IpvsWriter
-from k8slite.proxy.nftables import NftablesWriter
+from k8slite.proxy.modes.iptables.writer import TOOLS, IptablesWriter
+from k8slite.proxy.modes.ipvs.writer import BALANCER, Enter, IpvsWriter
+from k8slite.proxy.modes.nftables.writer import NftablesWriter
 from k8slite.proxy.writer import WriteFailed, Writer
 
 __all__ = ["cleanup"]

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 
 import trio
 
-from k8slite.proxy.flows import Flow, datagram_flows, forget
+from k8slite.proxy.conntrack_netlink import Flow, datagram_flows, forget
 from k8slite.proxy.table import IPV4, IPV6, Table
 
 __all__ = ["TIMEOUTS", "FlowCleaner", "Fronts", "changed_ports", "fronts_of", "is_stale"]

@@ -18,12 +18,12 @@ import trio
 from k8slite.api.kinds import ENDPOINT_SLICES, NODES, SERVICES
 from k8slite.api.meta import Obj
 from k8slite.client.api import Api
-from k8slite.client.background import open_background
 from k8slite.client.client import ClientConfig, open_client
 from k8slite.client.informer import Informer, SharedInformers, open_informer, open_informers
 from k8slite.proxy.table import TableBuilder
-from k8slite.proxy.writer import Follower, WriteFailed, Writer
-from raftkv.host import Host
+from k8slite.proxy.writer import PostSyncHook, WriteFailed, Writer
+from raftkv.base.host import Host
+from raftkv.base.nursery import open_background
 
 __all__ = ["Proxy", "ProxyConfig", "open_own_node", "open_proxy", "open_proxy_over"]
 
@@ -55,7 +55,7 @@ class Proxy:
         services: Informer,
         slices: Informer,
         writer: Writer,
-        followers: Sequence[Follower] = (),
+        followers: Sequence[PostSyncHook] = (),
         node: Informer | None = None,
     ) -> None:
         self._config = config
@@ -160,7 +160,7 @@ async def open_proxy_over(
     informers: SharedInformers,
     config: ProxyConfig,
     writer: Writer,
-    followers: Sequence[Follower] = (),
+    followers: Sequence[PostSyncHook] = (),
     node: Informer | None = None,
 ) -> AsyncIterator[Proxy]:
     """Like `open_proxy`, with shared informers. `node`: an informer for this node (see

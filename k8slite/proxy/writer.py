@@ -6,7 +6,7 @@ from typing import Protocol
 
 from k8slite.proxy.table import Table
 
-__all__ = ["Follower", "WriteFailed", "Writer"]
+__all__ = ["PostSyncHook", "WriteFailed", "Writer"]
 
 
 class WriteFailed(Exception):
@@ -35,7 +35,7 @@ class Writer(Protocol):
         ...
 
 
-class Follower(Protocol):
+class PostSyncHook(Protocol):
     """Another component that needs the table after its rules are written."""
 
     async def sync(self, table: Table) -> list[str]:

@@ -19,15 +19,15 @@ from urllib.parse import urlsplit
 
 import trio
 
-from k8slite.api.yaml_codec import load
+from k8slite.api.encoding.yaml_codec import load
 from k8slite.client.client import ClientConfig
 from k8slite.scheduler.config import DEFAULT_CONFIGURATION
 from k8slite.scheduler.loader import check_configuration, load_configuration
 from k8slite.scheduler.scheduler import SchedulerConfig, open_scheduler
 from k8slite.text_files import read_config
-from raftkv.host import Address, parse_address
-from raftkv.os_host import OsHost
-from raftkv.tls import verifying_context
+from raftkv.base.host import Address, parse_address
+from raftkv.base.linux.host import OsHost
+from raftkv.base.tls import verifying_context
 
 
 def _parser() -> argparse.ArgumentParser:

@@ -12,8 +12,8 @@ from typing import Any, Final
 
 from attrs import field, frozen
 
-from k8slite.api.duration import parse_duration
 from k8slite.api.meta import Obj
+from k8slite.api.values.duration import parse_duration
 from k8slite.scheduler.framework import (
     EXTENSION_POINTS,
     SCORE_MAX,

@@ -19,16 +19,16 @@ from k8slite.api.meta import name
 from k8slite.client.dialler import Dialler
 from k8slite.client.endpoints import Endpoints
 from k8slite.client.errors import Unreachable
-from k8slite.client.http import STREAM_ERRORS, ConnectionLost, encode_request
 from k8slite.client.pool import Pool
+from k8slite.scheduler.cache.pod_info import PodInfo
+from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.config import ExtenderConfig
-from k8slite.scheduler.decide import Feasible
+from k8slite.scheduler.cycle.decide import Feasible
+from k8slite.scheduler.cycle.preempt import Candidate
 from k8slite.scheduler.framework import SCORE_MAX, BindFailed, Rejection
-from k8slite.scheduler.pod_info import PodInfo
-from k8slite.scheduler.preempt import Candidate
-from k8slite.scheduler.snapshot import Snapshot
-from raftkv.host import Address, Host
-from raftkv.tls import unverified_context, verifying_context
+from raftkv.base.host import Address, Host
+from raftkv.base.http.client import STREAM_ERRORS, ConnectionLost, encode_request
+from raftkv.base.tls import unverified_context, verifying_context
 
 __all__ = ["ExtenderFailed", "Extenders"]
 

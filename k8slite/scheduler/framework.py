@@ -17,19 +17,19 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, runtime_chec
 
 from attrs import field, frozen
 
-from k8slite.scheduler.events import Wakes
-from k8slite.scheduler.pod_info import PodInfo
-from k8slite.scheduler.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.cache.pod_info import PodInfo
+from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.queueing.hints import QueueingHint
 
 if TYPE_CHECKING:
-    from k8slite.scheduler.decide import Decision
-    from k8slite.scheduler.services import Services
+    from k8slite.scheduler.cycle.decide import Decision
+    from k8slite.scheduler.plugin_api import Services
 
 __all__ = [
-    "EXTENSION_POINTS", "SCORE_MAX", "SKIP",
-    "Bind", "BindFailed", "Factory", "Filter", "Handle", "InvalidArgs", "Only", "Permit", "Plugin",
-    "PostBind", "PostFilter", "PostFilterResult", "PreBind", "PreEnqueue", "PreFilter", "PreScore",
-    "QueueSort", "Rejection", "Reserve", "Score", "Wait", "scale_to_max", "wakes_of",
+    "Bind", "BindFailed", "EXTENSION_POINTS", "Factory", "Filter", "Handle", "InvalidArgs",
+    "Permit", "Plugin", "PostBind", "PostFilter", "PostFilterResult", "PreBind", "PreEnqueue",
+    "PreFilter", "PreFilterResult", "PreScore", "QueueSort", "Rejection", "Reserve", "SCORE_MAX",
+    "SKIP", "Score", "Wait", "scale_to_max", "wakes_of",
 ]  # fmt: skip
 
 SCORE_MAX = 100
@@ -57,7 +57,7 @@ class Rejection(NamedTuple):
     resolvable: bool = False
 
 
-class Only(NamedTuple):
+class PreFilterResult(NamedTuple):
     """Returned by `pre_filter`: only these nodes are possible. `state` is passed to `filter`."""
 
     nodes: Collection[str]
@@ -228,7 +228,7 @@ EXTENSION_POINTS: Final[dict[str, type]] = {
 """By the names that a configuration uses."""
 
 
-def wakes_of(plugin: Plugin) -> tuple[Wakes, ...] | None:
+def wakes_of(plugin: Plugin) -> tuple[QueueingHint, ...] | None:
     """The changes after which a rejected pod is tried again; None: any change."""
     found = getattr(plugin, "wakes", None)
     return found if found is None else tuple(found)

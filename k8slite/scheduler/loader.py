@@ -45,7 +45,7 @@ def find_plugin(name: str) -> Factory | None:
 
 def load_configuration(path: str) -> Configuration:
     """Read a configuration file (YAML or JSON). Raises InvalidConfiguration with its path."""
-    from k8slite.api.yaml_codec import load
+    from k8slite.api.encoding.yaml_codec import load
 
     try:
         body: Any = load(read_config(path))

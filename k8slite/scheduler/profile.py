@@ -7,7 +7,8 @@ from typing import Any, NamedTuple
 
 from attrs import field, frozen
 
-from k8slite.scheduler.events import Wakes
+from k8slite.scheduler.cache.pod_info import PodInfo
+from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.framework import (
     Bind,
     Filter,
@@ -24,8 +25,7 @@ from k8slite.scheduler.framework import (
     Score,
     wakes_of,
 )
-from k8slite.scheduler.pod_info import PodInfo
-from k8slite.scheduler.snapshot import Snapshot
+from k8slite.scheduler.queueing.hints import QueueingHint
 
 __all__ = ["FilterEntry", "Profile", "ScoreEntry", "make_profile"]
 
@@ -75,7 +75,7 @@ class Profile:
     pre_binds: tuple[PreBind, ...] = ()
     binds: tuple[Bind, ...] = ()
     post_binds: tuple[PostBind, ...] = ()
-    wakes: Mapping[str, tuple[Wakes, ...] | None] = field(factory=dict)
+    wakes: Mapping[str, tuple[QueueingHint, ...] | None] = field(factory=dict)
     """By plugin; None: any change."""
 
 

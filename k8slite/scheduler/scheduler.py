@@ -16,29 +16,29 @@ import trio
 from attrs import field, frozen
 
 from k8slite.client.api import Api
-from k8slite.client.background import open_background
 from k8slite.client.client import ClientConfig, open_client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.events import EventRecorder, open_event_recorder
 from k8slite.client.informer import SharedInformers, open_informers
 from k8slite.client.leader import LeaderElectionConfig, LeaderState, run_leader_elected
 from k8slite.client.metrics import Metrics, open_metrics_server
-from k8slite.scheduler.binding import BINDINGS_MAX, Binder, PodGone
+from k8slite.scheduler.bind.cycle import BINDINGS_MAX, Binder, PodGone
+from k8slite.scheduler.bind.status import write_refusal
+from k8slite.scheduler.cache.pod_info import PodInfo
+from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.config import DEFAULT_CONFIGURATION, Configuration, build_profiles
-from k8slite.scheduler.decide import Decision, Feasible, choose, decide, find_feasible
-from k8slite.scheduler.events import ASSIGNED_POD, Action, Change
+from k8slite.scheduler.cycle.decide import Decision, Feasible, choose, decide, find_feasible
 from k8slite.scheduler.extenders import ExtenderFailed, Extenders
 from k8slite.scheduler.framework import Handle, PostFilterResult
+from k8slite.scheduler.handlers import Watchers
 from k8slite.scheduler.loader import find_plugin
-from k8slite.scheduler.measures import Measures
-from k8slite.scheduler.pod_info import PodInfo
+from k8slite.scheduler.metrics import Measures
+from k8slite.scheduler.plugin_api import Services
 from k8slite.scheduler.profile import Profile
-from k8slite.scheduler.queue import SchedulingQueue
-from k8slite.scheduler.refusals import write_refusal
-from k8slite.scheduler.services import Services
-from k8slite.scheduler.snapshot import Snapshot
-from k8slite.scheduler.watchers import Watchers
-from raftkv.host import Address, Host
+from k8slite.scheduler.queueing.hints import ASSIGNED_POD, Action, Change
+from k8slite.scheduler.queueing.queue import SchedulingQueue
+from raftkv.base.host import Address, Host
+from raftkv.base.nursery import open_background
 
 __all__ = ["Scheduler", "SchedulerConfig", "open_scheduler", "run_replica", "run_scheduling"]
 

@@ -45,8 +45,8 @@ from k8slite.scheduler.scheduler import SchedulerConfig, open_scheduler
 from k8slite.testing.keys import simulation_key
 from netsim.hosts import SimHost
 from netsim.world import Outcome, World, open_world, run
+from raftkv.base.host import Address
 from raftkv.errors import KvError
-from raftkv.host import Address
 from raftkv.server import ServerConfig, open_server
 
 __all__ = ["ClusterConfig", "SimCluster", "open_cluster", "run_cluster"]

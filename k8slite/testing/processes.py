@@ -24,9 +24,9 @@ from typing import Any, Final, Literal
 
 import attrs
 
-from k8slite.cluster import ending, starting
+from k8slite.cluster.host.capabilities import UnsupportedOption, choose
+from k8slite.cluster.launcher import start, stop
 from k8slite.cluster.layout import Layout, find
-from k8slite.cluster.machine import CannotHave, choose
 from k8slite.cluster.spec import ClusterSpec
 
 __all__ = ["ProcessCluster", "open_processes"]
@@ -142,8 +142,8 @@ def open_processes(
     layout = find(name)
     try:
         choice = choose("fake" if api_only else runtime, proxy, layout.root)
-    except CannotHave as error:
-        raise starting.CannotStart(str(error)) from error
+    except UnsupportedOption as error:
+        raise start.CannotStart(str(error)) from error
     spec = ClusterSpec(
         name=name,
         control_planes=control_planes,
@@ -155,18 +155,18 @@ def open_processes(
         fast=fast,
     )
     if layout.exists():
-        raise starting.CannotStart(
+        raise start.CannotStart(
             f"cluster {name!r} exists already; to delete it: k8slite down --name {name}"
         )
-    started = starting.start(name, layout, spec)
+    started = start.start(name, layout, spec)
     cluster = ProcessCluster(name, spec, layout)
     try:
         try:
             started.wait_ready()
-        except starting.CannotStart as error:
-            raise starting.CannotStart(f"{error}\n{cluster.logs()}") from error
+        except start.CannotStart as error:
+            raise start.CannotStart(f"{error}\n{cluster.logs()}") from error
         yield cluster
     finally:
         started.stop()
         if layout.is_ours():
-            ending.delete(name, layout)
+            stop.delete(name, layout)

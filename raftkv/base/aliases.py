@@ -9,7 +9,8 @@ from __future__ import annotations
 import importlib
 import importlib.util
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import CodeType, ModuleType
 
@@ -20,7 +21,8 @@ def install(modules: Mapping[str, str], names: Mapping[str, Mapping[str, str]]) 
     """Make former names importable.
 
     `modules` maps a former module to the present one. `names` maps a present module to its former
-    names, and each of those to the present name.
+    names, and each of those to the present name: `name`, or `module:name` if it has moved away.
+    A former method is written `Class.method`.
     """
     sys.meta_path.insert(0, _Finder(modules, names))
 
@@ -77,4 +79,18 @@ class _Renamed(SourceFileLoader):
     def exec_module(self, module: ModuleType) -> None:
         super().exec_module(module)
         for former, present in self._names.items():
-            setattr(module, former, getattr(module, present))
+            owner, _, method = former.rpartition(".")
+            if owner:
+                setattr(getattr(module, owner), method, _calling(present))
+        vars(module)["__getattr__"] = partial(self._resolve, module)
+
+    def _resolve(self, module: ModuleType, former: str) -> object:
+        if former not in self._names:
+            raise AttributeError(f"module {self.name!r} has no attribute {former!r}")
+        home, _, present = self._names[former].rpartition(":")
+        return getattr(importlib.import_module(home) if home else module, present)
+
+
+def _calling(present: str) -> Callable[..., object]:
+    """A method that calls another one by its name, so that it also finds a subclass's own."""
+    return lambda self, *arguments, **named: getattr(self, present)(*arguments, **named)

@@ -18,9 +18,9 @@ from typing import Any
 
 import trio
 
+from raftkv.base.streams import only_error
 from raftkv.bench.processes import BenchFailed
 from raftkv.bench.stores import etcd
-from raftkv.streams import only_error
 
 __all__ = ["TOLD", "add_output", "conclude", "machine", "names_among", "numbers", "table"]
 

@@ -19,7 +19,7 @@ from pathlib import Path
 import attrs
 import trio
 
-from raftkv.host import Address, parse_address
+from raftkv.base.host import Address, parse_address
 
 __all__ = [
     "BenchFailed",

@@ -11,7 +11,7 @@ from typing import TextIO
 
 import trio
 
-from raftkv.streams import only_error
+from raftkv.base.streams import only_error
 
 __all__ = ["Progress", "bar", "open_progress"]
 

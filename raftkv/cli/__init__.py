@@ -19,9 +19,9 @@ def main(argv: Sequence[str] | None = None) -> int:
         if sys.argv[1:2] == ["serve"]:
             # The following imports take a third of a second, during which this process would slow
             # down other members on the same machine.
-            from raftkv.os_slices import step_back
+            from raftkv.base.linux.timeslice import set_low_priority
 
-            step_back(True)
+            set_low_priority(True)
         from raftkv.cli import command
 
         return command.main(argv)

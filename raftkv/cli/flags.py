@@ -10,10 +10,10 @@ import zlib
 from collections.abc import Callable
 from typing import Any, NoReturn
 
+from raftkv.base.host import Address, Tls, parse_address
+from raftkv.base.linux.host import load_tls
+from raftkv.base.tls import explain
 from raftkv.cli.output import UsageError
-from raftkv.host import Address, Tls, parse_address
-from raftkv.os_host import load_tls
-from raftkv.tls import explain
 
 __all__ = ["Parser", "add_tls", "address_of", "at_least", "member_id", "peers_of", "tls_of"]
 

@@ -7,13 +7,13 @@ from typing import Any
 
 import trio
 
+from raftkv.base.host import Address
 from raftkv.cli.flags import address_of
 from raftkv.cli.output import write_json, write_table
 from raftkv.cli.requests import add_request
 from raftkv.client import KvClient
 from raftkv.client.router import UNREACHABLE
 from raftkv.errors import Compacted, FutureRevision
-from raftkv.host import Address
 
 __all__ = ["add_commands"]
 

@@ -19,12 +19,12 @@ from typing import Any
 import attrs
 import trio
 
+from raftkv.base.host import Address
+from raftkv.base.linux.host import OsHost
+from raftkv.base.linux.timeslice import set_low_priority
 from raftkv.cli.flags import address_of, member_id, peers_of, tls_of
 from raftkv.cli.output import UsageError
 from raftkv.client import open_client
-from raftkv.host import Address
-from raftkv.os_host import OsHost
-from raftkv.os_slices import step_back
 from raftkv.server import Server, ServerConfig, open_server
 
 __all__ = ["config_of", "memory_bytes", "run"]
@@ -68,7 +68,7 @@ def config_of(arguments: argparse.Namespace) -> ServerConfig:
             fsync=not arguments.unsafe_no_fsync,
             campaign_at_start=arguments.campaign,
             memory_bytes=memory_bytes,
-            step_back=step_back,
+            step_back=set_low_priority,
         )
     except ValueError as error:
         raise UsageError(str(error)) from error

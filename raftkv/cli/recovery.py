@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any
 
 import trio
 
+from raftkv.base.linux.host import OsDisk, OsHost
 from raftkv.cli.flags import at_least
 from raftkv.cli.output import UsageError, write, write_json, write_table
 from raftkv.errors import KvError
-from raftkv.os_host import OsDisk, OsHost
 
 if TYPE_CHECKING:
     from raftkv.recovery import Comparison, Forced

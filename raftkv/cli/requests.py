@@ -13,12 +13,12 @@ from typing import Any
 
 import trio
 
+from raftkv.base.linux.host import OsHost
 from raftkv.cli.flags import add_tls, address_of, at_least, tls_of
 from raftkv.cli.output import UsageError
 from raftkv.client import KvClient, open_client, prefix_end
 from raftkv.client.types import FROM_KEY
 from raftkv.errors import UnknownOutcome
-from raftkv.os_host import OsHost
 
 __all__ = ["Command", "add_range", "add_request", "lease_id", "prefix_range", "range_of"]
 

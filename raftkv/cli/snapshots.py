@@ -15,12 +15,12 @@ from typing import Any, BinaryIO
 
 import trio
 
+from raftkv.base.linux.host import OsDisk, OsHost
 from raftkv.cli.flags import at_least, member_id, peers_of
 from raftkv.cli.output import UsageError, write, write_json
 from raftkv.cli.requests import add_request
 from raftkv.client import KvClient
 from raftkv.errors import Corrupt
-from raftkv.os_host import OsDisk, OsHost
 
 __all__ = ["add_commands"]
 

@@ -14,6 +14,8 @@ from typing import Any
 
 import trio
 
+from raftkv.base.host import Address, Net, Tls
+from raftkv.base.streams import only_error
 from raftkv.client import types
 from raftkv.client.connection import CONNECT_SECONDS, QUIET_SECONDS, SILENCE_SECONDS, ConnectionLost
 from raftkv.client.router import Router
@@ -21,8 +23,6 @@ from raftkv.client.session import RETRY_SECONDS
 from raftkv.client.types import KeyValue, RangeResult, TxnResult
 from raftkv.client.watch import Watch
 from raftkv.errors import RequestTooLarge, Unavailable, from_wire
-from raftkv.host import Address, Net, Tls
-from raftkv.streams import only_error
 from raftkv.wire.protocol import (
     COUNT_ONLY,
     KEYS_ONLY,

@@ -20,11 +20,12 @@ from typing import Any, Protocol
 import outcome  # a dependency of trio
 import trio
 
+from raftkv.base.host import Address, Net, Tls
+from raftkv.base.streams import GONE, receive, secured
+from raftkv.base.tls import TlsStream
 from raftkv.client.types import WatchBatch, event
 from raftkv.errors import KvError
-from raftkv.host import Address, Net, Tls
-from raftkv.streams import GONE, Outbox, receive, secured
-from raftkv.tls import TlsStream
+from raftkv.outbox import Outbox
 from raftkv.wire.framing import FrameReader, ProtocolError
 from raftkv.wire.protocol import (
     CANCELED,

@@ -13,9 +13,9 @@ from collections.abc import AsyncIterator
 
 import trio
 
+from raftkv.base.streams import only_error
 from raftkv.client.client import KvClient
 from raftkv.errors import KvError, LeaseNotFound, UnknownOutcome
-from raftkv.streams import only_error
 
 __all__ = ["KeptLease", "open_lease"]
 

@@ -21,6 +21,7 @@ from typing import Any
 
 import trio
 
+from raftkv.base.host import Address, Net, Tls, parse_address
 from raftkv.client.connection import (
     CONNECT_SECONDS,
     QUIET_SECONDS,
@@ -39,7 +40,6 @@ from raftkv.errors import (
     UnknownOutcome,
     from_wire,
 )
-from raftkv.host import Address, Net, Tls, parse_address
 from raftkv.wire.protocol import VERSION, WRITES, is_error
 
 __all__ = ["UNREACHABLE", "Router"]

@@ -15,10 +15,10 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from raftkv.base.streams import Wakeup
 from raftkv.client.connection import Connection, ConnectionLost
 from raftkv.client.types import WatchBatch
 from raftkv.errors import Compacted, KvError, LeaderChanged, NotApplied
-from raftkv.streams import Wakeup
 from raftkv.wire.protocol import is_error, raise_error
 
 if TYPE_CHECKING:

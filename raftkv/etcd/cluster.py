@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 
 import trio
 
+from raftkv.base.host import parse_address
 from raftkv.client.connection import ConnectionLost
 from raftkv.errors import MemberExists, MemberNotFound
 from raftkv.etcd.connection import Call
@@ -23,7 +24,6 @@ from raftkv.etcd.member import Member
 from raftkv.etcd.outcomes import bad_urls, not_learner, peer_url_exists
 from raftkv.etcd.rpc import Method, RpcError, Status
 from raftkv.etcd.schema import MESSAGES
-from raftkv.host import parse_address
 
 __all__ = ["cluster_methods"]
 

@@ -35,6 +35,7 @@ from h2.events import (
 from h2.exceptions import H2Error, ProtocolError
 from h2.settings import SettingCodes, Settings
 
+from raftkv.base.streams import GONE, Wakeup, receive
 from raftkv.errors import KvError
 from raftkv.etcd.outcomes import rpc_error
 from raftkv.etcd.rpc import (
@@ -48,7 +49,6 @@ from raftkv.etcd.rpc import (
     timeout_of,
     unknown_method,
 )
-from raftkv.streams import GONE, Wakeup, receive
 
 __all__ = ["Call", "GrpcConnection"]
 

@@ -13,6 +13,8 @@ from typing import Final
 
 import trio
 
+from raftkv.base.host import Address, Host, Listener, Tls
+from raftkv.base.streams import secured
 from raftkv.client import open_client
 from raftkv.etcd.cluster import cluster_methods
 from raftkv.etcd.connection import GrpcConnection
@@ -23,8 +25,6 @@ from raftkv.etcd.maintenance import maintenance_methods
 from raftkv.etcd.member import LOCAL, LocalMember, Member, MemberNet
 from raftkv.etcd.rpc import Method
 from raftkv.etcd.watch import watch_methods
-from raftkv.host import Address, Host, Listener, Tls
-from raftkv.streams import secured
 
 __all__ = ["open_front"]
 

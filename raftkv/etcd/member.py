@@ -15,14 +15,14 @@ from typing import Any, Final, Protocol, TypeVar
 
 import trio
 
+from raftkv.base.host import Address, Listener, Net, Tls
+from raftkv.base.streams import GONE, only_error, secured
 from raftkv.client import KvClient
 from raftkv.client.connection import Connection, ConnectionLost
 from raftkv.errors import Unavailable
 from raftkv.etcd.outcomes import no_leader, timed_out
 from raftkv.etcd.rpc import Handler
 from raftkv.etcd.schema import MESSAGES
-from raftkv.host import Address, Listener, Net, Tls
-from raftkv.streams import GONE, only_error, secured
 from raftkv.wire.framing import encode
 from raftkv.wire.protocol import COUNT_ONLY, KEYS_ONLY, SERIALIZABLE, VERSION
 

@@ -17,6 +17,7 @@ from typing import Any, Final
 import attrs
 import trio
 
+from raftkv.base.streams import GONE, only_error, receive
 from raftkv.errors import Compacted, KvError, NoLeader, Unavailable
 from raftkv.etcd.connection import Call
 from raftkv.etcd.member import Member
@@ -24,7 +25,6 @@ from raftkv.etcd.outcomes import rpc_error
 from raftkv.etcd.rpc import Method
 from raftkv.etcd.schema import MESSAGES
 from raftkv.etcd.translate import event
-from raftkv.streams import GONE, only_error, receive
 from raftkv.wire.framing import FrameReader, encode
 from raftkv.wire.protocol import (
     ALL_WATCHES,

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from math import inf
 
-__all__ = ["Batching", "CommitNews"]
+__all__ = ["Batching", "CommitNotifier"]
 
 FLIGHT_SECONDS = 0.005
 IDLE_SECONDS = 0.002
@@ -54,7 +54,7 @@ class Batching:
         self._expected = max(float(count), (self._expected + count) / 2)
 
 
-class CommitNews:
+class CommitNotifier:
     """Decides when to send followers a commit index that no new entry has carried.
 
     A message for each commit would cost them a third of their time. After a single write it is sent

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import attrs
 
-from raftkv.host import Address, Tls
+from raftkv.base.host import Address, Tls
 
 __all__ = ["ServerConfig"]
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from raftkv.base.streams import only_error
 from raftkv.errors import StorageFailed
-from raftkv.streams import only_error
 
 __all__ = ["ended_by"]
 

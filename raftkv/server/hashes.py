@@ -11,9 +11,9 @@ from collections.abc import Generator
 
 import trio
 
+from raftkv.base.streams import Wakeup
 from raftkv.errors import KvError, TooManyRequests
 from raftkv.server.inbox import ReplyTo
-from raftkv.streams import Wakeup
 from raftkv.wire.protocol import error_result
 
 __all__ = ["Hashes"]

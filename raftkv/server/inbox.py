@@ -17,8 +17,8 @@ from typing import Any, NamedTuple, Protocol
 
 import trio
 
+from raftkv.base.streams import Wakeup
 from raftkv.raft.messages import AppendEntries, Message
-from raftkv.streams import Wakeup
 
 __all__ = ["Inbox", "Proposal", "Read", "Reader", "ReplyTo"]
 

@@ -13,8 +13,8 @@ from collections.abc import Callable
 
 import trio
 
+from raftkv.base.host import Disk
 from raftkv.errors import WrongCluster
-from raftkv.host import Disk
 from raftkv.storage.peer_file import read_incarnations, write_incarnations
 
 __all__ = ["Incarnations"]

@@ -14,8 +14,8 @@ from collections.abc import Sequence
 
 import trio
 
+from raftkv.base.host import Disk
 from raftkv.errors import DataLost, StorageFailed, Unavailable
-from raftkv.host import Disk
 from raftkv.raft.messages import Heartbeat, Message
 from raftkv.storage.loss import record_loss, recorded_loss
 from raftkv.storage.records import ADVICE

@@ -18,6 +18,9 @@ from typing import Any
 
 import trio
 
+from raftkv.base.host import Address, Host
+from raftkv.base.polling import Poller
+from raftkv.base.streams import Flusher
 from raftkv.errors import (
     DataLost,
     InvalidRequest,
@@ -26,15 +29,14 @@ from raftkv.errors import (
     StorageFailed,
     Unavailable,
 )
-from raftkv.host import Address, Host
 from raftkv.mvcc.machine import Machine
-from raftkv.polling import Poller
 from raftkv.raft.config import RaftConfig, Restored
 from raftkv.raft.errors import RaftError
 from raftkv.raft.messages import InstallSnapshot, Message, Snapshot
 from raftkv.raft.node import RaftNode
 from raftkv.server.backups import Backups
 from raftkv.server.config import ServerConfig
+from raftkv.server.connections import Session, Sessions
 from raftkv.server.failure import ended_by
 from raftkv.server.hashes import Hashes
 from raftkv.server.inbox import Inbox, Proposal
@@ -44,13 +46,11 @@ from raftkv.server.peers import Peers, Self
 from raftkv.server.reading import range_result
 from raftkv.server.replica import Replica
 from raftkv.server.roster import Roster
-from raftkv.server.sessions import Session, Sessions
 from raftkv.server.snapshots import Snapshots
 from raftkv.server.status import status
 from raftkv.server.unsynced import UnsyncedDisk
 from raftkv.storage.replay import Identity, Recovered
 from raftkv.storage.wal import Wal
-from raftkv.streams import Flusher
 from raftkv.wire.protocol import OTHER_LOG, SESSIONS
 
 __all__ = ["Server", "open_server"]

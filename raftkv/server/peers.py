@@ -28,10 +28,12 @@ from typing import Any, Protocol
 import attrs
 import trio
 
+from raftkv.base.host import Address, Host, Listener, Tls, parse_address
+from raftkv.base.polling import Poller
+from raftkv.base.streams import GONE, Wakeup, secured
 from raftkv.errors import WrongCluster
-from raftkv.host import Address, Host, Listener, Tls, parse_address
 from raftkv.mvcc.members import generation_of
-from raftkv.polling import Poller
+from raftkv.outbox import Outbox
 from raftkv.raft.errors import MessageError
 from raftkv.raft.messages import (
     InstallSnapshot,
@@ -41,7 +43,6 @@ from raftkv.raft.messages import (
     to_wire,
 )
 from raftkv.server.incarnations import Incarnations
-from raftkv.streams import GONE, Outbox, Wakeup, secured
 from raftkv.wire.framing import FrameReader, ProtocolError, encode, flatten, frame_head
 from raftkv.wire.protocol import MAX_FRAME_FROM_MEMBER, OTHER_LINEAGE, OTHER_LOG, PEER_VERSION
 

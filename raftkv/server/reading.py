@@ -14,7 +14,7 @@ from raftkv.errors import InvalidRequest, KvError, TooManyRequests
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.sizes import fitting
 from raftkv.server.inbox import Read
-from raftkv.server.leasing import Leasing
+from raftkv.server.leases import LeaseManager
 from raftkv.wire.protocol import COUNT_ONLY, KEYS_ONLY, error_result
 
 __all__ = ["SWAMPED", "answer_reads", "range_result"]
@@ -44,7 +44,7 @@ def range_result(machine: Machine, arguments: list[Any]) -> list[Any]:
     return list(found)
 
 
-def answer_reads(reads: list[Read], machine: Machine, leasing: Leasing) -> None:
+def answer_reads(reads: list[Read], machine: Machine, leasing: LeaseManager) -> None:
     for read in reads:
         try:
             if read.op in LARGE and read.session.backlogged:
@@ -64,19 +64,19 @@ def check_arguments(op: str, arguments: list[Any]) -> None:
         raise InvalidRequest(f"{op} has {len(SHAPES[op])} arguments, see the protocol")
 
 
-def _keep_alive(read: Read, machine: Machine, leasing: Leasing) -> list[Any] | None:
+def _keep_alive(read: Read, machine: Machine, leasing: LeaseManager) -> list[Any] | None:
     return leasing.keep_alive(read, trio.current_time())
 
 
-def _time_to_live(read: Read, machine: Machine, leasing: Leasing) -> list[Any]:
+def _time_to_live(read: Read, machine: Machine, leasing: LeaseManager) -> list[Any]:
     return leasing.time_to_live(read, trio.current_time())
 
 
-def _leases(read: Read, machine: Machine, leasing: Leasing) -> list[Any]:
+def _leases(read: Read, machine: Machine, leasing: LeaseManager) -> list[Any]:
     return [machine.revision, sorted(lease.id for lease in machine.leases)]
 
 
-READS: dict[str, Callable[[Read, Machine, Leasing], list[Any] | None]] = {
+READS: dict[str, Callable[[Read, Machine, LeaseManager], list[Any] | None]] = {
     "range": lambda read, machine, _: range_result(machine, read.arguments),
     "txn": lambda read, machine, _: machine.apply(read.arguments)[0],  # it writes nothing
     "revision": lambda read, machine, _: [machine.revision],

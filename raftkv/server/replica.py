@@ -22,6 +22,7 @@ from typing import Any
 
 import trio
 
+from raftkv.base.streams import Flusher
 from raftkv.errors import (
     KvError,
     LeaderChanged,
@@ -45,12 +46,12 @@ from raftkv.raft.messages import (
     SnapshotMeta,
 )
 from raftkv.raft.node import RaftNode
-from raftkv.server.batching import Batching, CommitNews
+from raftkv.server.batching import Batching, CommitNotifier
 from raftkv.server.catch_up import CatchUp
-from raftkv.server.comparing import CHECK, Comparing
+from raftkv.server.corruption import CHECK, CorruptionChecker
 from raftkv.server.entries import entries_of, grows
 from raftkv.server.inbox import Inbox, Proposal, Read, ReplyTo
-from raftkv.server.leasing import Leasing
+from raftkv.server.leases import LeaseManager
 from raftkv.server.pending import Batch, Pending, fail
 from raftkv.server.reading import answer_reads
 from raftkv.server.roster import Roster, change_of, context_of, refusal_of
@@ -58,7 +59,6 @@ from raftkv.server.session_expiry import SessionExpiry
 from raftkv.server.snapshots import Snapshots
 from raftkv.server.watch_streams import WatchStreams
 from raftkv.storage.wal import Wal
-from raftkv.streams import Flusher
 from raftkv.wire.framing import unpack
 from raftkv.wire.protocol import ONCE
 
@@ -97,8 +97,8 @@ class Replica(ReplyTo):
         self.pending = Pending()
         self._batching = Batching()
         self.watches = WatchStreams(machine)
-        self.leasing = Leasing(machine, self.inbox, election_seconds)
-        self._comparing = Comparing(self.inbox, check_seconds, node.status().last_index)
+        self.leasing = LeaseManager(machine, self.inbox, election_seconds)
+        self._comparing = CorruptionChecker(self.inbox, check_seconds, node.status().last_index)
         self._session_expiry = SessionExpiry(self.inbox, sweep_seconds)
         self.applied = node.status().applied
         self._wal = wal
@@ -106,7 +106,7 @@ class Replica(ReplyTo):
         self._roster = roster
         self._flusher = flusher
         self._catch_up = CatchUp(node, step_back)
-        self._news = CommitNews()
+        self._news = CommitNotifier()
         self._publishing: dict[int, None] = {}
         self._send = send
         self._leader_address = leader_address

@@ -19,6 +19,7 @@ import logging
 from collections.abc import Sequence
 from typing import Any
 
+from raftkv.base.host import Address, parse_address
 from raftkv.errors import (
     InvalidRequest,
     KvError,
@@ -28,7 +29,6 @@ from raftkv.errors import (
     TooManyLearners,
     UnhealthyCluster,
 )
-from raftkv.host import Address, parse_address
 from raftkv.mvcc.members import MemberInfo, MemberTable
 from raftkv.raft import errors as raft_errors
 from raftkv.raft.membership import Change, ChangeKind, Configuration, decode

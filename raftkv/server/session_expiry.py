@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from raftkv.mvcc.machine import Machine
 from raftkv.server.inbox import Inbox, Proposal
-from raftkv.server.leasing import IGNORED
+from raftkv.server.leases import IGNORED
 
 __all__ = ["SessionExpiry"]
 

@@ -17,14 +17,14 @@ from collections.abc import Callable, Generator
 
 import trio
 
+from raftkv.base.host import Disk
+from raftkv.base.streams import Wakeup
 from raftkv.errors import SnapshotDamaged
-from raftkv.host import Disk
 from raftkv.mvcc.machine import Machine
 from raftkv.raft.messages import Entry, Snapshot, SnapshotMeta
 from raftkv.raft.node import RaftNode
 from raftkv.storage import snapshots
 from raftkv.storage.wal import Wal
-from raftkv.streams import Wakeup
 
 __all__ = ["Snapshots"]
 

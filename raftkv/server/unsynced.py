@@ -8,7 +8,7 @@ from __future__ import annotations
 import attrs
 import trio
 
-from raftkv.host import Disk, File
+from raftkv.base.host import Disk, File
 
 __all__ = ["UnsyncedDisk"]
 

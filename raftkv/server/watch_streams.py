@@ -25,12 +25,12 @@ from typing import Any
 import attrs
 import trio
 
+from raftkv.base.streams import Wakeup
 from raftkv.errors import Compacted, InvalidRequest, KvError, NoLeader, TooManyRequests
 from raftkv.mvcc.commands import Event
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.watchers import Watch, WatchHub
-from raftkv.server.sessions import Session
-from raftkv.streams import Wakeup
+from raftkv.server.connections import Session
 from raftkv.wire.framing import pack, pack_array_header
 from raftkv.wire.protocol import (
     ALL_WATCHES,

@@ -18,8 +18,8 @@ from zlib import crc32
 
 import attrs
 
+from raftkv.base.host import Disk
 from raftkv.errors import InvalidRequest
-from raftkv.host import Disk
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.members import MemberInfo, MemberTable, next_lineage
 from raftkv.mvcc.sessions import SessionTable

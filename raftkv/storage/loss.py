@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftkv.host import Disk
+from raftkv.base.host import Disk
 
 __all__ = ["record_loss", "recorded_loss"]
 

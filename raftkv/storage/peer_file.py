@@ -8,8 +8,8 @@ from __future__ import annotations
 import zlib
 from typing import Final
 
+from raftkv.base.host import Disk
 from raftkv.errors import Corrupt
-from raftkv.host import Disk
 from raftkv.wire.framing import ProtocolError, pack, unpack
 
 __all__ = ["read_incarnations", "write_incarnations"]

@@ -26,8 +26,8 @@ from typing import Any, Final, NamedTuple
 import attrs
 import msgpack
 
+from raftkv.base.host import Disk
 from raftkv.errors import SnapshotDamaged, WalDamaged
-from raftkv.host import Disk
 from raftkv.raft.messages import Entry, HardState, SnapshotMeta
 from raftkv.storage import snapshots
 from raftkv.storage.records import ADVICE, CHAIN_START, Record, Tail, scan

@@ -15,8 +15,8 @@ from zlib import crc32
 import msgpack
 import trio
 
+from raftkv.base.host import Disk
 from raftkv.errors import SnapshotDamaged
-from raftkv.host import Disk
 from raftkv.raft.messages import Snapshot, SnapshotMeta
 
 __all__ = ["is_snapshot", "load", "name_of", "pack", "read"]

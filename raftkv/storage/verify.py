@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import attrs
 
+from raftkv.base.host import Disk
 from raftkv.errors import Corrupt
-from raftkv.host import Disk
 from raftkv.storage.replay import Recovered, replay, segment_name
 
 __all__ = ["Report", "verify"]

@@ -22,8 +22,8 @@ from bisect import bisect_right
 from collections.abc import Sequence
 from typing import Any, Final
 
+from raftkv.base.host import Disk, File
 from raftkv.errors import StorageFailed, WrongCluster
-from raftkv.host import Disk, File
 from raftkv.raft.messages import Entry, HardState, Snapshot, SnapshotMeta
 from raftkv.storage import snapshots
 from raftkv.storage.records import ALIGNMENT, CHAIN_START, encode

@@ -19,9 +19,9 @@ import attrs
 import trio
 
 from netsim.relay import Relay, open_relay
-from raftkv.host import Address
-from raftkv.os_host import OsHost
-from tests.server.support import free_addresses
+from raftkv.base.host import Address
+from raftkv.base.linux.host import OsHost
+from tests.raftkv.server.support import free_addresses
 
 __all__ = ["Fallen", "Process", "RealMembers", "open_members"]
 

@@ -10,11 +10,11 @@ from pathlib import Path
 import attrs
 import trio
 
+from raftkv.base.host import Address
+from raftkv.base.linux.host import OsHost
 from raftkv.client import KvClient, open_client
 from raftkv.client.router import UNREACHABLE
 from raftkv.errors import Compacted, FutureRevision, NotApplied, UnknownOutcome
-from raftkv.host import Address
-from raftkv.os_host import OsHost
 from tests.campaign.faults import inflict
 from tests.campaign.members import RealMembers, open_members
 from tests.checkers.history import History, Outcome

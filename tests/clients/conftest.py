@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.cluster.real import Cluster, cluster
+from tests.k8slite.cluster.real import Cluster, cluster
 
 
 @pytest.fixture(scope="package")

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.clients.transcript import check
-from tests.cluster.real import Cluster, eventually
+from tests.k8slite.cluster.real import Cluster, eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.tool("helm")]
 

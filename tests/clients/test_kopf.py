@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.cluster.real import Cluster, eventually
+from tests.k8slite.cluster.real import Cluster, eventually
 
 kubernetes = pytest.importorskip("kubernetes")
 pytest.importorskip("kopf")

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.cluster.real import Cluster, eventually
+from tests.k8slite.cluster.real import Cluster, eventually
 
 pytestmark = [
     pytest.mark.slow,

@@ -16,7 +16,7 @@ import pytest
 import yaml
 
 from tests.clients.transcript import check, parse
-from tests.cluster.real import Cluster, eventually
+from tests.k8slite.cluster.real import Cluster, eventually
 
 pytestmark = pytest.mark.slow
 

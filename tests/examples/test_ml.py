@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.clients.transcript import matches, parse, run
-from tests.cluster.real import Cluster, cluster
+from tests.k8slite.cluster.real import Cluster, cluster
 
 pytestmark = [pytest.mark.slow, pytest.mark.tool("kubectl")]
 

@@ -17,11 +17,11 @@ import trio
 import yaml
 
 from k8slite.client.client import ClientConfig, open_client
-from raftkv.host import Address
-from raftkv.os_host import OsHost
-from raftkv.tls import verifying_context
-from tests.cluster.real import Cluster, cluster, eventually
+from raftkv.base.host import Address
+from raftkv.base.linux.host import OsHost
+from raftkv.base.tls import verifying_context
 from tests.hostile.assault import BATCH, Case, assault, cases, furnish
+from tests.k8slite.cluster.real import Cluster, cluster, eventually
 from tests.ordinary import as_user, make_home
 
 READ_BY_NODES = r"(Pod|Service|EndpointSlice|NetworkPolicy|Node|APIService)\.(?!metadata)"

@@ -13,7 +13,7 @@ __all__ = ["At", "storm"]
 
 
 class At(NamedTuple):
-    """An address, as raftkv.host.Address."""
+    """An address, as raftkv.base.host.Address."""
 
     host: str
     port: int

@@ -1,4 +1,4 @@
-"""The contract of `raftkv.host.Disk`, tested with the simulated disk and the real one."""
+"""The contract of `raftkv.base.host.Disk`, tested with the simulated disk and the real one."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from netsim.world import World, run
-from raftkv.host import Disk
-from raftkv.os_host import OsDisk
+from raftkv.base.host import Disk
+from raftkv.base.linux.host import OsDisk
 
 Case = Callable[[Disk], Awaitable[None]]
 

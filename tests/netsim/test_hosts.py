@@ -7,7 +7,7 @@ import trio
 
 from netsim.hosts import SimHost
 from netsim.world import EPOCH, World, open_world, run
-from raftkv.host import Address, Disk, File, Host, Listener, Net
+from raftkv.base.host import Address, Disk, File, Host, Listener, Net
 
 
 def test_a_simulated_host_is_a_host() -> None:

@@ -11,8 +11,8 @@ import trio
 
 from netsim.relay import Relay, open_relay
 from netsim.world import World, run
-from raftkv.host import Address
-from raftkv.os_host import TcpNet
+from raftkv.base.host import Address
+from raftkv.base.linux.host import TcpNet
 
 Ends = tuple[Relay, trio.abc.Stream, trio.abc.Stream]
 

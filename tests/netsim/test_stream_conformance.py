@@ -10,8 +10,8 @@ import trio
 from trio.testing import check_half_closeable_stream
 
 from netsim.world import World, run
-from raftkv.host import Address, Net
-from raftkv.os_host import TcpNet
+from raftkv.base.host import Address, Net
+from raftkv.base.linux.host import TcpNet
 
 Pair = tuple[trio.abc.HalfCloseableStream, trio.abc.HalfCloseableStream]
 

@@ -33,7 +33,7 @@ from k8slite.testing import ClusterConfig, SimCluster, run_cluster
 from netsim.seeds import stream
 from netsim.swarm import Fault, carry_out, core_only, draw_plan
 from netsim.world import Outcome
-from tests.testing.scenarios import running_pods, web
+from tests.k8slite.testing.scenarios import running_pods, web
 
 __all__ = ["Told", "plan_of", "play"]
 

@@ -19,15 +19,15 @@ import trio
 from netsim.hosts import SimHost
 from netsim.life import CURRENT_LIFE
 from netsim.world import World
+from raftkv.base.host import Address, Disk
 from raftkv.client import KvClient, open_client
 from raftkv.errors import Corrupt, StorageFailed
-from raftkv.host import Address, Disk
 from raftkv.raft.effects import Effects, Role
 from raftkv.raft.log import RaftLog
 from raftkv.raft.messages import NORMAL, Entry
 from raftkv.raft.node import RaftNode
 from raftkv.server import Server, ServerConfig, open_server
-from raftkv.server.comparing import Comparing
+from raftkv.server.corruption import CorruptionChecker
 from raftkv.server.integrity import Integrity
 from raftkv.storage.replay import ANYBODY, Identity, Recovered
 from raftkv.storage.wal import Wal
@@ -180,7 +180,7 @@ def observed(
     take_effects, persisted = RaftNode.take_effects, RaftNode.persisted
     take_committed = RaftNode.take_committed
     truncate_from, open_wal = RaftLog.truncate_from, Wal.open
-    compared, check_heartbeats = Comparing.applied, Integrity.check_heartbeats
+    compared, check_heartbeats = CorruptionChecker.applied, Integrity.check_heartbeats
     committed = {} if log is None else log
 
     def observing_take(node: RaftNode) -> Effects:
@@ -215,7 +215,7 @@ def observed(
         truncate_from(raft_log, index)
 
     def counting_comparison(
-        comparing: Comparing, index: int, command: Any, result: list[Any]
+        comparing: CorruptionChecker, index: int, command: Any, result: list[Any]
     ) -> None:
         reached["states compared"] += command[1] > 0
         compared(comparing, index, command, result)
@@ -234,7 +234,7 @@ def observed(
 
     # No simulated fault may get a shortened log this far, so the core's assertion must see it.
     Integrity.check_heartbeats = lambda *_: None
-    Comparing.applied = counting_comparison  # type: ignore[method-assign]  # for this run
+    CorruptionChecker.applied = counting_comparison  # type: ignore[method-assign]  # for this run
     RaftLog.truncate_from = counting_truncate  # type: ignore[method-assign]  # for this run
     Wal.open = counting_open  # type: ignore[method-assign,assignment]  # for this run
     RaftNode.take_effects = observing_take  # type: ignore[method-assign,assignment]  # for this run
@@ -244,7 +244,7 @@ def observed(
         yield
     finally:
         Integrity.check_heartbeats = check_heartbeats
-        Comparing.applied = compared  # type: ignore[method-assign]  # as it was
+        CorruptionChecker.applied = compared  # type: ignore[method-assign]  # as it was
         RaftLog.truncate_from = truncate_from  # type: ignore[method-assign]  # as it was
         Wal.open = open_wal  # type: ignore[method-assign]  # as it was
         RaftNode.take_effects = take_effects  # type: ignore[method-assign]  # as it was

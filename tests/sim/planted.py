@@ -2,8 +2,8 @@
 
 `python -m tests.sim.planted [SEEDS]` finds the first seed that detects each one.
 
-Those of the Raft core are in tests/raft/planted.py. FOUND_BY holds the seeds and the checkers that
-detect the bug. A change of the members may require other seeds.
+Those of the Raft core are in tests/raftkv/raft/planted.py. FOUND_BY holds the seeds and the
+checkers that detect the bug. A change of the members may require other seeds.
 """
 
 from __future__ import annotations

@@ -19,6 +19,7 @@ from netsim.link import LinkSettings
 from netsim.seeds import stream
 from netsim.swarm import Fault, carry_out, draw_plan
 from netsim.world import Outcome, World, run
+from raftkv.base.host import Address
 from raftkv.client import KvClient, open_client
 from raftkv.errors import (
     InvalidRequest,
@@ -31,7 +32,6 @@ from raftkv.errors import (
     UnhealthyCluster,
     UnknownOutcome,
 )
-from raftkv.host import Address
 from tests.checkers.agreement import Agreement
 from tests.checkers.history import History
 from tests.checkers.linearizable import check_linearizable

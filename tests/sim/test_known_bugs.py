@@ -1,7 +1,8 @@
 """Known bugs of other stores, each tested on a whole cluster.
 
-Those of the Raft core are in tests/raft/test_reliability*.py, those of the log file in
-tests/storage, those of the state machine in tests/mvcc, those of the client in tests/raftkv_client.
+Those of the Raft core are in tests/raftkv/raft/test_reliability*.py, those of the log file in
+tests/raftkv/storage, those of the state machine in tests/raftkv/mvcc, those of the client in
+tests/raftkv/client.
 """
 
 from __future__ import annotations
@@ -16,11 +17,11 @@ import trio
 
 from netsim.disk import SimDisk
 from netsim.world import World, run
+from raftkv.base.host import Address
 from raftkv.cli.hashing import _hash
 from raftkv.client import KvClient, open_client
 from raftkv.client.lease import open_lease
 from raftkv.errors import Corrupt, FutureRevision, LeaseNotFound, NotApplied, UnknownOutcome
-from raftkv.host import Address
 from raftkv.raft.messages import Entry
 from tests.checkers.agreement import Agreement
 from tests.sim.members import CLIENT_PORT, Members, cluster, observed, replayed

@@ -9,9 +9,9 @@ import pytest
 import trio
 
 from netsim.world import World, run
+from raftkv.base.host import Address
 from raftkv.client import KvClient, open_client
 from raftkv.errors import UnknownOutcome, WalDamaged
-from raftkv.host import Address
 from tests.sim.members import CLIENT_PORT, Members, cluster
 
 ELECTION_SECONDS = 1.0

@@ -22,9 +22,9 @@ from k8slite.api.apply.fields import (
     to_fields_v1,
 )
 from k8slite.api.apply.shapes import Shape, shape_of
+from k8slite.api.caches import Recent
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
-from k8slite.api.recent import Recent
 from k8slite.api.schema import type_of
 
 APPLY, UPDATE = "Apply", "Update"

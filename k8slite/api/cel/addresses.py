@@ -6,7 +6,7 @@ import ipaddress
 from collections.abc import Callable
 from typing import Any
 
-from k8slite.api.numbers import is_count
+from k8slite.api.values.numbers import is_count
 
 __all__ = ["FUNCTIONS"]
 

@@ -9,9 +9,9 @@ from collections.abc import Callable
 from typing import Any
 from urllib.parse import urlsplit
 
-from k8slite.api import names
 from k8slite.api.cel.values import NONE, Opaque, Optional
 from k8slite.api.meta import parse_time
+from k8slite.api.values import names
 
 __all__ = ["FUNCTIONS"]
 

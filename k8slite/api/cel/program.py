@@ -16,7 +16,7 @@ import orjson
 from k8slite.api.cel.authorizer import NoDecision
 from k8slite.api.cel.budget import BUDGET, COST_MAX, EXCEEDED, Account, Exceeded, account
 from k8slite.api.cel.values import weight, with_unordered
-from k8slite.api.patterns import pattern_error
+from k8slite.api.values.patterns import pattern_error
 
 __all__ = [
     "CompileError",

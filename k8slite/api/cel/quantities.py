@@ -6,7 +6,7 @@ from collections.abc import Callable
 from decimal import Decimal
 from typing import Any
 
-from k8slite.api import quantity
+from k8slite.api.values import quantity
 
 __all__ = ["FUNCTIONS"]
 

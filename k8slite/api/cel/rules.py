@@ -25,7 +25,6 @@ from k8slite.api.cel.program import (
 )
 from k8slite.api.cel.times import parse_timestamp
 from k8slite.api.cel.values import NONE, Duration, Optional, Unordered
-from k8slite.api.duration import parse_leniently
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     DUPLICATE,
@@ -36,6 +35,7 @@ from k8slite.api.status import (
     FieldError,
     invalid_value,
 )
+from k8slite.api.values.duration import parse_leniently
 
 __all__ = [
     "check_default",

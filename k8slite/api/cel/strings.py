@@ -12,7 +12,7 @@ from typing import Any
 from k8slite.api.cel.budget import BUDGET, STEP, Exceeded, charge
 from k8slite.api.cel.times import time_text
 from k8slite.api.cel.values import Duration, Timestamp, Type, weight
-from k8slite.api.patterns import STEPS_MAX, find_all, matches, search_steps
+from k8slite.api.values.patterns import STEPS_MAX, find_all, matches, search_steps
 
 __all__ = ["FUNCTIONS", "as_text"]
 

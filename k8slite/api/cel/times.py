@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from typing import Any, Final
 
 from k8slite.api.cel.values import Duration, Timestamp
-from k8slite.api.duration import parse_nanoseconds
+from k8slite.api.values.duration import parse_nanoseconds
 
 __all__ = ["FUNCTIONS", "SECOND", "duration", "parse_timestamp", "time_text", "timestamp"]
 

@@ -9,8 +9,9 @@ import re
 import struct
 from collections.abc import Callable
 
-from k8slite.api import meta, names
-from k8slite.api.duration import parse_leniently
+from k8slite.api import meta
+from k8slite.api.values import names
+from k8slite.api.values.duration import parse_leniently
 
 __all__ = ["has_format", "is_known", "is_within"]
 

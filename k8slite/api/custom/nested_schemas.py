@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from k8slite.api.encoding.normalise import BadValue, normalise
 from k8slite.api.meta import Obj
-from k8slite.api.normalise import BadValue, normalise
 from k8slite.api.schema import get_type
 
 __all__ = ["normalise_schemas"]

@@ -7,7 +7,6 @@ from typing import Any
 
 from k8slite.api.custom.formats import has_format, is_within
 from k8slite.api.meta import Obj
-from k8slite.api.patterns import matches
 from k8slite.api.status import (
     TOO_LONG,
     TYPE_INVALID,
@@ -17,6 +16,7 @@ from k8slite.api.status import (
     required,
     too_many,
 )
+from k8slite.api.values.patterns import matches
 
 __all__ = ["validate_value"]
 

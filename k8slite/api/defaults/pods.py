@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import re
 
+from k8slite.api.caches import memoised
+from k8slite.api.helpers.quota import container_total
 from k8slite.api.meta import Obj
-from k8slite.api.quota import container_total
-from k8slite.api.recent import memoised
 
 SERVICE_ACCOUNT_TOKEN_SECONDS = 3600
 _DOMAIN = r"(?:[a-zA-Z0-9-]+(?:\.[a-zA-Z0-9-]+)*|\[[a-fA-F0-9:]+\])(?::[0-9]+)?"

@@ -13,10 +13,10 @@ from collections.abc import Callable
 from k8slite.api.defaults import apply_defaults
 from k8slite.api.kinds import KIND, Kind
 from k8slite.api.meta import Obj, copy
-from k8slite.api.numbers import int_or_none
 from k8slite.api.schema import type_of
 from k8slite.api.strategies.pods import create_pod, update_pod, update_pod_status
 from k8slite.api.strategies.services import create_service, update_service
+from k8slite.api.values.numbers import int_or_none
 
 WITH_GENERATION = frozenset(
     (

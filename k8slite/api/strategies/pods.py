@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from k8slite.api.helpers.qos import qos_class
 from k8slite.api.meta import Obj, copy
-from k8slite.api.qos import qos_class
 
 __all__ = ["create_pod", "update_pod", "update_pod_status"]
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import orjson
 
-from k8slite.api import resource_metrics
+from k8slite.api.helpers import resource_metrics
 from k8slite.api.kinds import Column, Kind
 from k8slite.api.meta import Obj
 from k8slite.api.tables import core, others, workloads

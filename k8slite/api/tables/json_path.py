@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from itertools import chain, islice
 from typing import Any
 
-from k8slite.api.recent import memoised
+from k8slite.api.caches import memoised
 
 __all__ = ["find", "is_supported"]
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from k8slite.api import names
-from k8slite.api.internal_types import internal
+from k8slite.api.encoding.internal_types import internal
 from k8slite.api.meta import Obj
 from k8slite.api.status import FieldError, invalid_value, required
 from k8slite.api.validation.common import Errors, check_all
 from k8slite.api.validation.ips import check_range
 from k8slite.api.validation.objectmeta import IMMUTABLE
+from k8slite.api.values import names
 
 
 def validate_ip_address(o: Obj) -> list[FieldError]:

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import re
 
-from k8slite.api import names
 from k8slite.api.cel import CompileError, compile_expression
 from k8slite.api.cel.patches import APPLY_CONFIGURATION, JSON_PATCH, compile_patch
 from k8slite.api.cel.program import ANY, BOOL, STRING, STRING_OR_NULL, error_at
-from k8slite.api.internal_types import internal
+from k8slite.api.encoding.internal_types import internal
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     FieldError,
@@ -20,6 +19,7 @@ from k8slite.api.status import (
 )
 from k8slite.api.validation.common import Errors, check_all, label_selector, one_of, with_repeats
 from k8slite.api.validation.extensions import client_config, review_versions
+from k8slite.api.values import names
 
 CONDITION_VARIABLES = ("object", "oldObject", "request", "authorizer", "namespaceObject")
 """Variables in match conditions of webhooks, where namespaceObject is always null."""

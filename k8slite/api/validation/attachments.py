@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from k8slite.api import names
-from k8slite.api.internal_types import internal
+from k8slite.api.encoding.internal_types import internal
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     FieldError,
@@ -13,6 +12,7 @@ from k8slite.api.status import (
     required,
     too_long,
 )
+from k8slite.api.validation.classes import class_parameters
 from k8slite.api.validation.common import (
     Errors,
     check_all,
@@ -22,8 +22,8 @@ from k8slite.api.validation.common import (
     with_repeats,
 )
 from k8slite.api.validation.objectmeta import IMMUTABLE
-from k8slite.api.validation.others import class_parameters
 from k8slite.api.validation.pods.volumes import csi_driver_name
+from k8slite.api.values import names
 
 _NODE_ID_MAX = 192
 _METADATA_MAX_BYTES = 256 * 1024

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from k8slite.api import names, quantity
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     FieldError,
@@ -15,6 +14,7 @@ from k8slite.api.status import (
 )
 from k8slite.api.validation.common import Errors, check_all, positive, quantity_not_negative
 from k8slite.api.validation.resources import container_resource_name
+from k8slite.api.values import names, quantity
 
 WINDOW_SECONDS_MAX = 3600
 PERIOD_SECONDS_MAX = 1800

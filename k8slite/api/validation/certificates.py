@@ -6,8 +6,7 @@ import base64
 import binascii
 import re
 
-from k8slite.api import names
-from k8slite.api.internal_types import difference
+from k8slite.api.encoding.internal_types import difference
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     FieldError,
@@ -20,6 +19,7 @@ from k8slite.api.status import (
     too_long,
 )
 from k8slite.api.validation.common import Errors, check_all, with_repeats
+from k8slite.api.values import names
 
 _USAGES = tuple(
     sorted(

@@ -5,9 +5,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from k8slite.api import names
 from k8slite.api.meta import Obj
-from k8slite.api.numbers import is_count
 from k8slite.api.status import (
     FieldError,
     duplicate,
@@ -31,6 +29,8 @@ from k8slite.api.validation.ips import parse_ip
 from k8slite.api.validation.objectmeta import IMMUTABLE
 from k8slite.api.validation.pods import scheduling
 from k8slite.api.validation.pods.volumes import csi_driver_name
+from k8slite.api.values import names
+from k8slite.api.values.numbers import is_count
 
 _MOST_USERS, _MOST_RESULTS, _MOST_CONFIGURATIONS, _MOST_CONDITIONS = 256, 32, 64, 8
 _MOST_IPS = 16

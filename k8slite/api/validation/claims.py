@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from k8slite.api import names
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     forbidden_field,
@@ -16,6 +15,7 @@ from k8slite.api.validation.common import (
     one_of,
     quantity_not_negative,
 )
+from k8slite.api.values import names
 
 ACCESS_MODES = ("ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod")
 

@@ -6,7 +6,6 @@ import re
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
 from typing import Any, TypeVar
 
-from k8slite.api import names, quantity
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     FieldError,
@@ -16,6 +15,7 @@ from k8slite.api.status import (
     required,
 )
 from k8slite.api.validation.objectmeta import validate_labels
+from k8slite.api.values import names, quantity
 
 Errors = list[FieldError]
 T = TypeVar("T")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 
-from k8slite.api import names
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     duplicate,
@@ -13,6 +12,7 @@ from k8slite.api.status import (
     too_long,
 )
 from k8slite.api.validation.common import Errors, check_all, one_of
+from k8slite.api.values import names
 
 _REASON = "[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?"
 _REASON_MESSAGE = names.regex_error(

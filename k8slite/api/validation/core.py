@@ -7,7 +7,6 @@ import re
 
 import orjson
 
-from k8slite.api import names
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     FieldError,
@@ -28,6 +27,7 @@ from k8slite.api.validation.ips import check_range
 from k8slite.api.validation.objectmeta import IMMUTABLE, check_finalizer
 from k8slite.api.validation.pods import scheduling
 from k8slite.api.validation.resources import quantity_value
+from k8slite.api.values import names
 
 DATA_MAX_BYTES = 1024 * 1024
 

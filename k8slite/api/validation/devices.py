@@ -6,9 +6,8 @@ import re
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from k8slite.api import names
 from k8slite.api.cel import CompileError, compile_expression
-from k8slite.api.internal_types import internal
+from k8slite.api.encoding.internal_types import internal
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     FieldError,
@@ -25,6 +24,7 @@ from k8slite.api.validation.objectmeta import IMMUTABLE, validate_annotations, v
 from k8slite.api.validation.pods import scheduling
 from k8slite.api.validation.pods.volumes import csi_driver_name
 from k8slite.api.validation.resources import is_native
+from k8slite.api.values import names
 
 _ITEMS_MAX = 32
 _ALTERNATIVES_MAX = 8

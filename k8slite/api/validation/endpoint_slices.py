@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from k8slite.api import names
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     FieldError,
@@ -15,6 +14,7 @@ from k8slite.api.validation.common import Errors, check_all, one_of
 from k8slite.api.validation.ips import check_ip, family
 from k8slite.api.validation.objectmeta import IMMUTABLE
 from k8slite.api.validation.services import PROTOCOLS, not_special
+from k8slite.api.values import names
 
 _MOST_ADDRESSES, _MOST_ENDPOINTS, _MOST_PORTS = 100, 1000, 20000
 _MOST_HINTS = 8

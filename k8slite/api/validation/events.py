@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from k8slite.api import names
-from k8slite.api.internal_types import internal
+from k8slite.api.encoding.internal_types import internal
 from k8slite.api.meta import Obj
 from k8slite.api.status import invalid_value, required
 from k8slite.api.validation.common import Errors, check_all
 from k8slite.api.validation.objectmeta import IMMUTABLE
+from k8slite.api.values import names
 
 _DEPRECATED = {
     "firstTimestamp": "deprecatedFirstTimestamp",

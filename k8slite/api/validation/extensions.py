@@ -7,10 +7,10 @@ import re
 from typing import Any
 from urllib.parse import urlsplit
 
-from k8slite.api import names
 from k8slite.api.meta import Obj
 from k8slite.api.status import FieldError, invalid_value, required
 from k8slite.api.validation.common import Errors, check_all, with_repeats
+from k8slite.api.values import names
 
 _BAD_PORT = "port is not valid: must be between 1 and 65535, inclusive"
 

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import math
 
-from k8slite.api import names
-from k8slite.api.internal_types import internal
+from k8slite.api.encoding.internal_types import internal
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     FieldError,
@@ -16,6 +15,7 @@ from k8slite.api.status import (
     required,
 )
 from k8slite.api.validation.common import Errors, check_all
+from k8slite.api.values import names
 
 _EVERYBODY = [
     {"kind": "Group", "group": {"name": name}}

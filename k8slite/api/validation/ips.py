@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Container
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 
-from k8slite.api import names
 from k8slite.api.status import FieldError, invalid_value
+from k8slite.api.values import names
 
 __all__ = [
     "check_ip",

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from ipaddress import IPv4Network, IPv6Network
 
-from k8slite.api import names
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     FieldError,
@@ -25,6 +24,7 @@ from k8slite.api.validation.common import (
 )
 from k8slite.api.validation.ips import check_range, is_ip
 from k8slite.api.validation.objectmeta import IMMUTABLE
+from k8slite.api.values import names
 
 _PROTOCOLS = ("TCP", "UDP", "SCTP")
 

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from k8slite.api import names
+from k8slite.api.caches import memoised
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
-from k8slite.api.recent import memoised
 from k8slite.api.status import (
     FieldError,
     forbidden_field,
@@ -13,6 +12,7 @@ from k8slite.api.status import (
     required,
 )
 from k8slite.api.validation.ips import check_ip_name
+from k8slite.api.values import names
 
 ANNOTATIONS_MAX_BYTES = 256 * 1024
 IMMUTABLE = "field is immutable"

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from k8slite.api import names, quantity
-from k8slite.api.internal_types import internal
+from k8slite.api.encoding.internal_types import internal
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     FieldError,
@@ -24,6 +23,7 @@ from k8slite.api.validation.resources import (
     quantity_value,
     resource_name,
 )
+from k8slite.api.values import names, quantity
 
 _PODS = ("pods",)
 _COMPUTE = ("cpu", "memory", "limits.cpu", "limits.memory", "requests.cpu", "requests.memory")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from k8slite.api import names
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     FieldError,
@@ -16,6 +15,7 @@ from k8slite.api.validation.common import (
     label_selector,
     one_of,
 )
+from k8slite.api.values import names
 
 RBAC = "rbac.authorization.k8s.io"
 

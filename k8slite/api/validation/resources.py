@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from decimal import Decimal
 
-from k8slite.api import names, quantity
 from k8slite.api.meta import Obj
 from k8slite.api.status import duplicate, forbidden_field, invalid_value, not_found_value, required
 from k8slite.api.validation.common import Errors, check_all, one_of, quantity_not_negative
+from k8slite.api.values import names, quantity
 
 HUGE_PAGES = "hugepages-"
 STANDARD_CONTAINER = frozenset(("cpu", "memory", "ephemeral-storage"))

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from k8slite.api import names
 from k8slite.api.meta import Obj
 from k8slite.api.status import FieldError, invalid_value, required
 from k8slite.api.validation.common import Errors, check_all
+from k8slite.api.values import names
 
 __all__ = ["validate_access_review"]
 

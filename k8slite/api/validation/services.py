@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from k8slite.api import names
 from k8slite.api.defaults.core import externally_accessible
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
@@ -31,6 +30,7 @@ from k8slite.api.validation.ips import (
     parse_ip,
 )
 from k8slite.api.validation.objectmeta import IMMUTABLE, validate_labels
+from k8slite.api.values import names
 
 _TYPES = ("ClusterIP", "ExternalName", "LoadBalancer", "NodePort")
 PROTOCOLS = ("SCTP", "TCP", "UDP")

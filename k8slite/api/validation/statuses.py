@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
-from k8slite.api import names, quantity
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
@@ -30,6 +29,7 @@ from k8slite.api.validation.jobs.status import validate_job_status
 from k8slite.api.validation.objectmeta import validate_meta_update
 from k8slite.api.validation.pods.status import validate_pod_status
 from k8slite.api.validation.resources import quantity_value
+from k8slite.api.values import names, quantity
 
 Check = Callable[[Obj, Obj], list[FieldError]]
 

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from k8slite.api import names, quantity
-from k8slite.api.internal_types import difference, internal
+from k8slite.api.encoding.internal_types import difference, internal
 from k8slite.api.meta import Obj, copy
 from k8slite.api.status import (
     FieldError,
@@ -21,6 +20,7 @@ from k8slite.api.validation.common import (
 from k8slite.api.validation.objectmeta import IMMUTABLE
 from k8slite.api.validation.pods import scheduling, volumes
 from k8slite.api.validation.pods.updates import put_back
+from k8slite.api.values import names, quantity
 
 
 def validate_claim(o: Obj) -> list[FieldError]:

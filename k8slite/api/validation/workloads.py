@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from k8slite.api import names, selectors
-from k8slite.api.internal_types import internal
+from k8slite.api import selectors
+from k8slite.api.encoding.internal_types import internal
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     FieldError,
@@ -24,6 +24,7 @@ from k8slite.api.validation.common import (
     one_of,
 )
 from k8slite.api.validation.pods.spec import validate_pod_template, validate_template_meta
+from k8slite.api.values import names
 
 IMMUTABLE = "field is immutable"
 _ALWAYS = ("Always",)

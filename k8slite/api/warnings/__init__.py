@@ -7,11 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from k8slite.api import names
 from k8slite.api.kinds import KIND, Kind
 from k8slite.api.meta import Obj
 from k8slite.api.validation.objectmeta import is_known_finalizer
-from k8slite.api.warnings.others import (
+from k8slite.api.values import names
+from k8slite.api.warnings.fields import claim_spec_warnings
+from k8slite.api.warnings.kinds import (
     claim_warnings,
     definition_warnings,
     ingress_warnings,
@@ -23,7 +24,6 @@ from k8slite.api.warnings.others import (
     storage_class_warnings,
     volume_warnings,
 )
-from k8slite.api.warnings.parts import claim_spec_warnings
 from k8slite.api.warnings.pods import pod_warnings
 
 __all__ = ["warnings_of"]

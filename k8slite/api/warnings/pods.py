@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from k8slite.api.internal_types import internal
+from k8slite.api.caches import Recent
+from k8slite.api.encoding.internal_types import internal
 from k8slite.api.meta import Obj
-from k8slite.api.recent import Recent
 from k8slite.api.status import quote
-from k8slite.api.warnings.parts import (
+from k8slite.api.warnings.fields import (
     OUTDATED_LABELS,
     address_warnings,
     byte_warnings,

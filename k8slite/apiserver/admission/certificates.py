@@ -12,7 +12,7 @@ from k8slite.api.meta import Obj
 from k8slite.api.status import forbidden
 from k8slite.apiserver.auth.authorize import MASTERS
 from k8slite.apiserver.auth.rbac import Attributes
-from k8slite.apiserver.call import Call
+from k8slite.apiserver.request.call import Call
 
 __all__ = ["may_approve", "may_sign", "names_in", "no_master"]
 

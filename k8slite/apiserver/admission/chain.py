@@ -1,7 +1,7 @@
 """The admission chain: built-in plugins (`plugins`), then policies, then webhooks.
 
-`admit` runs before validation and may change `new`. `review` runs after validation and may only
-refuse.
+`admit` runs before validation and may change `new`. `validate_admission` runs after validation and
+may only refuse.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from k8slite.api.codec import Expected
+from k8slite.api.encoding.codec import Expected
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.apiserver.admission.devices import claim_status_authority, device_admin_access
@@ -35,9 +35,9 @@ from k8slite.apiserver.admission.nodes import restrict_node
 from k8slite.apiserver.admission.plugins import NODE_RESTRICTION
 from k8slite.apiserver.admission.repairs import drop_repeated_owners, keep_field_owners
 from k8slite.apiserver.auth.authorize import NODE_PREFIX
-from k8slite.apiserver.call import Call
+from k8slite.apiserver.request.call import Call
 
-__all__ = ["admit", "admit_part", "review", "review_delete"]
+__all__ = ["admit", "admit_part", "validate_admission", "review_delete"]
 
 ALWAYS: dict[str, tuple[Callable[[Call, Obj, Obj | None], Awaitable[None]], ...]] = {
     "resourceclaims.resource.k8s.io": (device_admin_access, claim_status_authority),
@@ -116,7 +116,7 @@ async def _admit(call: Call, new: Obj, old: Obj | None) -> None:
         await hook(call, new, old)
 
 
-async def review(call: Call, new: Obj, old: Obj | None) -> None:
+async def validate_admission(call: Call, new: Obj, old: Obj | None) -> None:
     """Run all plugins that may only refuse. Raises ApiError."""
     always = ALWAYS.get(call.kind.resource, ())
     for hook in (*always, *call.core.plugins.refusing(call.kind.resource)):

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from attrs import field, frozen
 
-from k8slite.api import yaml_codec
+from k8slite.api.encoding import yaml_codec
 from k8slite.api.meta import Obj
 from k8slite.api.pod_security import policy_of
 from k8slite.apiserver.auth.configuration import read_document

@@ -13,7 +13,7 @@ from k8slite.api.meta import Obj
 from k8slite.api.status import FieldError, forbidden_field, invalid
 from k8slite.apiserver.auth.authorize import attributes_of, refusal
 from k8slite.apiserver.auth.rbac import Attributes
-from k8slite.apiserver.call import Call
+from k8slite.apiserver.request.call import Call
 
 __all__ = ["claim_status_authority", "device_admin_access"]
 

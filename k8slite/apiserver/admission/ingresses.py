@@ -5,7 +5,7 @@ from __future__ import annotations
 from k8slite.api.kinds import INGRESS_CLASSES
 from k8slite.api.meta import Obj, shown_name
 from k8slite.api.status import forbidden
-from k8slite.apiserver.call import Call
+from k8slite.apiserver.request.call import Call
 
 __all__ = ["default_ingress_class"]
 

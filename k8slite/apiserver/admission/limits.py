@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from decimal import Decimal
 
-from k8slite.api import quantity
+from k8slite.api.helpers.quota import pod_total
 from k8slite.api.kinds import LIMIT_RANGES
 from k8slite.api.meta import Obj
-from k8slite.api.quota import pod_total
 from k8slite.api.status import forbidden
-from k8slite.apiserver.call import Call
+from k8slite.api.values import quantity
+from k8slite.apiserver.request.call import Call
 
 __all__ = ["default_limits", "within_limits"]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from k8slite.api.kinds import NAMESPACES
 from k8slite.api.meta import Obj, shown_name
 from k8slite.api.status import ApiError, forbidden, not_found
-from k8slite.apiserver.call import Call
+from k8slite.apiserver.request.call import Call
 
 __all__ = ["namespace_lifecycle"]
 

@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterator
 
 from cryptography.x509.oid import NameOID
 
+from k8slite.api.helpers.pod_references import references_of
 from k8slite.api.kinds import KIND, NODES, PODS
 from k8slite.api.meta import Obj
-from k8slite.api.pod_references import references_of
 from k8slite.api.status import forbidden, not_found, quote
 from k8slite.apiserver.admission.certificates import names_in
 from k8slite.apiserver.admission.dynamic.attributes import CREATE, DELETE, UPDATE, Attributes

@@ -7,7 +7,7 @@ from k8slite.api.meta import Obj, shown_name
 from k8slite.api.selectors import SelectorError, parse_labels
 from k8slite.api.status import ApiError, forbidden
 from k8slite.api.validation.resources import is_extended
-from k8slite.apiserver.call import Call, internal_call
+from k8slite.apiserver.request.call import Call, internal_call
 
 __all__ = [
     "always_pull",
@@ -72,7 +72,7 @@ async def selector_of_namespace(call: Call, new: Obj, old: Obj | None) -> None:
 
 async def make_namespace(call: Call, new: Obj, old: Obj | None) -> None:
     """NamespaceAutoProvision: create missing namespaces."""
-    from k8slite.apiserver.registry.writes import create_object  # which runs admission itself
+    from k8slite.apiserver.registry.verbs.writes import create_object  # which runs admission itself
 
     if old is not None or not call.namespace or call.info.subresource:
         return

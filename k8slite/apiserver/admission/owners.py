@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from k8slite.api.meta import Obj
 from k8slite.api.status import forbidden
 from k8slite.apiserver.auth.rbac import Attributes
-from k8slite.apiserver.call import Call
+from k8slite.apiserver.request.call import Call
 
 __all__ = ["may_set_owners"]
 

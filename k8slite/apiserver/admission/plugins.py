@@ -38,8 +38,8 @@ from k8slite.apiserver.admission.storage import (
     protect,
 )
 from k8slite.apiserver.admission.taints import taint_new_node
-from k8slite.apiserver.call import Call
 from k8slite.apiserver.config import ApiserverConfig
+from k8slite.apiserver.request.call import Call
 from k8slite.text_files import read_config
 
 __all__ = ["NODE_RESTRICTION", "Plugins", "check_names", "names_in", "open_plugins"]

@@ -10,7 +10,7 @@ from k8slite.api.kinds import NAMESPACES, PODS
 from k8slite.api.meta import Obj
 from k8slite.api.pod_security import PRIVILEGED, Policy, policy_of, violations
 from k8slite.api.status import forbidden, invalid, quote
-from k8slite.apiserver.call import Call
+from k8slite.apiserver.request.call import Call
 
 __all__ = ["asked_levels", "pod_security", "template_security"]
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from k8slite.api.kinds import KIND, NODES, PRIORITY_CLASSES, RUNTIME_CLASSES, SERVICE_ACCOUNTS
 from k8slite.api.meta import Obj, shown_name
-from k8slite.api.quantity import parse
 from k8slite.api.status import forbidden, plain_internal
-from k8slite.apiserver.call import Call
+from k8slite.api.values.quantity import parse
 from k8slite.apiserver.registry.identity import lasting_name
+from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.watching.cache import Entry
 
 __all__ = [

@@ -15,9 +15,7 @@ from weakref import WeakKeyDictionary
 import trio
 from attrs import define, field
 
-from k8slite.api.kinds import RESOURCE_QUOTAS
-from k8slite.api.meta import Obj
-from k8slite.api.quota import (
+from k8slite.api.helpers.quota import (
     Amounts,
     added,
     exceeded,
@@ -29,11 +27,13 @@ from k8slite.api.quota import (
     selects,
     usage,
 )
+from k8slite.api.kinds import RESOURCE_QUOTAS
+from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError, forbidden, plain_internal
-from k8slite.apiserver.call import Call
 from k8slite.apiserver.core import Core
-from k8slite.apiserver.forms import read
 from k8slite.apiserver.objects import encode, storage_key
+from k8slite.apiserver.request.call import Call
+from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.store.base import Write
 from k8slite.apiserver.watching.cache import Entry
 

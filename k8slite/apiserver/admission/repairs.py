@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from k8slite.api.apply.ownership import is_entry
 from k8slite.api.meta import Obj
-from k8slite.apiserver.call import Call
+from k8slite.apiserver.request.call import Call
 
 __all__ = ["drop_repeated_owners", "keep_field_owners"]
 

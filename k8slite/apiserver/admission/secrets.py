@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
+from k8slite.api.helpers.pod_references import references_of
 from k8slite.api.meta import Obj
-from k8slite.api.pod_references import references_of
 from k8slite.api.status import forbidden
 from k8slite.apiserver.admission.pods import MIRROR, account_of
-from k8slite.apiserver.call import Call
+from k8slite.apiserver.request.call import Call
 
 __all__ = ["allowed_secrets"]
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from decimal import Decimal
 
+from k8slite.api.helpers.volume_match import default_class, names_class
 from k8slite.api.kinds import STORAGE_CLASSES
 from k8slite.api.meta import Obj
-from k8slite.api.quantity import parse
 from k8slite.api.status import forbidden
-from k8slite.api.volume_match import default_class, names_class
-from k8slite.apiserver.call import Call
+from k8slite.api.values.quantity import parse
+from k8slite.apiserver.request.call import Call
 
 __all__ = ["PROTECTION", "protect", "default_storage_class", "growing_claim"]
 

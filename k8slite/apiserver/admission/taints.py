@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from k8slite.api.helpers.taints import NOT_READY
 from k8slite.api.meta import Obj
-from k8slite.api.taints import NOT_READY
-from k8slite.apiserver.call import Call
+from k8slite.apiserver.request.call import Call
 
 __all__ = ["taint_new_node"]
 

@@ -17,15 +17,15 @@ from k8slite.api.meta import Obj, copy, format_time, get_condition, set_conditio
 from k8slite.api.openapi import v2_protobuf
 from k8slite.api.strategies import LOCAL
 from k8slite.apiserver.aggregation.proxy import AGGREGATOR, user_headers
-from k8slite.apiserver.aggregation.remotes import Heard, Service
-from k8slite.apiserver.backends import BackendError
+from k8slite.apiserver.aggregation.remotes import DiscoveryDocuments, Service
 from k8slite.apiserver.core import Core
-from k8slite.apiserver.endpoints import ready_endpoints
-from k8slite.apiserver.forms import read
-from k8slite.apiserver.registry.ownership import track_own_status
-from k8slite.apiserver.rounds import rewrite, run_rounds
+from k8slite.apiserver.outbound.backends import BackendError
+from k8slite.apiserver.outbound.endpoints import ready_endpoints
+from k8slite.apiserver.registry.verbs.managed_fields import track_own_status
+from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.watching.cache import Entry
-from k8slite.unforeseen import UNFORESEEN
+from k8slite.apiserver.watching.loops import rewrite, run_rounds
+from k8slite.recovery import UNFORESEEN
 
 __all__ = ["run_availability"]
 
@@ -110,7 +110,11 @@ async def _look(core: Core, entry: Entry) -> bool:
         reason, message = error.args
         condition |= {"status": "False", "reason": reason, "message": message}
         known = core.remotes.heard(service.name)
-        heard = Heard([], is_fresh=False) if known is None else known._replace(is_fresh=False)
+        heard = (
+            DiscoveryDocuments([], is_fresh=False)
+            if known is None
+            else known._replace(is_fresh=False)
+        )
     core.remotes.hear(service.name, heard)
     await _write(core, entry, condition)
     return condition["reason"] != "FailedDiscoveryCheck"
@@ -138,7 +142,7 @@ def _check_service(core: Core, service: Service) -> None:
         raise _Unavailable("MissingEndpoints", message)
 
 
-async def _ask(core: Core, service: Service) -> Heard:
+async def _ask(core: Core, service: Service) -> DiscoveryDocuments:
     """Read the server's documents, with retries. Raises _Unavailable."""
     for _ in range(ATTEMPTS):
         try:
@@ -153,7 +157,7 @@ async def _ask(core: Core, service: Service) -> Heard:
     raise _Unavailable("FailedDiscoveryCheck", message)
 
 
-async def _discover(core: Core, service: Service) -> Heard:
+async def _discover(core: Core, service: Service) -> DiscoveryDocuments:
     """Read the list of resources, which is mandatory, and the OpenAPI document, which is optional.
 
     Raises BackendError.
@@ -166,7 +170,7 @@ async def _discover(core: Core, service: Service) -> Heard:
     path = service.path.removeprefix("/")
     found = (documents.get("paths") or {}).get(path) or {}
     where = str(found.get("serverRelativeURL", ""))
-    return Heard(resources, where, await _document(core, service, where))
+    return DiscoveryDocuments(resources, where, await _document(core, service, where))
 
 
 async def _document(core: Core, service: Service, where: str) -> bytes:

@@ -18,8 +18,8 @@ from k8slite.api.strategies import LOCAL
 from k8slite.apiserver.bootstrap.objects import new_object
 from k8slite.apiserver.core import Core
 from k8slite.apiserver.objects import encode, storage_key
-from k8slite.apiserver.rounds import run_rounds
 from k8slite.apiserver.store.base import Changed, Write
+from k8slite.apiserver.watching.loops import run_rounds
 from raftkv.errors import KvError
 
 __all__ = ["register_built_in", "run_registrations"]

@@ -12,12 +12,12 @@ from typing import NamedTuple
 from k8slite.api.discovery import Remote
 from k8slite.api.kinds import API_SERVICES
 from k8slite.api.meta import Obj, condition_is
-from k8slite.apiserver.backends import BackendError, Place, service_endpoint
 from k8slite.apiserver.kind_table import KindTable
-from k8slite.apiserver.watching.mirror import Mirror
-from raftkv.host import Host
+from k8slite.apiserver.outbound.backends import BackendError, Place, service_endpoint
+from k8slite.apiserver.watching.watch_cache import WatchCache
+from raftkv.base.host import Host
 
-__all__ = ["Heard", "Remotes", "Service"]
+__all__ = ["DiscoveryDocuments", "Remotes", "Service"]
 
 
 class Service(NamedTuple):
@@ -54,7 +54,7 @@ class Service(NamedTuple):
         return f"/apis/{self.group}/{self.version}" if self.group else f"/api/{self.version}"
 
 
-class Heard(NamedTuple):
+class DiscoveryDocuments(NamedTuple):
     """The documents of one APIService: its resources in aggregated discovery, and its OpenAPI v3.
 
     `document` is the path of the OpenAPI document, with its hash. `text` is empty if it was
@@ -70,12 +70,12 @@ class Heard(NamedTuple):
 class Remotes:
     """See the module."""
 
-    def __init__(self, mirror: Mirror, kinds: KindTable, host: Host) -> None:
+    def __init__(self, mirror: WatchCache, kinds: KindTable, host: Host) -> None:
         self._mirror = mirror
         self._kinds = kinds
         self._host = host
         self._cache = mirror.cache(API_SERVICES)
-        self._heard: dict[str, Heard] = {}
+        self._heard: dict[str, DiscoveryDocuments] = {}
         self._seen_at = -1
         self._found: dict[tuple[str, str], Service] = {}
         self._found_at = -1
@@ -120,11 +120,11 @@ class Remotes:
 
     # --- documents of other servers -------------------------------------------------------------
 
-    def heard(self, name: str) -> Heard | None:
+    def heard(self, name: str) -> DiscoveryDocuments | None:
         """The latest documents of an APIService."""
         return self._heard.get(name)
 
-    def hear(self, name: str, heard: Heard) -> None:
+    def hear(self, name: str, heard: DiscoveryDocuments) -> None:
         """Store new documents, and clear what was derived from older ones."""
         if self._heard.get(name) != heard:
             self._heard[name] = heard

@@ -9,10 +9,10 @@ from typing import Any
 
 from attrs import frozen
 
-from k8slite.api import yaml_codec
+from k8slite.api.encoding import yaml_codec
 from k8slite.api.meta import Obj
-from k8slite.apiserver.call import User
-from k8slite.apiserver.requestinfo import RequestInfo
+from k8slite.apiserver.request.call import User
+from k8slite.apiserver.request.info import RequestInfo
 
 __all__ = ["LEVELS", "STAGES", "Decision", "Policy", "read_policy"]
 

@@ -9,15 +9,15 @@ from typing import Any
 
 import orjson
 
-from k8slite.api import yaml_codec
+from k8slite.api.encoding import yaml_codec
+from k8slite.api.encoding.protobuf_reader import MAGIC, ProtobufError, read_envelope, read_object
 from k8slite.api.meta import Obj, format_micro_time
-from k8slite.api.protobuf import MAGIC, ProtobufError, read_envelope, read_object
 from k8slite.api.schema import type_of_gvk
 from k8slite.apiserver.audit.policy import Decision
 from k8slite.apiserver.auth.authorize import attributes_of
-from k8slite.apiserver.call import User
 from k8slite.apiserver.http.message import Request, Response, StreamResponse, UpgradeResponse
-from k8slite.apiserver.requestinfo import RequestInfo
+from k8slite.apiserver.request.call import User
+from k8slite.apiserver.request.info import RequestInfo
 
 __all__ = ["Record", "readable"]
 

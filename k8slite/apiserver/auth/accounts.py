@@ -14,9 +14,9 @@ from typing import Any
 from k8slite.api.kinds import NODES, PODS, SECRETS, SERVICE_ACCOUNTS, Kind
 from k8slite.api.meta import Obj, format_time, parse_time
 from k8slite.apiserver.auth.jwt import LEGACY_ISSUER, InvalidToken, Verifier
-from k8slite.apiserver.call import User
+from k8slite.apiserver.request.call import User
 from k8slite.apiserver.watching.cache import Entry
-from k8slite.apiserver.watching.mirror import Mirror
+from k8slite.apiserver.watching.watch_cache import WatchCache
 
 __all__ = ["CREDENTIAL", "LAST_USED", "ServiceAccountTokens"]
 
@@ -34,7 +34,7 @@ INVALID_SINCE = "kubernetes.io/legacy-token-invalid-since"
 class ServiceAccountTokens:
     """See the module."""
 
-    def __init__(self, mirror: Mirror, verifier: Verifier, issuer: str) -> None:
+    def __init__(self, mirror: WatchCache, verifier: Verifier, issuer: str) -> None:
         self._mirror = mirror
         self._verifier = verifier
         self._issuer = issuer

@@ -22,13 +22,13 @@ from k8slite.apiserver.auth.configuration import Anonymous
 from k8slite.apiserver.auth.front_proxy import FrontProxy
 from k8slite.apiserver.auth.oidc import OpenIdConnect
 from k8slite.apiserver.auth.webhooks import TokenWebhook
-from k8slite.apiserver.call import ANONYMOUS, User
 from k8slite.apiserver.config import StaticToken
 from k8slite.apiserver.http.message import Request
+from k8slite.apiserver.request.call import ANONYMOUS, User
 from k8slite.apiserver.watching.cache import Entry
-from k8slite.apiserver.watching.mirror import Mirror
+from k8slite.apiserver.watching.watch_cache import WatchCache
 
-__all__ = ["Authenticator", "Ways"]
+__all__ = ["Authenticator", "Authenticators"]
 
 CACHE_MAX = 4096
 UID = x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")
@@ -37,7 +37,7 @@ AUTHENTICATED = "system:authenticated"
 
 
 @frozen
-class Ways:
+class Authenticators:
     """The configured methods of authentication."""
 
     tokens: tuple[StaticToken, ...] = ()
@@ -53,7 +53,7 @@ class Ways:
 class Authenticator:
     """See the module."""
 
-    def __init__(self, mirror: Mirror, ways: Ways) -> None:
+    def __init__(self, mirror: WatchCache, ways: Authenticators) -> None:
         self._mirror = mirror
         self._ways = ways
         self._static = {t.token: _known(User(t.user, t.uid, t.groups)) for t in ways.tokens}

@@ -13,8 +13,8 @@ import re
 
 from k8slite.api.kinds import SECRETS
 from k8slite.api.meta import Obj, parse_time
-from k8slite.apiserver.call import User
-from k8slite.apiserver.watching.mirror import Mirror
+from k8slite.apiserver.request.call import User
+from k8slite.apiserver.watching.watch_cache import WatchCache
 
 __all__ = ["user_of_bootstrap_token"]
 
@@ -25,7 +25,7 @@ _TOKEN = re.compile(r"([a-z0-9]{6})\.([a-z0-9]{16})")
 _GROUP = re.compile(r"system:bootstrappers:[a-z0-9:-]{0,255}[a-z0-9]")
 
 
-def user_of_bootstrap_token(mirror: Mirror, token: str, now: float) -> User | None:
+def user_of_bootstrap_token(mirror: WatchCache, token: str, now: float) -> User | None:
     """The user of a valid token; None for other tokens."""
     match = _TOKEN.fullmatch(token)
     if match is None:

@@ -10,10 +10,10 @@ from typing import Any
 
 from attrs import frozen
 
-from k8slite.api import yaml_codec
 from k8slite.api.cel import CompileError, Program, compile_expression
-from k8slite.api.duration import parse_duration
+from k8slite.api.encoding import yaml_codec
 from k8slite.api.meta import Obj
+from k8slite.api.values.duration import parse_duration
 
 __all__ = [
     "Anonymous",

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 
+from k8slite.api.helpers.pod_references import references_of
 from k8slite.api.kinds import KIND, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS, Kind
 from k8slite.api.meta import Obj
-from k8slite.api.pod_references import references_of
 from k8slite.apiserver.auth.rbac import Attributes, Decision, Rule
-from k8slite.apiserver.watching.mirror import Mirror
+from k8slite.apiserver.watching.watch_cache import WatchCache
 
 __all__ = ["NodeAuthorizer"]
 
@@ -33,7 +33,7 @@ NO_RELATION = "no relationship found between node '{}' and this object"
 class NodeAuthorizer:
     """Decides for the group system:nodes. `rules` are those of the role system:node."""
 
-    def __init__(self, mirror: Mirror, rules: Callable[[], Sequence[Rule]]) -> None:
+    def __init__(self, mirror: WatchCache, rules: Callable[[], Sequence[Rule]]) -> None:
         self._mirror = mirror
         self._rules = rules
         self._ways: dict[tuple[str, str], Callable[[str, Attributes], str | None]] = {

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from k8slite.apiserver.auth.accounts import ServiceAccountTokens
-from k8slite.apiserver.auth.authenticate import Authenticator, Ways
+from k8slite.apiserver.auth.authenticate import Authenticator, Authenticators
 from k8slite.apiserver.auth.authorize import DEFAULT_CHAIN, Authorizer
 from k8slite.apiserver.auth.configuration import (
     Anonymous,
@@ -22,9 +22,9 @@ from k8slite.apiserver.auth.oidc import OpenIdConnect
 from k8slite.apiserver.auth.rbac import Rbac
 from k8slite.apiserver.auth.remote import from_kubeconfig
 from k8slite.apiserver.auth.webhooks import TokenWebhook, WebhookAuthorizer
-from k8slite.apiserver.backends import Backends
 from k8slite.apiserver.config import ApiserverConfig
-from k8slite.apiserver.watching.mirror import Mirror
+from k8slite.apiserver.outbound.backends import Backends
+from k8slite.apiserver.watching.watch_cache import WatchCache
 from k8slite.text_files import read_config
 
 __all__ = ["make_authenticator", "make_authorizer"]
@@ -33,7 +33,7 @@ T = TypeVar("T")
 
 
 def make_authenticator(
-    config: ApiserverConfig, mirror: Mirror, backends: Backends, signer: Signer | None
+    config: ApiserverConfig, mirror: WatchCache, backends: Backends, signer: Signer | None
 ) -> Authenticator:
     """Raises OSError, or ValueError with the file and the field."""
     public_keys = config.service_account_public_keys
@@ -51,7 +51,7 @@ def make_authenticator(
     proxy = None
     if config.proxy_client_ca:
         proxy = FrontProxy(config.proxy_client_ca, config.request_header_names)
-    ways = Ways(
+    ways = Authenticators(
         config.tokens,
         accounts,
         OpenIdConnect(settings.issuers, backends) if settings.issuers else None,
@@ -63,7 +63,7 @@ def make_authenticator(
     return Authenticator(mirror, ways)
 
 
-def make_authorizer(config: ApiserverConfig, mirror: Mirror, backends: Backends) -> Authorizer:
+def make_authorizer(config: ApiserverConfig, mirror: WatchCache, backends: Backends) -> Authorizer:
     """Raises OSError, or ValueError with the file and the field."""
     rbac = Rbac(mirror)
     nodes = NodeAuthorizer(mirror, lambda: rbac.role_rules("system:node"))

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
+from k8slite.api.caches import Memo
 from k8slite.api.kinds import CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, ROLE_BINDINGS, ROLES
-from k8slite.api.recent import Memo
 from k8slite.api.selectors import (
     ALL_FIELDS,
     EVERYTHING,
@@ -17,10 +17,10 @@ from k8slite.api.selectors import (
     LabelSelector,
     from_object,
 )
-from k8slite.apiserver.call import User
+from k8slite.apiserver.request.call import User
 from k8slite.apiserver.watching.cache import Entry
 from k8slite.apiserver.watching.index import Index
-from k8slite.apiserver.watching.mirror import Mirror
+from k8slite.apiserver.watching.watch_cache import WatchCache
 
 __all__ = ["Attributes", "Decision", "Rbac", "Rule"]
 
@@ -106,7 +106,7 @@ class _Grant(NamedTuple):
 class Rbac:
     """See the module."""
 
-    def __init__(self, mirror: Mirror) -> None:
+    def __init__(self, mirror: WatchCache) -> None:
         self._caches = [mirror.cache(kind) for kind in _KINDS]
         cluster_roles, cluster_bindings, roles, bindings = self._caches
         self._cluster_grants = Index(cluster_bindings, _grants_in)

@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from k8slite.api import yaml_codec
-from k8slite.apiserver.backends import BackendError, Backends, Place
+from k8slite.api.encoding import yaml_codec
+from k8slite.apiserver.outbound.backends import BackendError, Backends, Place
 from k8slite.text_files import read_config
-from raftkv.host import Address
+from raftkv.base.host import Address
 
 __all__ = ["Remote", "RemoteError", "from_kubeconfig"]
 

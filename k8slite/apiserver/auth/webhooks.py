@@ -20,7 +20,7 @@ from k8slite.api.selectors import FieldTerm, Requirement
 from k8slite.apiserver.auth.configuration import Authorizer
 from k8slite.apiserver.auth.rbac import Attributes, Decision
 from k8slite.apiserver.auth.remote import Remote, RemoteError
-from k8slite.apiserver.call import User
+from k8slite.apiserver.request.call import User
 
 __all__ = ["TokenWebhook", "WebhookAuthorizer", "review_of"]
 
@@ -32,7 +32,7 @@ TOKEN_SECONDS = 120.0
 TOKEN_TIMEOUT_SECONDS = 30.0
 
 
-class Kept(Generic[T]):
+class TtlCache(Generic[T]):
     """A cache with a lifetime for each entry. The oldest entries are dropped if it is full."""
 
     def __init__(self) -> None:
@@ -70,7 +70,7 @@ class TokenWebhook:
     def __init__(self, remote: Remote, audiences: tuple[str, ...]) -> None:
         self._remote = remote
         self._audiences = audiences
-        self._kept: Kept[User] = Kept()
+        self._kept: TtlCache[User] = TtlCache()
 
     async def user_of(self, token: str, audiences: tuple[str, ...]) -> User | None:
         """The token's user; None if the webhook does not accept the token or fails."""
@@ -155,7 +155,7 @@ class WebhookAuthorizer:
     def __init__(self, settings: Authorizer, remote: Remote) -> None:
         self._settings = settings
         self._remote = remote
-        self._kept: Kept[Decision] = Kept()
+        self._kept: TtlCache[Decision] = TtlCache()
 
     async def decide(self, user: User, asked: Attributes) -> Decision:
         """Allowed, denied, or no opinion."""

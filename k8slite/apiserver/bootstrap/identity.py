@@ -22,14 +22,14 @@ from k8slite.api.kinds import (
     Kind,
 )
 from k8slite.api.meta import Obj, copy, format_micro_time, format_time
-from k8slite.api.numbers import is_count
+from k8slite.api.values.numbers import is_count
 from k8slite.apiserver.bootstrap.objects import new_object
 from k8slite.apiserver.core import Core
-from k8slite.apiserver.forms import read
 from k8slite.apiserver.objects import encode, storage_key
 from k8slite.apiserver.registry.identity import new_uid
+from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.store.base import Changed, Write
-from k8slite.unforeseen import contained
+from k8slite.recovery import recover
 from raftkv.errors import KvError
 
 __all__ = ["Membership"]
@@ -62,7 +62,7 @@ class Membership:
     async def run(self) -> None:
         """Run forever: renew the Lease and maintain the endpoints."""
         while True:
-            with contained("membership"):
+            with recover("membership"):
                 await self.step()
             await trio.sleep(CHECK_SECONDS)
 

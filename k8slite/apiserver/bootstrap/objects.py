@@ -23,10 +23,10 @@ from k8slite.apiserver.bootstrap.renewal import renewed
 from k8slite.apiserver.core import Core
 from k8slite.apiserver.flow.control import FLOW_SCHEMAS
 from k8slite.apiserver.flow.dangling import with_condition
-from k8slite.apiserver.forms import read
 from k8slite.apiserver.objects import encode, storage_key
 from k8slite.apiserver.registry.identity import fill_created
-from k8slite.apiserver.registry.ownership import SERVER_MANAGER
+from k8slite.apiserver.registry.verbs.managed_fields import SERVER_MANAGER
+from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.store.base import Changed, Write
 from raftkv.errors import KvError
 

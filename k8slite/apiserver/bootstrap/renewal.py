@@ -6,9 +6,9 @@ them. Objects whose annotation for automatic updates is `false` are left alone.
 
 from __future__ import annotations
 
+from k8slite.api.helpers.rbac import uncovered
 from k8slite.api.kinds import CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, ROLE_BINDINGS, ROLES, Kind
 from k8slite.api.meta import Obj, copy
-from k8slite.api.policy_rules import uncovered
 from k8slite.api.strategies import set_generation
 from k8slite.apiserver.flow.control import FLOW_SCHEMAS, LEVELS
 

@@ -11,8 +11,8 @@ from k8slite.api.kinds import CONFIG_MAPS
 from k8slite.api.meta import Obj
 from k8slite.apiserver.bootstrap.objects import new_object
 from k8slite.apiserver.core import Core
-from k8slite.apiserver.forms import read
 from k8slite.apiserver.objects import encode, storage_key
+from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.store.base import Changed, Write
 
 __all__ = ["publish_trust"]

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from k8slite.api.caches import Memo
 from k8slite.api.meta import Obj
-from k8slite.api.recent import Memo
-from k8slite.apiserver.call import User
-from k8slite.apiserver.requestinfo import RequestInfo
+from k8slite.apiserver.request.call import User
+from k8slite.apiserver.request.info import RequestInfo
 
 __all__ = ["Classifier", "Flow"]
 

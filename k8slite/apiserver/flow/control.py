@@ -8,12 +8,12 @@ from typing import NamedTuple
 
 from k8slite.api.kinds import KIND
 from k8slite.api.meta import Obj
-from k8slite.apiserver.call import User
 from k8slite.apiserver.flow.classify import Classifier
 from k8slite.apiserver.flow.levels import Level
 from k8slite.apiserver.kind_table import KindTable
-from k8slite.apiserver.requestinfo import RequestInfo
-from k8slite.apiserver.watching.mirror import Mirror
+from k8slite.apiserver.request.call import User
+from k8slite.apiserver.request.info import RequestInfo
+from k8slite.apiserver.watching.watch_cache import WatchCache
 
 __all__ = ["FLOW_SCHEMAS", "LEVELS", "FlowControl"]
 
@@ -45,7 +45,7 @@ class Seat(NamedTuple):
 class FlowControl:
     """Admits requests. Without any configuration, as at the first start, all are admitted."""
 
-    def __init__(self, mirror: Mirror, kinds: KindTable, requests_max: int) -> None:
+    def __init__(self, mirror: WatchCache, kinds: KindTable, requests_max: int) -> None:
         self._mirror = mirror
         self._kinds = kinds
         self._requests_max = requests_max

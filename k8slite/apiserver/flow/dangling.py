@@ -7,7 +7,7 @@ from k8slite.api.meta import Obj, format_time, get_condition
 from k8slite.api.status import quote
 from k8slite.apiserver.core import Core
 from k8slite.apiserver.flow.control import FLOW_SCHEMAS, LEVELS
-from k8slite.apiserver.rounds import rewrite, run_rounds
+from k8slite.apiserver.watching.loops import rewrite, run_rounds
 
 __all__ = ["run_dangling", "with_condition"]
 

@@ -20,7 +20,7 @@ import trio
 
 from k8slite.api.status import ApiError
 from k8slite.apiserver.http.buffers import SMALL_BYTES_MAX
-from k8slite.apiserver.http.crowd import Crowd
+from k8slite.apiserver.http.connection_tracker import ConnectionTracker
 from k8slite.apiserver.http.message import (
     Handler,
     Peer,
@@ -33,9 +33,9 @@ from k8slite.apiserver.http.message import (
     peer_of,
 )
 from k8slite.apiserver.http.parser import BadRequest, RequestParser
-from raftkv.host import Address
-from raftkv.streams import Wakeup, send_nowait
-from raftkv.tls import TlsStream
+from raftkv.base.host import Address
+from raftkv.base.streams import Wakeup, send_nowait
+from raftkv.base.tls import TlsStream
 
 __all__ = ["serve_connection"]
 
@@ -89,7 +89,7 @@ async def serve_connection(
     tls: ssl.SSLContext | None,
     body_bytes_max: int,
     address: Address | None = None,
-    crowd: Crowd | None = None,
+    crowd: ConnectionTracker | None = None,
 ) -> None:
     """Serve until the client disconnects or sends invalid HTTP. Raises nothing because of a client.
 
@@ -97,7 +97,7 @@ async def serve_connection(
     """
     if crowd is None:
         async with trio.open_nursery() as nursery:
-            crowd = Crowd(1)
+            crowd = ConnectionTracker(1)
             nursery.start_soon(crowd.run)
             await serve_connection(
                 transport,
@@ -157,7 +157,7 @@ class _Connection:
         handler: Handler,
         peer: Peer,
         body_bytes_max: int,
-        crowd: Crowd,
+        crowd: ConnectionTracker,
     ) -> None:
         self._stream = stream
         self._crowd = crowd

@@ -13,8 +13,8 @@ from urllib.parse import parse_qsl
 import orjson
 import trio
 
-from raftkv.host import Address
-from raftkv.tls import TlsStream
+from raftkv.base.host import Address
+from raftkv.base.tls import TlsStream
 
 if TYPE_CHECKING:
     from k8slite.apiserver.audit.record import Record

@@ -8,7 +8,7 @@ from collections import Counter
 from typing import NamedTuple
 
 from k8slite.api.kinds import Kind
-from k8slite.apiserver.requestinfo import RequestInfo
+from k8slite.apiserver.request.info import RequestInfo
 from k8slite.client import metrics
 from k8slite.client.metrics import Series
 

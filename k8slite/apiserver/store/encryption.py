@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives import padding
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from k8slite.api import yaml_codec
+from k8slite.api.encoding import yaml_codec
 from k8slite.api.meta import Obj
 
 __all__ = ["Chosen", "Encryption", "Undecipherable", "read_encryption"]

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 from k8slite.apiserver.config import EtcdConfig, StoreConfig
 from k8slite.apiserver.store.base import Store
 from k8slite.apiserver.store.memory import MemoryStore
-from raftkv.host import Host
+from raftkv.base.host import Host
 
 __all__ = ["open_store"]
 

@@ -19,11 +19,11 @@ from k8slite.apiserver.store.base import (
     prefix_end,
     revision_of,
 )
+from raftkv.base.host import Host
 from raftkv.client.client import KvClient, open_client
 from raftkv.client.types import KeyValue, compare, delete_op, get_op, put_op
 from raftkv.client.watch import Watch as KvWatch
 from raftkv.errors import UnknownOutcome
-from raftkv.host import Host
 
 __all__ = ["RaftkvStore", "open_raftkv_store"]
 

@@ -13,10 +13,10 @@ import httptools
 import trio
 
 from k8slite.api.status import ApiError
-from k8slite.apiserver.call import Call
-from k8slite.client.http import HEAD_BYTES_MAX, request_line, response_parser
+from k8slite.apiserver.request.call import Call
 from k8slite.streaming.bytes import BROKEN, ByteStream, why
-from raftkv.host import Address
+from raftkv.base.host import Address
+from raftkv.base.http.client import HEAD_BYTES_MAX, request_line, response_parser
 
 __all__ = ["Backend", "open_backend", "secured", "unreachable"]
 

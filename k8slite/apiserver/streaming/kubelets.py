@@ -9,12 +9,12 @@ import trio
 
 from k8slite.api.kinds import NODES
 from k8slite.api.status import ApiError, not_found
-from k8slite.apiserver.call import Call
-from k8slite.apiserver.endpoints import PodOnNode
+from k8slite.apiserver.outbound.endpoints import PodOnNode
+from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.streaming.backend import Backend, open_backend, secured, unreachable
-from k8slite.apiserver.watching.mirror import Mirror
+from k8slite.apiserver.watching.watch_cache import WatchCache
 from k8slite.streaming.bytes import BROKEN
-from raftkv.host import Address
+from raftkv.base.host import Address
 
 __all__ = ["address_of_kubelet", "kubelet_address", "forward_to_pod", "open_kubelet", "open_pod"]
 
@@ -27,7 +27,7 @@ def kubelet_address(call: Call, node: str) -> Address:
     return address_of_kubelet(call.core.mirror, node)
 
 
-def address_of_kubelet(mirror: Mirror, node: str) -> Address:
+def address_of_kubelet(mirror: WatchCache, node: str) -> Address:
     """Raises ApiError 404 or 500."""
     entry = mirror.cache(NODES).get("", node)
     if entry is None:

@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable
 from urllib.parse import urlsplit
 
-__all__ = ["LinkTurner", "turned"]
+__all__ = ["LinkRewriter", "turned"]
 
 TAG_BYTES_MAX = 16 * 1024
 _TAG = re.compile(rb"""<([a-zA-Z][a-zA-Z0-9]*)((?:[^>"']++|"[^"]*+"|'[^']*+')*+)>""")
@@ -61,7 +61,7 @@ def turned(prefix: str, hosts: tuple[str, ...], link: str) -> str:
     return path + (f"#{parts.fragment}" if parts.fragment else "")
 
 
-class LinkTurner:
+class LinkRewriter:
     """Rewrites the links of a page in chunks."""
 
     def __init__(self, turn: Callable[[str], str]) -> None:

@@ -8,14 +8,14 @@ from typing import NamedTuple
 
 from k8slite.api.kinds import SERVICES
 from k8slite.api.meta import Obj
-from k8slite.api.numbers import is_count
 from k8slite.api.status import ApiError, bad_request
-from k8slite.apiserver.call import Call
-from k8slite.apiserver.endpoints import PodOnNode, behind_node, ready_endpoints
-from k8slite.apiserver.registry.reads import find
+from k8slite.api.values.numbers import is_count
+from k8slite.apiserver.outbound.endpoints import PodOnNode, behind_node, ready_endpoints
+from k8slite.apiserver.registry.verbs.reads import find
+from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.streaming.kubelets import kubelet_address
-from raftkv.host import Address
-from raftkv.tls import unverified_context
+from raftkv.base.host import Address
+from raftkv.base.tls import unverified_context
 
 __all__ = ["Target", "locate"]
 

@@ -12,7 +12,7 @@ import trio
 
 from k8slite.apiserver.http.message import Response, StreamResponse, UpgradeResponse, Writer, chunk
 from k8slite.apiserver.streaming.backend import Backend, Header, unreachable
-from k8slite.apiserver.streaming.links import LinkTurner
+from k8slite.apiserver.streaming.links import LinkRewriter
 from k8slite.streaming.bytes import BROKEN, ByteStream, relay
 
 __all__ = ["HOP_BY_HOP", "copying", "pass_on", "upgrade_headers"]
@@ -68,7 +68,7 @@ async def pass_on(
     body: bytes = b"",
     *,
     change: Callable[[bytes, bytes], bytes] = lambda name, value: value,
-    links: Callable[[], LinkTurner] | None = None,
+    links: Callable[[], LinkRewriter] | None = None,
 ) -> Answer:
     """Send the request and return the response. `change`: may modify its header values.
 
@@ -130,7 +130,7 @@ def _relaying(
 
 
 def copying(
-    backend: Backend, turner: LinkTurner | None = None
+    backend: Backend, turner: LinkRewriter | None = None
 ) -> Callable[[Writer], Awaitable[None]]:
     """Returns a function that sends the backend's body as it arrives, and closes the connection."""
 

@@ -10,9 +10,9 @@ from urllib.parse import quote, urlencode
 from k8slite.api.meta import Obj
 from k8slite.api.status import bad_request
 from k8slite.apiserver.auth.authorize import attributes_of, refusal
-from k8slite.apiserver.call import Call
-from k8slite.apiserver.registry.logs import container_of
-from k8slite.apiserver.registry.reads import find
+from k8slite.apiserver.registry.subresource.logs import container_of
+from k8slite.apiserver.registry.verbs.reads import find
+from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.streaming.kubelets import kubelet_address, open_kubelet
 from k8slite.apiserver.streaming.passing import Answer, pass_on, upgrade_headers
 

@@ -9,11 +9,11 @@ from __future__ import annotations
 import re
 from urllib.parse import quote
 
-from k8slite.apiserver.call import Call
 from k8slite.apiserver.http.message import Response
+from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.streaming.backend import Header, open_backend
 from k8slite.apiserver.streaming.kubelets import open_kubelet, open_pod
-from k8slite.apiserver.streaming.links import LinkTurner, turned
+from k8slite.apiserver.streaming.links import LinkRewriter, turned
 from k8slite.apiserver.streaming.locate import Target, locate
 from k8slite.apiserver.streaming.passing import HOP_BY_HOP, Answer, pass_on, upgrade_headers
 from k8slite.streaming.upgrade import is_upgrade
@@ -61,7 +61,7 @@ async def proxy(call: Call) -> Answer:
     return await pass_on(
         *(backend, request.method, url, headers, request.body),
         change=change,
-        links=lambda: LinkTurner(turn),
+        links=lambda: LinkRewriter(turn),
     )
 
 

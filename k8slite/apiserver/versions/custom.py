@@ -23,13 +23,13 @@ from k8slite.api.custom.shape import apply_schema_defaults, prune
 from k8slite.api.kinds import Kind, by_path
 from k8slite.api.meta import Obj, copy
 from k8slite.api.status import ApiError, resource_not_found
-from k8slite.apiserver.backends import ANSWER_BYTES_MAX, BackendError
 from k8slite.apiserver.core import Core
-from k8slite.apiserver.forms import read
 from k8slite.apiserver.kind_table import is_custom
 from k8slite.apiserver.objects import decode_body, encode
+from k8slite.apiserver.outbound.backends import ANSWER_BYTES_MAX, BackendError
+from k8slite.apiserver.outbound.webhook_reviews import ask_for_review
 from k8slite.apiserver.registry.identity import new_uid
-from k8slite.apiserver.reviews import ask_for_review
+from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.versions.conversion import from_stored, is_stored_version, to_stored
 from k8slite.apiserver.watching.cache import Entry
 

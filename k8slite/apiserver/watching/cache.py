@@ -19,10 +19,10 @@ from k8slite.api.selectors import field_value
 from k8slite.api.status import ApiError, internal
 from k8slite.apiserver.objects import body_at, body_of, version_of
 from k8slite.apiserver.store.base import Sealed
-from k8slite.apiserver.watching.audiences import Audiences
+from k8slite.apiserver.watching.dispatcher import Dispatcher
 from k8slite.apiserver.watching.events import ADDED, DELETED, MODIFIED, Event, Written
 from k8slite.apiserver.watching.index import Index
-from k8slite.apiserver.watching.waker import Waker
+from k8slite.apiserver.watching.watcher_groups import WatcherGroups
 
 __all__ = ["Entry", "KindCache"]
 
@@ -157,7 +157,7 @@ class KindCache:
         group: str,
         plural: str,
         history_events: int,
-        waker: Waker,
+        waker: Dispatcher,
         written: Written,
         floor: int = 0,
     ) -> None:
@@ -169,7 +169,7 @@ class KindCache:
         self.entries: SortedDict[str, Entry] = SortedDict()
         self.sealed: dict[str, str] = {}
         """Objects that could not be decrypted, and why."""
-        self.audiences = Audiences(waker)
+        self.audiences = WatcherGroups(waker)
         self._history: deque[Event] = deque()
         self._history_bytes = 0
         self._history_events = history_events

@@ -14,7 +14,7 @@ from typing import NamedTuple
 import trio
 
 from k8slite.apiserver.watching.events import Pair
-from raftkv.streams import Wakeup
+from raftkv.base.streams import Wakeup
 
 __all__ = ["Connection", "Subscription"]
 

@@ -10,8 +10,8 @@ from k8slite.apiserver.store.open import open_store
 from k8slite.cluster.backup import objects
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec, Place
+from raftkv.base.linux.host import OsHost, load_tls
 from raftkv.errors import KvError
-from raftkv.os_host import OsHost, load_tls
 
 __all__ = ["CannotRead", "read_objects"]
 

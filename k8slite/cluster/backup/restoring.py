@@ -19,16 +19,18 @@ from typing import IO, Any
 import attrs
 import trio
 
-from k8slite.cluster import cleanup, ending, lock, placing, user_namespace
+from k8slite.cluster import lock
 from k8slite.cluster.backup import archive, settings, trees
 from k8slite.cluster.backup.contents import Contents
 from k8slite.cluster.backup.relocation import Site
+from k8slite.cluster.host import user_namespace
+from k8slite.cluster.launcher import allocate, cleanup, stop
 from k8slite.cluster.layout import Layout, NoSuchCluster, known, register, unregister, write_file
 from k8slite.cluster.nodes import machines
 from k8slite.cluster.spec import ETCD_FILES, ClusterSpec, InvalidSpec, Place
 from raftkv import recovery
+from raftkv.base.linux.host import OsDisk
 from raftkv.errors import KvError
-from raftkv.os_host import OsDisk
 from raftkv.server.seed import backup_of
 
 __all__ = ["CannotRestore", "check_vacant", "on_raftkv", "restored"]
@@ -92,8 +94,8 @@ def restored(
 def _take_over(name: str, layout: Layout) -> lock.Lock:
     """Lock the directory, after stopping what an interrupted restore has left running."""
     try:
-        held = ending.end(name, layout)[0] if layout.restoring.exists() else lock.take(layout.lock)
-    except (ending.CannotEnd, lock.Held) as error:
+        held = stop.end(name, layout)[0] if layout.restoring.exists() else lock.take(layout.lock)
+    except (stop.CannotEnd, lock.Held) as error:
         raise CannotRestore(f"cluster {name!r}: {error}") from error
     if layout.exists() and not layout.restoring.exists():
         held.close()
@@ -113,7 +115,7 @@ def _empty(layout: Layout) -> None:
 def _undo(name: str, layout: Layout) -> None:
     if layout.exists() and not layout.restoring.exists():
         return  # it is complete
-    with contextlib.suppress(ending.CannotEnd, OSError), ending.end(name, layout)[0]:
+    with contextlib.suppress(stop.CannotEnd, OSError), stop.end(name, layout)[0]:
         has_logs = any(layout.logs.iterdir())
         layout.config.unlink(missing_ok=True)  # first, so that what is left is never a cluster
         cleanup.delete_files(layout, keep_logs=has_logs)
@@ -167,11 +169,11 @@ def _choose_place(layout: Layout, spec: ClusterSpec, former_port: int) -> Place:
             taken.add(other.read()[1].port)
     held = None
     if not spec.port and former_port not in taken:
-        with contextlib.suppress(placing.PortTaken, InvalidSpec):
-            held = placing.make_place(layout, attrs.evolve(spec, port=former_port))
+        with contextlib.suppress(allocate.PortTaken, InvalidSpec):
+            held = allocate.make_place(layout, attrs.evolve(spec, port=former_port))
     try:
-        held = held or placing.make_place(layout, spec)
-    except placing.PortTaken as error:
+        held = held or allocate.make_place(layout, spec)
+    except allocate.PortTaken as error:
         raise CannotRestore(str(error)) from error
     held.close()
     return held.place

@@ -16,10 +16,11 @@ from typing import BinaryIO, Final
 
 import attrs
 
-from k8slite.cluster import lock, user_namespace
+from k8slite.cluster import lock
 from k8slite.cluster.backup import archive, objects, settings, trees
 from k8slite.cluster.backup.manifest import Manifest
 from k8slite.cluster.backup.reading import CannotRead, read_objects
+from k8slite.cluster.host import user_namespace
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.nodes import machines
 

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.api import yaml_codec
+from k8slite.api.encoding import yaml_codec
 from k8slite.cluster.backup.archive import FILE_BYTES_MAX, BadBackup
 from k8slite.cluster.spec import APISERVER_FILES, ClusterSpec
 from k8slite.network.cni.files import find_conf

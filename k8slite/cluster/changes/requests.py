@@ -17,11 +17,11 @@ from k8slite.cluster import control
 from k8slite.cluster.changes.jobs import surplus
 from k8slite.cluster.nodes import machines
 from k8slite.cluster.nodes.making_network import place_in_network
-from k8slite.cluster.observing import rows_of
-from k8slite.cluster.processes.kept import Kept
+from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.spec import CONTROL_ROLES, ClusterSpec, components
 from k8slite.cluster.store import members
-from k8slite.cluster.supervisor import StartFailed, Supervisor
+from k8slite.cluster.supervision.observing import rows_of
+from k8slite.cluster.supervision.supervisor import StartFailed, Supervisor
 from k8slite.cluster.timings import timings_of
 
 __all__ = ["OPERATIONS", "Requests", "remove_surplus"]
@@ -88,13 +88,15 @@ class Requests:
             "forcing": record.forcing,
         }
 
-    def _of(self, *roles: str) -> list[Kept]:
+    def _of(self, *roles: str) -> list[SupervisedProcess]:
         return [kept for kept in self._supervisor.kept.values() if kept.component.role in roles]
 
     # --- restart and repair ---------------------------------------------------------------------
 
     @asynccontextmanager
-    async def _stopped(self, group: Sequence[Kept], *, graceful: bool) -> AsyncIterator[None]:
+    async def _stopped(
+        self, group: Sequence[SupervisedProcess], *, graceful: bool
+    ) -> AsyncIterator[None]:
         """Within the context these components do not run. Afterwards they start at once."""
         with ExitStack() as held:
             for kept in group:
@@ -108,7 +110,7 @@ class Requests:
                 for kept in group:
                     kept.start_afresh()
 
-    async def _restart(self, kept: Kept) -> None:
+    async def _restart(self, kept: SupervisedProcess) -> None:
         if kept.component.node in self._supervisor.deleted:
             node = kept.component.node
             raise ValueError(f"the machine is deleted: k8slite cloud restore {node}")
@@ -118,7 +120,7 @@ class Requests:
             if led:  # it would take the Lease back before the others look at it again
                 await self._wait_for_leader([other for other in self._of(role) if other.ready])
 
-    async def _wait_for_leader(self, candidates: Sequence[Kept]) -> None:
+    async def _wait_for_leader(self, candidates: Sequence[SupervisedProcess]) -> None:
         lease_seconds = self._supervisor.timings.election[0]
         with trio.move_on_after(2 * lease_seconds):
             while awake := [kept for kept in candidates if kept.ready and not kept.paused]:
@@ -126,7 +128,7 @@ class Requests:
                     return
                 await trio.sleep(LOOK_AGAIN_SECONDS)
 
-    async def _replace(self, kept: Kept) -> None:
+    async def _replace(self, kept: SupervisedProcess) -> None:
         layout, spec = self._supervisor.layout, self._supervisor.spec
         async with self._stopped([kept], graceful=False):
             members.renew(layout, members.load(layout, spec), [kept.component.number])
@@ -159,7 +161,11 @@ class Requests:
         await self._retire([kept for name, kept in supervisor.kept.items() if name not in names])
         supervisor.deleted &= set(machines.node_names(new))
         machines.write(layout, new, place, supervisor.deleted)
-        added = [Kept(component) for component in wanted if component.name not in supervisor.kept]
+        added = [
+            SupervisedProcess(component)
+            for component in wanted
+            if component.name not in supervisor.kept
+        ]
         outdated = self._outdated(old, new)
         if new.bridged:
             place_in_network(supervisor, added, netns)
@@ -185,7 +191,7 @@ class Requests:
         netns: dict[str, str] = (await supervisor.job("add-nodes", arguments))["netns"]
         return netns
 
-    async def _retire(self, leaving: Sequence[Kept]) -> None:
+    async def _retire(self, leaving: Sequence[SupervisedProcess]) -> None:
         """Stop these components for good, and end the faults of their hosts."""
         supervisor = self._supervisor
         async with self._stopped(leaving, graceful=True):
@@ -193,7 +199,7 @@ class Requests:
         if gone := _hosts(leaving) - _hosts(supervisor.kept.values()):
             await supervisor.breaker.heal(gone)
 
-    def _outdated(self, old: ClusterSpec, new: ClusterSpec) -> list[Kept]:
+    def _outdated(self, old: ClusterSpec, new: ClusterSpec) -> list[SupervisedProcess]:
         """The running components whose configuration depends on the size that has changed."""
         roles = ["fleet"] if old.nodes != new.nodes else []
         before, after = (timings_of(spec.fast, spec.control_planes) for spec in (old, new))
@@ -202,5 +208,5 @@ class Requests:
         return [kept for kept in self._of(*roles) if kept.alive and not kept.paused]
 
 
-def _hosts(group: Iterable[Kept]) -> set[str]:
+def _hosts(group: Iterable[SupervisedProcess]) -> set[str]:
     return {kept.component.node or kept.name for kept in group}

@@ -13,7 +13,7 @@ from typing import Any, Final
 import attrs
 
 from k8slite.cluster.spec import CONTROL_ROLES, ClusterSpec, Component, Place, components
-from raftkv.host import Address
+from raftkv.base.host import Address
 
 __all__ = [
     "Fault", "Link", "Pattern", "hosts_of", "links_of", "listeners_of", "patterns_of", "source_of",

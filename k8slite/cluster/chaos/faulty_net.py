@@ -26,7 +26,7 @@ from k8slite.cluster.chaos import faults
 from k8slite.cluster.chaos.faults import Link, Pattern
 from k8slite.cluster.context import Context, InheritingNet
 from k8slite.cluster.spec import CONTROL_PLANES_MAX, CONTROL_ROLES
-from raftkv.host import Address
+from raftkv.base.host import Address
 
 if TYPE_CHECKING:
     from netsim.relay import Relay

@@ -5,8 +5,8 @@ from __future__ import annotations
 import errno
 import os
 
-from raftkv.host import Disk, File
-from raftkv.os_host import OsDisk, OsHost
+from raftkv.base.host import Disk, File
+from raftkv.base.linux.host import OsDisk, OsHost
 
 __all__ = ["FullableHost"]
 

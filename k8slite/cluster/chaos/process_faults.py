@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from k8slite.cluster.chaos.faults import Fault
-from k8slite.cluster.processes.kept import Kept
+from k8slite.cluster.processes.supervised import SupervisedProcess
 
 __all__ = ["entry", "kind_of", "process_faults"]
 
@@ -18,16 +18,16 @@ def entry(fault: Fault, kind: str, seconds: float) -> dict[str, Any]:
     return {**fault.to_json(), "kind": kind, "seconds": left}
 
 
-def kind_of(kept: Kept) -> str:
+def kind_of(kept: SupervisedProcess) -> str:
     """The fault of a component's process: "kill", "pause" or none."""
     return "kill" if kept.dead_until is not None else "pause" if kept.paused else ""
 
 
 def process_faults(
-    components: Iterable[Kept], paused_until: dict[str, float], now: float
+    components: Iterable[SupervisedProcess], paused_until: dict[str, float], now: float
 ) -> list[dict[str, Any]]:
     """One entry for each paused or killed component, or for a node if all of it is alike."""
-    hosts: dict[str, list[Kept]] = {}
+    hosts: dict[str, list[SupervisedProcess]] = {}
     for kept in components:
         hosts.setdefault(kept.component.node or kept.name, []).append(kept)
     found = []

@@ -14,7 +14,7 @@ from k8slite.cluster.chaos import targets
 from k8slite.cluster.chaos.faults import Fault, hosts_of
 from k8slite.cluster.chaos.process_faults import entry, kind_of, process_faults
 from k8slite.cluster.nodes import machines
-from k8slite.cluster.supervisor import StartFailed, Supervisor
+from k8slite.cluster.supervision.supervisor import StartFailed, Supervisor
 
 __all__ = ["OPERATIONS", "Requests"]
 

@@ -9,9 +9,9 @@ from typing import Any, Final
 import trio
 
 from k8slite.cluster.chaos.faults import Fault
-from k8slite.cluster.processes.kept import Kept
+from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.spec import CONTROL_ROLES, LEADERS, ClusterSpec
-from k8slite.cluster.supervisor import Supervisor
+from k8slite.cluster.supervision.supervisor import Supervisor
 
 __all__ = [
     "ACTIONS",
@@ -46,7 +46,7 @@ class NotDone(Exception):
 class Target:
     """One or more components; `node` is set for a whole node."""
 
-    def __init__(self, kept: list[Kept], node: str = "") -> None:
+    def __init__(self, kept: list[SupervisedProcess], node: str = "") -> None:
         self.kept = kept
         self.node = node
 
@@ -73,7 +73,7 @@ async def find(supervisor: Supervisor, action: str, name: str) -> Target:
     )
 
 
-def _plane_of(kept: Kept) -> str:
+def _plane_of(kept: SupervisedProcess) -> str:
     return f"control-plane-{kept.component.number}"
 
 
@@ -88,7 +88,7 @@ async def find_hosts(supervisor: Supervisor, name: str) -> list[str]:
     return [target.node] if target.node else [kept.name for kept in target.kept]
 
 
-async def find_broken(supervisor: Supervisor, name: str) -> list[Kept]:
+async def find_broken(supervisor: Supervisor, name: str) -> list[SupervisedProcess]:
     """The components to heal. The leader may have changed, so all of its role are healed."""
     if name in LEADERS:
         return [k for k in supervisor.kept.values() if k.component.role == LEADERS[name]]
@@ -118,7 +118,7 @@ def limits_of(fault: Fault, spec: ClusterSpec) -> list[str]:
     return []
 
 
-def _former_leaders(supervisor: Supervisor, name: str) -> list[Kept]:
+def _former_leaders(supervisor: Supervisor, name: str) -> list[SupervisedProcess]:
     """Paused or killed components of this role, as the former leader is unknown."""
     role = LEADERS[name]
     held = [k for k in supervisor.kept.values() if k.component.role == role]
@@ -128,7 +128,7 @@ def _former_leaders(supervisor: Supervisor, name: str) -> list[Kept]:
     return held
 
 
-async def _leader(supervisor: Supervisor, name: str) -> Kept:
+async def _leader(supervisor: Supervisor, name: str) -> SupervisedProcess:
     """The current leader, according to the components' status."""
     role = LEADERS[name]
     candidates = [k for k in supervisor.kept.values() if k.component.role == role]
@@ -153,7 +153,7 @@ async def apply(
     """Kill, pause or resume. Returns what was done to each component. Raises NotDone, or
     StartFailed if processes on a node cannot be killed.
     """
-    act: Callable[[Kept], int] = {
+    act: Callable[[SupervisedProcess], int] = {
         "kill": lambda kept: supervisor.kill(kept, seconds),
         "pause": supervisor.pause,
         "resume": supervisor.resume,

@@ -6,7 +6,7 @@ import base64
 from pathlib import Path
 
 from k8slite.cluster.identity.pki import CLUSTER_CA, admin, pem_of
-from raftkv.host import Address
+from raftkv.base.host import Address
 
 __all__ = ["context_of", "kubeconfig"]
 

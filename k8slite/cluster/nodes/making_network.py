@@ -2,7 +2,7 @@
 
 For root, the switch is linked to the machine's network. A user namespace has no access to that, so
 a separate namespace takes its place: the API servers' socket in it is passed on as a descriptor,
-and processes that need both networks have a thread in the other one (`network/abroad.py`).
+and processes that need both networks have a thread in the other one (`network/netns_thread.py`).
 """
 
 from __future__ import annotations
@@ -11,11 +11,11 @@ import socket
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Final
 
-from k8slite.cluster.processes.kept import Kept
-from k8slite.network.abroad import HERE
+from k8slite.cluster.processes.supervised import SupervisedProcess
+from k8slite.network.netns_thread import HERE
 
 if TYPE_CHECKING:
-    from k8slite.cluster.supervisor import Supervisor
+    from k8slite.cluster.supervision.supervisor import Supervisor
 
 __all__ = ["make_network", "place_in_network"]
 
@@ -51,7 +51,7 @@ async def make_network(supervisor: Supervisor) -> None:
 
 
 def place_in_network(
-    supervisor: Supervisor, components: Iterable[Kept], netns: Mapping[str, str]
+    supervisor: Supervisor, components: Iterable[SupervisedProcess], netns: Mapping[str, str]
 ) -> None:
     """Tell components which namespaces they use. `netns`: those of their nodes."""
     for kept in components:

@@ -17,19 +17,19 @@ from typing import TYPE_CHECKING, Any, Final
 import trio
 
 from k8slite.cluster.context import Context, Running
-from raftkv.host import Address
+from raftkv.base.host import Address
 
 if TYPE_CHECKING:
     from k8slite.api.meta import Obj
     from k8slite.client.client import Client
     from k8slite.client.informer import SharedInformers
     from k8slite.dns.dns import Dns, DnsConfig
-    from k8slite.network.abroad import Abroad
     from k8slite.network.announce import Announcer
+    from k8slite.network.netns_thread import NetnsThread
     from k8slite.network.policy.enforcer import Enforcer
     from k8slite.network.policy.gate import Gate
-    from k8slite.proxy.pod_ports import PodPorts
-    from k8slite.proxy.writer import Follower, Writer
+    from k8slite.proxy.modes.userspace.host_ports import PodPorts
+    from k8slite.proxy.writer import PostSyncHook, Writer
 
 __all__ = ["open_proxy"]
 
@@ -45,10 +45,10 @@ RETRY_SECONDS: Final = 5.0
 
 @asynccontextmanager
 async def open_proxy(context: Context) -> AsyncIterator[Running]:
-    from k8slite.client.background import open_background
     from k8slite.client.client import open_client
     from k8slite.client.informer import open_informers
     from k8slite.proxy.proxy import ProxyConfig, open_own_node, open_proxy_over
+    from raftkv.base.nursery import open_background
 
     config = ProxyConfig(
         client=context.client("proxy"),
@@ -128,11 +128,11 @@ def _announce(context: Context, agent: str) -> None:
 async def _open_writer(context: Context, stack: AsyncExitStack) -> Writer:
     mode, place = context.spec.proxy, context.place
     if mode == "iptables":
-        from k8slite.proxy.iptables import IptablesWriter
+        from k8slite.proxy.modes.iptables.writer import IptablesWriter
 
         return IptablesWriter(place.cluster_cidr)
     if mode == "nftables":
-        from k8slite.proxy.nftables import NftablesWriter
+        from k8slite.proxy.modes.nftables.writer import NftablesWriter
 
         writer = NftablesWriter(place.cluster_cidr)
         stack.callback(writer.close)
@@ -141,27 +141,27 @@ async def _open_writer(context: Context, stack: AsyncExitStack) -> Writer:
     both = place.node_address(number), place.second_node_address(number)
     addresses = tuple(address for address in both if address)
     if mode == "ipvs":
-        from k8slite.proxy.ipvs import IpvsWriter
+        from k8slite.proxy.modes.ipvs.writer import IpvsWriter
 
         scheduler = context.spec.ipvs_scheduler
         return IpvsWriter(place.cluster_cidr, addresses, scheduler=scheduler)
-    from k8slite.proxy.userspace import open_userspace_writer
+    from k8slite.proxy.modes.userspace.writer import open_userspace_writer
 
     return await stack.enter_async_context(open_userspace_writer(addresses, context.host.net))
 
 
 def _followers(
     context: Context, nursery: trio.Nursery, own_node: Callable[[], Obj | None]
-) -> list[Follower]:
-    from k8slite.proxy.health import HealthServers
-    from k8slite.proxy.own_health import OwnHealth
+) -> list[PostSyncHook]:
+    from k8slite.proxy.healthz import OwnHealth
+    from k8slite.proxy.node_port_health import HealthServers
 
     host, mode = context.host, context.spec.proxy
     address = context.place.node_address(context.component.number)
     # Like kube-proxy, if the node has a loopback interface of its own.
     everywhere = "::" if context.spec.dual_stack else "0.0.0.0"
     where = (everywhere, "127.0.0.1") if context.spec.bridged else (address, address)
-    followers: list[Follower] = [
+    followers: list[PostSyncHook] = [
         HealthServers(where[0], host.net, nursery),
         OwnHealth(mode, host, nursery, own_node, *where),
     ]
@@ -175,11 +175,11 @@ def _followers(
 
 
 @asynccontextmanager
-async def _open_front(context: Context, abroad: Abroad) -> AsyncIterator[Follower]:
+async def _open_front(context: Context, abroad: NetnsThread) -> AsyncIterator[PostSyncHook]:
     """Relays Services of nodes in a user namespace, so that the machine can reach them at loopback
     addresses.
     """
-    from k8slite.proxy.userspace import open_userspace_writer
+    from k8slite.proxy.modes.userspace.writer import open_userspace_writer
 
     addresses = (context.place.outer_address(context.component.number),)
     async with open_userspace_writer(
@@ -193,8 +193,8 @@ async def _open_pod_ports(context: Context, client: Client) -> AsyncIterator[Pod
     """Relays host ports of pods, so that the machine can reach them."""
     from k8slite.api.kinds import PODS
     from k8slite.client.informer import open_informer
-    from k8slite.proxy.pod_ports import PodPorts
-    from k8slite.proxy.userspace import open_userspace_writer
+    from k8slite.proxy.modes.userspace.host_ports import PodPorts
+    from k8slite.proxy.modes.userspace.writer import open_userspace_writer
 
     place, number, abroad = context.place, context.component.number, context.abroad
     address = place.node_address(number) if abroad is None else place.outer_address(number)

@@ -30,7 +30,7 @@ from k8slite.cluster.processes import components
 from k8slite.cluster.processes.jobs import JOBS
 from k8slite.cluster.processes.logs import open_log
 from k8slite.network import namespaces
-from k8slite.network.abroad import Abroad
+from k8slite.network.netns_thread import NetnsThread
 
 __all__ = ["run"]
 
@@ -56,7 +56,7 @@ def run(request: dict[str, Any], fds: list[int]) -> int:
     gc.set_threshold(*GC_THRESHOLDS)
     channel, *listeners = fds
     try:
-        abroad = Abroad(request["abroad"]) if request.get("abroad") else None
+        abroad = NetnsThread(request["abroad"]) if request.get("abroad") else None
         if request.get("netns"):
             namespaces.enter(request["netns"])
         if request["role"] in JOBS:
@@ -165,7 +165,7 @@ def take_faults(faults: dict[str, Any], host: FullableHost, net: FaultyNet) -> N
 
 
 async def _live(
-    request: dict[str, Any], channel: int, listeners: list[int], abroad: Abroad | None
+    request: dict[str, Any], channel: int, listeners: list[int], abroad: NetnsThread | None
 ) -> int:
     """Open the component, report it, and serve its channel until SIGTERM or the channel's end."""
     sock = trio.socket.from_stdlib_socket(socket.socket(fileno=channel))

@@ -17,9 +17,9 @@ from k8slite.cluster import control_plane
 from k8slite.cluster.chaos.full_disk import FullableHost
 from k8slite.cluster.context import Context, Running
 from k8slite.cluster.layout import Layout
-from k8slite.cluster.nodes import network, parts
+from k8slite.cluster.nodes import kubelet, network
 from k8slite.cluster.spec import ClusterSpec, Component, Place
-from k8slite.network.abroad import Abroad
+from k8slite.network.netns_thread import NetnsThread
 from raftkv.errors import KvError
 
 __all__ = ["EXPECTED", "load", "make_context", "open_component"]
@@ -40,7 +40,7 @@ MODULES: Final[Mapping[str, tuple[str, ...]]] = {
         "k8slite.kubelet.images.store",
     ),
     "fleet": ("k8slite.kubelet.fleet",),
-    "proxy": ("k8slite.proxy.proxy", "k8slite.proxy.userspace", "k8slite.dns.dns"),
+    "proxy": ("k8slite.proxy.proxy", "k8slite.proxy.modes.userspace.writer", "k8slite.dns.dns"),
     "network": ("k8slite.network.topology",),
 }
 
@@ -56,13 +56,13 @@ OPENERS: Final[dict[str, Callable[[Context], AbstractAsyncContextManager[Running
     "apiserver": control_plane.open_apiserver,
     "scheduler": control_plane.open_scheduler,
     "controller-manager": control_plane.open_controller_manager,
-    "kubelet": parts.open_kubelet,
-    "fleet": parts.open_fake_nodes,
+    "kubelet": kubelet.open_kubelet,
+    "fleet": kubelet.open_fake_nodes,
     "proxy": network.open_proxy,
 }
 
 
-def make_context(request: dict[str, Any], abroad: Abroad | None = None) -> Context:
+def make_context(request: dict[str, Any], abroad: NetnsThread | None = None) -> Context:
     """Create the context from a request of the supervisor: see `kept.request_of`."""
     spec = ClusterSpec.from_json(request["spec"])
     place = Place.from_json(request["place"])

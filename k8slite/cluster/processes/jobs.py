@@ -45,15 +45,15 @@ def _network(arguments: dict[str, Any]) -> dict[str, Any]:
     supervisor.
     """
     from k8slite.network import namespaces, topology
-    from k8slite.network.abroad import HERE, Abroad
     from k8slite.network.addresses import namespace_name
+    from k8slite.network.egress import egress_unavailable_reason, open_way_out
     from k8slite.network.firewall import check_host_is_reached
-    from k8slite.network.way_out import open_way_out, why_no_way_out
+    from k8slite.network.netns_thread import HERE, NetnsThread
 
     cluster, machine = arguments["cluster"], ""
-    outside: Abroad | None = None
+    outside: NetnsThread | None = None
     if arguments["port"]:
-        outside = None if why_no_way_out() else Abroad(HERE)
+        outside = None if egress_unavailable_reason() else NetnsThread(HERE)
         namespaces.leave()  # new namespaces belong to ours, to which we return
     topology.delete_cluster(cluster)  # from an interrupted attempt
     if arguments["port"]:
@@ -64,7 +64,7 @@ def _network(arguments: dict[str, Any]) -> dict[str, Any]:
     try:
         if outside is not None:
             open_way_out(machine, inner, outside)
-        elif not why_no_way_out():
+        elif not egress_unavailable_reason():
             switch = topology.connect_switch(switch, inner)
     except OSError as error:  # the cluster works without it
         log.warning("pods do not reach other machines: %s", error)
@@ -155,7 +155,7 @@ QUIET_SECONDS: Final = 3.0
 
 def _clean(arguments: dict[str, Any]) -> dict[str, Any]:
     """Remove pods, mounts, cgroups and network of a cluster whose components have ended."""
-    from k8slite.cluster.cleanup import clean_network, clean_nodes
+    from k8slite.cluster.launcher.cleanup import clean_network, clean_nodes
 
     layout = Layout(Path(arguments["root"]))
     clean_nodes(layout)

@@ -7,17 +7,17 @@ from __future__ import annotations
 
 import socket
 import subprocess
-import sys
 from typing import TYPE_CHECKING
 
-from k8slite.cluster.environment import UMASK, cluster_environment
+from k8slite.cluster.host.environment import UMASK, cluster_environment
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.lock import Lock
 from k8slite.cluster.processes.zygote import IN_USER_NAMESPACE, ON_MACHINE
 from k8slite.cluster.spec import ClusterSpec, components
+from raftkv.base.python import module_command
 
 if TYPE_CHECKING:
-    from k8slite.cluster.placing import Held
+    from k8slite.cluster.launcher.allocate import Held
 
 __all__ = ["start_supervisor", "start_zygote"]
 
@@ -33,7 +33,7 @@ def start_supervisor(
     with theirs, open(layout.log("supervisor"), "ab") as output:
         fds = [theirs.fileno(), lock.fd, held.api.fileno(), held.block.fileno()]
         process = subprocess.Popen(
-            [sys.executable, "-m", "k8slite.cluster.daemon", str(layout.root), *map(str, fds)],
+            module_command("k8slite.cluster.supervision.daemon", str(layout.root), *map(str, fds)),
             pass_fds=fds,
             stdin=subprocess.DEVNULL,
             stdout=output,
@@ -55,19 +55,13 @@ def start_zygote(
     """Returns the process, and the socket for `link.Link`. Raises OSError."""
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     if spec.user_namespace:
-        from k8slite.kubelet.runtime.delegated import settle
+        from k8slite.kubelet.runtime.local.oci.delegated import settle
 
         settle()
         # The zygote gets its own PID namespace, and the kernel translates pids.
         ours.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
     where = IN_USER_NAMESPACE if spec.user_namespace else ON_MACHINE
-    command = [
-        sys.executable,
-        "-m",
-        "k8slite.cluster.processes.zygote",
-        str(theirs.fileno()),
-        where,
-    ]
+    command = module_command("k8slite.cluster.processes.zygote", str(theirs.fileno()), where)
     with theirs, open(layout.log("zygote"), "ab") as output:
         process = subprocess.Popen(
             [*command, *_roles(spec)],

@@ -154,7 +154,7 @@ class Zygote:
 def main(fd: int, where: str, roles: list[str]) -> None:
     """The process: `python -m k8slite.cluster.processes.zygote FD WHERE ROLE...`."""
     if where == IN_USER_NAMESPACE:
-        from k8slite.cluster.user_namespace import become_first
+        from k8slite.cluster.host.user_namespace import become_first
 
         try:
             become_first()

@@ -11,9 +11,9 @@ from typing import Final
 
 import trio
 
+from raftkv.base.host import Address, Host, Tls
 from raftkv.client import open_client
 from raftkv.errors import KvError
-from raftkv.host import Address, Host, Tls
 from raftkv.server import Server
 
 __all__ = ["join"]

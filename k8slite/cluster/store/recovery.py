@@ -14,7 +14,7 @@ from k8slite.cluster.spec import ClusterSpec
 from k8slite.cluster.store import members
 from k8slite.cluster.store.advice import FORCE_ADVICE, FORCE_INTERRUPTED, NO_SURVIVOR, cause_of
 from raftkv import recovery
-from raftkv.os_host import OsDisk
+from raftkv.base.linux.host import OsDisk
 from raftkv.recovery import MemberData
 
 __all__ = ["Survey", "force_quorum", "survey"]

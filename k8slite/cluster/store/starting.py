@@ -7,10 +7,10 @@ from typing import Final
 import trio
 
 from k8slite.cluster.health.store import needs_repair
-from k8slite.cluster.processes.kept import Kept
+from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.store import members
 from k8slite.cluster.store.advice import FORCE_INTERRUPTED
-from k8slite.cluster.supervisor import StartFailed, Supervisor
+from k8slite.cluster.supervision.supervisor import StartFailed, Supervisor
 
 __all__ = ["prepare_members", "watch_for_loss"]
 
@@ -43,5 +43,5 @@ async def watch_for_loss(supervisor: Supervisor) -> None:
                 raise StartFailed(found["outage"])
 
 
-async def _is_lost(kept: Kept) -> bool:
+async def _is_lost(kept: SupervisedProcess) -> bool:
     return needs_repair(kept.last_words) or bool((await kept.status()).get("data_lost"))

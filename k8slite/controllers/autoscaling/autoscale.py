@@ -6,8 +6,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from k8slite.api import quantity
-from k8slite.api.duration import parse_duration
 from k8slite.api.kinds import HORIZONTAL_POD_AUTOSCALERS, PODS, Kind
 from k8slite.api.meta import (
     Obj,
@@ -21,6 +19,8 @@ from k8slite.api.meta import (
 )
 from k8slite.api.selectors import LabelSelector, SelectorError, from_object, parse_labels
 from k8slite.api.status import ApiError
+from k8slite.api.values import quantity
+from k8slite.api.values.duration import parse_duration
 from k8slite.client.api import ObjList
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.workqueue import WorkQueue

@@ -10,8 +10,8 @@ from collections.abc import Callable, Mapping, Sequence
 
 from attrs import define, field, frozen
 
-from k8slite.api import quantity
 from k8slite.api.meta import Obj, copy, format_time, generation, set_condition
+from k8slite.api.values import quantity
 from k8slite.controllers.autoscaling.autoscale_behavior import Limited, Memory, limit
 from k8slite.controllers.autoscaling.autoscale_replicas import (
     MetricsMissing,

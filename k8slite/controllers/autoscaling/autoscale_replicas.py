@@ -11,8 +11,8 @@ from collections.abc import Callable, Mapping, Sequence
 
 from attrs import frozen
 
-from k8slite.api import quantity
 from k8slite.api.meta import Obj, deleting, get_condition, name, parse_time, time_of
+from k8slite.api.values import quantity
 from k8slite.controllers.workloads.pods import is_ready, phase
 
 __all__ = [

@@ -11,8 +11,8 @@ from datetime import UTC, date, datetime, timedelta, tzinfo
 
 from attrs import frozen
 
-from k8slite.api.duration import parse_duration
-from k8slite.api.numbers import is_count
+from k8slite.api.values.duration import parse_duration
+from k8slite.api.values.numbers import is_count
 
 __all__ = ["Cron", "CronError", "Every", "Schedule", "latest_due", "parse_schedule"]
 

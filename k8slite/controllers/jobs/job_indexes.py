@@ -8,7 +8,7 @@ from itertools import chain
 
 from k8slite.api import meta
 from k8slite.api.meta import Obj
-from k8slite.api.numbers import is_count
+from k8slite.api.values.numbers import is_count
 
 __all__ = ["INDEX", "Indexes", "index_of"]
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from k8slite.api import meta
 from k8slite.api.meta import Obj, key
-from k8slite.api.numbers import is_count
+from k8slite.api.values.numbers import is_count
 from k8slite.controllers.jobs.job_indexes import Indexes
 
 __all__ = [

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from k8slite.api.helpers.taints import tolerates
 from k8slite.api.kinds import KIND, PODS
 from k8slite.api.meta import Obj, deleting, key, make_key, namespace, parse_time, uid
-from k8slite.api.taints import tolerates
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Note, delete
 from k8slite.controllers.context import Context

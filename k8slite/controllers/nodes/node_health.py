@@ -11,12 +11,12 @@ from typing import NamedTuple
 
 from attrs import define
 
+from k8slite.api.helpers.taints import NOT_READY, UNREACHABLE, UNSCHEDULABLE
 from k8slite.api.meta import Obj, condition_is, copy, get_condition
-from k8slite.api.taints import NOT_READY, UNREACHABLE, UNSCHEDULABLE
 from k8slite.controllers.nodes.taints import replace_taints, taint
 
 __all__ = [
-    "Heard",
+    "LastHeartbeat",
     "NodePlan",
     "is_ready",
     "plan_taints",
@@ -38,7 +38,7 @@ MANAGED_SCHEDULE = tuple(
 
 
 @define
-class Heard:
+class LastHeartbeat:
     """The last sign of life of a node, and when it changed (monotonic seconds)."""
 
     at: float

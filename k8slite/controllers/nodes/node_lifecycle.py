@@ -32,7 +32,7 @@ from k8slite.controllers.actions import Action, Note, Update
 from k8slite.controllers.context import Context, enqueue_to
 from k8slite.controllers.execute import carry_out
 from k8slite.controllers.nodes.node_health import (
-    Heard,
+    LastHeartbeat,
     is_ready,
     plan_taints,
     silenced_status,
@@ -84,7 +84,7 @@ class _Controller:
         self.nodes = context.informer(NODES)
         self.leases = context.informer(LEASES)
         self.pods = context.informer(PODS, node=node_index)
-        self._heard: dict[str, Heard] = {}
+        self._heard: dict[str, LastHeartbeat] = {}
         self._listed: dict[str, Obj] = {}
         """The Leases of nodes as last read from the API server."""
         self._known: dict[str, Obj] = {}
@@ -105,13 +105,13 @@ class _Controller:
             if node is not None:
                 self._note(node)
 
-    def _note(self, node: Obj) -> Heard:
+    def _note(self, node: Obj) -> LastHeartbeat:
         now = trio.current_time()
         heard = self._heard.get(name(node))
         leases = self.leases.get(f"{LEASE_NAMESPACE}/{name(node)}"), self._listed.get(name(node))
         lease = max(filter(None, leases), key=lambda one: int(resource_version(one)), default=None)
         if heard is None:
-            heard = self._heard[name(node)] = Heard(now)
+            heard = self._heard[name(node)] = LastHeartbeat(now)
             heard.note(node, lease, now)
         heard.note(node, lease, now)
         return heard

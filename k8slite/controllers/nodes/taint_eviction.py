@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from k8slite.api.helpers.taints import tolerates
 from k8slite.api.kinds import NODES, PODS
 from k8slite.api.meta import (
     Obj,
@@ -27,7 +28,6 @@ from k8slite.api.meta import (
     set_condition,
     time_of,
 )
-from k8slite.api.taints import tolerates
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Note, Update, delete
 from k8slite.controllers.context import Context

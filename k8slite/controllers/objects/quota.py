@@ -11,10 +11,10 @@ from collections.abc import Iterable, Sequence
 
 import trio
 
-from k8slite.api import quantity
+from k8slite.api.helpers.quota import NEVER, Amounts, added, given_up_at, plain_kind, selects, usage
 from k8slite.api.kinds import KIND, PODS, RESOURCE_QUOTAS, Kind
 from k8slite.api.meta import Obj, deleting, key, namespace, resource_version
-from k8slite.api.quota import NEVER, Amounts, added, given_up_at, plain_kind, selects, usage
+from k8slite.api.values import quantity
 from k8slite.client.informer import Informer, metadata_only
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Update

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 from k8slite.api import meta
 from k8slite.api.meta import Obj
-from k8slite.api.quantity import milli_value
+from k8slite.api.values.quantity import milli_value
 from k8slite.controllers.actions import Note
 
 __all__ = ["ZONE", "Unhinted", "add_hints", "allot", "is_auto", "processors_by_zone", "zone_share"]

@@ -10,14 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from k8slite.api import meta
-from k8slite.api.kinds import (
-    PERSISTENT_VOLUME_CLAIMS,
-    PERSISTENT_VOLUMES,
-    PODS,
-    STORAGE_CLASSES,
-)
-from k8slite.api.meta import Obj, make_key, name, namespace, split_key, uid
-from k8slite.api.volume_match import (
+from k8slite.api.helpers.volume_match import (
     best_volume,
     capacity,
     claim_reference,
@@ -27,6 +20,13 @@ from k8slite.api.volume_match import (
     names_class,
     why_not,
 )
+from k8slite.api.kinds import (
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    PODS,
+    STORAGE_CLASSES,
+)
+from k8slite.api.meta import Obj, make_key, name, namespace, split_key, uid
 from k8slite.client.informer import Informer
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Note, Patch, Update

@@ -5,10 +5,10 @@ Claims of the built-in provisioner are expanded in `volume_provisioner`.
 
 from __future__ import annotations
 
-from k8slite.api import quantity
+from k8slite.api.helpers.volume_match import class_of, requested
 from k8slite.api.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, STORAGE_CLASSES
 from k8slite.api.meta import Obj
-from k8slite.api.volume_match import class_of, requested
+from k8slite.api.values import quantity
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Note
 from k8slite.controllers.context import Context, enqueue_to

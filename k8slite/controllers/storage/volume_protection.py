@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from k8slite.api.helpers.quota import attributes_classes
 from k8slite.api.kinds import KIND, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS, Kind
 from k8slite.api.meta import Obj, deleting, make_key, name, namespace
-from k8slite.api.quota import attributes_classes
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, patch_metadata
 from k8slite.controllers.context import Context, enqueue_to

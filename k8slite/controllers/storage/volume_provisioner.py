@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import re
 
-from k8slite.api import meta, quantity
+from k8slite.api import meta
+from k8slite.api.helpers.volume_match import claim_reference, class_of, requested
 from k8slite.api.kinds import (
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
@@ -18,7 +19,7 @@ from k8slite.api.kinds import (
 )
 from k8slite.api.meta import Obj, deleting, labels, name, namespace, uid
 from k8slite.api.status import ApiError
-from k8slite.api.volume_match import claim_reference, class_of, requested
+from k8slite.api.values import quantity
 from k8slite.client.api import Api
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Create, Note, Patch, delete, patch_metadata

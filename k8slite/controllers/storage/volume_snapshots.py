@@ -16,9 +16,10 @@ from typing import Final
 
 import trio
 
-from k8slite.api import meta, quantity
+from k8slite.api import meta
 from k8slite.api.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, Kind
 from k8slite.api.meta import Obj, deleting, name, namespace, uid
+from k8slite.api.values import quantity
 from k8slite.client.api import Api
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Create, Update, delete

@@ -12,12 +12,11 @@ from collections.abc import Callable, Sequence
 from attrs import define, field
 
 from k8slite.api import meta
+from k8slite.api.helpers.node_affinity import REQUIRED, allows, required_terms
+from k8slite.api.helpers.taints import NOT_READY, UNREACHABLE, UNSCHEDULABLE, tolerates
 from k8slite.api.kinds import CONTROLLER_REVISIONS, DAEMON_SETS, NODES, PODS
 from k8slite.api.meta import Obj, deleting, generation, labels, name, uid
-from k8slite.api.node_affinity import REQUIRED, allows, required_terms
 from k8slite.api.status import ApiError
-from k8slite.api.taints import NOT_READY, UNREACHABLE, UNSCHEDULABLE, tolerates
-from k8slite.client.backoff import Backoff
 from k8slite.client.errors import ClientError
 from k8slite.controllers.actions import Action, Create, Note, Update, delete
 from k8slite.controllers.context import Context
@@ -39,6 +38,7 @@ from k8slite.controllers.workloads.pods import (
     phase,
     pod_from_template,
 )
+from raftkv.base.backoff import Backoff
 
 __all__ = ["Plan", "plan", "run_daemonset_controller", "status_of"]
 

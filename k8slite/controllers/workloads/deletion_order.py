@@ -10,7 +10,7 @@ from attrs import frozen
 
 from k8slite.api import meta
 from k8slite.api.meta import Obj, get_condition, parse_time, uid
-from k8slite.api.numbers import int_or_none
+from k8slite.api.values.numbers import int_or_none
 from k8slite.controllers.workloads.pods import is_active, is_ready, phase
 
 __all__ = ["deletion_order"]

@@ -11,7 +11,7 @@ import orjson
 
 from k8slite.api import meta
 from k8slite.api.meta import Obj, copy, name
-from k8slite.api.numbers import int_or_none, is_count
+from k8slite.api.values.numbers import int_or_none, is_count
 
 __all__ = [
     "HASH_LABEL",

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from k8slite.api import meta
 from k8slite.api.kinds import DEPLOYMENTS
 from k8slite.api.meta import Obj, copy, name
-from k8slite.api.numbers import int_or_none
+from k8slite.api.values.numbers import int_or_none
 from k8slite.controllers.actions import Action, Note, Update
 from k8slite.controllers.workloads.revisions import (
     NOT_CARRIED,

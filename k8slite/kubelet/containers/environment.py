@@ -18,7 +18,7 @@ from k8slite.kubelet.containers.expansion import expand
 from k8slite.kubelet.containers.fields import NodeFacts, field_value, resource_value
 from k8slite.kubelet.containers.variables import parse_variables
 from k8slite.kubelet.runtime.interface import ConfigFailure
-from raftkv.host import Address
+from raftkv.base.host import Address
 
 KINDS = {"configMap": "configmap", "secret": "secret"}
 WORDS = {"configMap": "ConfigMap", "secret": "Secret"}

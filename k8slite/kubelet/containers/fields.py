@@ -9,8 +9,8 @@ from typing import Any
 import attrs
 
 from k8slite.api.meta import Obj
-from k8slite.api.quantity import parse, value
-from k8slite.api.ranges import addresses_of
+from k8slite.api.values.cidrs import addresses_of
+from k8slite.api.values.quantity import parse, value
 from k8slite.kubelet.pods import all_containers
 from k8slite.kubelet.runtime.interface import ConfigFailure
 

@@ -8,7 +8,7 @@ from k8slite.api.meta import Obj
 from k8slite.kubelet.pods import named_port
 from k8slite.kubelet.probes.http_get import NoAnswer, http_get
 from k8slite.kubelet.runtime.interface import Runtime, RuntimeFailure
-from raftkv.host import Host
+from raftkv.base.host import Host
 
 HTTP_SECONDS = 30.0
 

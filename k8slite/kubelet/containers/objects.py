@@ -24,7 +24,7 @@ from k8slite.kubelet.containers.environment import Sources
 from k8slite.kubelet.runtime.interface import ConfigFailure
 from k8slite.kubelet.volumes.csi.source import source_of
 from k8slite.kubelet.volumes.volumes import BlockDevice, Claimed, HostPath, TokenRequest, claim_name
-from raftkv.host import Host
+from raftkv.base.host import Host
 
 NOT_FOUND = 404
 KINDS = {"configMap": CONFIG_MAPS, "secret": SECRETS}

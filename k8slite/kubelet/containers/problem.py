@@ -8,7 +8,7 @@ from typing import Final
 
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.kubelet.runtime.interface import RuntimeFailure
-from k8slite.unforeseen import report
+from k8slite.recovery import report
 
 __all__ = ["StartProblem", "describe", "step"]
 

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import trio
 
-from k8slite.api.duration import format_duration
 from k8slite.api.kinds import SECRETS
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
+from k8slite.api.values.duration import format_duration
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.kubelet.containers.problem import StartProblem
 from k8slite.kubelet.context import Context

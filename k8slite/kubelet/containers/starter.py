@@ -40,7 +40,7 @@ from k8slite.kubelet.runtime.interface import (
     SandboxStatus,
     StartFailure,
 )
-from k8slite.kubelet.runtime.users import RootRefused
+from k8slite.kubelet.runtime.local.oci.users import RootRefused
 from k8slite.kubelet.volumes.pod_volumes import PodVolumes
 
 

@@ -13,9 +13,9 @@ from typing import Any, Final
 
 import orjson
 
+from k8slite.api.encoding.yaml_codec import load
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
-from k8slite.api.yaml_codec import load
 from k8slite.kubelet.devices.grant import Grant
 from k8slite.kubelet.runtime.interface import ConfigFailure, Device, Hook, Mount
 

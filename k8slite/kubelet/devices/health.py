@@ -51,9 +51,9 @@ class DeviceHealth:
 
     async def follow(self, plugin: Plugin, is_there: Callable[[], bool]) -> None:
         """Watch a driver's reports while it is registered."""
-        from k8slite.grpc.channel import open_channel
-        from k8slite.grpc.protocol import GrpcError, Method, Status
         from k8slite.kubelet.devices.claim_messages import MESSAGES
+        from raftkv.base.grpc.channel import open_channel
+        from raftkv.base.grpc.protocol import GrpcError, Method, Status
 
         path = f"/{health_service(plugin)}/NodeWatchResources"
         method = Method(path, MESSAGES["DeviceHealths"])

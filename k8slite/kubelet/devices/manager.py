@@ -19,14 +19,14 @@ import attrs
 import trio
 
 from k8slite.api.meta import Obj
-from k8slite.api.quantity import value
-from k8slite.client.background import open_background
+from k8slite.api.values.quantity import value
 from k8slite.kubelet.devices.cdi import DIRECTORIES, grant_of, read_specs
 from k8slite.kubelet.devices.grant import Grant
 from k8slite.kubelet.devices.ledger import Ledger, NoDevices
 from k8slite.kubelet.devices.nvidia import RESOURCE as GPU
 from k8slite.kubelet.devices.nvidia import Gpus
 from k8slite.kubelet.runtime.interface import ConfigFailure, Device, Mount
+from raftkv.base.nursery import open_background
 
 __all__ = ["DeviceManager", "listen_in", "open_device_manager"]
 
@@ -117,9 +117,9 @@ class DeviceManager:
         return ids
 
     async def _allocate(self, pod: Obj, container: Obj, resource: str, amount: int) -> Grant:
-        from k8slite.grpc.channel import open_channel, unix
-        from k8slite.grpc.protocol import GrpcError
         from k8slite.kubelet.devices.messages import ALLOCATE, MESSAGES, PRE_START
+        from raftkv.base.grpc.channel import open_channel, unix
+        from raftkv.base.grpc.protocol import GrpcError
 
         plugin = self._plugins.get(resource)
         if plugin is None:
@@ -166,9 +166,9 @@ class DeviceManager:
         """The free devices that the plugin prefers (GetPreferredAllocation), such as neighbouring
         ones; empty if it has no preference.
         """
-        from k8slite.grpc.channel import open_channel, unix
-        from k8slite.grpc.protocol import GrpcError
         from k8slite.kubelet.devices.messages import MESSAGES, PREFER
+        from raftkv.base.grpc.channel import open_channel, unix
+        from raftkv.base.grpc.protocol import GrpcError
 
         if len(free) <= amount:
             return free
@@ -190,9 +190,9 @@ class DeviceManager:
 
     async def serve(self, stream: trio.abc.Stream) -> None:
         """Handle a plugin's connection for registration."""
-        from k8slite.grpc.protocol import GrpcError
-        from k8slite.grpc.server import Handler, serve_connection
         from k8slite.kubelet.devices.messages import MESSAGES, REGISTER
+        from raftkv.base.grpc.protocol import GrpcError
+        from raftkv.base.grpc.server import Handler, serve_connection
 
         handler = Handler(MESSAGES["RegisterRequest"], self._register)
         try:
@@ -202,8 +202,8 @@ class DeviceManager:
             log.info("a device plugin disconnected: %s", error)
 
     async def _register(self, request: Any) -> Any:
-        from k8slite.grpc.protocol import GrpcError, Status
         from k8slite.kubelet.devices.messages import MESSAGES, VERSION
+        from raftkv.base.grpc.protocol import GrpcError, Status
 
         resource = request.resource_name
         problem = ""
@@ -232,9 +232,9 @@ class DeviceManager:
 
     async def _follow(self, resource: str, plugin: _Plugin) -> None:
         """Watch the plugin's devices until its stream ends."""
-        from k8slite.grpc.channel import open_channel, unix
-        from k8slite.grpc.protocol import GrpcError
         from k8slite.kubelet.devices.messages import LIST_AND_WATCH, MESSAGES
+        from raftkv.base.grpc.channel import open_channel, unix
+        from raftkv.base.grpc.protocol import GrpcError
 
         with plugin.scope:
             try:

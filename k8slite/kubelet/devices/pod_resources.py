@@ -64,9 +64,9 @@ class PodResources:
 
     async def serve(self, stream: trio.abc.Stream) -> None:
         """Serve one client."""
-        from k8slite.grpc.protocol import GrpcError, Status
-        from k8slite.grpc.schema import load_messages
-        from k8slite.grpc.server import Handler, serve_connection
+        from raftkv.base.grpc.protocol import GrpcError, Status
+        from raftkv.base.grpc.schema import load_messages
+        from raftkv.base.grpc.server import Handler, serve_connection
 
         messages: Mapping[str, Any] = load_messages("v1", _MESSAGES)
 

@@ -13,7 +13,7 @@ from k8slite.api.meta import Obj
 from k8slite.kubelet.eviction.ranking import Using
 from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.runtime.interface import ContainerStatus, DiskUsage
-from k8slite.kubelet.runtime.usage import disk_usage
+from k8slite.kubelet.runtime.local.usage import disk_usage
 
 __all__ = ["with_disk"]
 

@@ -30,7 +30,7 @@ from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.runtime.interface import ContainerState, ContainerStatus, Runtime
 from k8slite.kubelet.stats.sampler import Sampler
 from k8slite.kubelet.stats.summary import MachineState
-from raftkv.host import Host
+from raftkv.base.host import Host
 
 __all__ = ["EvictionManager"]
 

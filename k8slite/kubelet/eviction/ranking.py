@@ -11,9 +11,9 @@ from typing import Any, Final, NamedTuple
 
 import attrs
 
+from k8slite.api.helpers.quota import pod_total
 from k8slite.api.meta import Obj
-from k8slite.api.quantity import canonical, value
-from k8slite.api.quota import pod_total
+from k8slite.api.values.quantity import canonical, value
 from k8slite.kubelet.eviction.thresholds import RESOURCE_OF, Observation, Threshold
 from k8slite.kubelet.pods import all_containers, containers, is_mirror, is_static
 

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 import attrs
 
-from k8slite.api.quantity import canonical, value
+from k8slite.api.values.quantity import canonical, value
 from k8slite.kubelet.stats.summary import MachineState
 
 __all__ = [

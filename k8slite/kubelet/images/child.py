@@ -19,7 +19,7 @@ from k8slite.kubelet.images.credentials import Credential
 from k8slite.kubelet.images.pull import PATIENT, QUICK, PullFailed, pull
 from k8slite.kubelet.images.reference import parse_reference
 from k8slite.kubelet.images.store import ImageStore
-from raftkv.os_host import TcpNet
+from raftkv.base.linux.host import TcpNet
 
 __all__ = ["main"]
 

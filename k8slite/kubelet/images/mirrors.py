@@ -29,7 +29,7 @@ from urllib.parse import urlsplit
 import attrs
 
 from k8slite.text_files import read_config
-from raftkv.tls import unverified_context, verifying_context
+from raftkv.base.tls import unverified_context, verifying_context
 
 __all__ = ["BadHosts", "Host", "hosts_directory", "own_host", "parse_hosts", "ways_to"]
 

@@ -15,7 +15,7 @@ from urllib.parse import unquote, urlsplit
 import attrs
 import trio
 
-from raftkv.host import Address
+from raftkv.base.host import Address
 
 __all__ = ["Proxy", "ProxyRefused", "proxy_for", "tunnel"]
 

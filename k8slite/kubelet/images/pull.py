@@ -27,7 +27,7 @@ from k8slite.kubelet.images.offline import is_offline
 from k8slite.kubelet.images.reference import Reference
 from k8slite.kubelet.images.registry import MANIFEST_BYTES_MAX, Registry, RegistryError
 from k8slite.kubelet.images.store import ImageStore, StoredImage
-from raftkv.host import Net
+from raftkv.base.host import Net
 
 __all__ = ["PATIENT", "QUICK", "Patience", "Progress", "PullFailed", "pull"]
 

@@ -10,7 +10,6 @@ from __future__ import annotations
 import math
 import os
 import subprocess
-import sys
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
@@ -20,6 +19,7 @@ import trio
 
 from k8slite.kubelet.images.credentials import Credential
 from k8slite.kubelet.images.store import ImageStore, StoredImage
+from raftkv.base.python import module_command
 
 __all__ = ["PullError", "Puller", "Way", "docker_config_path"]
 
@@ -125,7 +125,7 @@ class Puller:
 
 async def _run(way: Way, request: bytes) -> subprocess.CompletedProcess[bytes]:
     """Raises OSError, subprocess.SubprocessError."""
-    command = [sys.executable, "-m", "k8slite.kubelet.images.child"]
+    command = module_command("k8slite.kubelet.images.child")
     if not callable(way):
         return await trio.run_process(
             [*way, *command], stdin=request, capture_stdout=True, capture_stderr=True, check=False

@@ -38,7 +38,7 @@ from k8slite.kubelet.images.transport import (
     Transport,
     origin_of,
 )
-from raftkv.host import Net
+from raftkv.base.host import Net
 
 __all__ = ["HINT", "Manifest", "Registry", "RegistryError", "base_url", "retry_after_of"]
 

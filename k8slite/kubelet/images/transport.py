@@ -18,12 +18,12 @@ from urllib.parse import urlsplit
 import attrs
 import trio
 
-from k8slite.client.http import Connection, ConnectionLost, encode_request
 from k8slite.kubelet.images.mirrors import hosts_directory
 from k8slite.kubelet.images.offline import VARIABLE, is_loopback
 from k8slite.kubelet.images.proxy import Proxy, proxy_for, tunnel
-from raftkv.host import Address, Net
-from raftkv.tls import explain, verifying_context
+from raftkv.base.host import Address, Net
+from raftkv.base.http.client import Connection, ConnectionLost, encode_request
+from raftkv.base.tls import explain, verifying_context
 
 __all__ = ["HINT", "USER_AGENT", "NoTls", "RegistryError", "Response", "Transport", "origin_of"]
 

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
+from k8slite.api.helpers.node_affinity import allows
+from k8slite.api.helpers.qos import BEST_EFFORT, qos_class
+from k8slite.api.helpers.quota import pod_total
+from k8slite.api.helpers.taints import tolerates
 from k8slite.api.meta import Obj
-from k8slite.api.node_affinity import allows
-from k8slite.api.qos import BEST_EFFORT, qos_class
-from k8slite.api.quantity import milli_value, value
-from k8slite.api.quota import pod_total
-from k8slite.api.taints import tolerates
+from k8slite.api.values.quantity import milli_value, value
 from k8slite.kubelet.eviction.ranking import is_critical
 from k8slite.kubelet.node.apparmor import wants_profile
 from k8slite.kubelet.pods import all_containers, is_static

@@ -21,12 +21,12 @@ from k8slite.kubelet.config import KubeletConfig
 from k8slite.kubelet.node.static_pods import StaticPods, as_static
 from k8slite.kubelet.pods import Observed
 from k8slite.kubelet.runtime.interface import ContainerState, ContainerStatus, SandboxStatus
-from k8slite.kubelet.runtime.records import alive, read_json, start_time, write_json
+from k8slite.kubelet.runtime.local.records import alive, read_json, start_time, write_json
 from k8slite.kubelet.status import Facts, make_status
 from k8slite.kubelet.status_manager import StatusManager
-from raftkv.host import Host
+from raftkv.base.host import Host
 
-__all__ = ["AGENTS", "Agents", "announce", "look", "make_pod"]
+__all__ = ["AGENTS", "Agents", "announce", "check", "make_pod"]
 
 AGENTS: Final = {
     "kube-proxy": {"k8s-app": "kube-proxy", "component": "kube-proxy", "tier": "node"},
@@ -104,7 +104,7 @@ class Agents:
         known = self._pods.get(uid)
         pod = known or pod
         is_alive = alive(record["pid"], record["start"])
-        lives = look(pod, record, is_alive, self.containers(uid), now)
+        lives = check(pod, record, is_alive, self.containers(uid), now)
         up = frozenset(life.id for life in lives if life.state is ContainerState.RUNNING)
         facts = Facts(now, self.config.node_ips, "process", ready=up, started=up)
         sandbox = SandboxStatus(uid, uid, "kube-system", name, 0, ready=True, created_at=now)
@@ -117,7 +117,7 @@ class Agents:
             self.statuses.set(shown, status)
 
 
-def look(
+def check(
     pod: Obj,
     record: dict[str, Any],
     is_alive: bool,

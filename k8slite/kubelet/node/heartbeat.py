@@ -22,7 +22,7 @@ from k8slite.kubelet.node.node import (
     status_patch,
 )
 from k8slite.kubelet.runtime.interface import Image, Runtime
-from raftkv.host import Host
+from raftkv.base.host import Host
 
 log = logging.getLogger(__name__)
 

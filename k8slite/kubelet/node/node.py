@@ -10,8 +10,8 @@ from typing import Any, Final
 import attrs
 
 from k8slite.api.meta import Obj, format_time
-from k8slite.api.quantity import subtract
-from k8slite.api.ranges import first_range
+from k8slite.api.values.cidrs import first_range
+from k8slite.api.values.quantity import subtract
 from k8slite.kubelet.config import KubeletConfig
 from k8slite.kubelet.eviction.thresholds import reserved
 from k8slite.kubelet.runtime.interface import Features, Image

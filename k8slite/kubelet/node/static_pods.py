@@ -24,7 +24,7 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.kubelet.config import KubeletConfig
 from k8slite.kubelet.pods import MIRROR, SOURCE, is_mirror
 from k8slite.text_files import decode_text
-from raftkv.host import Host
+from raftkv.base.host import Host
 
 __all__ = ["StaticPods", "as_static", "mirror_of", "read_pod"]
 
@@ -43,8 +43,8 @@ def read_pod(body: bytes, path: str, node_name: str, now: float) -> Obj:
     The uid is a hash of file and node, so that a restarted kubelet recognizes the pod's containers.
     """
     # Imported here as most kubelets have no static pods.
-    from k8slite.api.codec import decode
     from k8slite.api.defaults import apply_defaults
+    from k8slite.api.encoding.codec import decode
     from k8slite.api.validation import validate_create
 
     pod = decode(decode_text(body, path).encode(), "application/yaml", PODS).obj

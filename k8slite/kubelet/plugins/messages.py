@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from k8slite.grpc.protocol import Method
-from k8slite.grpc.schema import load_messages
+from raftkv.base.grpc.protocol import Method
+from raftkv.base.grpc.schema import load_messages
 
 __all__ = ["GET_INFO", "MESSAGES", "NOTIFY"]
 

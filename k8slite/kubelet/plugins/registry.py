@@ -26,8 +26,8 @@ from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.runtime.interface import ConfigFailure
 
 if TYPE_CHECKING:
-    from k8slite.grpc.channel import Dial
-    from k8slite.grpc.protocol import Method
+    from raftkv.base.grpc.channel import Dial
+    from raftkv.base.grpc.protocol import Method
 
 __all__ = ["Plugin", "PluginRegistry", "ask", "dial"]
 
@@ -91,9 +91,9 @@ class PluginRegistry:
 
     async def _register(self, place: tuple[str, int]) -> None:
         """Register a plugin. If it does not respond yet, the next check tries again."""
-        from k8slite.grpc.channel import open_channel
-        from k8slite.grpc.protocol import GrpcError
         from k8slite.kubelet.plugins.messages import GET_INFO, MESSAGES, NOTIFY
+        from raftkv.base.grpc.channel import open_channel
+        from raftkv.base.grpc.protocol import GrpcError
 
         path = place[0]
         try:
@@ -183,8 +183,8 @@ def dial(plugin: Plugin) -> Dial:
 
 async def ask(plugin: Plugin, method: Method, request: Any, seconds: float) -> Any:
     """Call a plugin's method, with a timeout in seconds. Raises ConfigFailure."""
-    from k8slite.grpc.channel import open_channel
-    from k8slite.grpc.protocol import GrpcError
+    from raftkv.base.grpc.channel import open_channel
+    from raftkv.base.grpc.protocol import GrpcError
 
     name = method.path.rpartition("/")[2]
     try:

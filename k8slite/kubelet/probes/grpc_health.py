@@ -9,10 +9,10 @@ from typing import Final
 
 import trio
 
-from k8slite.grpc.channel import open_channel, tcp
-from k8slite.grpc.protocol import GrpcError, Method, Status
-from k8slite.grpc.schema import load_messages
-from raftkv.host import Address, Net
+from raftkv.base.grpc.channel import open_channel, tcp
+from raftkv.base.grpc.protocol import GrpcError, Method, Status
+from raftkv.base.grpc.schema import load_messages
+from raftkv.base.host import Address, Net
 
 __all__ = ["ask_health"]
 

@@ -11,10 +11,10 @@ from urllib.parse import urljoin, urlsplit
 import trio
 
 from k8slite.api.meta import Obj
-from k8slite.client.http import Connection, ConnectionLost, encode_request
 from k8slite.kubelet.probes.outcome import BODY_MAX, os_words
-from raftkv.host import Address, Host
-from raftkv.tls import unverified_context
+from raftkv.base.host import Address, Host
+from raftkv.base.http.client import Connection, ConnectionLost, encode_request
+from raftkv.base.tls import unverified_context
 
 __all__ = ["Answer", "NoAnswer", "http_get"]
 

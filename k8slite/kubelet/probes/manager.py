@@ -19,7 +19,7 @@ from k8slite.kubelet.probes.machine import ProbeKind, ProbeSpec, ProbeState, is_
 from k8slite.kubelet.probes.outcome import Outcome
 from k8slite.kubelet.probes.prober import probe
 from k8slite.kubelet.runtime.interface import ContainerStatus, Runtime
-from raftkv.host import Host
+from raftkv.base.host import Host
 
 log = logging.getLogger(__name__)
 

@@ -13,7 +13,7 @@ from k8slite.kubelet.pods import named_port
 from k8slite.kubelet.probes.http_get import USER_AGENT, NoAnswer, http_get
 from k8slite.kubelet.probes.outcome import BODY_MAX, Outcome, os_words
 from k8slite.kubelet.runtime.interface import Runtime, RuntimeFailure
-from raftkv.host import Address, Host
+from raftkv.base.host import Address, Host
 
 
 async def probe(

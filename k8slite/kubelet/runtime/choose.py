@@ -10,9 +10,9 @@ from k8slite.kubelet.images.puller import Way
 from k8slite.kubelet.images.store import ImageStore
 from k8slite.kubelet.runtime.fake import open_fake_runtime
 from k8slite.kubelet.runtime.interface import Runtime
-from k8slite.kubelet.runtime.oci import open_oci_runtime
-from k8slite.kubelet.runtime.process import open_process_runtime
-from raftkv.host import Host
+from k8slite.kubelet.runtime.local.oci.backend import open_oci_runtime
+from k8slite.kubelet.runtime.local.process import open_process_runtime
+from raftkv.base.host import Host
 
 RUNTIMES = ("oci", "cri", "process", "fake")
 

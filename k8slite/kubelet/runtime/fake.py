@@ -15,8 +15,7 @@ from pathlib import Path
 import attrs
 import trio
 
-from k8slite.api.quantity import milli_value, value
-from k8slite.client.background import open_background
+from k8slite.api.values.quantity import milli_value, value
 from k8slite.kubelet.images.credentials import Credential
 from k8slite.kubelet.images.garbage import Plan, Policy
 from k8slite.kubelet.runtime.interface import (
@@ -39,7 +38,8 @@ from k8slite.kubelet.runtime.interface import (
     Streams,
     Usage,
 )
-from raftkv.host import Host
+from raftkv.base.host import Host
+from raftkv.base.nursery import open_background
 
 RUN_SECONDS = "fake.k8slite.io/run-seconds"
 EXIT_CODE = "fake.k8slite.io/exit-code"

@@ -1,7 +1,7 @@
 """The interface between the kubelet and container runtimes, named after the calls of CRI.
 
 It defines configurations, statuses and errors, and runs nothing. Every runtime follows these rules,
-which tests/kubelet/test_runtimes.py checks:
+which tests/k8slite/kubelet/test_runtimes.py checks:
 
 - Times are wall-clock seconds since 1970. Identifiers are opaque, unique and safe in file names.
 - `stop_*` and `remove_*` are idempotent: it is no error if the container is already gone.

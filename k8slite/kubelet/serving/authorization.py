@@ -19,7 +19,7 @@ from k8slite.api.kinds import KIND, Kind
 from k8slite.api.meta import Obj
 from k8slite.client.api import Api
 from k8slite.client.errors import REQUEST_ERRORS
-from raftkv.base.http_server import Request
+from raftkv.base.http.server import Request
 
 __all__ = ["Gate", "Refusal"]
 

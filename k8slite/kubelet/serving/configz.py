@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from k8slite.api.duration import format_duration
 from k8slite.api.meta import Obj
+from k8slite.api.values.duration import format_duration
 from k8slite.kubelet.config import KubeletConfig
 
 __all__ = ["configuration"]

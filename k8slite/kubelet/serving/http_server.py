@@ -11,11 +11,11 @@ from functools import partial
 import attrs
 import trio
 
+from k8slite.recovery import recover
 from k8slite.streaming.bytes import ByteStream
-from k8slite.unforeseen import contained
-from raftkv.base import http_server
-from raftkv.base.http_server import PIPELINED_MAX, Answer, Identity, Request, Upgrade, identity_of
-from raftkv.host import Listener
+from raftkv.base.host import Listener
+from raftkv.base.http import server
+from raftkv.base.http.server import PIPELINED_MAX, Answer, Identity, Request, Upgrade, identity_of
 
 __all__ = [
     "PIPELINED_MAX", "Answer", "Handler", "Identity", "Request", "Takeover", "identity_of", "serve",
@@ -47,4 +47,4 @@ async def serve(listener: Listener, handler: Handler, tls: ssl.SSLContext | None
 
         return Upgrade(answer.headers, run, answer.abandon)
 
-    await http_server.serve(listener, handle, tls, guard=partial(contained, "a connection"))
+    await server.serve(listener, handle, tls, guard=partial(recover, "a connection"))

@@ -19,7 +19,7 @@ import attrs
 import trio
 
 from k8slite.kubelet.paths import LOG_DIRECTORY, Paths
-from raftkv.base.http_server import Answer
+from raftkv.base.http.server import Answer
 
 __all__ = ["NodeLogs"]
 

@@ -17,7 +17,7 @@ import attrs
 import orjson
 
 from k8slite.api.meta import Obj, format_micro_time
-from k8slite.api.numbers import is_count
+from k8slite.api.values.numbers import is_count
 from k8slite.kubelet.config import KubeletConfig
 from k8slite.kubelet.node.agents import Agents
 from k8slite.kubelet.paths import Paths
@@ -30,7 +30,7 @@ from k8slite.kubelet.serving.logs import LogOptions, follow_log
 from k8slite.kubelet.serving.node_logs import NodeLogs
 from k8slite.kubelet.serving.streaming import Streaming
 from k8slite.kubelet.stats.server import Stats
-from raftkv.host import Host
+from raftkv.base.host import Host
 
 
 @attrs.frozen

@@ -24,7 +24,7 @@ import trio
 from k8slite.api.meta import Obj
 from k8slite.kubelet.pods import Observed, find_container
 from k8slite.kubelet.runtime.interface import ContainerState, Runtime, RuntimeFailure
-from k8slite.kubelet.runtime.ports import connect
+from k8slite.kubelet.runtime.local.ports import connect
 from k8slite.kubelet.serving.http_server import Answer, Request, Takeover
 from k8slite.streaming import command, portforward
 from k8slite.streaming.bytes import ByteStream, relay, why

@@ -13,9 +13,9 @@ import attrs
 import trio
 
 from k8slite.kubelet.runtime.interface import NOTHING, Runtime, Usage
-from k8slite.kubelet.runtime.usage import of_process
+from k8slite.kubelet.runtime.local.usage import of_process
 from k8slite.kubelet.stats.sample import Sample
-from raftkv.host import Host
+from raftkv.base.host import Host
 
 __all__ = ["Sampler"]
 

@@ -31,7 +31,7 @@ from k8slite.kubelet.stats.summary import (
 )
 from k8slite.kubelet.stats.traffic import Traffic, traffic_of
 from k8slite.kubelet.volumes.csi.volumes import mounted_claims
-from raftkv.host import Host
+from raftkv.base.host import Host
 
 __all__ = ["Stats"]
 

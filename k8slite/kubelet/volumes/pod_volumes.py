@@ -12,7 +12,7 @@ import attrs
 import trio
 
 from k8slite.api.meta import Obj
-from k8slite.api.ranges import addresses_of
+from k8slite.api.values.cidrs import addresses_of
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.kubelet.containers.allowance import Allowance
 from k8slite.kubelet.containers.dns import (

@@ -12,7 +12,7 @@ from pathlib import PurePosixPath
 import attrs
 
 from k8slite.api.meta import Obj
-from k8slite.api.quantity import value
+from k8slite.api.values.quantity import value
 from k8slite.kubelet.containers.allowance import Allowance
 from k8slite.kubelet.containers.environment import Sources, data_of
 from k8slite.kubelet.containers.fields import NodeFacts, field_value, resource_value

@@ -13,9 +13,10 @@ from typing import Any, NamedTuple
 
 from attrs import define, field, frozen
 
-from k8slite.api import meta, quantity
+from k8slite.api import meta
+from k8slite.api.helpers.taints import tolerates
 from k8slite.api.meta import Obj, key
-from k8slite.api.taints import tolerates
+from k8slite.api.values import quantity
 from k8slite.scheduler.devices.inventory import SHUT, Device, DeviceId, Devices, suits_node
 from k8slite.scheduler.devices.sharing import portion
 
@@ -46,7 +47,7 @@ class Unallocatable(Exception):
 
 
 @frozen(eq=False)
-class Wish:
+class DeviceRequest:
     """A request or one of its alternatives. `name`: as in results ("gpu", "gpu/big")."""
 
     name: str
@@ -133,11 +134,11 @@ def missing_class(claim: Obj, devices: Devices) -> str:
     return ""
 
 
-def alternatives(request: Obj) -> list[Wish]:
+def alternatives(request: Obj) -> list[DeviceRequest]:
     if request.get("exactly"):
-        return [Wish(request["name"], request["exactly"])]
+        return [DeviceRequest(request["name"], request["exactly"])]
     return [
-        Wish(f"{request['name']}/{each['name']}", each)
+        DeviceRequest(f"{request['name']}/{each['name']}", each)
         for each in request.get("firstAvailable") or ()
     ]
 
@@ -189,15 +190,15 @@ def _all_claims(
     return False
 
 
-class Given(NamedTuple):
+class Allocation(NamedTuple):
     """`part`: the amount of each capacity, for a shared device."""
 
-    wish: Wish
+    wish: DeviceRequest
     device: Device
     part: Obj | None
 
 
-Chosen = list[Given]
+Chosen = list[Allocation]
 
 
 def _requests(
@@ -212,7 +213,7 @@ def _requests(
             yield from _requests(search, spec, requests, index + 1, [*chosen, *more])
 
 
-def _devices(search: Search, spec: Obj, wish: Wish, chosen: Chosen) -> Iterator[Chosen]:
+def _devices(search: Search, spec: Obj, wish: DeviceRequest, chosen: Chosen) -> Iterator[Chosen]:
     """Yield every choice of devices for a request. They are in use until the next iteration."""
     suiting = [d for d in search.candidates if _suits(search.devices, wish, d)]
     if wish.body.get("allocationMode") == "All":
@@ -225,7 +226,7 @@ def _devices(search: Search, spec: Obj, wish: Wish, chosen: Chosen) -> Iterator[
 def _pick(
     search: Search,
     spec: Obj,
-    wish: Wish,
+    wish: DeviceRequest,
     chosen: Chosen,
     suiting: Sequence[Device],
     count: int,
@@ -248,7 +249,7 @@ def _pick(
             continue
         if part is None and any(device is other.device for other in chosen):
             continue
-        given = Given(wish, device, part)
+        given = Allocation(wish, device, part)
         if not _constraints_hold(spec, [*chosen, given]):
             continue
         amounts = None if part is None else {own: quantity.parse(a) for own, a in part.items()}
@@ -261,7 +262,7 @@ def _pick(
             search.now.give_back(device, amounts)
 
 
-def _part(wish: Wish, device: Device) -> Obj | None:
+def _part(wish: DeviceRequest, device: Device) -> Obj | None:
     asked = (wish.body.get("capacity") or {}).get("requests") or {}
     return portion(device.body.get("capacity") or {}, device.id[0], asked)
 
@@ -282,7 +283,7 @@ def _is_free(search: Search, device: Device, part: Obj | None) -> bool:
     )
 
 
-def _suits(devices: Devices, wish: Wish, device: Device) -> bool:
+def _suits(devices: Devices, wish: DeviceRequest, device: Device) -> bool:
     tolerations = wish.body.get("tolerations") or ()
     for taint in device.taints():
         if taint["effect"] in SHUT and not any(tolerates(t, taint) for t in tolerations):
@@ -336,7 +337,7 @@ def _constraints_hold(spec: Obj, chosen: Chosen) -> bool:
     return True
 
 
-def result_of(claim: Obj, number: int, given: Given) -> Obj:
+def result_of(claim: Obj, number: int, given: Allocation) -> Obj:
     """`number`: how many results the claim has before this one."""
     wish, device, part = given
     driver, pool, own = device.id

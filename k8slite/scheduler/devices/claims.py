@@ -17,11 +17,11 @@ from k8slite.api.status import ApiError
 from k8slite.client.api import Api
 from k8slite.client.errors import REQUEST_ERRORS, ClientError
 from k8slite.client.events import EventRecorder
+from k8slite.scheduler.cache.pod_info import PodInfo
+from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.devices.extended import mappings_of
 from k8slite.scheduler.framework import BindFailed
-from k8slite.scheduler.pod_info import PodInfo
-from k8slite.scheduler.snapshot import Snapshot
-from raftkv.host import Host
+from raftkv.base.host import Host
 
 __all__ = ["ClaimBinder", "unready"]
 

@@ -12,9 +12,9 @@ import hashlib
 from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
-from k8slite.api import quantity
 from k8slite.api.kinds import KIND, PODS
 from k8slite.api.meta import Obj, make_key, name, namespace, owner_reference, uid
+from k8slite.api.values import quantity
 
 __all__ = ["CLAIM_OF_RESOURCES", "claim_for", "claim_key_of", "class_by_resource", "mappings_of"]
 

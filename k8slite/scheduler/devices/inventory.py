@@ -11,11 +11,11 @@ from typing import Any
 
 from attrs import define, field, frozen
 
-from k8slite.api import quantity
 from k8slite.api.cel import CompileError, EvaluationError, compile_expression
 from k8slite.api.cel.values import Opaque
+from k8slite.api.helpers.node_affinity import matches_term
 from k8slite.api.meta import Obj, deleting, is_controlled_by, make_key, name, namespace
-from k8slite.api.node_affinity import matches_term
+from k8slite.api.values import quantity
 from k8slite.scheduler.devices.extended import class_by_resource
 
 __all__ = ["Device", "DeviceId", "Devices", "NotReady", "claims_of", "suits_node"]

@@ -10,9 +10,9 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 
-from k8slite.api import quantity
 from k8slite.api.meta import Obj
-from k8slite.api.quantity import parse
+from k8slite.api.values import quantity
+from k8slite.api.values.quantity import parse
 
 __all__ = ["portion"]
 

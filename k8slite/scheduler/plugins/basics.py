@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from k8slite.api.taints import UNSCHEDULABLE, tolerates
-from k8slite.scheduler.events import (
+from k8slite.api.helpers.taints import UNSCHEDULABLE, tolerates
+from k8slite.scheduler.cache.pod_info import HostPort, PodInfo, host_ports
+from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.framework import SKIP, Handle, Rejection
+from k8slite.scheduler.queueing.hints import (
     ASSIGNED_POD,
     NODE,
     UNSCHEDULED_POD,
     Action,
     Change,
-    Wakes,
+    QueueingHint,
     becomes,
 )
-from k8slite.scheduler.framework import SKIP, Handle, Rejection
-from k8slite.scheduler.pod_info import HostPort, PodInfo, host_ports
-from k8slite.scheduler.snapshot import NodeInfo, Snapshot
 
 __all__ = ["NodeName", "NodePorts", "NodeUnschedulable", "PrioritySort", "SchedulingGates"]
 
@@ -33,7 +33,7 @@ class SchedulingGates:
     """A pod waits until its scheduling gates are removed."""
 
     name = "SchedulingGates"
-    wakes = (Wakes(UNSCHEDULED_POD, Action.GATES),)
+    wakes = (QueueingHint(UNSCHEDULED_POD, Action.GATES),)
 
     def __init__(self, args: Mapping[str, Any], handle: Handle) -> None:
         pass
@@ -60,7 +60,7 @@ class PrioritySort:
 class NodeName:
     name = "NodeName"
     local = True
-    wakes = (Wakes(NODE, Action.ADD),)
+    wakes = (QueueingHint(NODE, Action.ADD),)
 
     def __init__(self, args: Mapping[str, Any], handle: Handle) -> None:
         pass
@@ -78,8 +78,10 @@ class NodeUnschedulable:
 
     def __init__(self, args: Mapping[str, Any], handle: Handle) -> None:
         self.wakes = (
-            Wakes(NODE, Action.ADD | Action.TAINTS, _opens),
-            Wakes(UNSCHEDULED_POD, Action.TOLERATIONS, lambda pod, _: _tolerates_cordon(pod)),
+            QueueingHint(NODE, Action.ADD | Action.TAINTS, _opens),
+            QueueingHint(
+                UNSCHEDULED_POD, Action.TOLERATIONS, lambda pod, _: _tolerates_cordon(pod)
+            ),
         )
 
     def pre_filter(self, pod: PodInfo, snapshot: Snapshot) -> Any:
@@ -101,10 +103,13 @@ def _opens(pod: PodInfo, change: Change) -> bool:
 class NodePorts:
     name = "NodePorts"
     local = True
-    wakes: tuple[Wakes, ...]
+    wakes: tuple[QueueingHint, ...]
 
     def __init__(self, args: Mapping[str, Any], handle: Handle) -> None:
-        self.wakes = (Wakes(ASSIGNED_POD, Action.DELETE, _frees_port), Wakes(NODE, Action.ADD))
+        self.wakes = (
+            QueueingHint(ASSIGNED_POD, Action.DELETE, _frees_port),
+            QueueingHint(NODE, Action.ADD),
+        )
 
     def pre_filter(self, pod: PodInfo, snapshot: Snapshot) -> Any:
         return pod.ports or SKIP

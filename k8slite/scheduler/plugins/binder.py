@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.framework import BindFailed, Handle
-from k8slite.scheduler.pod_info import PodInfo
 
 __all__ = ["DefaultBinder"]
 

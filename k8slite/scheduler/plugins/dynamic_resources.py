@@ -9,9 +9,12 @@ from typing import Any
 
 from attrs import frozen
 
-from k8slite.api.duration import parse_duration
 from k8slite.api.meta import Obj, deleting, key, name, namespace
-from k8slite.scheduler.decide import Decision
+from k8slite.api.values.duration import parse_duration
+from k8slite.scheduler.cache.pod_info import PodInfo
+from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.cache.storage import allowed_by
+from k8slite.scheduler.cycle.decide import Decision
 from k8slite.scheduler.devices.allocate import (
     Busy,
     Unallocatable,
@@ -22,16 +25,6 @@ from k8slite.scheduler.devices.allocate import (
 )
 from k8slite.scheduler.devices.extended import claim_for, claim_key_of
 from k8slite.scheduler.devices.inventory import Devices, NotReady, claims_of
-from k8slite.scheduler.events import (
-    DEVICE_CLASS,
-    NODE,
-    RESOURCE_CLAIM,
-    SLICE,
-    UNSCHEDULED_POD,
-    Action,
-    Change,
-    Wakes,
-)  # fmt: skip
 from k8slite.scheduler.framework import (
     SKIP,
     BindFailed,
@@ -41,9 +34,16 @@ from k8slite.scheduler.framework import (
     Rejection,
     scale_to_max,
 )
-from k8slite.scheduler.pod_info import PodInfo
-from k8slite.scheduler.snapshot import NodeInfo, Snapshot
-from k8slite.scheduler.storage import allowed_by
+from k8slite.scheduler.queueing.hints import (
+    DEVICE_CLASS,
+    NODE,
+    RESOURCE_CLAIM,
+    SLICE,
+    UNSCHEDULED_POD,
+    Action,
+    Change,
+    QueueingHint,
+)  # fmt: skip
 
 __all__ = ["DynamicResources"]
 
@@ -106,11 +106,13 @@ class DynamicResources:
         as the devices would otherwise seem free for a moment.
         """
         self.wakes = (
-            Wakes(RESOURCE_CLAIM, Action.ADD | Action.UPDATE | Action.DELETE, self._on_claim),
-            Wakes(UNSCHEDULED_POD, Action.CLAIMS),
-            Wakes(SLICE, Action.ADD | Action.UPDATE),
-            Wakes(DEVICE_CLASS, Action.ADD | Action.UPDATE),
-            Wakes(NODE, Action.ADD | Action.LABELS),
+            QueueingHint(
+                RESOURCE_CLAIM, Action.ADD | Action.UPDATE | Action.DELETE, self._on_claim
+            ),
+            QueueingHint(UNSCHEDULED_POD, Action.CLAIMS),
+            QueueingHint(SLICE, Action.ADD | Action.UPDATE),
+            QueueingHint(DEVICE_CLASS, Action.ADD | Action.UPDATE),
+            QueueingHint(NODE, Action.ADD | Action.LABELS),
         )
 
     def pre_enqueue(self, pod: PodInfo) -> Rejection | None:

@@ -5,14 +5,21 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from k8slite.api.helpers.node_affinity import allows, matches_term, required_terms
 from k8slite.api.meta import Obj, labels, name
-from k8slite.api.node_affinity import allows, matches_term, required_terms
-from k8slite.scheduler.events import NODE, Action, Change, Wakes, becomes
-from k8slite.scheduler.framework import SKIP, Handle, InvalidArgs, Only, Rejection, scale_to_max
-from k8slite.scheduler.pod_info import PodInfo
-from k8slite.scheduler.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.cache.pod_info import PodInfo
+from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.framework import (
+    SKIP,
+    Handle,
+    InvalidArgs,
+    PreFilterResult,
+    Rejection,
+    scale_to_max,
+)
+from k8slite.scheduler.queueing.hints import NODE, Action, Change, QueueingHint, becomes
 
-__all__ = ["NodeAffinity", "is_choosy", "matches_required"]
+__all__ = ["NodeAffinity", "has_node_constraints", "matches_required"]
 
 NO_MATCH = Rejection(("node(s) didn't match Pod's node affinity/selector",))
 NOT_ENFORCED = Rejection(("node(s) didn't match scheduler-enforced node affinity",))
@@ -26,7 +33,7 @@ def matches_required(pod: PodInfo, node: NodeInfo) -> bool:
     return allows(pod.pod["spec"], node.labels, node.name)
 
 
-def is_choosy(pod: PodInfo) -> bool:
+def has_node_constraints(pod: PodInfo) -> bool:
     """Whether the pod restricts its nodes."""
     return bool(pod.node_selector) or required_terms(pod.pod["spec"]) is not None
 
@@ -44,19 +51,19 @@ class NodeAffinity:
         required = added.get(REQUIRED)
         self._enforced = required and required.get("nodeSelectorTerms")
         self._preferred: Sequence[Obj] = added.get(PREFERRED) or ()
-        self.wakes = (Wakes(NODE, Action.ADD | Action.LABELS, self._hint),)
+        self.wakes = (QueueingHint(NODE, Action.ADD | Action.LABELS, self._hint),)
 
     def _allowed(self, own_labels: Mapping[str, str], own: str) -> bool:
         terms = self._enforced
         return not terms or any(matches_term(term, own_labels, own) for term in terms)
 
     def pre_filter(self, pod: PodInfo, snapshot: Snapshot) -> Any:
-        if not is_choosy(pod):
+        if not has_node_constraints(pod):
             return True if self._enforced else SKIP
         named = named_nodes(required_terms(pod.pod["spec"]))
         if named is None:
             return True
-        return Only(named, True) if named else CONFLICT
+        return PreFilterResult(named, True) if named else CONFLICT
 
     def filter(self, state: Any, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         if not self._allowed(node.labels, node.name):

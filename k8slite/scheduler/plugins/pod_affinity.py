@@ -11,11 +11,18 @@ from typing import Any
 from attrs import define, evolve
 
 from k8slite.api.meta import labels as labels_of
-from k8slite.scheduler.events import ASSIGNED_POD, NODE, UNSCHEDULED_POD, Action, Change, Wakes
+from k8slite.scheduler.cache.pod_info import PodInfo, pod_info
+from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.cache.terms import Choice, Term
 from k8slite.scheduler.framework import SCORE_MAX, SKIP, Handle, InvalidArgs, Rejection
-from k8slite.scheduler.pod_info import PodInfo, pod_info
-from k8slite.scheduler.snapshot import NodeInfo, Snapshot
-from k8slite.scheduler.terms import Choice, Term
+from k8slite.scheduler.queueing.hints import (
+    ASSIGNED_POD,
+    NODE,
+    UNSCHEDULED_POD,
+    Action,
+    Change,
+    QueueingHint,
+)
 
 __all__ = ["PodAffinity"]
 
@@ -58,9 +65,9 @@ class PodAffinity:
         self._ignores_others = bool(args.get("ignorePreferredTermsOfExistingPods"))
         self._counters = handle.snapshot.counters
         self.wakes = (
-            Wakes(ASSIGNED_POD, Action.ADD | Action.LABELS | Action.DELETE, self._on_pod),
-            Wakes(NODE, Action.ADD | Action.LABELS, _on_node),
-            Wakes(UNSCHEDULED_POD, Action.LABELS),
+            QueueingHint(ASSIGNED_POD, Action.ADD | Action.LABELS | Action.DELETE, self._on_pod),
+            QueueingHint(NODE, Action.ADD | Action.LABELS, _on_node),
+            QueueingHint(UNSCHEDULED_POD, Action.LABELS),
         )
 
     def pre_filter(self, pod: PodInfo, snapshot: Snapshot) -> Any:

@@ -6,11 +6,10 @@ import random
 from collections.abc import Awaitable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from k8slite.scheduler.decide import Decision
-from k8slite.scheduler.events import ASSIGNED_POD, Action, Change, Wakes
-from k8slite.scheduler.framework import Handle, InvalidArgs, PostFilterResult, Rejection
-from k8slite.scheduler.pod_info import PodInfo
-from k8slite.scheduler.preempt import (
+from k8slite.scheduler.cache.pod_info import PodInfo
+from k8slite.scheduler.cache.snapshot import Snapshot
+from k8slite.scheduler.cycle.decide import Decision
+from k8slite.scheduler.cycle.preempt import (
     CANDIDATES_MIN,
     PERCENT_MIN,
     Candidate,
@@ -19,7 +18,8 @@ from k8slite.scheduler.preempt import (
     not_eligible,
     useless_message,
 )
-from k8slite.scheduler.snapshot import Snapshot
+from k8slite.scheduler.framework import Handle, InvalidArgs, PostFilterResult, Rejection
+from k8slite.scheduler.queueing.hints import ASSIGNED_POD, Action, Change, QueueingHint
 
 if TYPE_CHECKING:
     from k8slite.scheduler.extenders import Extenders
@@ -47,7 +47,7 @@ class DefaultPreemption:
         self._busy: dict[str, None] = {}
         self._victims: dict[str, tuple[str, ...]] = {}
         """Uids of victims, by the uid of the pod that they make room for."""
-        self.wakes = (Wakes(ASSIGNED_POD, Action.DELETE, self._was_victim),)
+        self.wakes = (QueueingHint(ASSIGNED_POD, Action.DELETE, self._was_victim),)
 
     def pre_enqueue(self, pod: PodInfo) -> Rejection | None:
         return BUSY if pod.uid in self._busy else None

@@ -10,19 +10,19 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
+from k8slite.scheduler.cache.pod_info import PodInfo, amounts, pod_requests
+from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
 from k8slite.scheduler.devices.extended import class_by_resource
-from k8slite.scheduler.events import (
+from k8slite.scheduler.framework import SCORE_MAX, SKIP, Handle, InvalidArgs, Rejection
+from k8slite.scheduler.queueing.hints import (
     ASSIGNED_POD,
     DEVICE_CLASS,
     NODE,
     UNSCHEDULED_POD,
     Action,
     Change,
-    Wakes,
+    QueueingHint,
 )
-from k8slite.scheduler.framework import SCORE_MAX, SKIP, Handle, InvalidArgs, Rejection
-from k8slite.scheduler.pod_info import PodInfo, amounts, pod_requests
-from k8slite.scheduler.snapshot import NodeInfo, Snapshot
 
 __all__ = ["BalancedAllocation", "ResourcesFit"]
 
@@ -57,10 +57,10 @@ class ResourcesFit:
             raise InvalidArgs(f"scoringStrategy.type: {kind!r} is not one of {known}")
         self._rate, self._positive_only = STRATEGIES[kind](strategy)
         self.wakes = (
-            Wakes(ASSIGNED_POD, Action.DELETE | Action.SCALE_DOWN, self._frees),
-            Wakes(NODE, Action.ADD | Action.ALLOCATABLE, self._offers),
-            Wakes(UNSCHEDULED_POD, Action.SCALE_DOWN),
-            Wakes(DEVICE_CLASS, Action.ADD | Action.UPDATE, _backs),
+            QueueingHint(ASSIGNED_POD, Action.DELETE | Action.SCALE_DOWN, self._frees),
+            QueueingHint(NODE, Action.ADD | Action.ALLOCATABLE, self._offers),
+            QueueingHint(UNSCHEDULED_POD, Action.SCALE_DOWN),
+            QueueingHint(DEVICE_CLASS, Action.ADD | Action.UPDATE, _backs),
         )
 
     def _looks_at(self, resource: str) -> bool:

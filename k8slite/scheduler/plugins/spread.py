@@ -15,14 +15,21 @@ from attrs import frozen
 
 from k8slite.api.meta import Obj, controller_of, labels, namespace
 from k8slite.api.selectors import LabelSelector
-from k8slite.scheduler.counters import Counters, PodCount, Some
-from k8slite.scheduler.events import ASSIGNED_POD, NODE, UNSCHEDULED_POD, Action, Change, Wakes
+from k8slite.scheduler.cache.counters import Counters, NodeFilter, PodCount
+from k8slite.scheduler.cache.pod_info import PodInfo
+from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.cache.terms import Choice
 from k8slite.scheduler.framework import SCORE_MAX, SKIP, Handle, InvalidArgs, Rejection
-from k8slite.scheduler.plugins.node_affinity import is_choosy, matches_required
+from k8slite.scheduler.plugins.node_affinity import has_node_constraints, matches_required
 from k8slite.scheduler.plugins.taints import KEEPS_AWAY, first_untolerated
-from k8slite.scheduler.pod_info import PodInfo
-from k8slite.scheduler.snapshot import NodeInfo, Snapshot
-from k8slite.scheduler.terms import Choice
+from k8slite.scheduler.queueing.hints import (
+    ASSIGNED_POD,
+    NODE,
+    UNSCHEDULED_POD,
+    Action,
+    Change,
+    QueueingHint,
+)
 
 __all__ = ["TopologySpread"]
 
@@ -75,10 +82,12 @@ class TopologySpread:
         self._defaults = SYSTEM_DEFAULTS if self._system else tuple(given)
         self._counters = handle.snapshot.counters
         self.wakes = (
-            Wakes(ASSIGNED_POD, Action.ADD | Action.DELETE | Action.LABELS, self._on_pod),
-            Wakes(NODE, Action.ADD | Action.LABELS | Action.TAINTS | Action.DELETE, self._on_node),
-            Wakes(UNSCHEDULED_POD, Action.LABELS, self._on_pod),
-            Wakes(UNSCHEDULED_POD, Action.TOLERATIONS, self._on_tolerations),
+            QueueingHint(ASSIGNED_POD, Action.ADD | Action.DELETE | Action.LABELS, self._on_pod),
+            QueueingHint(
+                NODE, Action.ADD | Action.LABELS | Action.TAINTS | Action.DELETE, self._on_node
+            ),
+            QueueingHint(UNSCHEDULED_POD, Action.LABELS, self._on_pod),
+            QueueingHint(UNSCHEDULED_POD, Action.TOLERATIONS, self._on_tolerations),
         )
 
     def pre_filter(self, pod: PodInfo, snapshot: Snapshot) -> Any:
@@ -240,7 +249,7 @@ def counts_of(
 ) -> PodCount:
     """Matching pods by domain, on nodes that have all labels and are possible for the pod."""
     key = rule["topologyKey"]
-    affinity = rule.get("nodeAffinityPolicy", "Honor") == "Honor" and is_choosy(pod)
+    affinity = rule.get("nodeAffinityPolicy", "Honor") == "Honor" and has_node_constraints(pod)
     taints = rule.get("nodeTaintsPolicy", "Ignore") == "Honor"
     partly = len(keys) > 1 and not snapshot.counters.all_labelled(keys, snapshot.nodes)
     if not affinity and not taints and not partly:
@@ -254,4 +263,4 @@ def counts_of(
         return not taints or not first_untolerated(pod, node.taints, KEEPS_AWAY)
 
     said = (keys if partly else (), affinity, taints, pod.chooses)
-    return snapshot.count(key, choice, Some(said, takes_part, taints))
+    return snapshot.count(key, choice, NodeFilter(said, takes_part, taints))

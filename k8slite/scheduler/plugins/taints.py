@@ -5,12 +5,19 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from k8slite.api.helpers.taints import tolerates
 from k8slite.api.meta import Obj
-from k8slite.api.taints import tolerates
-from k8slite.scheduler.events import NODE, UNSCHEDULED_POD, Action, Change, Wakes, becomes
+from k8slite.scheduler.cache.pod_info import PodInfo
+from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
 from k8slite.scheduler.framework import SKIP, Handle, Rejection, scale_to_max
-from k8slite.scheduler.pod_info import PodInfo
-from k8slite.scheduler.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.queueing.hints import (
+    NODE,
+    UNSCHEDULED_POD,
+    Action,
+    Change,
+    QueueingHint,
+    becomes,
+)
 
 __all__ = ["KEEPS_AWAY", "TaintToleration", "first_untolerated"]
 
@@ -31,8 +38,8 @@ class TaintToleration:
 
     def __init__(self, args: Mapping[str, Any], handle: Handle) -> None:
         self.wakes = (
-            Wakes(NODE, Action.ADD | Action.TAINTS, _lets_in),
-            Wakes(UNSCHEDULED_POD, Action.TOLERATIONS),
+            QueueingHint(NODE, Action.ADD | Action.TAINTS, _lets_in),
+            QueueingHint(UNSCHEDULED_POD, Action.TOLERATIONS),
         )
 
     def filter(self, state: Any, pod: PodInfo, node: NodeInfo) -> Rejection | None:

@@ -5,9 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
+from k8slite.api.helpers.volume_match import class_of
 from k8slite.api.meta import Obj, labels
-from k8slite.api.volume_match import class_of
-from k8slite.scheduler.events import (
+from k8slite.scheduler.cache.pod_info import PodInfo, pod_info
+from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.cache.storage import Storage
+from k8slite.scheduler.framework import SKIP, Handle, Rejection
+from k8slite.scheduler.plugins.volumes import is_its_claim
+from k8slite.scheduler.queueing.hints import (
     ASSIGNED_POD,
     ATTACHMENT,
     CLAIM,
@@ -17,13 +22,8 @@ from k8slite.scheduler.events import (
     VOLUME,
     Action,
     Change,
-    Wakes,
+    QueueingHint,
 )  # fmt: skip
-from k8slite.scheduler.framework import SKIP, Handle, Rejection
-from k8slite.scheduler.plugins.volumes import is_its_claim
-from k8slite.scheduler.pod_info import PodInfo, pod_info
-from k8slite.scheduler.snapshot import NodeInfo, Snapshot
-from k8slite.scheduler.storage import Storage
 
 __all__ = ["NodeVolumeLimits", "VolumeRestrictions", "VolumeZone"]
 
@@ -75,9 +75,9 @@ class VolumeRestrictions:
 
     def __init__(self, args: Mapping[str, Any], handle: Handle) -> None:
         self.wakes = (
-            Wakes(ASSIGNED_POD, Action.DELETE, _shares_volumes),
-            Wakes(NODE, Action.ADD),
-            Wakes(CLAIM, Action.ADD, is_its_claim),
+            QueueingHint(ASSIGNED_POD, Action.DELETE, _shares_volumes),
+            QueueingHint(NODE, Action.ADD),
+            QueueingHint(CLAIM, Action.ADD, is_its_claim),
         )
 
     def pre_filter(self, pod: PodInfo, snapshot: Snapshot) -> Any:
@@ -122,10 +122,10 @@ class VolumeZone:
 
     def __init__(self, args: Mapping[str, Any], handle: Handle) -> None:
         self.wakes = (
-            Wakes(CLASS, Action.ADD, _waits_for_consumer),
-            Wakes(NODE, Action.ADD | Action.LABELS),
-            Wakes(CLAIM, Action.ADD | Action.UPDATE, is_its_claim),
-            Wakes(VOLUME, Action.ADD | Action.UPDATE, _is_elsewhere),
+            QueueingHint(CLASS, Action.ADD, _waits_for_consumer),
+            QueueingHint(NODE, Action.ADD | Action.LABELS),
+            QueueingHint(CLAIM, Action.ADD | Action.UPDATE, is_its_claim),
+            QueueingHint(VOLUME, Action.ADD | Action.UPDATE, _is_elsewhere),
         )
 
     def pre_filter(self, pod: PodInfo, snapshot: Snapshot) -> Any:
@@ -163,11 +163,11 @@ class NodeVolumeLimits:
 
     def __init__(self, args: Mapping[str, Any], handle: Handle) -> None:
         self.wakes = (
-            Wakes(CSI_NODE, Action.ALL, _allows_more),
-            Wakes(ATTACHMENT, Action.DELETE),
-            Wakes(ASSIGNED_POD, Action.DELETE, _had_volumes),
-            Wakes(CLAIM, Action.ADD, is_its_claim),
-            Wakes(NODE, Action.ADD),
+            QueueingHint(CSI_NODE, Action.ALL, _allows_more),
+            QueueingHint(ATTACHMENT, Action.DELETE),
+            QueueingHint(ASSIGNED_POD, Action.DELETE, _had_volumes),
+            QueueingHint(CLAIM, Action.ADD, is_its_claim),
+            QueueingHint(NODE, Action.ADD),
         )
 
     def pre_filter(self, pod: PodInfo, snapshot: Snapshot) -> Any:

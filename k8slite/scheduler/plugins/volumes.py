@@ -6,7 +6,11 @@ from collections.abc import Mapping
 from typing import Any
 
 from k8slite.api.meta import key
-from k8slite.scheduler.events import (
+from k8slite.scheduler.cache.pod_info import PodInfo
+from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.cache.storage import Needs, Unusable, largest_volume, reaches
+from k8slite.scheduler.framework import SKIP, BindFailed, Handle, Rejection
+from k8slite.scheduler.queueing.hints import (
     CAPACITY,
     CLAIM,
     CLASS,
@@ -15,12 +19,8 @@ from k8slite.scheduler.events import (
     VOLUME,
     Action,
     Change,
-    Wakes,
+    QueueingHint,
 )  # fmt: skip
-from k8slite.scheduler.framework import SKIP, BindFailed, Handle, Rejection
-from k8slite.scheduler.pod_info import PodInfo
-from k8slite.scheduler.snapshot import NodeInfo, Snapshot
-from k8slite.scheduler.storage import Needs, Unusable, largest_volume, reaches
 
 __all__ = ["VolumeBinding", "is_its_claim"]
 
@@ -66,12 +66,12 @@ class VolumeBinding:
         self._chosen: dict[str, dict[str, str]] = {}
         """The volume for each claim of a pod that is being bound, by the pod's uid."""
         self.wakes = (
-            Wakes(CLAIM, Action.ADD | Action.UPDATE, is_its_claim),
-            Wakes(VOLUME, Action.ADD | Action.UPDATE),
-            Wakes(CLASS, Action.ADD | Action.UPDATE, _other_topologies),
-            Wakes(CSI_DRIVER, Action.UPDATE | Action.DELETE, _publishes_no_capacity),
-            Wakes(CAPACITY, Action.ADD | Action.UPDATE, _grew),
-            Wakes(NODE, Action.ADD | Action.LABELS),
+            QueueingHint(CLAIM, Action.ADD | Action.UPDATE, is_its_claim),
+            QueueingHint(VOLUME, Action.ADD | Action.UPDATE),
+            QueueingHint(CLASS, Action.ADD | Action.UPDATE, _other_topologies),
+            QueueingHint(CSI_DRIVER, Action.UPDATE | Action.DELETE, _publishes_no_capacity),
+            QueueingHint(CAPACITY, Action.ADD | Action.UPDATE, _grew),
+            QueueingHint(NODE, Action.ADD | Action.LABELS),
         )
 
     def pre_filter(self, pod: PodInfo, snapshot: Snapshot) -> Any:

@@ -11,10 +11,10 @@ import trio
 
 from k8slite.api.kinds import CONFIG_MAPS, LEASES, NODES, PODS
 from k8slite.api.meta import Obj, condition_is, name, resource_version
-from k8slite.client.background import open_background
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.informer import Informer, open_informer
 from k8slite.testing.cluster import SimCluster
+from raftkv.base.nursery import open_background
 
 __all__ = ["Checks", "open_checks"]
 

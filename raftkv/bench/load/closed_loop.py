@@ -23,11 +23,11 @@ from typing import Any
 
 import attrs
 
+from raftkv.base.host import Address, parse_address
 from raftkv.bench.children import tell
 from raftkv.bench.latency import histogram
 from raftkv.bench.load.protocols import DIALECTS, Refused
 from raftkv.bench.load.sources import KEY_BYTES, CheckedSource, Source, values
-from raftkv.host import Address, parse_address
 
 __all__ = ["Load", "Plan", "generate", "pauses"]
 
@@ -92,7 +92,7 @@ def pauses(moments: Sequence[float]) -> list[tuple[float, float]]:
     ]
 
 
-class Conversation:
+class LoadConnection:
     """One connection with its share of the virtual clients."""
 
     def __init__(self, load: Load, source: Source, share: int, number: int) -> None:
@@ -170,7 +170,7 @@ def generate(load: Load) -> None:
                 key.data.socket.close()
 
 
-def _conversations(load: Load) -> Iterator[Conversation]:
+def _conversations(load: Load) -> Iterator[LoadConnection]:
     plan = load.plan
     content = values(plan.value_bytes, plan.seed) if plan.op == "put" else [b""]
     connections = min(plan.connections, plan.clients)
@@ -179,14 +179,14 @@ def _conversations(load: Load) -> Iterator[Conversation]:
         keys = range(number, plan.keys, connections)
         if plan.follow:  # all connections go to the leader first
             checked = CheckedSource(keys, plan.value_bytes, load.acknowledged, load.moments)
-            yield Conversation(load, checked, share, 0)
+            yield LoadConnection(load, checked, share, 0)
         else:
             source = Source(plan.op, keys, content, number, plan.key_bytes)
-            yield Conversation(load, source, share, number)
+            yield LoadConnection(load, source, share, number)
 
 
 def _lost(
-    load: Load, conversation: Conversation, beginning: deque[Conversation], error: Exception
+    load: Load, conversation: LoadConnection, beginning: deque[LoadConnection], error: Exception
 ) -> None:
     conversation.socket.close()
     if load.plan.follow:

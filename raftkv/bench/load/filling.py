@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import trio
 
+from raftkv.base.linux.host import OsHost
 from raftkv.bench.load.closed_loop import CHUNK_BYTES
 from raftkv.bench.load.protocols import DIALECTS, Refused
 from raftkv.bench.load.sources import key_of, values
 from raftkv.bench.processes import BenchFailed, Running
 from raftkv.bench.stores.table import leader_of
-from raftkv.os_host import OsHost
 
 __all__ = ["fill"]
 

@@ -15,13 +15,13 @@ import time
 
 import trio
 
+from raftkv.base.host import Address, parse_address
+from raftkv.base.linux.host import OsHost
+from raftkv.base.streams import only_error
 from raftkv.bench.children import tell
 from raftkv.bench.load.closed_loop import CHUNK_BYTES
 from raftkv.bench.load.protocols import DIALECTS, Refused
 from raftkv.bench.load.sources import Source, values
-from raftkv.host import Address, parse_address
-from raftkv.os_host import OsHost
-from raftkv.streams import only_error
 
 __all__ = ["main"]
 

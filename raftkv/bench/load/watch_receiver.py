@@ -20,11 +20,11 @@ from typing import Any
 import attrs
 import trio
 
+from raftkv.base.host import Address, parse_address
+from raftkv.base.linux.host import OsHost
+from raftkv.base.streams import only_error
 from raftkv.bench.children import tell
 from raftkv.bench.latency import histogram
-from raftkv.host import Address, parse_address
-from raftkv.os_host import OsHost
-from raftkv.streams import only_error
 from raftkv.wire.framing import FrameReader, encode, flatten
 from raftkv.wire.protocol import EVENTS, MAX_FRAME_FROM_MEMBER, VERSION, is_error
 
@@ -36,7 +36,7 @@ SAMPLED = 16
 """Latencies are recorded for one in this many watchers."""
 
 
-class Unsound(Exception):
+class WatchViolation(Exception):
     """An event was missing, repeated or out of order, or a watch has ended."""
 
 
@@ -72,14 +72,14 @@ class Watchers:
         return [[n + 1, "watch", n, prefix, end, 0, 0] for n in range(len(self._reached))]
 
     def take(self, messages: list[Any]) -> None:
-        """Handle messages of the member. Raises Unsound."""
+        """Handle messages of the member. Raises WatchViolation."""
         events = pushes = 0
         for message in messages:
             if message[0]:
                 self._reply(message)
                 continue
             if message[2] != EVENTS:
-                raise Unsound(f"a watch was told {message[2:]}")
+                raise WatchViolation(f"a watch was told {message[2:]}")
             _, numbers, _, revision, pushed = message
             numbers = numbers if type(numbers) is list else [numbers]  # a push for several watches
             for number in numbers:
@@ -96,9 +96,9 @@ class Watchers:
         for _, (_, _, _, mod_revision, _, _), _ in pushed:
             expected += 1
             if mod_revision != expected:
-                raise Unsound(f"revision {mod_revision} came where {expected} was due")
+                raise WatchViolation(f"revision {mod_revision} came where {expected} was due")
         if expected != revision:
-            raise Unsound(f"a push up to revision {revision} ends with {expected}")
+            raise WatchViolation(f"a push up to revision {revision} ends with {expected}")
         self._reached[number] = expected
         if not number % SAMPLED:
             now = time.monotonic()
@@ -107,7 +107,7 @@ class Watchers:
     def _reply(self, message: list[Any]) -> None:
         request, result = message
         if is_error(result):
-            raise Unsound(f"a watch was refused: {result[2]}")
+            raise WatchViolation(f"a watch was refused: {result[2]}")
         if request != HELLO:
             self._reached[request - 1] = result[0]
             self._created += 1
@@ -160,7 +160,7 @@ class Receiver:
             while True:
                 data = await stream.receive_some(CHUNK_BYTES)
                 if not data:
-                    raise Unsound("a member closed its connection")
+                    raise WatchViolation("a member closed its connection")
                 watchers.take(flatten(reader.feed(data)))
                 if self._last_revision is not None or not self.received.events:
                     self._changed.set()
@@ -188,7 +188,7 @@ def main() -> int:
         )
     except BaseExceptionGroup as group:
         error = only_error(group)
-        if not isinstance(error, Unsound | OSError):
+        if not isinstance(error, WatchViolation | OSError):
             raise
         tell({"failed": str(error)})
         return 1

@@ -20,6 +20,7 @@ from typing import Any
 import attrs
 import trio
 
+from raftkv.base.linux.host import OsHost
 from raftkv.bench.cells import POSITIVE, run_queue
 from raftkv.bench.children import Child, open_child
 from raftkv.bench.command import add_output, conclude, table
@@ -30,9 +31,8 @@ from raftkv.bench.progress import Progress, open_progress
 from raftkv.bench.stores.table import leader_of, open_store
 from raftkv.client import KvClient, open_client
 from raftkv.client.router import UNREACHABLE
-from raftkv.os_host import OsHost
 
-__all__ = ["Absence", "add_arguments", "measure", "run"]
+__all__ = ["CatchupScenario", "add_arguments", "measure", "run"]
 
 LOOK_AGAIN_SECONDS = 0.02
 PATIENCE_SECONDS = 120.0
@@ -45,7 +45,7 @@ COLUMNS = {"PHASE": "phase", "PUTS": "puts", "P50 MS": "p50_ms", "P99 MS": "p99_
 
 
 @attrs.frozen
-class Absence:
+class CatchupScenario:
     """`rate`: puts per second of the steady load, by `clients` clients. `writes`: puts while the
     follower is down, `in_flight` at a time. `seconds`: duration of each phase except the catch-up.
     `runs`: repetitions with fresh members."""
@@ -87,7 +87,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(arguments: argparse.Namespace) -> int:
     """Run the command. Returns the exit code."""
     try:
-        absence = Absence(
+        absence = CatchupScenario(
             arguments.members,
             arguments.writes,
             arguments.rate,
@@ -113,7 +113,7 @@ class _Run:
     by_snapshot: bool
 
 
-async def measure(absence: Absence) -> dict[str, Any]:
+async def measure(absence: CatchupScenario) -> dict[str, Any]:
     """Run the benchmark. Latencies are pooled over all runs. Raises BenchFailed."""
     queue = run_queue()
     async with open_progress(absence.planned_seconds) as progress:
@@ -150,7 +150,7 @@ def _figures(ordered: Sequence[float]) -> dict[str, Any]:
     }
 
 
-async def _run(absence: Absence, progress: Progress) -> _Run:
+async def _run(absence: CatchupScenario, progress: Progress) -> _Run:
     async with contextlib.AsyncExitStack() as stack:
         store = open_store("raftkv", absence.members, parent=absence.directory)
         running = await stack.enter_async_context(store)
@@ -163,7 +163,7 @@ async def _run(absence: Absence, progress: Progress) -> _Run:
 
 
 async def _phases(
-    absence: Absence, progress: Progress, running: Running, leader: int, child: Child
+    absence: CatchupScenario, progress: Progress, running: Running, leader: int, child: Child
 ) -> _Run:
     follower = (leader + 1) % absence.members
     times = Times()

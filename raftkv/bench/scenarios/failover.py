@@ -17,6 +17,8 @@ from typing import Any
 
 import trio
 
+from raftkv.base.host import parse_address
+from raftkv.base.linux.host import OsHost
 from raftkv.bench.cells import run_queue
 from raftkv.bench.command import add_output, conclude
 from raftkv.bench.latency import percentile
@@ -26,8 +28,6 @@ from raftkv.bench.stores.table import open_store
 from raftkv.client import KvClient, open_client
 from raftkv.client.router import UNREACHABLE
 from raftkv.errors import NotApplied, UnknownOutcome
-from raftkv.host import parse_address
-from raftkv.os_host import OsHost
 
 __all__ = ["add_arguments", "measure", "plot", "run", "summary"]
 

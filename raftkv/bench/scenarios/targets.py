@@ -145,7 +145,7 @@ async def starts(effort: Effort) -> list[Row]:
 
 async def catch_up(effort: Effort) -> list[Row]:
     told = await catchup.measure(
-        catchup.Absence(
+        catchup.CatchupScenario(
             writes=effort.keys,
             seconds=effort.seconds,
             runs=effort.rounds,

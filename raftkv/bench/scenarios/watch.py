@@ -19,6 +19,7 @@ from typing import Any
 import attrs
 import trio
 
+from raftkv.base.linux.host import OsHost
 from raftkv.bench.cells import run_queue
 from raftkv.bench.children import Child, open_child
 from raftkv.bench.command import add_output, conclude, table
@@ -27,7 +28,6 @@ from raftkv.bench.processes import BenchFailed, Running
 from raftkv.bench.progress import Progress, open_progress
 from raftkv.bench.stores.table import leader_of, open_store
 from raftkv.client import open_client
-from raftkv.os_host import OsHost
 
 __all__ = ["Crowd", "add_arguments", "measure", "run"]
 

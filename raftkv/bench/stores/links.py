@@ -13,8 +13,8 @@ from typing import Any
 import attrs
 
 from netsim.relay import open_relay
-from raftkv.host import parse_address
-from raftkv.os_host import OsHost
+from raftkv.base.host import parse_address
+from raftkv.base.linux.host import OsHost
 
 __all__ = ["NO_WIRES", "PRESETS", "Wires", "parse_latency"]
 

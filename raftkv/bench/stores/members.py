@@ -8,12 +8,12 @@ from pathlib import Path
 
 import trio
 
+from raftkv.base.linux.host import OsHost
 from raftkv.base.python import module_command
 from raftkv.bench.processes import BenchFailed, Running, environment, free_ports, open_processes
 from raftkv.bench.stores.links import NO_WIRES, Wires
 from raftkv.client import open_client
 from raftkv.client.router import UNREACHABLE
-from raftkv.os_host import OsHost
 
 __all__ = ["BenchFailed", "environment", "leader_of", "open_members", "read_all"]
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from k8slite.api import names
 from k8slite.api.custom.embedded import below, is_embedded
 from k8slite.api.meta import Obj
 from k8slite.api.status import FieldError, invalid_value, required
 from k8slite.api.validation.objectmeta import validate_meta
+from k8slite.api.values import names
 
 __all__ = ["validate_embedded"]
 

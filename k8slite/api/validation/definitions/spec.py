@@ -9,7 +9,6 @@ from __future__ import annotations
 from typing import Any
 from urllib.parse import urlsplit
 
-from k8slite.api import names
 from k8slite.api.meta import Obj, condition_is
 from k8slite.api.status import (
     FieldError,
@@ -27,6 +26,7 @@ from k8slite.api.validation.definitions.schemas import (
     validate_schema_of_definition,
 )
 from k8slite.api.validation.extensions import bundle_problem, client_config, review_versions
+from k8slite.api.values import names
 
 __all__ = ["validate_definition_status", "validate_definition_update", "validate_new_definition"]
 

@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from typing import Any
 
 from k8slite.api.meta import Obj
-from k8slite.api.patterns import pattern_error
 from k8slite.api.status import FieldError, forbidden_field, invalid_value, required
 from k8slite.api.validation.common import Errors
+from k8slite.api.values.patterns import pattern_error
 
 __all__ = ["inner_schemas", "is_representable", "validate_structure"]
 

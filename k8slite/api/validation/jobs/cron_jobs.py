@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from k8slite.api.duration import parse_nanoseconds
 from k8slite.api.meta import Obj
 from k8slite.api.status import FieldError, invalid_value, not_supported, quote, required
 from k8slite.api.validation.common import Errors, not_negative
 from k8slite.api.validation.jobs.spec import job_spec
+from k8slite.api.values.duration import parse_nanoseconds
 
 NAME_MAX = 52
 """Names of Jobs have at most 63 characters, and a CronJob adds 11 to its own."""

@@ -5,8 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
-from k8slite.api import names
-from k8slite.api.internal_types import internal
+from k8slite.api.encoding.internal_types import internal
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     OMITTED,
@@ -20,6 +19,7 @@ from k8slite.api.status import (
     too_many,
 )
 from k8slite.api.validation.common import Errors, check_all, not_negative
+from k8slite.api.values import names
 
 RULES_MAX = 20
 CONDITIONS_MAX = 20

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from k8slite.api import names
-from k8slite.api.internal_types import internal
+from k8slite.api.encoding.internal_types import internal
 from k8slite.api.meta import Obj, copy
 from k8slite.api.status import (
     FieldError,
@@ -26,6 +25,7 @@ from k8slite.api.validation.jobs.status import condition_is
 from k8slite.api.validation.pods.spec import validate_pod_template
 from k8slite.api.validation.pods.updates import put_back
 from k8slite.api.validation.workloads import IMMUTABLE, immutable, selector_matches
+from k8slite.api.values import names
 
 PREFIX = "batch.kubernetes.io/"
 INDEXED_MAX = 100_000

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from k8slite.api import names
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     duplicate,
@@ -24,6 +23,7 @@ from k8slite.api.validation.pods import security
 from k8slite.api.validation.pods.environment import local_path, validate_env, validate_env_from
 from k8slite.api.validation.pods.probes import PROBES, PodFacts, validate_lifecycle, validate_probes
 from k8slite.api.validation.resources import resource_requirements
+from k8slite.api.values import names
 
 PROTOCOLS = ("SCTP", "TCP", "UDP")
 PULL_POLICIES = ("Always", "IfNotPresent", "Never")

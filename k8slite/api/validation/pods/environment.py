@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 
-from k8slite.api import names
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     invalid_value,
@@ -18,6 +17,7 @@ from k8slite.api.validation.common import (
     one_of,
 )
 from k8slite.api.validation.pods.probes import PodFacts
+from k8slite.api.values import names
 
 
 def validate_env(env: list[Obj], facts: PodFacts, path: str, errors: Errors) -> None:

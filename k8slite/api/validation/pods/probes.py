@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from k8slite.api import names
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     forbidden_field,
@@ -19,6 +18,7 @@ from k8slite.api.validation.common import (
     port_number,
     port_number_or_name,
 )
+from k8slite.api.values import names
 
 PROBES = ("livenessProbe", "readinessProbe", "startupProbe")
 

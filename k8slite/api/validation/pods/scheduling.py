@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from k8slite.api import names
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     duplicate,
@@ -12,6 +11,7 @@ from k8slite.api.status import (
     required,
 )
 from k8slite.api.validation.common import Errors, check_all, label_selector, one_of
+from k8slite.api.values import names
 
 PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
 REQUIRED_TERMS = "requiredDuringSchedulingIgnoredDuringExecution"

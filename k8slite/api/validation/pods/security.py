@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from k8slite.api import names
 from k8slite.api.meta import Obj
 from k8slite.api.status import duplicate, invalid_value, required
 from k8slite.api.validation.common import Errors, check_all, one_of
+from k8slite.api.values import names
 
 MAX_ID = 2**31 - 1
 _ID_MESSAGE = f"must be between 0 and {MAX_ID}, inclusive"

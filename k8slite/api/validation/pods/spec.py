@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import re
 
-from k8slite.api import names, quantity
+from k8slite.api.caches import Recent
+from k8slite.api.helpers.quota import container_total
 from k8slite.api.meta import Obj
-from k8slite.api.quota import container_total
-from k8slite.api.recent import Recent
 from k8slite.api.status import (
     FieldError,
     duplicate,
@@ -35,6 +34,7 @@ from k8slite.api.validation.resources import (
     quantity_value,
     resource_requirements,
 )
+from k8slite.api.values import names, quantity
 
 _DNS_POLICIES = ("ClusterFirstWithHostNet", "ClusterFirst", "Default", "None")
 _RESTART_POLICIES = ("Always", "OnFailure", "Never")

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from k8slite.api import names
+from k8slite.api.helpers.restarts import may_restart_all, should_restart
 from k8slite.api.meta import Obj
-from k8slite.api.restarts import may_restart_all, should_restart
 from k8slite.api.status import (
     FieldError,
     duplicate,
@@ -19,6 +18,7 @@ from k8slite.api.validation.common import Errors, check_all
 from k8slite.api.validation.ips import check_ip, one_family_each
 from k8slite.api.validation.objectmeta import IMMUTABLE
 from k8slite.api.validation.pods.spec import pod_annotation_updates
+from k8slite.api.values import names
 
 _SYSTEM_CONDITIONS = ("PodScheduled", "Ready", "Initialized")
 _NOT_COUNTED = "must be a non-negative integer"

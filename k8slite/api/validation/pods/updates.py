@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from k8slite.api.internal_types import difference, internal
+from k8slite.api.encoding.internal_types import difference, internal
 from k8slite.api.meta import Obj, copy
 from k8slite.api.status import FieldError, forbidden_field, invalid_value, required
 from k8slite.api.validation.common import Errors

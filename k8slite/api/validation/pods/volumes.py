@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
-from k8slite.api import names
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     duplicate,
@@ -28,6 +27,7 @@ from k8slite.api.validation.pods.environment import (
     local_path,
     resource_field_reference,
 )
+from k8slite.api.values import names
 
 MODE_MESSAGE = "must be a number between 0 and 0777 (octal), both inclusive"
 _PARTITION = "must be between 1 and 255, inclusive"

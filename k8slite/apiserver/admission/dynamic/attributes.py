@@ -6,12 +6,12 @@ from typing import Any
 
 import orjson
 
-from k8slite.api.codec import IGNORE, Expected, from_parsed
+from k8slite.api.encoding.codec import IGNORE, Expected, from_parsed
 from k8slite.api.kinds import NAMESPACES, Kind
 from k8slite.api.meta import Obj
-from k8slite.apiserver.call import SERVER, Call
-from k8slite.apiserver.options import is_dry_run
-from k8slite.apiserver.registry.strategies import strategy_of
+from k8slite.apiserver.registry.kinds.table import strategy_of
+from k8slite.apiserver.request.call import SERVER, Call
+from k8slite.apiserver.request.options import is_dry_run
 from k8slite.apiserver.versions.custom import in_version
 
 __all__ = ["CREATE", "DELETE", "UPDATE", "Attributes", "is_exempt"]

@@ -10,17 +10,17 @@ import orjson
 import trio
 
 from k8slite.api.cel import CompileError, EvaluationError
+from k8slite.api.encoding.normalise import json_type
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
-from k8slite.api.normalise import json_type
 from k8slite.api.status import ApiError, bad_request, forbidden, internal, quote
 from k8slite.api.validation.admission import CONDITION_VARIABLES
 from k8slite.apiserver.admission.dynamic.attributes import Attributes
 from k8slite.apiserver.admission.dynamic.expressions import Bindings, conditions_hold
 from k8slite.apiserver.admission.dynamic.matching import matching_kind
-from k8slite.apiserver.backends import BackendError
+from k8slite.apiserver.outbound.backends import BackendError
+from k8slite.apiserver.outbound.webhook_reviews import ask_for_review
 from k8slite.apiserver.registry.identity import new_uid
-from k8slite.apiserver.reviews import ask_for_review
 
 __all__ = ["Verdict", "ask", "kind_for_webhook"]
 

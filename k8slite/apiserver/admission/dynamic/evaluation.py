@@ -17,7 +17,7 @@ from k8slite.api.validation.admission import policy_variables
 from k8slite.apiserver.admission.dynamic.attributes import Attributes
 from k8slite.apiserver.admission.dynamic.expressions import Bindings, conditions_hold
 from k8slite.apiserver.admission.dynamic.matching import matching_kind
-from k8slite.apiserver.forms import read
+from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.versions.custom import prepare
 from k8slite.apiserver.watching.cache import Entry
 

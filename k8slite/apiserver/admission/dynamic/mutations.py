@@ -7,8 +7,8 @@ import re
 from k8slite.api.apply import merge_configuration
 from k8slite.api.cel import CompileError, EvaluationError
 from k8slite.api.cel.patches import APPLY_CONFIGURATION, JSON_PATCH, TYPE, mismatches, plain
-from k8slite.api.codec import WARN, from_parsed
 from k8slite.api.custom.shape import prune
+from k8slite.api.encoding.codec import WARN, from_parsed
 from k8slite.api.kinds import KIND, Kind
 from k8slite.api.meta import Obj, copy
 from k8slite.api.patch import TestFailed, json_patch

@@ -19,14 +19,14 @@ from typing import Any, Final
 import trio
 
 from k8slite.apiserver.store.etcd.messages import MESSAGES, STATUS
-from k8slite.client.background import open_background
-from k8slite.grpc.channel import Channel, open_channel, tcp
-from k8slite.grpc.protocol import GrpcError, Method, Status, Unreached
 from raftkv import errors
+from raftkv.base.grpc.channel import Channel, open_channel, tcp
+from raftkv.base.grpc.protocol import GrpcError, Method, NotSent, Status
+from raftkv.base.host import Address, Net
+from raftkv.base.nursery import open_background
 from raftkv.errors import KvError, NotApplied, Unavailable, UnknownOutcome
-from raftkv.host import Address, Net
 
-__all__ = ["LEADER", "Endpoints", "Patience", "kv_error", "open_endpoints"]
+__all__ = ["LEADER", "Endpoints", "Backoff", "kv_error", "open_endpoints"]
 
 log = logging.getLogger(__name__)
 
@@ -77,7 +77,7 @@ PASSING: Final = frozenset(
 
 def kv_error(error: GrpcError) -> KvError:
     """NotApplied: certainly had no effect. Timeout: unknown. Other errors are the result."""
-    if isinstance(error, Unreached):
+    if isinstance(error, NotSent):
         return Unavailable(error.message)
     kind = KNOWN.get(error.message)
     if kind is not None:
@@ -87,7 +87,7 @@ def kv_error(error: GrpcError) -> KvError:
     return KvError(error.message)
 
 
-class Patience:
+class Backoff:
     """Delays between attempts: a pause after each round of all members."""
 
     def __init__(self, members: int) -> None:
@@ -210,9 +210,9 @@ class Endpoints:
                 self.leave(channel, str(found))
             await patience.wait()
 
-    def patience(self) -> Patience:
+    def patience(self) -> Backoff:
         """The delays for one request, or for opening a watch."""
-        return Patience(len(self._channels))
+        return Backoff(len(self._channels))
 
 
 @asynccontextmanager

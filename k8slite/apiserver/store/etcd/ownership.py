@@ -15,8 +15,8 @@ from k8slite.apiserver.config import EtcdConfig
 from k8slite.apiserver.store.base import prefix_end
 from k8slite.apiserver.store.etcd.endpoints import open_endpoints
 from k8slite.apiserver.store.etcd.messages import CREATE, MESSAGES, TXN, VALUE
+from raftkv.base.host import Host
 from raftkv.errors import KvError, UnknownOutcome
-from raftkv.host import Host
 
 __all__ = ["CannotUse", "claim", "delete"]
 

@@ -6,7 +6,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from k8slite.apiserver.config import EtcdConfig
-from raftkv.host import Address
+from raftkv.base.host import Address
 
 __all__ = ["read_servers"]
 
@@ -35,7 +35,7 @@ def read_servers(
         raise ValueError("etcd: all URLs must be http, or all https")
     tls = None
     if schemes == {"https"}:
-        from k8slite.grpc.tls import client_context
+        from raftkv.base.grpc.tls import client_context
 
         tls = client_context(ca, certificate, key)
     elif ca or certificate:

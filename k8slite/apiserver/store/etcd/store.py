@@ -24,8 +24,8 @@ from k8slite.apiserver.store.base import (
 from k8slite.apiserver.store.etcd.endpoints import Endpoints, open_endpoints
 from k8slite.apiserver.store.etcd.messages import COMPACT, MESSAGES, MOD, RANGE, TXN, VERSION
 from k8slite.apiserver.store.etcd.watch import EtcdWatch
+from raftkv.base.host import Host
 from raftkv.errors import UnknownOutcome
-from raftkv.host import Host
 
 __all__ = ["EtcdStore", "open_etcd_store"]
 

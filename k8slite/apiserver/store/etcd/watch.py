@@ -11,9 +11,9 @@ import trio
 from k8slite.apiserver.store.base import Batch, Change, prefix_end
 from k8slite.apiserver.store.etcd.endpoints import LEADER, Endpoints, kv_error
 from k8slite.apiserver.store.etcd.messages import DELETE, MESSAGES, STATUS, WATCH
-from k8slite.grpc.call import Call
-from k8slite.grpc.channel import Channel
-from k8slite.grpc.protocol import GrpcError
+from raftkv.base.grpc.call import Call
+from raftkv.base.grpc.channel import Channel
+from raftkv.base.grpc.protocol import GrpcError
 from raftkv.errors import Compacted, KvError, NotApplied, Timeout
 
 __all__ = ["EtcdWatch", "has_reliable_progress"]

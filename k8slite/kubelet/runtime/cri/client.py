@@ -17,10 +17,10 @@ from typing import Any, Final
 import attrs
 import trio
 
-from k8slite.grpc.channel import Channel
-from k8slite.grpc.protocol import GrpcError, Status
 from k8slite.kubelet.runtime.cri.messages import MESSAGES, method
 from k8slite.kubelet.runtime.interface import ContainerNotFound, RuntimeFailure
+from raftkv.base.grpc.channel import Channel
+from raftkv.base.grpc.protocol import GrpcError, Status
 
 __all__ = ["CriClient", "Unreachable"]
 

@@ -13,7 +13,6 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.kubelet.runtime.bundle import MASKED, READ_ONLY
 from k8slite.kubelet.runtime.cri.messages import MESSAGES
 from k8slite.kubelet.runtime.interface import (
     ContainerConfig,
@@ -26,8 +25,9 @@ from k8slite.kubelet.runtime.interface import (
     Security,
     Usage,
 )
-from k8slite.kubelet.runtime.records import sandbox_from_json
-from k8slite.kubelet.runtime.users import refuse_root
+from k8slite.kubelet.runtime.local.oci.bundle import MASKED, READ_ONLY
+from k8slite.kubelet.runtime.local.oci.users import refuse_root
+from k8slite.kubelet.runtime.local.records import sandbox_from_json
 
 __all__ = [
     "NODE_LABEL",

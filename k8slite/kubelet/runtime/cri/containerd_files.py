@@ -10,7 +10,7 @@ import contextlib
 import shutil
 from pathlib import Path
 
-from k8slite.kubelet.runtime import cgroups
+from k8slite.kubelet.runtime.local.oci import cgroups
 
 __all__ = ["arguments_of", "config_of", "remove_sockets", "run_directory", "socket_of"]
 

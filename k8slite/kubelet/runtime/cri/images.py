@@ -25,8 +25,8 @@ from k8slite.kubelet.runtime.cri.client import CriClient
 from k8slite.kubelet.runtime.cri.config import image_of
 from k8slite.kubelet.runtime.cri.containerd import PAUSE
 from k8slite.kubelet.runtime.cri.messages import MESSAGES
-from k8slite.kubelet.runtime.images import Images, has_builtin
 from k8slite.kubelet.runtime.interface import Image, ImageMissing, RuntimeFailure
+from k8slite.kubelet.runtime.local.images import Images, has_builtin
 
 __all__ = ["CriImages"]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 
-from k8slite.kubelet.runtime.shimmed import LOG_FILES_MAX, LOG_SIZE_MAX
+from k8slite.kubelet.runtime.local.runtime import LOG_FILES_MAX, LOG_SIZE_MAX
 
 __all__ = ["is_full", "rotate"]
 

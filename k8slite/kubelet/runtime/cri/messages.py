@@ -1,15 +1,15 @@
 """The messages and methods of the Container Runtime Interface (runtime.v1) that we use. Pure.
 
 Field numbers are those of api.proto in k8s.io/cri-api. Unused fields are omitted, which protobuf
-allows. See `k8slite.grpc.schema` for the format of the table.
+allows. See `raftkv.base.grpc.schema` for the format of the table.
 """
 
 from __future__ import annotations
 
 from typing import Any, Final
 
-from k8slite.grpc.protocol import Method
-from k8slite.grpc.schema import load_messages
+from raftkv.base.grpc.protocol import Method
+from raftkv.base.grpc.schema import load_messages
 
 __all__ = ["IMAGES", "MESSAGES", "RUNTIME", "method"]
 

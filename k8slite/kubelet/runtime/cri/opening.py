@@ -9,8 +9,6 @@ from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
 
-from k8slite.client.background import open_background
-from k8slite.grpc.channel import open_channel, unix
 from k8slite.kubelet.images.puller import Puller
 from k8slite.kubelet.images.store import ImageStore
 from k8slite.kubelet.images.uses import Uses
@@ -18,9 +16,11 @@ from k8slite.kubelet.runtime.cri.client import CriClient
 from k8slite.kubelet.runtime.cri.containerd import Containerd, export_image, import_image
 from k8slite.kubelet.runtime.cri.images import CriImages
 from k8slite.kubelet.runtime.cri.runtime import CriRuntime
-from k8slite.kubelet.runtime.images import Images
 from k8slite.kubelet.runtime.interface import RuntimeFailure
-from raftkv.host import Host
+from k8slite.kubelet.runtime.local.images import Images
+from raftkv.base.grpc.channel import open_channel, unix
+from raftkv.base.host import Host
+from raftkv.base.nursery import open_background
 
 log = logging.getLogger(__name__)
 

@@ -22,7 +22,6 @@ import trio
 
 from k8slite.kubelet.images.credentials import Credential
 from k8slite.kubelet.images.garbage import Plan, Policy
-from k8slite.kubelet.runtime import cgroups
 from k8slite.kubelet.runtime.cri.client import CriClient, Unreachable
 from k8slite.kubelet.runtime.cri.config import (
     NODE_LABEL,
@@ -41,8 +40,6 @@ from k8slite.kubelet.runtime.cri.images import CriImages
 from k8slite.kubelet.runtime.cri.logs import is_full, rotate
 from k8slite.kubelet.runtime.cri.messages import MESSAGES
 from k8slite.kubelet.runtime.cri.streams import Executions, run_stream
-from k8slite.kubelet.runtime.execute import EXEC_OUTPUT_MAX
-from k8slite.kubelet.runtime.images import Images
 from k8slite.kubelet.runtime.interface import (
     EVENTS_MAX,
     ConfigFailure,
@@ -63,11 +60,14 @@ from k8slite.kubelet.runtime.interface import (
     Streams,
     Usage,
 )
-from k8slite.kubelet.runtime.ports import connect_inside, socket_inside
-from k8slite.kubelet.runtime.records import read_json, write_json
+from k8slite.kubelet.runtime.local.execute import EXEC_OUTPUT_MAX
+from k8slite.kubelet.runtime.local.images import Images
+from k8slite.kubelet.runtime.local.oci import cgroups
+from k8slite.kubelet.runtime.local.ports import connect_inside, socket_inside
+from k8slite.kubelet.runtime.local.records import read_json, write_json
+from k8slite.kubelet.runtime.local.usage import check_fits
 from k8slite.kubelet.runtime.shim.sandbox import set_loopback_up
-from k8slite.kubelet.runtime.usage import check_fits
-from raftkv.host import Host
+from raftkv.base.host import Host
 
 __all__ = ["CriRuntime"]
 

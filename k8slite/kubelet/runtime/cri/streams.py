@@ -21,12 +21,12 @@ from urllib.parse import urlsplit
 import attrs
 import trio
 
-from k8slite.client.background import open_background
 from k8slite.kubelet.runtime.interface import RuntimeFailure, Streams
-from k8slite.kubelet.runtime.ports import socket_inside
-from k8slite.kubelet.runtime.sessions import kill_session
+from k8slite.kubelet.runtime.local.ports import socket_inside
+from k8slite.kubelet.runtime.local.sessions import kill_session
 from k8slite.streaming.bytes import ByteStream, HangUp, why
 from k8slite.streaming.spdy_session import SpdySession, SpdyStream
+from raftkv.base.nursery import open_background
 
 __all__ = ["Executions", "run_stream"]
 

@@ -20,8 +20,8 @@ from typing import Any
 import attrs
 import trio
 
-from k8slite.client.background import open_background
 from k8slite.kubelet.runtime.interface import RuntimeFailure
+from raftkv.base.nursery import open_background
 
 log = logging.getLogger(__name__)
 

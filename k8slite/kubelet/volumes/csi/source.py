@@ -9,7 +9,7 @@ from typing import Any, Final
 import attrs
 
 from k8slite.api.meta import Obj
-from k8slite.api.quantity import value
+from k8slite.api.values.quantity import value
 
 __all__ = ["ACCESS_MODES", "Source", "attachment_name", "inline_source", "source_of"]
 

@@ -1,0 +1,1 @@
+"""What several components compute from objects: QoS, taints, affinity, quota."""

@@ -1,0 +1,1 @@
+"""Single values of fields, parsed as Go parses them: quantities, durations, names."""

@@ -1,0 +1,1 @@
+"""The controllers that run inside every API server."""

@@ -1,0 +1,37 @@
+"""Records in Secrets with service account tokens on which day the token was last used.
+
+The controller that cleans up old tokens needs this. Every API server records the uses that it sees.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import trio
+
+from k8slite.api.kinds import SECRETS
+from k8slite.api.meta import copy, format_time
+from k8slite.apiserver.auth.accounts import LAST_USED
+from k8slite.apiserver.core import Core
+from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.watching.loops import rewrite
+
+__all__ = ["run_token_uses"]
+
+QUEUE_MAX = 100
+"""If the queue is full, the token's next use is recorded instead."""
+
+
+async def run_token_uses(core: Core) -> None:
+    """Run forever: record the first use of each token on each day."""
+    send, receive = trio.open_memory_channel[Entry](QUEUE_MAX)
+
+    def used(entry: Entry) -> None:
+        with suppress(trio.WouldBlock):
+            send.send_nowait(entry)
+
+    core.authenticator.watch_secret_tokens(used)
+    async for entry in receive:
+        new = copy(entry.parsed())
+        new["metadata"].setdefault("labels", {})[LAST_USED] = format_time(core.now())[:10]
+        await rewrite(core, SECRETS, entry, new)

@@ -1,0 +1,79 @@
+"""Makes a user whose request has kept the server's only thread wait before the next one begins.
+
+Seats limit how many requests wait for the store, but not how long they compute: a request that is
+refused after a second of validation never waits, so any number of them take one seat in turn. A
+leader needs a dozen turns of the event loop to renew its Lease, and each would last that long.
+
+Owns the users who rest, and their requests in line. Those hold seats, which limits their number.
+"""
+
+from __future__ import annotations
+
+import types
+from collections.abc import Callable, Coroutine, Generator
+from typing import Any, TypeVar
+
+import trio
+from attrs import define, field
+
+__all__ = ["CpuThrottle"]
+
+T = TypeVar("T")
+
+LONG_SECONDS = 0.005
+"""Of processor time, for a step: what a request does between two waits. Shorter ones are free."""
+REST_SHARE = 0.25
+"""Of the time that a long step took."""
+REST_SECONDS_MAX = 1.0
+
+
+@define(eq=False)
+class _Rest:
+    until: float
+    line: trio.StrictFIFOLock = field(factory=trio.StrictFIFOLock)
+
+
+class CpuThrottle:
+    """See the module."""
+
+    def __init__(self, processor_seconds: Callable[[], float]) -> None:
+        self._processor_seconds = processor_seconds
+        self._rests: dict[str, _Rest] = {}
+
+    @types.coroutine
+    def run(self, user: str, request: Coroutine[Any, Any, T]) -> Generator[Any, Any, T]:
+        """Await a request when its user has rested, and time its steps.
+
+        That is done by passing on what it exchanges with trio: an instrument would slow down every
+        task of the server.
+        """
+        try:
+            if (rest := self._rests.get(user)) and trio.current_time() < rest.until:
+                yield from _wait(rest).__await__()
+            resumed_with = None
+            while True:
+                begun = self._processor_seconds()
+                try:
+                    waits_for = request.send(resumed_with)
+                except StopIteration as end:
+                    result: T = end.value
+                    return result
+                finally:
+                    if (seconds := self._processor_seconds() - begun) > LONG_SECONDS:
+                        self._charge(user, seconds)
+                resumed_with = yield waits_for
+        finally:
+            request.close()  # it has not begun if the wait was cancelled
+
+    def _charge(self, user: str, seconds: float) -> None:
+        now = trio.current_time()
+        self._rests = {u: r for u, r in self._rests.items() if r.until > now or r.line.locked()}
+        rest = self._rests.setdefault(user, _Rest(now))
+        rest.until = min(max(rest.until, now) + seconds * REST_SHARE, now + REST_SECONDS_MAX)
+
+
+async def _wait(rest: _Rest) -> None:
+    """The line moves by one request in each turn, since each may begin another rest."""
+    async with rest.line:
+        while trio.current_time() < rest.until:
+            await trio.sleep_until(rest.until)

@@ -1,0 +1,1 @@
+"""Requests that the API server makes: to webhooks, aggregated servers and kubelets."""

@@ -1,0 +1,43 @@
+"""Sends admission and conversion reviews to webhooks."""
+
+from __future__ import annotations
+
+import base64
+import binascii
+
+import orjson
+import trio
+
+from k8slite.api.meta import Obj
+from k8slite.apiserver.core import Core
+from k8slite.apiserver.outbound.backends import BackendError, place_of, refusal_words
+
+__all__ = ["ask_for_review"]
+
+
+async def ask_for_review(core: Core, config: Obj, review: Obj, seconds: int) -> Obj:
+    """Return the webhook's response, a JSON object. Raises BackendError in client-go's words."""
+    url = config.get("url") or ""
+    try:
+        ca = base64.b64decode(config.get("caBundle") or "").decode()
+        place = place_of(core.mirror, config, ca, core.host.rng)
+        url = place.url
+        with trio.fail_after(seconds):
+            answer = await core.backends.post(place, f"timeout={seconds}s", orjson.dumps(review))
+    except trio.TooSlowError:
+        raise BackendError(_post(url, seconds, "context deadline exceeded")) from None
+    except (BackendError, binascii.Error, UnicodeDecodeError) as error:
+        raise BackendError(_post(url, seconds, str(error))) from None
+    if answer.status != 200:
+        raise BackendError(refusal_words(answer))
+    try:
+        found = orjson.loads(answer.body)
+    except orjson.JSONDecodeError as error:
+        raise BackendError(f"couldn't decode the webhook's answer: {error}") from None
+    if not isinstance(found, dict):
+        raise BackendError("the webhook's answer is no object")
+    return found
+
+
+def _post(url: str, seconds: int, reason: str) -> str:
+    return f'Post "{url}?timeout={seconds}s": {reason}' if url else reason

@@ -1,0 +1,1 @@
+"""What differs between kinds when objects are written: one strategy for each."""

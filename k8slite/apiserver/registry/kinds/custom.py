@@ -1,0 +1,148 @@
+"""Strategies for custom resources, which follow the definition's schema, and for definitions."""
+
+from __future__ import annotations
+
+from k8slite.api.custom.kinds import CustomKind, validate_custom
+from k8slite.api.custom.nested_schemas import normalise_schemas
+from k8slite.api.custom.shape import apply_schema_defaults, prune
+from k8slite.api.encoding.normalise import BadValue, WrongType
+from k8slite.api.meta import Obj, set_condition
+from k8slite.api.status import (
+    ApiError,
+    FieldError,
+    bad_request,
+    invalid_value,
+    quote,
+    resource_not_found,
+)
+from k8slite.api.validation.objectmeta import (
+    validate_meta,
+    validate_meta_update,
+)
+from k8slite.api.values import names
+from k8slite.apiserver.registry.kinds.strategy import Strategy
+from k8slite.apiserver.request.call import Call
+
+__all__ = ["CustomStrategy", "DefinitionStrategy"]
+
+CLEANUP = "customresourcecleanup.apiextensions.k8s.io"
+
+
+class CustomStrategy(Strategy):
+    """See the module."""
+
+    unconditional_update = False
+
+    def decoded(self, call: Call, obj: Obj, level: str) -> None:
+        unknown: list[str] = []
+        error = prune(_definition(call).schema, obj, unknown)
+        if error is not None:
+            raise _cannot_be_handled(call, error.message())
+        shown = [f"unknown field {quote(path)}" for path in unknown]
+        if shown and level == "Strict":
+            raise _cannot_be_handled(call, f"strict decoding error: {', '.join(shown)}")
+        for problem in shown if level == "Warn" else ():
+            call.warn(problem)
+
+    def defaults(self, call: Call, obj: Obj) -> None:
+        apply_schema_defaults(_definition(call).schema, obj)
+
+    def prepare_create(self, call: Call, obj: Obj) -> None:
+        if _definition(call).terminating:
+            message = "create not allowed while custom resource definition is terminating"
+            raise ApiError(405, "MethodNotAllowed", message, {})
+        obj["metadata"]["generation"] = 1
+        if "status" in call.kind.subresources:
+            obj.pop("status", None)
+            self.defaults(call, obj)  # a default status tells that no controller has seen it yet
+
+    def prepare_update(self, call: Call, new: Obj, old: Obj) -> None:
+        ignored = {"metadata"}
+        if "status" in call.kind.subresources:
+            ignored.add("status")
+            _take(new, old, "status")
+        wanted = [{k: v for k, v in obj.items() if k not in ignored} for obj in (new, old)]
+        if wanted[0] != wanted[1]:
+            new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
+
+    def prepare_status(self, call: Call, new: Obj, old: Obj) -> None:
+        owners = new["metadata"].get("managedFields")  # they contain the managers of the status
+        for key in [*new, *old]:
+            if key not in ("status", "apiVersion", "kind"):
+                _take(new, old, key)
+        new["metadata"] = {**old["metadata"]}
+        new["metadata"].pop("managedFields", None)
+        if owners:
+            new["metadata"]["managedFields"] = owners
+
+    def validate_create(self, call: Call, obj: Obj) -> list[FieldError]:
+        return _validate_kind(call, obj) or [
+            *_validate_meta(call, obj, names.check_dns_subdomain),
+            *validate_custom(_definition(call), obj),
+        ]
+
+    def validate_update(self, call: Call, new: Obj, old: Obj) -> list[FieldError]:
+        return _validate_kind(call, new) or [
+            *_validate_meta(call, new, names.check_path_segment),
+            *validate_meta_update(new, old),
+            *validate_custom(_definition(call), new, old),
+        ]
+
+    def validate_status(self, call: Call, new: Obj, old: Obj) -> list[FieldError]:
+        """kube-apiserver checks the status alone, so the paths in its texts begin below it."""
+        return [
+            error._replace(detail=error.detail.removeprefix("status."))
+            for error in self.validate_update(call, new, old)
+        ]
+
+
+class DefinitionStrategy(Strategy):
+    """A definition is removed after all of its custom resources."""
+
+    unconditional_update = False
+    deletion_finalizers = (CLEANUP,)
+
+    def decoded(self, call: Call, obj: Obj, level: str) -> None:
+        try:
+            normalise_schemas(obj)
+        except (WrongType, BadValue) as error:
+            raise _cannot_be_handled(call, str(error)) from error
+
+    def mark_deleted(self, obj: Obj) -> None:
+        condition = {
+            "type": "Terminating",
+            "status": "True",
+            "reason": "InstanceDeletionPending",
+            "message": "CustomResourceDefinition marked for deletion; "
+            "CustomResource deletion will begin soon",
+        }
+        set_condition(obj.setdefault("status", {}), condition, obj["metadata"]["deletionTimestamp"])
+
+
+def _cannot_be_handled(call: Call, why: str) -> ApiError:
+    kind, version = call.kind.kind, call.kind.version
+    return bad_request(f'{kind} in version "{version}" cannot be handled as a {kind}: {why}')
+
+
+def _validate_meta(call: Call, obj: Obj, check: names.Check) -> list[FieldError]:
+    return validate_meta(obj["metadata"], call.kind.namespaced, check, "metadata", custom=True)
+
+
+def _validate_kind(call: Call, obj: Obj) -> list[FieldError]:
+    if obj["kind"] == call.kind.kind:
+        return []
+    return [invalid_value("kind", obj["kind"], f"must be {call.kind.kind}")]
+
+
+def _definition(call: Call) -> CustomKind:
+    found = call.core.kinds.custom(call.kind)
+    if found is None:  # the definition was deleted during the request
+        raise resource_not_found()
+    return found
+
+
+def _take(new: Obj, old: Obj, key: str) -> None:
+    if key in old:
+        new[key] = old[key]
+    else:
+        new.pop(key, None)

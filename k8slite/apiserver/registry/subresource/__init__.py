@@ -1,0 +1,1 @@
+"""The handlers of subresources, such as scale, eviction, log and token."""

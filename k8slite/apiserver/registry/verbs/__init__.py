@@ -1,0 +1,1 @@
+"""The verbs of ordinary resources, and the steps that they share."""

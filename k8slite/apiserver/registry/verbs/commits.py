@@ -1,0 +1,120 @@
+"""Commits an object in one transaction with its companions and the quotas that it uses.
+
+Each commit requires that the object is unchanged since it was read.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import trio
+
+from k8slite.api.meta import Obj, copy
+from k8slite.api.status import conflict
+from k8slite.apiserver.admission.chain import validate_admission
+from k8slite.apiserver.admission.quota import charges, quota_turn
+from k8slite.apiserver.objects import storage_key, storage_kind
+from k8slite.apiserver.registry.kinds.strategy import Strategy
+from k8slite.apiserver.registry.verbs.fencing import claimed
+from k8slite.apiserver.request.call import Call, Written
+from k8slite.apiserver.request.negotiation import read
+from k8slite.apiserver.request.options import is_dry_run
+from k8slite.apiserver.store.base import Changed, Item, Write
+from k8slite.apiserver.versions.conversion import is_stored_version
+from k8slite.apiserver.versions.custom import as_read, stored_value
+from k8slite.apiserver.watching.cache import Entry
+
+__all__ = ["ATTEMPTS_MAX", "Conflict", "commit", "remove"]
+
+ATTEMPTS_MAX = 30
+
+
+class Conflict(Exception):
+    """The object was changed meanwhile. `current` is its state now."""
+
+    def __init__(self, current: Item | None) -> None:
+        super().__init__("the object has changed")
+        self.current = current
+
+
+async def commit(
+    call: Call, strategy: Strategy, new: Obj, old: Entry | None, before: Obj | None = None
+) -> Obj:
+    """Replace the object of `old` by `new` (create it if `old` is None), with its companions.
+
+    `before` is `old` as a decoded object, if the caller has it unmodified. Returns the object as
+    responses show it. Raises Conflict. Conflicts of companions are retried.
+    """
+    kind = call.kind
+    metadata = new["metadata"]
+    key = storage_key(storage_kind(kind), metadata.get("namespace", ""), metadata["name"])
+    if before is None and old is not None:
+        before = read(kind, old)
+    if is_dry_run(call):
+        await _companions(call, strategy, new, before)
+        await charges(call, new, before)
+        if old is None and await call.core.store.get(key) is not None:
+            raise Conflict(None)
+        return new
+    pristine = copy(new) if strategy.has_companions else new
+    expected = 0 if old is None else old.revision
+    async with quota_turn(call, new, before) as turn:
+        for attempt in range(ATTEMPTS_MAX):
+            if attempt:
+                new = copy(pristine)
+                metadata = new["metadata"]
+            companions = [
+                *await _companions(call, strategy, new, before),
+                *await charges(call, new, before),
+            ]
+            value = await stored_value(call.core, kind, new)
+            written = [Write(key, value, expected), *companions]
+            try:
+                revision = await _store(call, "create" if old is None else "update", written)
+            except Changed as changed:
+                current = changed.current[key]
+                if (current.revision if current else 0) != expected:
+                    raise Conflict(current) from None
+                await call.core.mirror.wait_fresh()
+                continue
+            turn.revision = revision
+            metadata["resourceVersion"] = str(revision)
+            if is_stored_version(kind):
+                call.written = Written(new, value, revision)
+            return await as_read(call.core, kind, new, value, revision)
+    raise conflict(kind, metadata["name"])
+
+
+async def _store(call: Call, operation: str, writes: list[Write]) -> int:
+    """Returns the revision. Raises Changed."""
+    core, kind, begun = call.core, call.kind, trio.current_time()
+    revision = await core.store.commit(writes, await claimed(call))
+    core.metrics.commit_seconds.observe(
+        trio.current_time() - begun, kind.group, operation, kind.plural
+    )
+    return revision
+
+
+async def _companions(call: Call, strategy: Strategy, new: Obj, old: Obj | None) -> Sequence[Write]:
+    """A new object is reviewed with what was allocated for it: policies read `spec.clusterIP`."""
+    companions = await strategy.companions(call, new, old)
+    if old is None and strategy.has_companions:
+        await validate_admission(call, new, None)
+    return companions
+
+
+async def remove(call: Call, strategy: Strategy, obj: Obj, entry: Entry) -> int:
+    """Delete an object if it is unchanged since `entry`. Returns the revision. Raises Conflict."""
+    metadata = obj["metadata"]
+    key = storage_key(storage_kind(call.kind), metadata.get("namespace", ""), metadata["name"])
+    if is_dry_run(call):
+        return entry.revision
+    companions = await strategy.companions(call, None, obj)
+    written = [Write(key, None, entry.revision), *companions]
+    try:
+        return await _store(call, "delete", written)
+    except Changed as changed:
+        current = changed.current[key]
+        if current is not None and current.revision == entry.revision:
+            await call.core.mirror.wait_fresh()  # a companion or the author's Lease has changed
+        raise Conflict(current) from None

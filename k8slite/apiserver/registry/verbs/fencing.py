@@ -1,0 +1,50 @@
+"""Checks that the author of a write still holds its leader election Lease (see
+`k8slite.api.fencing`).
+
+The mirror gives the revision at which the Lease was as claimed. The write's transaction requires
+that revision. So the store decides, in the order of its log. An outdated mirror can cause a retry,
+but never a write by a former leader.
+"""
+
+from __future__ import annotations
+
+from k8slite.api.fencing import CLAIM_HEADER, LEADERSHIP_LOST, Claim
+from k8slite.api.kinds import LEASES
+from k8slite.api.status import ApiError, bad_request
+from k8slite.apiserver.objects import storage_key
+from k8slite.apiserver.request.call import Call
+from k8slite.apiserver.store.base import Unchanged
+
+__all__ = ["claimed"]
+
+HEADER = CLAIM_HEADER.lower().encode()
+
+
+async def claimed(call: Call) -> tuple[Unchanged, ...]:
+    """Conditions for the transaction of this call's write.
+
+    Raises ApiError 409 if its author has lost the Lease, and 400 for an invalid header.
+    """
+    text = call.request.header(HEADER)
+    if not text:
+        return ()
+    try:
+        claim = Claim.decode(text)
+    except ValueError:
+        raise bad_request(f"{CLAIM_HEADER}: expected NAMESPACE/NAME TRANSITIONS HOLDER") from None
+    found = _look(call, claim)
+    if found is None:
+        await call.core.mirror.wait_fresh()
+        found = _look(call, claim)
+    if found is None:
+        where = f"{claim.namespace}/{claim.name}"
+        text = f"{claim.holder} does not hold the lease {where} any more, so this is not written"
+        raise ApiError(409, LEADERSHIP_LOST, text)
+    return (found,)
+
+
+def _look(call: Call, claim: Claim) -> Unchanged | None:
+    entry = call.core.mirror.cache(LEASES).get(claim.namespace, claim.name)
+    if entry is None or not claim.holds(entry.parsed()):
+        return None
+    return Unchanged(storage_key(LEASES, claim.namespace, claim.name), entry.revision)

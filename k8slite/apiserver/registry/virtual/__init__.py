@@ -1,0 +1,1 @@
+"""Resources that are computed for each request, and not stored."""

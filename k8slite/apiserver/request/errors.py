@@ -1,0 +1,37 @@
+"""What clients are told about errors of the store and of the server itself."""
+
+from __future__ import annotations
+
+from k8slite.api.status import ApiError, too_large
+from k8slite.recovery import report
+from raftkv.errors import KvError, NotApplied, UnknownOutcome
+
+__all__ = ["TooCostly", "as_api_error", "store_unavailable"]
+
+
+class TooCostly(Exception):
+    """Raised by the watchdog, with the limit as its text. Only the pipeline catches it."""
+
+
+def as_api_error(error: Exception, where: str) -> ApiError:
+    """Of a group, the first error counts. An unforeseen one is logged."""
+    match error:
+        case ExceptionGroup():
+            return as_api_error(error.exceptions[0], where)
+        case ApiError():
+            return error
+        case TooCostly():
+            return too_large(f"processing it takes more than {error}")
+        case NotApplied():
+            return store_unavailable(error)
+        case UnknownOutcome():
+            return ApiError(504, "Timeout", f"Timeout: {error}", {})
+        case KvError():
+            return ApiError(500, "", str(error))
+    report(error, where)
+    return ApiError(500, "InternalError", f"Internal error occurred: {error!r}")
+
+
+def store_unavailable(error: object) -> ApiError:
+    """503, for a request that certainly changed nothing because the store did not answer."""
+    return ApiError(503, "ServiceUnavailable", f"the store is not available: {error}", None, 1)

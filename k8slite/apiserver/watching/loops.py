@@ -1,0 +1,82 @@
+"""Level-triggered loops: run a function whenever objects of some kinds have changed."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Awaitable, Callable, Sequence
+
+import trio
+
+from k8slite.api.kinds import Kind
+from k8slite.api.meta import Obj
+from k8slite.apiserver.core import Core
+from k8slite.apiserver.objects import encode, storage_key
+from k8slite.apiserver.store.base import Changed, Write
+from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.watching.events import Interest
+from k8slite.apiserver.watching.subscription import Subscription
+from k8slite.recovery import recover
+from raftkv.errors import KvError
+
+__all__ = ["rewrite", "run_rounds"]
+
+log = logging.getLogger(__name__)
+
+RETRY_SECONDS = 0.5
+FAILED_SECONDS = 10.0
+QUEUE_EVENTS_MAX = 1_000
+
+
+async def run_rounds(
+    core: Core,
+    kinds: Sequence[Kind],
+    work: Callable[[], Awaitable[bool]],
+    *,
+    every_seconds: float = float("inf"),
+    retry_seconds: float = RETRY_SECONDS,
+) -> None:
+    """Run forever: call `work` at the start, after each change of an object of these kinds, and at
+    least every `every_seconds`. If it returns False, it runs again after `retry_seconds`.
+    """
+    news = trio.Event()
+
+    async def listen(kind: Kind) -> None:
+        cache = core.mirror.cache(kind)
+        while True:
+            subscription = Subscription(QUEUE_EVENTS_MAX)
+            with cache.audiences.joined(Interest(), subscription):
+                news.set()
+                while not subscription.closed:
+                    await subscription.take()
+                    news.set()
+
+    async with trio.open_nursery() as nursery:
+        for kind in kinds:
+            nursery.start_soon(listen, kind)
+        while True:
+            news = trio.Event()
+            seconds = min(every_seconds, FAILED_SECONDS)
+            with recover(f"a round for {kinds[0].resource}"):
+                seconds = every_seconds if await work() else retry_seconds
+            with trio.move_on_after(seconds):
+                await news.wait()
+
+
+async def rewrite(core: Core, kind: Kind, entry: Entry, new: Obj | None) -> bool:
+    """Replace the object of an entry by `new`, or delete it if None. Returns False if the store is
+    unavailable.
+
+    Every API server does the same work, so another one may have made the change already. Then
+    nothing is written, and that change triggers the next round.
+    """
+    key = storage_key(kind, entry.namespace, entry.name)
+    value = None if new is None else encode(new)
+    try:
+        with trio.fail_after(core.config.store_seconds):
+            await core.store.commit([Write(key, value, entry.revision)])
+    except Changed:
+        log.debug("%s changed meanwhile key=%s", kind.resource, entry.key)
+    except (KvError, trio.TooSlowError) as error:
+        log.warning("retry kind=%s key=%s: %s", kind.resource, entry.key, error)
+        return False
+    return True

@@ -1,0 +1,1 @@
+"""The machine on which a cluster runs: what it allows, and what it lacks."""

@@ -1,0 +1,123 @@
+"""Chooses runtime and proxy by what this machine and user allow.
+
+Root has nodes directly on the machine. Ordinary users have them in a user namespace if possible;
+otherwise pods are plain processes.
+"""
+
+from __future__ import annotations
+
+import functools
+import os
+import shutil
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from k8slite.cluster.host import requirements, user_namespace
+from k8slite.cluster.host.environment import add_system_directories
+from k8slite.kubelet.runtime.local.oci.delegated import delegated_group
+
+__all__ = ["UnsupportedOption", "Choice", "choose", "why_no_cri", "why_no_ipvs"]
+
+PROXIES: Final = {"oci": "iptables", "cri": "iptables", "process": "userspace", "fake": "none"}
+AS_PROCESSES: Final = (
+    "pods run as processes of this machine, without their images' files, and Services use a "
+    "relay in user space"
+)
+
+
+class Choice(NamedTuple):
+    """Runtime, proxy, and a notice for the user if something is missing without root."""
+
+    runtime: str
+    proxy: str
+    notice: str = ""
+    user_namespace: bool = False
+
+
+class UnsupportedOption(Exception):
+    """An explicitly requested option is not possible; the message is for the user."""
+
+
+def choose(runtime: str, proxy: str, directory: Path) -> Choice:
+    """Resolve "auto". `directory`: where the cluster's files will be.
+
+    Raises UnsupportedOption if `oci` is requested and not possible here. Other explicit options are
+    not checked.
+    """
+    add_system_directories()
+    notice = ""
+    confined = os.geteuid() != 0
+    if runtime == "auto" and proxy == "userspace":
+        runtime = "process"
+    elif runtime in ("auto", "oci"):
+        missing = why_no_containers(directory)
+        if missing and runtime == "oci":
+            raise UnsupportedOption(f"--runtime oci is not available here: {missing}")
+        runtime = "process" if missing else "oci"
+        if missing:
+            notice = f"{missing}: {AS_PROCESSES}"
+        elif confined:
+            notice = _confinement()
+        else:
+            notice = _seclusion()
+    if proxy == "auto":
+        proxy = PROXIES.get(runtime, "none")
+    return Choice(runtime, proxy, notice, confined and runtime == "oci")
+
+
+def _seclusion() -> str:
+    """That pods cannot reach other machines, and why; "" if they can."""
+    from k8slite.network.egress import egress_unavailable_reason
+
+    closed = egress_unavailable_reason()
+    return closed and f"pods cannot reach other machines ({closed})"
+
+
+def _confinement() -> str:
+    """What containers in a user namespace lack."""
+    words = "not root: nodes and containers run in a user namespace"
+    if not delegated_group():
+        words += ", without resource limits (see `k8slite doctor`)"
+    if secluded := _seclusion():
+        words += f", and {secluded}"
+    if user_namespace.has_other_ids():
+        return words
+    return (
+        f"{words}; containers can run as root only: for other users install uidmap, and add "
+        "ranges for yourself to /etc/subuid and /etc/subgid"
+    )
+
+
+def why_no_ipvs(scheduler: str) -> str:
+    """What is missing for Services by IPVS; "" if nothing."""
+    if os.geteuid() != 0:
+        return "not root"
+    from k8slite.network import namespaces
+    from k8slite.proxy.modes.ipvs.writer import why_unusable
+
+    name = f"k8slite.probe.{os.getpid()}"
+    try:
+        path = namespaces.create(name)
+        try:
+            return why_unusable(scheduler, functools.partial(namespaces.inside, path))
+        finally:
+            namespaces.delete(name)
+    except OSError as error:
+        return f"network namespaces cannot be made here ({error.strerror})"
+
+
+def why_no_cri(endpoint: str) -> str:
+    """What is missing for pods by this CRI socket, or by our own containerd (""); "" if nothing."""
+    if os.geteuid() != 0:
+        return "not root"
+    path = endpoint.removeprefix("unix://")
+    if endpoint and not os.path.exists(path):
+        return f"there is no socket {path}"
+    needed = ("iptables-restore",) if endpoint else ("containerd", "runc", "iptables-restore")
+    missing = [name for name in needed if not shutil.which(name)]
+    return f"not installed: {', '.join(missing)}" if missing else ""
+
+
+def why_no_containers(directory: Path) -> str:
+    """What is missing for nodes as network namespaces and pods as containers; "" if nothing."""
+    return str(requirements.container_problem(directory) or "")

@@ -1,0 +1,175 @@
+"""Checks what a cluster needs from this machine, and names the command that provides what is
+missing. `up` acts on the first problem; `doctor.py` lists them all.
+
+Features are tried rather than inferred from versions. Settings are read only to explain a failure.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from k8slite.cluster.host import file_systems, user_namespace
+from k8slite.cluster.layout import Layout, NoSuchCluster
+from k8slite.cluster.spec import ClusterSpec
+from k8slite.network import firewall, namespaces
+from k8slite.text_files import read_host_file
+
+__all__ = [
+    "Problem",
+    "container_problem",
+    "directory_problem",
+    "install_command",
+    "iptables_problem",
+    "kernel_problem",
+    "loopback_problem",
+    "runtime_problem",
+    "why_no_start",
+]
+
+SYSCTLS: Final = Path("/proc/sys")
+CGROUPS: Final = Path("/sys/fs/cgroup")
+RESTRICTIONS: Final = (
+    ("user.max_user_namespaces", "0", "15000", "user namespaces are disabled"),
+    ("kernel.unprivileged_userns_clone", "0", "1", "user namespaces are for root only"),
+    ("kernel.apparmor_restrict_unprivileged_userns", "1", "0", "AppArmor denies user namespaces"),
+)  # fmt: skip
+"""Settings that forbid user namespaces: name, the forbidding and the allowing value, and effect."""
+INSTALLERS: Final = {
+    "apt-get": "apt-get install",
+    "dnf": "dnf install",
+    "zypper": "zypper install",
+    "pacman": "pacman -S",
+}
+OTHER_DIRECTORY: Final = "export K8SLITE_HOME=DIR (or up --dir DIR), with DIR on ext4, xfs or tmpfs"
+PRIVILEGED: Final = "if this is a container, start it with --privileged"
+
+
+class Problem(NamedTuple):
+    """What is wrong, and a command or step that fixes it."""
+
+    what: str
+    fix: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.what} (fix: {self.fix})" if self.fix else self.what
+
+
+def install_command(package: str) -> str:
+    """The command that installs a package with this machine's package manager."""
+    found = (command for program, command in INSTALLERS.items() if shutil.which(program))
+    return f"sudo {next(found, INSTALLERS['apt-get'])} {package}"
+
+
+def why_no_start(layout: Layout, new: ClusterSpec | None) -> str:
+    """Why the cluster `new`, or (None) the existing one, cannot start; "" if it can.
+
+    The runtime of a new cluster was checked when it was chosen. That of an existing one is checked
+    again, since a reboot resets sysctls and packages get removed.
+    """
+    try:
+        spec = new or layout.read()[0]
+    except NoSuchCluster:
+        return ""  # the start reports it
+    problem = loopback_problem()
+    if new is not None and spec.nodes and spec.runtime != "fake":
+        problem = problem or directory_problem(layout.root, programs=True)
+        if spec.runtime == "cri" and not spec.runtime_endpoint:
+            problem = problem or kernel_problem(layout.root)
+    elif new is not None:
+        problem = problem or directory_problem(layout.root, programs=False)
+    elif spec.runtime == "oci" and spec.nodes:
+        problem = problem or container_problem(layout.root)
+    return str(problem or "")
+
+
+def loopback_problem() -> Problem | None:
+    """Whether the components can connect to each other."""
+    why = firewall.why_no_loopback()
+    if not why:
+        return None
+    blocked = why in ("timed out", "Connection refused", "No route to host")
+    fix = firewall.command_to_admit("lo") if blocked else "sudo ip link set lo up"
+    cause = "this machine's firewall blocks them" if blocked else "the interface lo is down"
+    return Problem(f"connections to 127.0.0.1 fail ({why}): {cause}", fix)
+
+
+def directory_problem(directory: Path, *, programs: bool) -> Problem | None:
+    """Whether a cluster can be kept in the directory. `programs`: pods must run from it."""
+    there = file_systems.nearest_directory(directory)
+    if why := file_systems.why_unusable(there):
+        kind = file_systems.file_system_of(there)
+        return Problem(f"{why} in {there}, which is on {kind}", OTHER_DIRECTORY)
+    if programs and file_systems.is_noexec(there):
+        what = f"{there} is mounted noexec, so no program of an image or a volume can run"
+        return Problem(what, f"{OTHER_DIRECTORY} without noexec")
+    return None
+
+
+def container_problem(directory: Path) -> Problem | None:
+    """What prevents nodes as network namespaces and pods as containers."""
+    runtime, iptables = runtime_problem(), iptables_problem()
+    if runtime and iptables:
+        return Problem(f"{runtime.what}, nor iptables", install_command("runc iptables"))
+    return runtime or iptables or kernel_problem(directory)
+
+
+def runtime_problem() -> Problem | None:
+    if shutil.which("runc") or shutil.which("crun"):
+        return None
+    return Problem("no OCI runtime is installed (crun or runc)", install_command("runc"))
+
+
+def iptables_problem() -> Problem | None:
+    if shutil.which("iptables-restore"):
+        return None
+    return Problem("iptables is not installed", install_command("iptables"))
+
+
+def kernel_problem(directory: Path) -> Problem | None:
+    """Whether this user may create the namespaces and mounts of nodes and containers."""
+    if os.geteuid() == 0:
+        why = _why_no_namespaces() or _why_no_cgroups() or user_namespace.why_no_overlay(directory)
+    else:
+        why = user_namespace.missing(directory)
+    if not why:
+        return None
+    if why.startswith(user_namespace.NO_OVERLAY):
+        return Problem(why, OTHER_DIRECTORY)
+    if os.geteuid() == 0:
+        return Problem(why, PRIVILEGED)
+    is_refused = why in (user_namespace.NO_NAMESPACES, user_namespace.NO_PROC)
+    return _restriction() or Problem(why, f"run as root; {PRIVILEGED}" if is_refused else "")
+
+
+def _restriction() -> Problem | None:
+    """The setting that forbids user namespaces. With Ubuntu's they can be created, but whatever is
+    tried inside fails.
+    """
+    for name, forbidding, allowing, effect in RESTRICTIONS:
+        if read_host_file(SYSCTLS / name.replace(".", "/")).strip() == forbidding:
+            fix = f"sudo sysctl -w {name}={allowing}"
+            return Problem(f"{effect} on this machine ({name} is {forbidding})", fix)
+    return None
+
+
+def _why_no_namespaces() -> str:
+    """Root in a restricted container may not be allowed to create namespaces."""
+    name = f"k8slite.probe.{os.getpid()}"
+    try:
+        namespaces.create(name)
+    except OSError as error:
+        return f"network namespaces cannot be made here ({error.strerror})"
+    namespaces.delete(name)
+    return ""
+
+
+def _why_no_cgroups() -> str:
+    """With version 1, CGROUPS itself is usually read-only, and the hierarchies are below it."""
+    if any(os.access(path, os.W_OK) for path in (CGROUPS / "cgroup.procs", CGROUPS / "memory")):
+        return ""
+    if not user_namespace.is_machines_root():
+        return ""  # its containers do without cgroups
+    return f"{CGROUPS} is read-only or not mounted"

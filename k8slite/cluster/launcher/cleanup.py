@@ -1,0 +1,148 @@
+"""Removes everything that a cluster has created outside its directory, whatever has crashed.
+
+Resources are found by name: processes have the cluster's directory in their environment, namespaces
+and interfaces have the cluster's name, mounts and cgroups are below its directory. Synchronous and
+idempotent.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import signal
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from k8slite.cluster.host import user_namespace
+from k8slite.cluster.layout import MARK, Layout
+
+__all__ = ["clean", "clean_network", "clean_nodes", "delete", "delete_files", "leftovers", "strays"]
+
+PATIENCE_SECONDS: Final = 5.0
+NAMESPACES: Final = Path("/run/netns")
+
+
+def strays(layout: Layout) -> list[int]:
+    """Processes of the cluster, except for the calling one."""
+    mark = f"{MARK}={layout.root}".encode()
+    found = []
+    for pid in _pids():
+        with contextlib.suppress(OSError):
+            if mark in Path(f"/proc/{pid}/environ").read_bytes().split(b"\0"):
+                found.append(pid)
+    return [pid for pid in found if pid != os.getpid() and not _is_dead(pid)]
+
+
+def _pids() -> Iterator[int]:
+    return (int(name) for name in os.listdir("/proc") if name.isdigit())
+
+
+def _is_dead(pid: int) -> bool:
+    try:
+        state = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[0]
+    except (FileNotFoundError, ProcessLookupError):
+        return True
+    return state in (b"Z", b"X")
+
+
+def end_strays(layout: Layout) -> int:
+    """Kill them. Returns how many there were. Raises OSError if one cannot be killed."""
+    ends_at = time.monotonic() + PATIENCE_SECONDS
+    seen: set[int] = set()
+    while pids := strays(layout):
+        seen.update(pids)
+        for pid in pids:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        if time.monotonic() > ends_at:
+            raise OSError(f"processes of the cluster in {layout.root} do not end: {pids}")
+        time.sleep(0.01)
+    return len(seen)
+
+
+def clean_nodes(layout: Layout, nodes: list[str] | None = None) -> None:
+    """Remove pods, mounts and cgroups of these nodes (None: all). Raises OSError."""
+    for node in _nodes(layout) if nodes is None else nodes:
+        from k8slite.kubelet.cleanup import cleanup
+
+        if layout.node(node).is_dir():
+            cleanup(layout.node(node))
+
+
+def _nodes(layout: Layout) -> list[str]:
+    return sorted(os.listdir(layout.nodes)) if layout.nodes.is_dir() else []
+
+
+def clean_network(network: str) -> None:
+    """Remove namespaces and interface with this name (`Layout.network`). Raises OSError."""
+    if network_leftovers(network):
+        from k8slite.network.topology import delete_cluster
+
+        delete_cluster(network)
+
+
+def network_leftovers(network: str) -> list[str]:
+    """Descriptions of what exists with this name, found without netlink."""
+    from k8slite.network.addresses import host_interface, namespace_name
+
+    prefix = namespace_name(network, "")
+    names = sorted(os.listdir(NAMESPACES)) if NAMESPACES.is_dir() else []
+    found = [f"network namespace {name}" for name in names if name.startswith(prefix)]
+    interface = host_interface(network)
+    if Path("/sys/class/net", interface).exists():
+        found.append(f"interface {interface}")
+    return found
+
+
+def clean(cluster: str, layout: Layout) -> None:
+    """Remove everything outside the directory. No supervisor may run. Raises OSError."""
+    end_strays(layout)
+    clean_nodes(layout)
+    if user_namespace.is_needed() and _has_pods(layout):  # they may have files with other owners
+        user_namespace.as_root(lambda: clean_nodes(layout))
+    clean_network(layout.network(cluster))
+
+
+def _has_pods(layout: Layout) -> bool:
+    return any((layout.node(node) / "runtime").exists() for node in _nodes(layout))
+
+
+def leftovers(cluster: str, layout: Layout) -> list[str]:
+    """Descriptions of what is left outside the directory."""
+    from k8slite.kubelet.cleanup import leftovers as node_leftovers
+
+    found = [f"process {pid}" for pid in strays(layout)]
+    for node in _nodes(layout):
+        found += node_leftovers(layout.node(node))
+    return found + network_leftovers(layout.network(cluster))
+
+
+def delete(layout: Layout) -> None:
+    """Delete our files in the directory, after `clean`. Raises OSError."""
+    for mount in _mounts():
+        if mount != layout.root and mount.is_relative_to(layout.root):
+            raise OSError(f"{mount} is still mounted, and not by k8slite: unmount it first")
+    delete_files(layout)
+
+
+def delete_files(layout: Layout, *, keep_logs: bool = False) -> None:
+    """Like `Layout.delete`, but including files of containers that have other owners."""
+    try:
+        layout.delete(keep_logs=keep_logs)
+    except PermissionError:
+        if not user_namespace.is_needed():
+            raise
+        user_namespace.as_root(lambda: layout.delete(keep_logs=keep_logs))
+
+
+def _mounts() -> list[Path]:
+    """All mount points. The kernel encodes spaces and some other characters as octal numbers."""
+    lines = Path("/proc/self/mountinfo").read_bytes().splitlines()
+    points = (line.split(b" ")[4] for line in lines)
+    return [
+        Path(os.fsdecode(re.sub(rb"\\([0-7]{3})", lambda m: bytes([int(m[1], 8)]), point)))
+        for point in points
+    ]

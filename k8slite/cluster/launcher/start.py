@@ -1,0 +1,189 @@
+"""Starts a cluster from a program without an event loop: for `k8slite up`, and for tests.
+
+`start` claims the directory, finds ports, and starts the supervisor. Unless detached, the cluster
+ends with this process, however that ends. A failed start leaves only its logs.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import socket
+import subprocess
+from collections.abc import Callable
+from typing import Any
+
+import attrs
+
+from k8slite.cluster import lock
+from k8slite.cluster.host import requirements
+from k8slite.cluster.host.environment import add_system_directories
+from k8slite.cluster.launcher import allocate, cleanup
+from k8slite.cluster.launcher import stop as ending
+from k8slite.cluster.layout import Layout, register, unregister
+from k8slite.cluster.processes import launch
+from k8slite.cluster.spec import ClusterSpec
+
+__all__ = ["CannotStart", "Started", "running_already", "start"]
+
+Step = Callable[[float, str], None]
+"""Called at each step of a start, with the elapsed seconds and a description."""
+
+
+class CannotStart(Exception):
+    """The message is for the user."""
+
+
+def start(
+    name: str, layout: Layout, new: ClusterSpec | None, *, restoring: bool = False
+) -> Started:
+    """Start the supervisor of a new cluster, or of the existing one if `new` is None.
+
+    `restoring`: the caller has just written the directory from a backup.
+    Raises CannotStart, InvalidSpec. Nothing is left of a new cluster then.
+    """
+    if layout.restoring.exists() and not restoring:
+        raise CannotStart(
+            f"the restore of cluster {name!r} is not complete: run `k8slite restore` again, or "
+            f"undo it with `k8slite down --name {name}`"
+        )
+    add_system_directories()
+    if problem := requirements.why_no_start(layout, new):
+        raise CannotStart(_could_not(name, problem))
+    held = None
+    with contextlib.ExitStack() as undo:
+        try:
+            layout.claim(name)
+            held = lock.take(layout.lock)
+            undo.callback(held.close)
+            cleanup.clean(name, layout)  # leftovers of a crash
+            if new is not None and not layout.exists():
+                place = allocate.make_place(layout, new)
+            else:
+                place = allocate.refresh_place(layout, *layout.read())
+            undo.callback(place.close)
+            register(name, layout)
+            process, sock = launch.start_supervisor(layout, held, place)
+        except lock.Held as error:
+            raise CannotStart(running_already(name)) from error
+        except (allocate.PortTaken, OSError) as error:
+            ours = layout.is_ours() and (held is not None or not layout.is_running())
+            if new is not None and ours:
+                with contextlib.suppress(OSError):
+                    cleanup.delete_files(layout)
+                    unregister(name)
+            raise CannotStart(_could_not(name, _words(error))) from error
+        undo.pop_all()  # the supervisor owns it now
+        return Started(name, layout, process, sock, made=new is not None)
+
+
+def running_already(name: str) -> str:
+    return (
+        f"cluster {name!r} is running already, or being started: k8slite status --name {name}; "
+        "for another one choose another --name"
+    )
+
+
+def _could_not(name: str, why: str) -> str:
+    return f"cluster {name!r} could not be started: {why}"
+
+
+def _words(error: Exception) -> str:
+    if isinstance(error, OSError) and error.filename is not None:
+        hint = (
+            "; K8SLITE_HOME says where clusters are" if isinstance(error, PermissionError) else ""
+        )
+        return f"{error.strerror}: {error.filename}{hint}"
+    return str(error)
+
+
+@attrs.define(eq=False)
+class Started:
+    """A starting or running cluster, and the connection to its supervisor."""
+
+    name: str
+    layout: Layout
+    _process: subprocess.Popen[bytes]
+    _socket: socket.socket
+    made: bool = attrs.field(kw_only=True)
+    """Whether the cluster is new."""
+    _buffer: bytes = b""
+
+    def wait_ready(self, show: Step = lambda seconds, step: None) -> list[str]:
+        """Wait until the cluster is ready. Returns notices for the user. Raises CannotStart after
+        undoing everything except for the logs.
+        """
+        while True:
+            words = self._next()
+            if words is None:
+                why = "its supervisor was ended, by `k8slite stop`, `down` or a signal"
+            elif "ready" in words:
+                notices: list[str] = words["notices"]
+                return notices
+            elif "error" in words:
+                why = words["error"]
+            else:
+                show(words["seconds"], words["step"])
+                continue
+            note = self._end(keep_logs=True)
+            raise CannotStart(_could_not(self.name, why) + (f"\n{note}" if note else ""))
+
+    def detach(self) -> None:
+        """Let the cluster run after this process has ended."""
+        self._socket.sendall(b"detach")
+        self._socket.close()
+
+    def wait_end(self) -> None:
+        """Wait until the cluster is stopped by others."""
+        while self._next() is not None:
+            continue
+        self._end(keep_logs=True)
+
+    def stop(self) -> str:
+        """Stop the cluster. Its data is kept if it was ever ready. Returns a note for the user if
+        something could not be undone.
+        """
+        return self._end(keep_logs=False)
+
+    def _next(self) -> dict[str, Any] | None:
+        """The next message of the supervisor; None if it has ended."""
+        while b"\n" not in self._buffer:
+            try:
+                chunk = self._socket.recv(4096)
+            except ConnectionResetError:
+                return None
+            if not chunk:
+                return None
+            self._buffer += chunk
+        line, self._buffer = self._buffer.split(b"\n", 1)
+        words: dict[str, Any] = json.loads(line)
+        if "ready" in words:
+            self.made = False  # now there is data to keep
+        return words
+
+    def _end(self, *, keep_logs: bool) -> str:
+        """Clean up. Of a new cluster only logs are kept, and only if they may explain a failure."""
+        self._socket.close()
+        self._process.wait()
+        note = ""
+        try:
+            with lock.take(self.layout.lock):
+                cleanup.clean(self.name, self.layout)  # needed if the supervisor was killed
+                if self.made:
+                    note = self._forget_objects()
+                    cleanup.delete_files(self.layout, keep_logs=keep_logs)
+        except lock.Held:
+            return ""  # another process is starting or deleting it
+        except OSError as error:
+            return f"note: not all of cluster {self.name!r} could be undone ({error}): k8slite down"
+        if self.made and not keep_logs:
+            unregister(self.name)
+        return note
+
+    def _forget_objects(self) -> str:
+        """Delete the objects of a failed start in an external etcd. Returns a note on failure."""
+        try:
+            ending.forget_objects(self.layout)
+        except ending.CannotEnd as error:
+            return f"note: {error}"
+        return ""

@@ -1,0 +1,111 @@
+"""Stops a cluster in any state. For programs without an event loop."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import time
+from typing import Final
+
+from k8slite.cluster import lock
+from k8slite.cluster.launcher import cleanup
+from k8slite.cluster.layout import Layout, NoSuchCluster, unregister
+
+__all__ = ["CannotEnd", "delete", "end"]
+
+ANSWER_SECONDS: Final = 5.0
+STOP_SECONDS: Final = 60.0
+LOOK_AGAIN_SECONDS: Final = 0.02
+
+
+class CannotEnd(Exception):
+    """The message is for the user."""
+
+
+def delete(name: str, layout: Layout, *, etcd_data: bool = False) -> None:
+    """Stop the cluster and delete its directory, except for files of others. Raises CannotEnd.
+
+    `etcd_data`: also delete its objects in an external etcd.
+    """
+    held, _ = end(name, layout)
+    with held:
+        if etcd_data:
+            forget_objects(layout)
+        try:
+            cleanup.delete(layout)
+        except OSError as error:
+            raise CannotEnd(f"{layout.root} cannot be deleted: {error}") from error
+        unregister(name)
+
+
+def forget_objects(layout: Layout) -> None:
+    """Delete the cluster's objects in an external etcd, if it uses one. Raises CannotEnd."""
+    try:
+        spec, _ = layout.read()
+    except NoSuchCluster as error:
+        raise CannotEnd(str(error)) from error
+    if spec.store != "etcd":
+        return
+    from k8slite.cluster.etcd import delete_objects  # with an event loop
+    from raftkv.errors import KvError
+
+    try:
+        delete_objects(spec, layout)
+    except (KvError, OSError) as error:
+        raise CannotEnd(f"its objects in etcd cannot be deleted: {error}") from error
+
+
+def end(name: str, layout: Layout) -> tuple[lock.Lock, bool]:
+    """Remove everything outside the directory. Returns the lock, and whether anything was found.
+
+    Raises CannotEnd.
+    """
+    try:
+        was_running = _stop_supervisor(layout)
+        layout.lock.parent.mkdir(mode=0o700, exist_ok=True)
+        held = lock.take(layout.lock)
+        lost = bool(cleanup.strays(layout))
+        cleanup.clean(name, layout)
+    except lock.Held as error:
+        raise CannotEnd(f"cluster {name!r} is being started: {error}; try again") from error
+    except PermissionError as error:
+        raise CannotEnd(f"{error}: was the cluster started by another user?") from error
+    except OSError as error:
+        raise CannotEnd(str(error)) from error
+    return held, was_running or lost
+
+
+def _stop_supervisor(layout: Layout) -> bool:
+    """Returns whether there was a supervisor. Raises CannotEnd if it does not stop."""
+    if not layout.is_running():
+        return False
+    from k8slite.cluster import control  # with an event loop, which most commands do without
+
+    began = time.monotonic()
+    ask_until, kill_at = began + ANSWER_SECONDS, began + STOP_SECONDS
+    asked = False
+    while layout.is_running():
+        now = time.monotonic()
+        if not asked and now < ask_until:
+            try:
+                control.ask(layout.socket, {"op": "stop"}, seconds=ANSWER_SECONDS)
+                asked = True
+            except control.NotRunning:
+                pass  # it is just starting, or ending by itself
+            except (control.Refused, TimeoutError):
+                ask_until = now
+        elif not asked or now > kill_at:
+            _kill(layout)
+        if now > kill_at + STOP_SECONDS:
+            raise CannotEnd(f"process {lock.holder(layout.lock)} does not end")
+        time.sleep(LOOK_AGAIN_SECONDS)
+    return True
+
+
+def _kill(layout: Layout) -> None:
+    """Kill a supervisor that does not answer, since it is paused or hangs."""
+    pid = lock.holder(layout.lock)
+    if pid and layout.is_running():
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)

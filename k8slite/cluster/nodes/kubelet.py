@@ -1,0 +1,217 @@
+"""Opens the kubelet of a node."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import attrs
+
+from k8slite.api.values.cidrs import addresses_of, first_range
+from k8slite.cluster import tuning
+from k8slite.cluster.context import Context, Running
+from k8slite.cluster.nodes.machines import labels_of
+from k8slite.kubelet.images.puller import Way
+
+if TYPE_CHECKING:
+    from k8slite.api.meta import Obj
+    from k8slite.kubelet.config import KubeletConfig
+    from k8slite.kubelet.runtime.interface import PodNetwork
+    from k8slite.kubelet.stats.machine import Measure
+    from k8slite.kubelet.stats.summary import MachineState
+
+__all__ = ["open_fake_nodes", "open_kubelet"]
+
+
+@asynccontextmanager
+async def open_kubelet(context: Context) -> AsyncIterator[Running]:
+    from k8slite.kubelet.images.store import ImageStore
+    from k8slite.kubelet.kubelet import open_kubelet
+    from k8slite.kubelet.runtime.choose import open_runtime
+    from k8slite.kubelet.runtime.interface import RuntimeFailure
+
+    spec, root = context.spec, context.layout.node(context.component.node)
+    pod_cidr = context.place.pod_cidr(context.component.number)
+    if spec.cni_conf:
+        pod_cidr = first_range(pod_cidr)  # CNI plugins only get the IPv4 range
+    network = _pod_network(context, root / "network", pod_cidr)
+    if spec.bridged and spec.proxy != "none":
+        network = _GatedNetwork(network, pod_cidr)
+    config = _kubelet_config(context, root, pod_cidr)
+    images = ImageStore(context.layout.images)
+    opening = open_runtime(
+        spec.runtime,
+        root,
+        context.host,
+        images,
+        _way_to_registries(context),
+        endpoint=spec.runtime_endpoint,
+        netns=_netns(context),
+    )
+    async with AsyncExitStack() as stack:
+        try:
+            runtime = await stack.enter_async_context(opening)
+        except RuntimeFailure as failure:
+            raise OSError(f"--runtime {spec.runtime_flag}: {failure}") from failure
+        kubelet = await stack.enter_async_context(
+            open_kubelet(config, context.host, runtime, network, _measuring(context))
+        )
+        yield Running(lambda: {"pods": len(kubelet.pods()), "runtime": spec.runtime})
+
+
+def _measuring(context: Context) -> Measure:
+    """Measures the machine, including simulated faults of the node."""
+    from k8slite.kubelet.stats.machine import read_machine_state
+
+    def measure(root_dir: str, started_at: float) -> MachineState:
+        found = read_machine_state(root_dir, started_at)
+        disk = found.file_system
+        if disk is None or not context.host.disk_is_full:
+            return found
+        return attrs.evolve(found, file_system=disk._replace(available_bytes=0))
+
+    return measure
+
+
+def _kubelet_config(context: Context, root: Path, pod_cidr: str) -> KubeletConfig:
+    from k8slite.kubelet.config import KubeletConfig, KubeletTimings
+    from k8slite.kubelet.eviction.thresholds import HARD, MEMORY, NODE_FS, Threshold
+    from k8slite.kubelet.images.garbage import Policy
+    from k8slite.kubelet.images.puller import docker_config_path
+
+    spec, place, number = context.spec, context.place, context.component.number
+    timings = context.timings
+    return KubeletConfig(
+        client=context.client(context.component.node),
+        node_name=context.component.node,
+        node_ip=place.node_address(number),
+        second_node_ip=place.second_node_address(number),
+        external_ip=place.outer_address(number) if spec.user_namespace else "",
+        root_dir=str(root),
+        listen=place.kubelet(number),
+        tls=context.tls("ca", context.component.node, require_client=False).server,  # or tokens
+        authorized_users=("kube-apiserver-kubelet-client",),
+        pod_cidr=pod_cidr,
+        cluster_dns=(place.dns_address,) if spec.bridged and spec.proxy != "none" else (),
+        provider_id=f"k8slite://{spec.name}/{context.component.node}",
+        docker_config=docker_config_path(),
+        static_pod_path=str(root / "manifests"),
+        log_files={
+            "kubelet.log": context.layout.log(context.component.name),
+            "kube-proxy.log": context.layout.log(f"proxy-{number}"),
+        },
+        device_plugins=True,
+        gpu_root=Path("/") if number == 1 else None,  # no GPU may be offered twice
+        # A user's disk is often nearly full, so pods are only evicted when no space is left.
+        eviction=(
+            *(each for each in HARD if each.signal == MEMORY),
+            Threshold(NODE_FS, "1", grace_seconds=1.0),
+        ),
+        image_policy=Policy(high_percent=95, low_percent=90),
+        timings=tuning.kubelet(KubeletTimings(), timings),
+    )
+
+
+def _pod_network(context: Context, directory: Path, pod_cidr: str) -> PodNetwork:
+    """Raises ValueError, OSError."""
+    spec = context.spec
+    if spec.cni_conf:
+        return _cni_network(context, directory, pod_cidr)
+    if spec.bridged:
+        from k8slite.network.pods import BridgeNetwork
+
+        return BridgeNetwork(pod_cidr, directory)
+    from k8slite.kubelet.network import LoopbackNetwork
+
+    return LoopbackNetwork(pod_cidr, directory, host_ports=spec.proxy != "none")
+
+
+@attrs.frozen
+class _GatedNetwork:
+    """A pod network that connects a pod only after its network policies are in effect."""
+
+    network: PodNetwork
+    pod_cidr: str
+
+    @property
+    def host_ports(self) -> bool:
+        return self.network.host_ports
+
+    def link_of(self, pod_id: str) -> str:
+        return self.network.link_of(pod_id)
+
+    async def attach(self, pod_id: str, netns: str | None, pod: Obj) -> str:
+        from k8slite.network.policy.gate import wait_at_gate
+
+        address = await self.network.attach(pod_id, netns, pod)
+        await wait_at_gate(pod_id, pod, addresses_of(address, self.pod_cidr))
+        return address
+
+    async def detach(self, pod_id: str, netns: str | None) -> None:
+        await self.network.detach(pod_id, netns)
+
+
+def _cni_network(context: Context, directory: Path, pod_cidr: str) -> PodNetwork:
+    """Raises ValueError, OSError."""
+    from k8slite.network.cni.files import load_conf
+    from k8slite.network.cni.network import CniNetwork, make_room
+
+    path, binaries = context.spec.cni_conf, context.spec.cni_bin_dir
+    data = str(directory / "cni" / "addresses")
+    conf = load_conf(Path(path), binaries, pod_cidr=pod_cidr, data_directory=data)
+    make_room()
+    return CniNetwork(conf, binaries, pod_cidr, directory / "cni" / "pods")
+
+
+def _netns(context: Context) -> str:
+    """The path of the node's network namespace."""
+    if not context.spec.bridged:
+        return ""
+    from k8slite.network.addresses import namespace_name
+    from k8slite.network.namespaces import path_of
+
+    cluster = context.layout.network(context.spec.name)
+    return path_of(namespace_name(cluster, context.component.node))
+
+
+@asynccontextmanager
+async def open_fake_nodes(context: Context) -> AsyncIterator[Running]:
+    """Opens all nodes of a cluster with fake runtime. They use the administrator's identity."""
+    from k8slite.kubelet.config import KubeletConfig, KubeletTimings
+    from k8slite.kubelet.fleet import open_fleet
+
+    timings = context.timings
+    template = KubeletConfig(
+        client=context.client("admin"),
+        node_name="",
+        node_ip="",
+        root_dir=str(context.layout.nodes),
+        provider_id=f"k8slite://{context.spec.name}/",
+        timings=KubeletTimings(
+            node_status=60.0,
+            lease=max(timings.node_lease_renew, 0.4 * timings.node_grace),
+            lease_duration=timings.node_lease,
+            relist=60.0,
+            resync=600.0,
+        ),
+    )
+    numbers, labels = range(1, context.spec.nodes + 1), partial(labels_of, context.spec)
+    async with open_fleet(template, context.host, numbers, labels) as fleet:
+        yield Running(fleet.statistics)
+
+
+def _way_to_registries(context: Context) -> Way:
+    """How image pulls reach the machine's network, including a registry on its localhost. The
+    parent process, the zygote, is in that network.
+    """
+    if context.abroad is not None:
+        return context.abroad.popen
+    if not context.spec.bridged:
+        return ()
+    from k8slite.network.namespaces import command_inside
+
+    return command_inside(f"/proc/{os.getppid()}/ns/net", [])

@@ -1,0 +1,246 @@
+"""The state of one component that the supervisor keeps running.
+
+A component that dies is restarted: at once if it has run for a while, otherwise after increasing
+delays. One that chaos killed stays dead for a given time.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+import signal
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import Any, Final
+
+import attrs
+import trio
+
+from k8slite.cluster.health.store import needs_repair
+from k8slite.cluster.layout import Layout
+from k8slite.cluster.processes.link import Spawned
+from k8slite.cluster.spec import NODE_ROLES, ClusterSpec, Component, Place
+
+__all__ = ["SupervisedProcess", "how_ended", "next_pause", "request_of", "too_few"]
+
+PAUSE_SECONDS_MIN: Final = 0.5
+PAUSE_SECONDS_MAX: Final = 30.0
+SETTLED_SECONDS: Final = 30.0
+"""After running for this long, a component that dies is restarted at once."""
+STATUS_SECONDS: Final = 1.0
+SHUTDOWN_SECONDS: Final = 90.0
+"""Components limit their own shutdown. This limit is for one that hangs."""
+
+
+@attrs.define(eq=False)
+class SupervisedProcess:
+    """All times are on trio's clock."""
+
+    component: Component
+    netns: str = ""
+    abroad: str = ""
+    """Another network in which it opens sockets: see `network.abroad`."""
+    process: Spawned | None = None
+    alive: bool = False
+    """True from just before its process is forked until that has ended."""
+    ready: bool = False
+    paused: bool = False
+    started_at: float = 0.0
+    restarts: int = 0
+    given_up: bool = False
+    """It died so often during the cluster's start that the start no longer waits for it."""
+    last_code: int | None = None
+    last_words: str = ""
+    """The last error in its log before it ended; empty if it was killed."""
+    dead_until: float | None = None
+    """Until then, chaos keeps it dead."""
+    holds: int = 0
+    """The number of callers that need it dead: see `held_dead`."""
+    pause: float = 0.0
+    """The delay before the next restart."""
+    starts_at: float = 0.0
+    faults: dict[str, Any] = attrs.field(factory=dict)
+    """Faults of its network and disk: see `chaos/injector.py`."""
+    changed: trio.Event = attrs.field(factory=trio.Event)
+    """Set when it ends, when `dead_until` changes, and when a hold ends."""
+    became_ready: trio.Event = attrs.field(factory=trio.Event)
+    settled: trio.Event = attrs.field(factory=trio.Event)
+    """Set when it was ready once, or was given up."""
+
+    @property
+    def name(self) -> str:
+        return self.component.name
+
+    @property
+    def state(self) -> str:
+        if self.process is None:
+            if self.dead_until is not None:
+                return "killed"
+            return "crashed" if self.last_code is not None else "waiting"
+        if self.paused:
+            return "paused"
+        return "running" if self.ready else "starting"
+
+    def starts_in(self, now: float) -> float | None:
+        """Seconds until a restart; None if it runs or waits for others."""
+        if self.process is not None or self.state == "waiting":
+            return None
+        until = self.starts_at if self.dead_until is None else self.dead_until
+        return max(0.0, until - now)
+
+    def set_dead_until(self, when: float | None) -> None:
+        """Keep it dead until then. None: restart it at once if it is dead."""
+        self.dead_until = when
+        if when is None:
+            self.starts_at = 0.0
+        self._has_changed()
+
+    def _has_changed(self) -> None:
+        changed, self.changed = self.changed, trio.Event()
+        changed.set()
+
+    @property
+    def has_to_be_dead(self) -> bool:
+        return self.dead_until is not None or self.holds > 0
+
+    @contextmanager
+    def held_dead(self) -> Iterator[None]:
+        """Within the context it is not started. A running process is not affected."""
+        self.holds += 1
+        try:
+            yield
+        finally:
+            self.holds -= 1
+            self._has_changed()
+
+    async def wait_ended(self) -> None:
+        """Wait until it does not run. Use it only while the component is held dead."""
+        while self.alive:
+            await self.changed.wait()
+
+    async def end(self, graceful: bool) -> None:
+        """End its process and wait for that. Use it only while the component is held dead."""
+        if graceful and not self.paused:
+            self._signal(signal.SIGTERM)
+            with trio.move_on_after(SHUTDOWN_SECONDS):
+                await self.wait_ended()
+        self._signal(signal.SIGKILL)
+        await self.wait_ended()
+
+    def _signal(self, number: int) -> None:
+        if self.process is not None and not self.process.ended.is_set():
+            with suppress(ProcessLookupError):
+                os.kill(self.process.pid, number)
+
+    def start_afresh(self) -> None:
+        """After `end`: start it without delay, and forget why it has ended."""
+        self.pause, self.last_code, self.last_words = 0.0, None, ""
+        self.set_dead_until(None)
+
+    async def wait_start(self) -> None:
+        """Wait while it must stay dead."""
+        self.starts_at = trio.current_time() + self.pause
+        while True:
+            until = self.starts_at if self.dead_until is None else self.dead_until
+            if self.holds:
+                until = math.inf
+            if until <= trio.current_time():
+                self.dead_until = None
+                return
+            with trio.move_on_at(until):
+                await self.changed.wait()
+
+    def begins(self) -> None:
+        """Called before it is forked."""
+        self.alive, self.started_at = True, trio.current_time()
+
+    def is_ready(self) -> None:
+        """Called when it reports that it is ready."""
+        self.ready, self.given_up = True, False
+        self.became_ready.set()
+        self.settled.set()
+
+    def give_up(self) -> None:
+        self.given_up = True
+        self.settled.set()
+
+    def ended(self, code: int | None, words: str) -> None:
+        """Called when its process has ended."""
+        self.pause = next_pause(self.pause, trio.current_time() - self.started_at)
+        self.process, self.alive, self.ready, self.paused = None, False, False, False
+        self.last_code, self.last_words = code, words
+        self.restarts += 1
+        self._has_changed()
+
+    async def send_faults(self) -> None:
+        """Send the faults. They are in effect on return, unless the process is paused."""
+        if self.process is not None:
+            await self.process.tell({"faults": self.faults})
+            await self.status()
+
+    async def status(self) -> dict[str, Any]:
+        """Its status; {} if it does not answer in time."""
+        if self.process is None or not self.ready or self.paused:
+            return {}
+        with trio.move_on_after(STATUS_SECONDS):
+            return await self.process.status()
+        return {}
+
+
+def next_pause(pause: float, lived: float) -> float:
+    """The next restart delay, given the previous one and how long it has run."""
+    if lived >= SETTLED_SECONDS:
+        return 0.0
+    return min(max(PAUSE_SECONDS_MIN, pause * 2), PAUSE_SECONDS_MAX)
+
+
+def how_ended(code: int | None) -> str:
+    """Describe an exit code."""
+    if code is None:
+        return "has not ended"
+    if code >= 0:
+        return f"ended with code {code}"
+    try:
+        return f"was killed by {signal.Signals(-code).name}"
+    except ValueError:
+        return f"was killed by signal {-code}"
+
+
+def too_few(kept: Sequence[SupervisedProcess]) -> SupervisedProcess | None:
+    """A component that was given up and is indispensable: its role lacks a majority (store), or has
+    no other one left, or it belongs to a node. Members without data are judged by their directories
+    instead (`store/starting.py`).
+    """
+    kept = [k for k in kept if not needs_repair(k.last_words)]
+    lost = [k for k in kept if k.given_up]
+    if not lost:
+        return None
+    for role in dict.fromkeys(k.component.role for k in lost):
+        there = [k for k in kept if k.component.role == role]
+        bearable = len(there) - 1
+        if role == "raftkv":
+            bearable = (len(there) - 1) // 2
+        elif role in NODE_ROLES:
+            bearable = 0
+        of_role = [k for k in lost if k.component.role == role]
+        if len(of_role) > bearable:
+            return of_role[0]
+    return None
+
+
+def request_of(
+    kept: SupervisedProcess, spec: ClusterSpec, place: Place, layout: Layout
+) -> dict[str, Any]:
+    """The request to the zygote, which `components.open_component` reads."""
+    return {
+        "role": kept.component.role,
+        "name": kept.name,
+        "number": kept.component.number,
+        "log": str(layout.log(kept.name)),
+        "root": str(layout.root),
+        "spec": spec.to_json(),
+        "place": place.to_json(),
+        "netns": kept.netns,
+        "faults": kept.faults,
+        "abroad": kept.abroad,
+    }

@@ -1,0 +1,62 @@
+"""The supervisor process: this module, run with the arguments DIRECTORY UP LOCK API BLOCK.
+
+The last four arguments are descriptors from `launch.py`: the socket to the waiting `up`, the
+cluster's lock, the API servers' listening socket, and the socket that reserves the port block.
+
+It first starts what takes long: the zygote, which imports modules, and the child process that
+creates certificates. Only then does it import an event loop. It never imports modules that only
+components need, since it runs all the time and its memory counts.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import logging
+import os
+import signal
+import socket
+import sys
+from pathlib import Path
+from typing import Final
+
+from k8slite.cluster.identity.certificates import begin_certificates
+from k8slite.cluster.layout import Layout, NoSuchCluster
+from k8slite.cluster.lock import Lock
+from k8slite.cluster.processes.launch import start_zygote
+from k8slite.cluster.processes.logs import open_log
+from k8slite.cluster.supervision.reporter import Reporter
+
+__all__ = ["main"]
+
+PR_SET_NAME: Final = 15
+
+log = logging.getLogger("k8slite.cluster.supervision.daemon")
+
+
+def main(arguments: list[str]) -> int:
+    """Run the supervisor. Returns the exit code."""
+    ctypes.CDLL(None).prctl(PR_SET_NAME, b"k8slite", 0, 0, 0)
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    layout = Layout(Path(arguments[0]))
+    up, lock, api, block = map(int, arguments[1:])
+    reporter = Reporter(socket.socket(fileno=up))
+    for fd in (up, api, block):
+        os.set_inheritable(fd, False)
+    Lock(lock)  # never closed: held until this process ends
+    open_log("supervisor", layout.log("supervisor"))
+    try:
+        spec, place = layout.read()
+        reporter.step("certificates")
+        zygote = start_zygote(layout, spec)
+        certificates = begin_certificates(layout, spec, place)
+    except (NoSuchCluster, OSError) as error:
+        log.error("start failed: %s", error)
+        reporter.tell(error=str(error))
+        return 1
+    from k8slite.cluster.supervision.lifecycle import live
+
+    return live(layout, spec, place, zygote, certificates, socket.socket(fileno=api), reporter)
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

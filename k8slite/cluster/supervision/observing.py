@@ -1,0 +1,122 @@
+"""Gathers the state of all components: the supervisor's answer to the request `status`."""
+
+from __future__ import annotations
+
+import math
+import os
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from k8slite.cluster.health.store import quorum_is_possible
+from k8slite.cluster.health.verdict import judge
+from k8slite.cluster.processes.link import Spawned
+from k8slite.cluster.processes.memory import pss_bytes
+from k8slite.cluster.processes.supervised import STATUS_SECONDS, SupervisedProcess, how_ended
+from k8slite.cluster.supervision.supervisor import Supervisor
+
+__all__ = ["observe", "rows_of"]
+
+PROBE_SECONDS: Final = 3.0
+"""How long API servers may take to read the store, which is enough for an election there. Once one
+has succeeded, the others have only as long as for a status.
+"""
+HOPELESS_SECONDS: Final = 0.5
+"""The limit when too many members are down or cut off for an election."""
+
+
+async def observe(supervisor: Supervisor, *, memory: bool = False) -> dict[str, Any]:
+    """The state of the cluster and its health, as `k8slite status -o json` prints it.
+
+    Measuring memory is the expensive part. Without `memory`, all sizes are 0.
+    """
+    probes = await _probe(list(supervisor.kept.values()), supervisor.breaker.listed())
+    rows = await rows_of(supervisor)
+    for name, row in rows.items():
+        if row["role"] == "apiserver":
+            row["probe"] = probes.get(name, {})
+    own = {"supervisor": {"pid": os.getpid()}, "zygote": {"pid": supervisor.zygote_pid}}
+    status = {
+        "name": supervisor.spec.name,
+        "dir": str(supervisor.layout.root),
+        "spec": supervisor.spec.to_json(),
+        "place": supervisor.place.to_json(),
+        "ready_seconds": supervisor.ready_seconds,
+        "started_at": supervisor.started_at,
+        "stopping": supervisor.stopping.is_set(),
+        "deleted_machines": sorted(supervisor.deleted),
+        "faults": supervisor.breaker.listed(),
+        "components": rows,
+        "own": own,
+    }
+    for row in (*rows.values(), *own.values()):
+        row["memory"] = await _memory(row["pid"]) if memory else 0
+    return {**judge(status).to_json(), **status}
+
+
+async def rows_of(supervisor: Supervisor) -> dict[str, dict[str, Any]]:
+    """The state of each component, by name."""
+    rows = {name: _row(kept, {}) for name, kept in supervisor.kept.items()}
+
+    async def add(kept: SupervisedProcess) -> None:
+        rows[kept.name] = row = _row(kept, await kept.status())
+        if kept.component.role == "raftkv" and kept.became_ready.is_set():
+            row["has_data"] = _has_files(supervisor.layout.data(kept.name))
+
+    async with trio.open_nursery() as nursery:
+        for kept in supervisor.kept.values():
+            nursery.start_soon(add, kept)
+    return rows
+
+
+async def _probe(
+    kept: list[SupervisedProcess], faults: list[dict[str, Any]]
+) -> dict[str, dict[str, Any]]:
+    """The results of the API servers' probes, by name. Those that take too long are missing."""
+    members = {each.name: _row(each, {}) for each in kept if each.component.role == "raftkv"}
+    found: dict[str, dict[str, Any]] = {}
+    is_hopeless = members and not quorum_is_possible(members, faults)
+
+    async def ask(name: str, process: Spawned) -> None:
+        found[name] = await process.ask({"probe": True})
+        if found[name].get("reads"):
+            patience.deadline = min(patience.deadline, trio.current_time() + STATUS_SECONDS)
+
+    with trio.move_on_after(HOPELESS_SECONDS if is_hopeless else PROBE_SECONDS) as patience:
+        async with trio.open_nursery() as nursery:
+            for each in kept:
+                if each.component.role == "apiserver" and each.state == "running" and each.process:
+                    nursery.start_soon(ask, each.name, each.process)
+    return found
+
+
+def _has_files(directory: Path) -> bool:
+    try:
+        return bool(os.listdir(directory))
+    except OSError:
+        return False
+
+
+def _row(kept: SupervisedProcess, status: dict[str, Any]) -> dict[str, Any]:
+    now = trio.current_time()
+    pid = kept.process.pid if kept.process is not None else 0
+    starts_in = kept.starts_in(now)
+    return {
+        "role": kept.component.role,
+        "node": kept.component.node,
+        "state": kept.state,
+        "pid": pid,
+        "restarts": kept.restarts,
+        "last_code": kept.last_code,
+        "last_exit": "" if kept.last_code is None else how_ended(kept.last_code),
+        "last_words": kept.last_words,
+        "seconds": now - kept.started_at if pid else 0.0,
+        "starts_in_seconds": None if starts_in == math.inf else starts_in,
+        "status": status,
+    }
+
+
+async def _memory(pid: int) -> int:
+    """Measured in a thread, since the kernel walks all pages of the process."""
+    return await trio.to_thread.run_sync(pss_bytes, pid) if pid else 0

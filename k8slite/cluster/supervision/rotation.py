@@ -1,0 +1,114 @@
+"""Connects the load balancer (`balancer.py`) to the processes of the API servers.
+
+A stopped process cannot close its connections. So the supervisor borrows those that came through
+the shared port and shuts them down, as a load balancer would. That needs Linux 5.6 and the right to
+trace the process; without them, clients wait for their own timeouts.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import logging
+import os
+import socket
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import Any, Final
+
+import attrs
+import trio
+
+from k8slite.cluster.balancer import balance
+from k8slite.cluster.processes.supervised import SupervisedProcess
+from k8slite.cluster.timings import Timings
+
+__all__ = ["balance_apiservers"]
+
+log = logging.getLogger(__name__)
+
+SYS_PIDFD_GETFD: Final = 438
+"""The same number on all common architectures."""
+
+
+async def balance_apiservers(
+    components: Callable[[], Iterable[SupervisedProcess]], port: int, timings: Timings
+) -> None:
+    """Run until cancelled. `port`: the one that the API servers share."""
+    known: dict[SupervisedProcess, _Server] = {}
+
+    def has_other(kept: SupervisedProcess) -> bool:
+        return any(each.answers for other, each in known.items() if other is not kept)
+
+    def backends() -> dict[str, _Server]:
+        nonlocal known
+        known = {
+            kept: known.get(kept) or _Server(kept, port, timings, has_other)
+            for kept in components()
+            if kept.component.role == "apiserver"
+        }
+        return {kept.name: server for kept, server in known.items()}
+
+    await balance(backends, timings)
+
+
+@attrs.define
+class _Server:
+    """The interface `balancer.Backend`."""
+
+    kept: SupervisedProcess
+    port: int
+    timings: Timings
+    has_other: Callable[[SupervisedProcess], bool]
+    answers: bool = False
+    stopped_seconds: float = 0.0
+    drained: bool = False
+
+    async def status(self) -> dict[str, Any]:
+        process = self.kept.process
+        if process is None or not _is_stopped(process.pid):
+            self.stopped_seconds, self.drained = 0.0, False
+            status = await self.kept.status()
+            self.answers = bool(status)
+            return status
+        self.answers = False
+        self.stopped_seconds += self.timings.store_check
+        due = self.stopped_seconds >= self.timings.withdrawal and not self.drained
+        if due and self.has_other(self.kept):
+            self.drained = True
+            try:
+                await trio.to_thread.run_sync(_end_connections, process.pid, self.port)
+                log.warning("%s is paused: its users' connections are closed", self.kept.name)
+            except OSError as error:
+                log.warning("cannot close the connections of %s: %s", self.kept.name, error)
+        return {}
+
+    async def set_rotation(self, in_rotation: bool) -> None:
+        if self.kept.process is not None:
+            await self.kept.process.tell({"rotation": in_rotation})
+
+
+def _is_stopped(pid: int) -> bool:
+    try:
+        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b") ")[2].startswith(b"T")
+    except OSError:
+        return False
+
+
+def _end_connections(pid: int, port: int) -> None:
+    """Shut down the connections that a process has accepted on a port. Raises OSError."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    process = os.pidfd_open(pid)
+    try:
+        for path in Path(f"/proc/{pid}/fd").iterdir():
+            if not path.is_socket():
+                continue
+            copy = libc.syscall(SYS_PIDFD_GETFD, process, int(path.name), 0)
+            if copy < 0:
+                raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+            with socket.socket(fileno=copy) as sock, contextlib.suppress(OSError):
+                if sock.family == socket.AF_INET and sock.getsockname()[1] == port:
+                    sock.getpeername()  # fails for the listening socket, which others use
+                    sock.shutdown(socket.SHUT_RDWR)
+    finally:
+        os.close(process)

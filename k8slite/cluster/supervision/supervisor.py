@@ -1,0 +1,404 @@
+"""Starts the components of a cluster and keeps them running.
+
+    k8slite up --> supervisor --> zygote --> 16 components
+                       ^
+    k8slite status, chaos, stop: the control socket
+
+During the cluster's first start, a component that dies repeatedly is given up. The start then
+fails, unless the role can do without it. Later, components are always restarted. Owns the processes
+and the listening sockets that API servers share.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import os
+import signal
+import socket
+import subprocess
+import time
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from typing import Any, Final
+
+import trio
+
+from k8slite.cluster.chaos.injector import FaultInjector
+from k8slite.cluster.health.store import needs_repair
+from k8slite.cluster.layout import Layout
+from k8slite.cluster.nodes import machines
+from k8slite.cluster.nodes.making_network import make_network
+from k8slite.cluster.processes.launch import start_zygote
+from k8slite.cluster.processes.link import SIGKILLED, Link, LinkLost, Spawned
+from k8slite.cluster.processes.logs import end_of, last_error
+from k8slite.cluster.processes.supervised import SupervisedProcess, how_ended, request_of, too_few
+from k8slite.cluster.spec import ClusterSpec, Place, components
+from k8slite.cluster.store import members
+from k8slite.cluster.store.advice import cause_of
+from k8slite.cluster.timings import timings_of
+
+__all__ = ["StartFailed", "Supervisor", "open_supervisor"]
+
+log = logging.getLogger(__name__)
+
+BACKLOG: Final = 1024
+RETRY_SECONDS: Final = 0.5
+END_SECONDS: Final = 6.0
+GIVE_UP_DEATHS: Final = 3
+"""After this many deaths during the start, a component is given up."""
+
+OUTSIDE_JOBS: Final = ("network", "ready")
+"""Jobs that start in the machine's network; others can enter the nodes' networks."""
+
+
+class StartFailed(Exception):
+    """The cluster cannot be started; the message is for the user."""
+
+
+class Supervisor:
+    """Created by `open_supervisor`."""
+
+    def __init__(
+        self,
+        layout: Layout,
+        spec: ClusterSpec,
+        place: Place,
+        nursery: trio.Nursery,
+        listeners: Sequence[socket.socket],
+    ) -> None:
+        self.layout = layout
+        self.spec = spec
+        self.place = place
+        self.timings = timings_of(spec.fast)
+        self.kept = {c.name: SupervisedProcess(c) for c in components(spec)}
+        self.deleted = machines.deleted(layout)
+        for kept in self.kept.values():
+            if kept.component.node in self.deleted:
+                kept.set_dead_until(math.inf)
+                kept.settled.set()  # the start does not wait for it
+        self.switch: dict[str, str] = {}
+        """The nodes' switch, if they have one: the fields of `topology.Switch`."""
+        self.started_at = time.time()
+        self.ready_seconds: float | None = None
+        self.breaker = FaultInjector(self, nursery)
+        self.stopping = trio.Event()
+        self._starting = True
+        self._failed = trio.Event()
+        self._failure = ""
+        self._nursery = nursery
+        self._link: Link | None = None
+        self._linked = trio.Event()
+        self._listeners = list(listeners)
+        self._inner: socket.socket | None = None
+        self.machine = ""
+        self._network = trio.Event()
+        self._network.set()
+
+    # --- starting -------------------------------------------------------------------------------
+
+    def listen(self, host: str, port: int) -> None:
+        """Add an address that all API servers share. Raises StartFailed."""
+        sock = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
+        try:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            sock.bind((host, port))
+            sock.listen(BACKLOG)
+        except OSError as error:
+            sock.close()
+            raise StartFailed(
+                f"the apiservers' port {port} on {host} is not available ({error.strerror}): "
+                "stop the program that uses it"
+            ) from error
+        self._listeners.append(sock)
+
+    def share(self, sock: socket.socket, machine: str) -> None:
+        """Add a shared listening socket in the network of a user namespace, replacing the previous
+        one. `machine`: the namespace that replaces the machine's network there.
+        """
+        if self._inner is not None:
+            self._listeners.remove(self._inner)
+            self._inner.close()
+        self._inner, self.machine = sock, machine
+        self._listeners.append(sock)
+
+    async def keep_link(self, process: subprocess.Popen[bytes], sock: socket.socket) -> None:
+        """Run a zygote, and start a new one whenever it dies."""
+        deaths = 0
+        while True:
+            self._link = Link(process, sock)
+            self._linked.set()
+            await self._link.run()
+            self._linked = trio.Event()
+            self._link.close()
+            path = self.layout.log("zygote")
+            log.error("the zygote has ended, and all components with it")
+            deaths += 1
+            if deaths >= GIVE_UP_DEATHS and self._starting:
+                self._fail(f"the zygote does not start (see {path})")
+            await trio.sleep(RETRY_SECONDS if deaths > 1 else 0)
+            process, sock = start_zygote(self.layout, self.spec)
+            if self._inner is not None and self._network.is_set():
+                self._network = trio.Event()
+                self._nursery.start_soon(self._renew_network)
+
+    async def _renew_network(self) -> None:
+        """Create the nodes' network again, as a user namespace ends with its zygote."""
+        network = self._network
+        while not network.is_set():
+            link = self._link
+            try:
+                await make_network(self)
+                await self.breaker.renew()
+            except StartFailed as error:
+                log.error("cannot create the nodes' network, trying again: %s", error)
+                await trio.sleep(RETRY_SECONDS)
+            else:
+                if self._link is link:  # else it has died again
+                    network.set()
+
+    def close(self) -> None:
+        """Kill the zygote, and with it all processes forked from it."""
+        if self._link is not None:
+            self._link.close()
+        for sock in self._listeners:
+            sock.close()
+
+    async def _spawn(self, request: dict[str, Any], listeners: Sequence[int]) -> Spawned:
+        while True:
+            await self._linked.wait()
+            assert self._link is not None
+            try:
+                return await self._link.spawn(request, listeners)
+            except LinkLost:
+                await trio.sleep(RETRY_SECONDS)
+
+    async def job(
+        self, role: str, arguments: dict[str, Any], descriptors: Sequence[int] = ()
+    ) -> dict[str, Any]:
+        """Run a job in its own process and return its result. Raises StartFailed with its message.
+
+        If the caller is cancelled, the job is killed.
+        """
+        request = {
+            "role": role,
+            "name": role,
+            "log": str(self.layout.log("supervisor")),
+            "arguments": arguments,
+            "netns": "" if role in OUTSIDE_JOBS else self.machine,
+        }
+        while True:
+            process = await self._spawn(request, descriptors)
+            link = self._link
+            try:
+                line = await process.next_line()
+                await process.ended.wait()
+            except trio.Cancelled:
+                if not process.ended.is_set():
+                    _signal(process.pid, signal.SIGKILL)
+                raise
+            finally:
+                await process.aclose()
+            zygote_died = self._link is not link or not self._linked.is_set()
+            if line is not None or process.code != SIGKILLED or not zygote_died:
+                break
+        if line is None or "failed" in line:
+            words = line["failed"] if line else f"it {how_ended(process.code)}"
+            raise StartFailed(f"{role}: {words}")
+        result: dict[str, Any] = line["result"]
+        return result
+
+    def description(self) -> dict[str, Any]:
+        """The arguments that tell a job about the cluster."""
+        spec, place = self.spec.to_json(), self.place.to_json()
+        return {"root": str(self.layout.root), "spec": spec, "place": place}
+
+    def add(self, added: Sequence[SupervisedProcess]) -> None:
+        """Start components that the spec has gained, and keep them running."""
+        known = {**self.kept, **{kept.name: kept for kept in added}}
+        self.kept = {c.name: known[c.name] for c in components(self.spec)}
+        for kept in added:
+            self._nursery.start_soon(self._keep, kept, name=kept.name)
+
+    def remove(self, removed: Sequence[SupervisedProcess]) -> None:
+        """Forget components that have ended. `kept` is replaced, as tasks may iterate over it."""
+        self.kept = {name: kept for name, kept in self.kept.items() if kept not in removed}
+
+    def start(self, *roles: str) -> None:
+        """Start the components of these roles and keep them running."""
+        for kept in self._of(*roles):
+            self._nursery.start_soon(self._keep, kept, name=kept.name)
+
+    def _of(self, *roles: str) -> list[SupervisedProcess]:
+        return [kept for kept in self.kept.values() if kept.component.role in roles]
+
+    async def wait_settled(self, *roles: str) -> None:
+        """Wait until each component of these roles was ready once or was given up."""
+        for kept in self._of(*roles):
+            await kept.settled.wait()
+
+    async def wait_first(self, role: str) -> None:
+        """Wait until one component of the role was ready."""
+        async with trio.open_nursery() as nursery:
+
+            async def wait(kept: SupervisedProcess) -> None:
+                await kept.became_ready.wait()
+                nursery.cancel_scope.cancel()
+
+            for kept in self._of(role):
+                nursery.start_soon(wait, kept)
+
+    async def wait_failed(self) -> None:
+        """Raises StartFailed when too many components were given up."""
+        await self._failed.wait()
+        raise StartFailed(self._failure)
+
+    def _fail(self, words: str) -> None:
+        self._failure = words
+        self._failed.set()
+
+    def settled(self) -> list[str]:
+        """End the starting phase. Returns messages about components that were given up. From now
+        on, dead components are always restarted.
+        """
+        self._starting = False
+        return [self.why(kept) for kept in self.kept.values() if kept.given_up]
+
+    @property
+    def zygote_pid(self) -> int:
+        return self._link.pid if self._link is not None else 0
+
+    # --- restarts -------------------------------------------------------------------------------
+
+    async def _keep(self, kept: SupervisedProcess) -> None:
+        while not self.stopping.is_set():
+            await kept.wait_start()
+            await self._network.wait()
+            if self.stopping.is_set() or self.kept.get(kept.name) is not kept:
+                return
+            if kept.has_to_be_dead:
+                continue  # killed by chaos while waiting for the network
+            await self._live(kept)
+            if kept.restarts >= GIVE_UP_DEATHS and self._starting and not self.stopping.is_set():
+                kept.give_up()
+                if (missing := too_few(list(self.kept.values()))) is not None:
+                    self._fail(self.why(missing))
+
+    def why(self, kept: SupervisedProcess) -> str:
+        """A message for the user that says why a component is dead."""
+        path = self.layout.log(kept.name)
+        words = kept.last_words or f"it {how_ended(kept.last_code)} without output"
+        if needs_repair(words):
+            return f"{kept.name} does not start: {cause_of(words)} (run `k8slite repair`)"
+        return f"{kept.name} does not start: {words} (see {path})"
+
+    async def _live(self, kept: SupervisedProcess) -> None:
+        """Run its process until it ends."""
+        kept.begins()
+        path = self.layout.log(kept.name)
+        log_from = end_of(path)
+        shared = kept.component.role == "apiserver"
+        listeners = [sock.fileno() for sock in self._listeners] if shared else []
+        request = request_of(kept, self.spec, self.place, self.layout)
+        process = kept.process = await self._spawn(request, listeners)
+        log.info("started component=%s pid=%d", kept.name, process.pid)
+        if kept.has_to_be_dead or self.stopping.is_set():
+            _signal(process.pid, signal.SIGKILL)  # requested while it was being forked
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._follow, kept, process)
+            await process.ended.wait()
+            nursery.cancel_scope.cancel()
+        await process.aclose()
+        words = last_error(path, log_from) if process.code and process.code > 0 else ""
+        kept.ended(process.code, words)
+        if not self.stopping.is_set():
+            log.warning(
+                "ended component=%s pid=%d code=%s words=%s",
+                kept.name, process.pid, process.code, words,
+            )  # fmt: skip
+
+    async def _follow(self, kept: SupervisedProcess, process: Spawned) -> None:
+        if await process.next_line() is not None:
+            if kept.component.role == "raftkv":
+                self._record_start(kept)
+            kept.is_ready()
+            await process.listen()
+
+    def _record_start(self, member: SupervisedProcess) -> None:
+        try:
+            members.record_start(self.layout, self.spec, member.component.number)
+        except (OSError, ValueError) as error:  # the member works, and its next start tries again
+            log.error("cannot record that %s has data: %s", member.name, error)
+
+    async def stop(self, *roles: str) -> None:
+        """Shut down the components of these roles; kill them after a timeout."""
+        self.stopping.set()
+        ending = [(k, k.process) for k in self._of(*roles) if k.process is not None]
+        for kept, process in ending:
+            if kept.paused:
+                _signal(process.pid, signal.SIGKILL)
+            elif not kept.ready:
+                _signal(process.pid, signal.SIGTERM)  # not yet reading its channel
+            await process.aclose()
+        with trio.move_on_after(END_SECONDS):
+            for _, process in ending:
+                await process.ended.wait()
+        for _, process in ending:
+            if not process.ended.is_set():
+                _signal(process.pid, signal.SIGKILL)
+                await process.ended.wait()
+
+    # --- for chaos ------------------------------------------------------------------------------
+
+    def kill(self, kept: SupervisedProcess, seconds: float) -> int:
+        """Send SIGKILL, and keep it dead for a while. Returns its pid, 0 if it was dead."""
+        kept.set_dead_until(trio.current_time() + seconds)
+        if kept.process is None:
+            return 0
+        pid = kept.process.pid
+        _signal(pid, signal.SIGKILL)
+        return pid
+
+    def pause(self, kept: SupervisedProcess) -> int:
+        """Send SIGSTOP. Returns its pid, 0 if it is dead."""
+        if kept.process is None:
+            return 0
+        _signal(kept.process.pid, signal.SIGSTOP)
+        kept.paused = True
+        return kept.process.pid
+
+    def resume(self, kept: SupervisedProcess) -> int:
+        """Send SIGCONT, or start a dead component. Returns its pid, 0 if it was dead."""
+        if kept.process is None:
+            kept.set_dead_until(None)
+            return 0
+        _signal(kept.process.pid, signal.SIGCONT)
+        kept.paused = False
+        return kept.process.pid
+
+
+def _signal(pid: int, number: int) -> None:
+    try:
+        os.kill(pid, number)
+    except ProcessLookupError:
+        log.info("pid=%d has already ended", pid)
+
+
+@asynccontextmanager
+async def open_supervisor(
+    layout: Layout,
+    spec: ClusterSpec,
+    place: Place,
+    zygote: tuple[subprocess.Popen[bytes], socket.socket],
+    listeners: Sequence[socket.socket],
+) -> AsyncIterator[Supervisor]:
+    """A supervisor with its zygote. On exit, all forked processes have ended."""
+    async with trio.open_nursery() as nursery:
+        supervisor = Supervisor(layout, spec, place, nursery, listeners)
+        nursery.start_soon(supervisor.keep_link, *zygote)
+        try:
+            yield supervisor
+        finally:
+            supervisor.stopping.set()
+            nursery.cancel_scope.cancel()
+            supervisor.close()

@@ -1,0 +1,1 @@
+"""The runtimes `process` and `oci`, which the kubelet runs itself, with one shim each container."""

@@ -1,0 +1,77 @@
+"""The interface for the differences between runtimes with shims (see `shimmed`)."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final, Protocol
+
+import attrs
+
+from k8slite.kubelet.images.store import StoredImage
+from k8slite.kubelet.runtime.interface import (
+    ContainerConfig,
+    ContainerStatus,
+    Features,
+    Resources,
+    SandboxConfig,
+    Usage,
+)
+from k8slite.kubelet.runtime.local.execute import Exec
+
+__all__ = ["NO_LIMITS", "Backend", "SandboxView"]
+
+NO_LIMITS: Final = "limits of processors and memory are not kept"
+
+
+class Backend(Protocol):
+    """Implements one kind of container. Its methods run in a thread and may access files."""
+
+    name: str
+    version: str
+    features: Features
+    sandbox_processes: bool
+
+    def sandbox(self, directory: Path, config: SandboxConfig) -> dict[str, Any]:
+        """The contents of `shim.json` for the sandbox, if it has a process."""
+        ...
+
+    def container(
+        self, directory: Path, config: ContainerConfig, sandbox: SandboxView, image: StoredImage
+    ) -> dict[str, Any]:
+        """The contents of `shim.json` for the container. Raises RuntimeFailure."""
+        ...
+
+    def exec(self, directory: Path, command: tuple[str, ...], *, tty: bool = False) -> Exec: ...
+
+    def unsupported(self, config: ContainerConfig) -> tuple[str, ...]: ...
+
+    def usage(self, containers: Mapping[Path, ContainerStatus]) -> dict[str, Usage]:
+        """The usage of running containers, by ID. `containers`: by directory."""
+        ...
+
+    def update(self, directory: Path, pod_uid: str, resources: Resources) -> None:
+        """Change the limits of a running container. Raises RuntimeFailure, OSError."""
+        ...
+
+    def update_pod(self, pod_uid: str, resources: Resources) -> None:
+        """Change the limits of a pod. Raises RuntimeFailure, OSError."""
+        ...
+
+    def forget(self, directory: Path) -> None:
+        """Called before a container's directory is removed."""
+        ...
+
+    def forget_pod(self, pod_uid: str) -> None:
+        """Called before a sandbox's directory is removed."""
+        ...
+
+
+@attrs.frozen
+class SandboxView:
+    """The sandbox properties that backends need. `pid` 0: no process holds namespaces."""
+
+    id: str
+    config: SandboxConfig
+    pid: int
+    ip: str

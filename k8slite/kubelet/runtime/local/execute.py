@@ -1,0 +1,106 @@
+"""Runs a command inside or beside a container, with captured output."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import subprocess
+from pathlib import Path
+
+import attrs
+import trio
+
+from k8slite.kubelet.runtime.interface import ExecResult, RuntimeFailure
+from k8slite.kubelet.runtime.local.sessions import kill_session
+
+EXEC_OUTPUT_MAX = 1024 * 1024
+DRAIN_SECONDS = 1.0  # how long to wait if a remaining child keeps the pipes open
+
+
+@attrs.frozen
+class Exec:
+    """How to run a command in a container."""
+
+    argv: tuple[str, ...]
+    env: dict[str, str]
+    cwd: str
+    pid_file: str = ""  # the file with the pid of the process in the container
+    log: str = ""  # the OCI runtime's error messages
+    process: str = ""  # the OCI process file for `argv`, with a terminal
+
+
+async def start(
+    how: Exec, argv: tuple[str, ...], *, stdin: int, stdout: int, stderr: int
+) -> trio.Process:
+    """Start a command in its own session. Raises RuntimeFailure."""
+    try:
+        return await trio.lowlevel.open_process(
+            list(argv),
+            stdin=stdin,
+            stdout=stdout,
+            stderr=stderr,
+            env=how.env,
+            cwd=how.cwd,
+            start_new_session=True,
+            umask=0o022,  # `runc exec` hands its own down
+        )
+    except OSError as error:
+        raise RuntimeFailure(f'exec: "{how.argv[0]}": {error.strerror}') from None
+    except ValueError as error:  # a zero byte
+        raise RuntimeFailure(f"exec: invalid argument: {error}") from None
+
+
+async def run_command(how: Exec) -> ExecResult:
+    """Run a command in its own session. If cancelled, kill the whole session.
+
+    Keeps the first EXEC_OUTPUT_MAX bytes of each stream and discards the rest.
+    """
+    pipe = subprocess.PIPE
+    process = await start(how, how.argv, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe)
+    output = {"stdout": bytearray(), "stderr": bytearray()}
+
+    async def collect(stream: trio.abc.ReceiveStream | None, into: bytearray) -> None:
+        assert stream is not None
+        async with stream:
+            async for chunk in stream:
+                into += chunk[: EXEC_OUTPUT_MAX - len(into)]
+
+    try:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(collect, process.stdout, output["stdout"])
+            nursery.start_soon(collect, process.stderr, output["stderr"])
+            code = await process.wait()
+            with trio.move_on_after(DRAIN_SECONDS):  # a remaining child may keep the pipes open
+                while nursery.child_tasks:
+                    await trio.sleep(0.01)
+            nursery.cancel_scope.cancel()
+    finally:
+        if process.returncode is None and how.pid_file:
+            with trio.CancelScope(shield=True):
+                await _kill_inside(how.pid_file)
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.killpg(process.pid, signal.SIGKILL)
+        with trio.CancelScope(shield=True):
+            await process.wait()
+        for path in (how.pid_file, how.log):
+            if path:
+                with contextlib.suppress(OSError):
+                    os.unlink(path)
+    code = 128 - code if code < 0 else code
+    return ExecResult(code, bytes(output["stdout"]), bytes(output["stderr"]))
+
+
+async def _kill_inside(pid_file: str) -> None:
+    """Kill the command in the container, which does not exit together with its client process.
+
+    If it is just starting, its pid may not be written yet. Returns when it has exited.
+    """
+    with trio.move_on_after(DRAIN_SECONDS):
+        while True:
+            with contextlib.suppress(OSError, ValueError):
+                leader = int(Path(pid_file).read_text())  # noqa: ASYNC240
+                while kill_session(leader, signal.SIGKILL):
+                    await trio.sleep(0.01)
+                return
+            await trio.sleep(0.01)

@@ -1,0 +1,1 @@
+"""Containers by runc or crun."""

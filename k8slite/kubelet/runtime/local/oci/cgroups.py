@@ -1,0 +1,148 @@
+"""The containers' cgroups: location, limits and removal.
+
+Supports cgroup version 1 (one tree per controller, also in the hybrid layout) and version 2 (one
+tree). Containers' groups are created by the OCI runtime. All groups of one cluster are below one
+group, named after its directory.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+import signal
+from collections.abc import Callable
+from pathlib import Path
+
+from k8slite.kubelet.ids import own_ids
+from k8slite.kubelet.runtime.interface import Resources
+from k8slite.kubelet.runtime.local.oci.delegated import CONTROLLERS, delegated_group, find_groups
+from k8slite.kubelet.runtime.local.oci.weights import container_weight, pod_weight
+
+BASE = Path("/sys/fs/cgroup")
+HYBRID = BASE / "unified"
+weight_of = container_weight
+
+
+def parent_of(root_dir: str | Path) -> str:
+    """The parent cgroup for a directory, such as `k8slite-1f2e3d4c`."""
+    digest = hashlib.sha256(str(Path(root_dir).absolute()).encode()).hexdigest()
+    return f"k8slite-{digest[:8]}"
+
+
+def place_of(root_dir: str | Path) -> str:
+    """The path of that group; for ordinary users, it is below their delegated group."""
+    prefix = delegated_group() if os.geteuid() != 0 or not own_ids().is_whole else ""
+    return f"{prefix}/{parent_of(root_dir)}".strip("/")
+
+
+def is_one_tree(base: Path = BASE) -> bool:
+    """Whether the host uses only cgroup version 2."""
+    return (base / "cgroup.controllers").exists()
+
+
+def trees() -> list[Path]:
+    """The roots of the cgroup hierarchies."""
+    if is_one_tree():
+        return [BASE]
+    with contextlib.suppress(FileNotFoundError):
+        return sorted(path for path in BASE.iterdir() if path.is_dir() and not path.is_symlink())
+    return []
+
+
+def can_make(group: str) -> bool:
+    """Whether this user may create the group in every hierarchy."""
+    return bool(trees()) and all(os.access((tree / group).parent, os.W_OK) for tree in trees())
+
+
+def make_group(group: str, resources: Resources) -> None:
+    """Create a group with limits for all its descendants. Raises OSError.
+
+    They get no swap, as by the kubelet's default: with swap, a container beyond its memory limit
+    would only be slow.
+    """
+    if is_one_tree():
+        path = BASE
+        for part in Path(group).parts:
+            control = path / "cgroup.subtree_control"
+            if not set(control.read_text().split()).issuperset(CONTROLLERS):  # it may not be ours
+                _write(control, " ".join(f"+{each}" for each in CONTROLLERS))
+            path /= part
+            path.mkdir(exist_ok=True)
+        swap = path / "memory.swap.max"
+    else:
+        for tree in ("cpu", "memory"):
+            (BASE / tree / group).mkdir(parents=True, exist_ok=True)
+        swap = BASE / "memory" / group / "memory.swappiness"
+    if swap.exists():
+        _write(swap, "0")
+    set_limits(group, resources, weight=pod_weight)
+
+
+def oom_files(group: str) -> tuple[str, ...]:
+    """The files with the number of the group's out-of-memory kills."""
+    return (
+        str(BASE / "memory" / group / "memory.oom_control"),
+        str(BASE / group / "memory.events"),
+    )
+
+
+def groups_below(parent: str) -> list[Path]:
+    """All groups with this name and their descendants, deepest first."""
+    found: list[Path] = []
+    tops = [tree / parent for tree in trees()]
+    if not own_ids().is_whole or os.geteuid() != 0:
+        tops += find_groups(Path(parent).name)
+    for each in dict.fromkeys(tops):
+        for top, _, _ in os.walk(each, topdown=False):
+            found.append(Path(top))
+    return found
+
+
+def remove_groups(parent: str) -> None:
+    """Kill all processes in the groups and remove them. Groups that stay busy are kept."""
+    for group in groups_below(parent):
+        with contextlib.suppress(OSError):  # version 2 kills all processes at once
+            _write(group / "cgroup.kill", "1")
+        for pid in pids_of(group):
+            with contextlib.suppress(ProcessLookupError, PermissionError):
+                os.kill(pid, signal.SIGKILL)
+        with contextlib.suppress(OSError):
+            group.rmdir()
+
+
+def pids_of(group: Path) -> list[int]:
+    with contextlib.suppress(OSError):
+        return [int(pid) for pid in (group / "cgroup.procs").read_text().split()]
+    return []
+
+
+def set_limits(
+    group: str, resources: Resources, base: Path = BASE, weight: Callable[[int], int] = weight_of
+) -> None:
+    """Change the CPU and memory limits of a running group. `weight`: converts CPU shares, by
+    default those of a container. Raises OSError.
+    """
+    if is_one_tree(base):
+        quota = resources.cpu_quota_us or "max"
+        _write(base / group / "cpu.max", f"{quota} {resources.cpu_period_us}")
+        if resources.cpu_shares:
+            _write(base / group / "cpu.weight", str(weight(resources.cpu_shares)))
+        _write(base / group / "memory.max", str(resources.memory_bytes or "max"))
+        return
+    cpu = base / "cpu" / group
+    _write(cpu / "cpu.cfs_quota_us", str(resources.cpu_quota_us or -1))
+    if resources.cpu_shares:
+        _write(cpu / "cpu.shares", str(resources.cpu_shares))
+    memory = base / "memory" / group / "memory.limit_in_bytes"
+    _write(memory, str(resources.memory_bytes or -1))
+
+
+def set_pids_max(group: str, pids_max: int, base: Path = BASE) -> None:
+    """Limit the number of processes in a group and its descendants. Raises OSError."""
+    tree = base if is_one_tree(base) else base / "pids"
+    _write(tree / group / "pids.max", str(pids_max))
+
+
+def _write(path: Path, text: str) -> None:
+    path.write_text(text)

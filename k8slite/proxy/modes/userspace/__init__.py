@@ -1,0 +1,1 @@
+"""Services by relays in the proxy's own process."""

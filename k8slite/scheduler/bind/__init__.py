@@ -1,0 +1,1 @@
+"""The binding cycle, and the status of pods that got no node."""

@@ -1,0 +1,1 @@
+"""The scheduler's view of the cluster, and what it has computed from it."""

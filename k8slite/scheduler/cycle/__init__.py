@@ -1,0 +1,1 @@
+"""The scheduling cycle: the choice of a node, and preemption if none fits."""

@@ -1,0 +1,1 @@
+"""Which pod is tried next, and which changes make another try worthwhile."""

@@ -1,0 +1,1 @@
+"""gRPC over any stream: for etcd's API, container runtimes, plugins and probes."""

@@ -1,0 +1,186 @@
+"""The gRPC protocol above HTTP/2: message framing, and the status in trailers. Pure.
+
+https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md
+"""
+
+from __future__ import annotations
+
+import struct
+from base64 import b64encode
+from collections.abc import Mapping, Sequence
+from enum import IntEnum
+from typing import Any, Final, NamedTuple
+from urllib.parse import quote, unquote
+
+from google.protobuf.message import DecodeError
+
+__all__ = [
+    "MessageBuffer",
+    "GrpcError",
+    "Metadata",
+    "Method",
+    "Status",
+    "NotSent",
+    "decode",
+    "frame",
+    "metadata_headers",
+    "outcome",
+    "outcome_headers",
+    "timeout_header",
+]
+
+Metadata = Sequence[tuple[str, str | bytes]]
+"""Lower-case names; values of names that end in `-bin` are bytes."""
+
+PREFIX: Final = struct.Struct(">BI")
+MESSAGE_TEXT: Final = " !#$&'()*+,/:;=?@[]\"<>\\^`{|}"
+"""Characters that are not escaped in grpc-message, besides letters and digits."""
+
+
+class Status(IntEnum):
+    OK = 0
+    CANCELLED = 1
+    UNKNOWN = 2
+    INVALID_ARGUMENT = 3
+    DEADLINE_EXCEEDED = 4
+    NOT_FOUND = 5
+    ALREADY_EXISTS = 6
+    PERMISSION_DENIED = 7
+    RESOURCE_EXHAUSTED = 8
+    FAILED_PRECONDITION = 9
+    ABORTED = 10
+    OUT_OF_RANGE = 11
+    UNIMPLEMENTED = 12
+    INTERNAL = 13
+    UNAVAILABLE = 14
+    DATA_LOSS = 15
+    UNAUTHENTICATED = 16
+
+
+HTTP_STATUS: Final = {
+    "400": Status.INTERNAL,
+    "401": Status.UNAUTHENTICATED,
+    "403": Status.PERMISSION_DENIED,
+    "404": Status.UNIMPLEMENTED,
+    "429": Status.UNAVAILABLE,
+    "502": Status.UNAVAILABLE,
+    "503": Status.UNAVAILABLE,
+    "504": Status.UNAVAILABLE,
+}
+"""The gRPC status for HTTP errors without one, for instance from a proxy."""
+
+
+class GrpcError(Exception):
+    """A call failed: with the server's status, or UNAVAILABLE if the connection was lost.
+
+    Except for `NotSent`, a lost call may or may not have been executed.
+    """
+
+    def __init__(self, status: Status, message: str) -> None:
+        super().__init__(message)
+        self.status = status
+        self.message = message
+
+    def __str__(self) -> str:
+        return f"code = {self.status.name}, desc = {self.message}"
+
+
+class NotSent(GrpcError):
+    """The call was certainly not executed, so it can be retried."""
+
+
+class Method(NamedTuple):
+    """`/package.Service/Name`, and the class of its responses."""
+
+    path: str
+    answer: Any
+
+
+def frame(message: Any) -> bytes:
+    """Encode a message with its prefix, uncompressed."""
+    data: bytes = message.SerializeToString()
+    return PREFIX.pack(0, len(data)) + data
+
+
+def decode(kind: Any, data: bytes) -> Any:
+    """Raises GrpcError."""
+    try:
+        return kind.FromString(data)
+    except DecodeError as error:
+        raise GrpcError(Status.INTERNAL, f"a message that cannot be read: {error}") from None
+
+
+class MessageBuffer:
+    """Collects data into complete messages of at most `bytes_max` bytes."""
+
+    __slots__ = ("_buffer", "_bytes_max")
+
+    def __init__(self, bytes_max: int) -> None:
+        self._buffer = bytearray()
+        self._bytes_max = bytes_max
+
+    def __len__(self) -> int:
+        return len(self._buffer)
+
+    def add(self, data: bytes) -> list[bytes]:
+        """Add data; return the messages that are now complete. Raises GrpcError."""
+        buffer = self._buffer
+        buffer += data
+        found = []
+        start = 0
+        while len(buffer) >= start + PREFIX.size:
+            packed, size = PREFIX.unpack_from(buffer, start)
+            if packed:
+                raise GrpcError(Status.UNIMPLEMENTED, "compressed messages are not supported")
+            if size > self._bytes_max:
+                text = f"received message larger than max ({size} vs. {self._bytes_max})"
+                raise GrpcError(Status.RESOURCE_EXHAUSTED, text)
+            end = start + PREFIX.size + size
+            if len(buffer) < end:
+                break
+            found.append(bytes(memoryview(buffer)[start + PREFIX.size : end]))
+            start = end
+        if start:
+            del buffer[:start]
+        return found
+
+
+def timeout_header(seconds: float) -> bytes:
+    """The value of grpc-timeout: at most eight digits and a unit."""
+    milliseconds = max(1, int(seconds * 1000))
+    if milliseconds < 10**8:
+        return b"%dm" % milliseconds
+    return b"%dS" % min(int(seconds), 10**8 - 1)
+
+
+def metadata_headers(metadata: Metadata) -> list[tuple[bytes, bytes]]:
+    return [
+        (name.encode(), b64encode(value) if isinstance(value, bytes) else value.encode())
+        for name, value in metadata
+    ]
+
+
+def outcome_headers(status: Status, message: str = "") -> list[tuple[str, str]]:
+    """The trailers of a call."""
+    headers = [("grpc-status", str(int(status)))]
+    if message:
+        headers.append(("grpc-message", quote(message, safe=MESSAGE_TEXT)))
+    return headers
+
+
+def outcome(headers: Mapping[str, str]) -> GrpcError | None:
+    """The error in a call's trailers; None for OK."""
+    told = headers.get("grpc-status")
+    if told is None:
+        status = headers.get(":status", "")
+        if status == "200":
+            return GrpcError(Status.INTERNAL, "the call ended without a status")
+        text = f"unexpected HTTP status code received from server: {status or 'none'}"
+        return GrpcError(HTTP_STATUS.get(status, Status.UNKNOWN), text)
+    if told == "0":
+        return None
+    try:
+        code = Status(int(told))
+    except ValueError:
+        code = Status.UNKNOWN
+    return GrpcError(code, unquote(headers.get("grpc-message", "")))

@@ -1,0 +1,20 @@
+"""TLS contexts for gRPC, whose servers require ALPN."""
+
+from __future__ import annotations
+
+import ssl
+
+from raftkv.base.tls import verifying_context
+
+__all__ = ["client_context"]
+
+
+def client_context(ca: str = "", certificate: str = "", key: str = "") -> ssl.SSLContext:
+    """A client context from PEM files: the CA ("": the system's), and the client certificate ("":
+    none). Raises OSError, ssl.SSLError.
+    """
+    context = verifying_context(cafile=ca or None)
+    context.set_alpn_protocols(["h2"])
+    if certificate:
+        context.load_cert_chain(certificate, key or None)
+    return context

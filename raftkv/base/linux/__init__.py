@@ -1,0 +1,1 @@
+"""The real machine: sockets, files, syncs and scheduling, with few system calls."""

@@ -1,0 +1,96 @@
+"""An append-only file for a log: many small appends, each followed by a sync.
+
+Owns: a file descriptor, a lock against other processes, and space that is zeroed in advance.
+
+A sync that changes the file size, or the state of reserved blocks, has to wait for the journal of
+the file system, where members on one disk block each other: 0.55 ms instead of 0.31 for 17 KB on
+ext4. So the file is filled with zeros ahead of the data. After a crash it may end with zeros, which
+readers must distinguish from data. `close` cuts them off.
+
+Syncs are done by `os_sync`, with one exception: see `OsFile.sync`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import fcntl
+import os
+import time
+from pathlib import Path
+from typing import Final
+
+from raftkv.base.linux.fsync import Syncer, open_syncer
+
+__all__ = ["OsFile"]
+
+ZEROS: Final = bytes(256 * 1024)
+QUICK_SECONDS: Final = 0.002
+
+
+class OsFile:
+    """`size`: the initial size of the file plus everything appended."""
+
+    def __init__(self, path: Path) -> None:
+        self._fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        try:
+            fcntl.lockf(self._fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except OSError as error:  # other errors: the file system has no locks
+            if error.errno in (errno.EAGAIN, errno.EACCES):
+                os.close(self._fd)
+                raise OSError(errno.EBUSY, "a running member uses it; stop that first") from None
+        self._size = self._filled = os.fstat(self._fd).st_size
+        self._syncer: Syncer | None = None  # created at the first sync
+        self._begun_at: float | None = None
+        self._quick = False
+
+    @property
+    def size(self) -> int:
+        return self._size
+
+    def append(self, data: bytes | bytearray | memoryview) -> None:
+        rest = memoryview(data)
+        if self._size + len(rest) > self._filled:
+            self._fill(self._size + len(rest))
+        while rest:
+            written = os.pwrite(self._fd, rest, self._size)
+            self._size += written
+            rest = rest[written:]
+
+    def _fill(self, size: int) -> None:
+        """Write zeros from `size` on. Errors are ignored, as writing the data will report them."""
+        with contextlib.suppress(OSError):
+            self._filled = size + os.pwrite(self._fd, ZEROS, size)
+
+    def begin_sync(self) -> None:
+        if self._syncer is None:
+            self._syncer = open_syncer(self._fd)
+        else:
+            self._syncer.begin()
+        self._begun_at = time.perf_counter()
+
+    async def sync(self) -> None:
+        """If the last sync was quick and this one was not begun, block the event loop for it:
+        handing it over would take as long as the sync itself."""
+        if self._syncer is None:
+            self._syncer = open_syncer(self._fd)
+        begun_at = self._begun_at or time.perf_counter()
+        if self._quick and self._begun_at is None:
+            os.fdatasync(self._fd)
+        else:
+            await self._syncer.sync()
+        self._begun_at = None
+        self._quick = time.perf_counter() - begun_at < QUICK_SECONDS
+
+    def truncate(self, size: int) -> None:
+        os.ftruncate(self._fd, size)
+        self._size = self._filled = size
+
+    def close(self) -> None:
+        if self._syncer is not None:
+            self._syncer.close()
+        try:
+            with contextlib.suppress(OSError):
+                os.ftruncate(self._fd, self._size)
+        finally:
+            os.close(self._fd)

@@ -1,0 +1,119 @@
+"""Reads many sockets in one task, which is woken once for all that have data.
+
+Owns: an epoll set, which trio waits for, with the sockets that are being read. A socket is
+not read while its owner pauses, and other tasks run between rounds.
+
+With a task for each connection, waking the tasks would cost more than handling their data.
+"""
+
+from __future__ import annotations
+
+import os
+import select
+from collections.abc import Callable
+from typing import Final
+
+import attrs
+import outcome
+import trio
+
+from raftkv.base.streams import plain_socket
+from raftkv.base.tls import TlsStream
+
+__all__ = ["Poller", "Take"]
+
+CHUNK_BYTES: Final = (
+    64 * 1024
+)  # larger reads would allocate and free memory by a system call each time
+TURN_READS: Final = 32
+
+Take = Callable[[bytes | bytearray], bool]
+"""Takes received data. Returns whether to continue. Its exceptions end the reading."""
+
+
+@attrs.frozen(eq=False, slots=True)
+class Reading:
+    """A socket that is being read: the task waiting in `feed`, and the receiver of its data."""
+
+    task: trio.lowlevel.Task
+    take: Take
+
+
+class Poller:
+    """`feed` works only while `run` is running."""
+
+    def __init__(self) -> None:
+        self._epoll = select.epoll()
+        self._readings: dict[int, Reading] = {}
+
+    async def run(self) -> None:
+        """Run until cancelled. The poller cannot be used again."""
+        epoll, readings = self._epoll, self._readings
+        try:
+            while True:
+                await trio.lowlevel.wait_readable(epoll.fileno())
+                for fd, _ in epoll.poll(0, TURN_READS):
+                    reading = readings.get(fd)
+                    if reading is not None:  # None: cancelled in this round
+                        self._read(fd, reading)
+        finally:
+            epoll.close()
+
+    def _read(self, fd: int, reading: Reading) -> None:
+        result: outcome.Outcome[bool]
+        try:
+            data = os.read(fd, CHUNK_BYTES)
+            if data and reading.take(data):
+                return
+            result = outcome.Value(bool(data))
+        except BlockingIOError:
+            return
+        except Exception as error:
+            result = outcome.Error(error)
+        self._forget(fd)
+        trio.lowlevel.reschedule(reading.task, result)
+
+    def _forget(self, fd: int) -> None:
+        del self._readings[fd]
+        self._epoll.unregister(fd)
+
+    async def feed(self, stream: trio.abc.ReceiveStream, take: Take) -> bool:
+        """Pass received data to `take`. Returns True when it pauses, False at the stream's end.
+
+        Raises exceptions of the stream and of `take`.
+        """
+        if isinstance(stream, TlsStream):
+            await stream.do_handshake()
+            if stream.fileno() >= 0:
+                return await self._feed_decrypted(stream, take)
+        fd = plain_socket(stream)
+        if fd < 0:
+            while data := await stream.receive_some(CHUNK_BYTES):
+                if not take(data):
+                    return True
+            return False
+        return await self._feed_socket(fd, take)
+
+    async def _feed_decrypted(self, stream: TlsStream, take: Take) -> bool:
+        paused = False
+
+        def take_encrypted(received: bytes | bytearray) -> bool:
+            nonlocal paused
+            if data := stream.decrypt(received):
+                paused = not take(data)
+            return not (paused or stream.ended)
+
+        if take_encrypted(b""):  # data may have arrived together with the handshake
+            await self._feed_socket(stream.fileno(), take_encrypted)
+        return paused
+
+    async def _feed_socket(self, fd: int, take: Take) -> bool:
+        def abort(_: object) -> trio.lowlevel.Abort:
+            self._forget(fd)
+            return trio.lowlevel.Abort.SUCCEEDED
+
+        await trio.lowlevel.checkpoint_if_cancelled()
+        self._readings[fd] = Reading(trio.lowlevel.current_task(), take)
+        self._epoll.register(fd, select.EPOLLIN)
+        paused: bool = await trio.lowlevel.wait_task_rescheduled(abort)
+        return paused

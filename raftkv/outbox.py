@@ -1,0 +1,166 @@
+"""The unsent messages of a connection of the store, which are sent in batches.
+
+An outbox accepts everything. Producers must check `crowded` first and hold back (a connection
+stops reading requests, a watch falls behind and reads history later), or check `unsent_bytes` and
+refuse.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import trio
+
+from raftkv.base.streams import Flusher, Wakeup, plain_socket, send_nowait
+from raftkv.base.tls import TlsStream
+from raftkv.wire.framing import encode, join_messages, pack
+
+__all__ = ["Outbox"]
+
+CROWDED_BYTES = 4 * 1024 * 1024
+CROWDED_MESSAGES = 8_192
+
+
+class Outbox:
+    """The unsent messages of one connection. Any task may add some; `drain` must run.
+
+    They are sent by `flush`, which is called by the given flusher, by the owner if `manual` is set,
+    otherwise by `drain` itself.
+    """
+
+    __slots__ = (
+        "_drained",
+        "_flusher",
+        "_flying_bytes",
+        "_items",
+        "_manual",
+        "_packed",
+        "_packed_bytes",
+        "_rest",
+        "_sending",
+        "_stream",
+        "_waiting",
+        "_wakeup",
+    )
+
+    def __init__(self, flusher: Flusher | None = None, *, manual: bool = False) -> None:
+        self._flusher = flusher
+        self._manual = manual
+        self._items: list[Any] = []
+        self._packed = False
+        self._packed_bytes = 0  # encoded messages, queued and being sent
+        self._flying_bytes = 0  # the part of them that is being sent
+        self._rest: bytes | None = None  # what the socket did not accept at once
+        self._sending = False
+        self._stream: trio.abc.SendStream | None = None  # a real one, while `drain` runs
+        self._wakeup = Wakeup()
+        self._drained = trio.Event()
+        self._waiting = 0  # tasks in wait_room
+
+    def __len__(self) -> int:
+        return len(self._items)
+
+    @property
+    def crowded(self) -> bool:
+        return self._packed_bytes > CROWDED_BYTES or len(self._items) > CROWDED_MESSAGES
+
+    @property
+    def unsent_bytes(self) -> int:
+        """Bytes of encoded messages. Others are small, and limited by number."""
+        return self._packed_bytes
+
+    @property
+    def idle(self) -> bool:
+        return self._rest is None and not (self._items or self._sending)
+
+    def add(self, message: Sequence[Any]) -> None:
+        """Add a message, which is encoded together with others when it is sent."""
+        if not self._items:
+            self._notify()
+        self._items.append(message)
+
+    def add_packed(self, message: bytes) -> None:
+        """Add an encoded message, typically shared with other connections."""
+        if not self._items:
+            self._notify()
+        self._items.append(message)
+        self._packed = True
+        self._packed_bytes += len(message)
+
+    def _notify(self) -> None:
+        if self._flusher is not None:
+            self._flusher.mark(self)
+        elif not self._manual:
+            self._wakeup.set()
+
+    def clear(self) -> int:
+        """Drop all queued messages. Returns their number."""
+        count = len(self._items)
+        self._items = []
+        self._rest = None
+        self._packed = False
+        self._packed_bytes = self._flying_bytes = 0
+        return count
+
+    async def wait_room(self) -> None:
+        """Wait while the outbox is crowded."""
+        while self.crowded:
+            self._waiting += 1
+            try:
+                await self._drained.wait()
+            finally:
+                self._waiting -= 1
+
+    def flush(self) -> None:
+        """Send what the socket accepts at once. `drain` sends the rest."""
+        if not self._items:
+            return
+        if self._stream is None or self._rest is not None or self._sending:
+            self._wakeup.set()
+            return
+        self._rest = send_nowait(self._stream, self._take())
+        if self._rest is None:
+            self._sent()
+        else:
+            self._wakeup.set()
+
+    def _take(self) -> bytes:
+        """Take all queued messages as one frame."""
+        items = self._items
+        self._items = []
+        self._flying_bytes = self._packed_bytes
+        if not self._packed:
+            return encode(items)
+        self._packed = False
+        return join_messages([item if type(item) is bytes else pack(item) for item in items])
+
+    def _sent(self) -> None:
+        self._packed_bytes -= self._flying_bytes
+        self._flying_bytes = 0
+        if self._waiting:
+            self._drained.set()
+            self._drained = trio.Event()
+
+    async def drain(self, stream: trio.abc.SendStream) -> None:
+        """Send until cancelled. Raises exceptions of the stream."""
+        transport = stream.transport_stream if isinstance(stream, TlsStream) else stream
+        self._stream = stream if plain_socket(transport) >= 0 else None
+        try:
+            while True:
+                if self._stream is not None and self._rest is None:
+                    self.flush()
+                if self._rest is not None:
+                    data, self._rest = self._rest, None
+                elif self._items:
+                    data = self._take()
+                else:
+                    await self._wakeup.wait()
+                    continue
+                self._sending = True
+                await stream.send_all(data)
+                self._sending = False
+                self._sent()
+        finally:
+            self._stream = None
+            self._sending = False

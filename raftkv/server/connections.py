@@ -1,0 +1,348 @@
+"""Client connections: decode requests into the inbox, and encode results.
+
+One task reads large chunks from all connections and decodes their frames; another sends the results
+that have gathered. There is no task or future per request: a request carries its session and id,
+and the component that has the result calls `Session.reply`.
+
+Owns: the sessions and the table of operations. Assumes: the `Service` answers each request exactly
+once, unless the session is closed.
+
+Back-pressure: while the inbox is full, or the client does not read its responses (its outbox is
+crowded), the session is not read. Requests that were read before are refused if their responses
+would be large (`UNSENT_BYTES_MAX`).
+"""
+
+from __future__ import annotations
+
+import errno
+import logging
+from collections.abc import Callable
+from typing import Any, Protocol
+
+import trio
+
+from raftkv.base.host import Listener, Tls
+from raftkv.base.polling import Poller
+from raftkv.base.streams import GONE, Flusher, secured
+from raftkv.errors import InvalidRequest, KvError, NotCapable, RequestTooLarge, TooManyRequests
+from raftkv.mvcc.commands import check_once, is_read_only, validate
+from raftkv.outbox import Outbox
+from raftkv.server.inbox import Inbox, Proposal, Read, Reader
+from raftkv.server.reading import SWAMPED, check_arguments
+from raftkv.wire.framing import FrameReader, ProtocolError, pack
+from raftkv.wire.protocol import (
+    MAX_FRAME_FROM_CLIENT,
+    MAX_REQUEST_BYTES,
+    ONCE,
+    SERIALIZABLE,
+    VERSION,
+    WRITES,
+    error_result,
+)
+
+__all__ = ["Service", "Session", "Sessions"]
+
+log = logging.getLogger(__name__)
+
+CHUNK_BYTES = 64 * 1024
+SESSIONS_MAX = 4_096
+HELLO_SECONDS = 10.0
+FAREWELL_SECONDS = 1.0
+UNSENT_BYTES_MAX = 64 * 1024 * 1024
+"""With more unsent bytes, requests with large results are refused."""
+
+
+class Service(Protocol):
+    """What sessions need from the server. Everything here is synchronous."""
+
+    inbox: Inbox
+
+    def hello(self) -> list[Any]: ...
+    def refusal(self) -> KvError | None:
+        """Why proposals and linearizable reads are not accepted now, or None."""
+        ...
+
+    def new_id(self) -> int:
+        """A random id for a lease or a client session."""
+        ...
+
+    def range_now(self, arguments: list[Any]) -> list[Any]:
+        """A serializable range. Raises KvError."""
+        ...
+
+    def watch(self, session: Session, request_id: int, arguments: list[Any]) -> None: ...
+    def watch_cancel(self, session: Session, request_id: int, arguments: list[Any]) -> None: ...
+    def watch_progress(self, session: Session, request_id: int, arguments: list[Any]) -> None: ...
+    def forget(self, session: Session) -> None:
+        """The session has ended: remove its watches and backup."""
+        ...
+
+    def snapshot_open(self, session: Session) -> list[Any]: ...
+    def snapshot_read(self, session: Session) -> list[Any]: ...
+    def hash(self, session: Session, request_id: int, revision: int) -> None:
+        """Compute a checksum in the background, then answer."""
+        ...
+
+    def status(self) -> dict[str, Any]: ...
+    def members(self) -> list[Any]: ...
+    def move_leader(self, session: Session, request_id: int, to: int) -> None: ...
+    def change_membership(self, session: Session, request_id: int, command: list[Any]) -> None: ...
+
+
+class Session(Reader):
+    """One client connection."""
+
+    __slots__ = ("greeted", "number", "outbox", "stream", "watches")
+
+    def __init__(self, number: int, stream: trio.abc.Stream, flusher: Flusher) -> None:
+        self.number = number
+        self.stream = stream
+        self.outbox = Outbox(flusher)
+        self.greeted = False
+        self.watches: dict[int, int] = {}  # the client's watch id -> the hub's watch id
+
+    @property
+    def backlogged(self) -> bool:
+        return self.outbox.unsent_bytes > UNSENT_BYTES_MAX
+
+    def reply(self, request_id: int, result: Any) -> None:
+        self.outbox.add([request_id, result])
+
+    def reply_packed(self, request_id: int, result: Any) -> None:
+        """Send a result that may be large. It is encoded at once, so that its size is known."""
+        self.outbox.add_packed(pack([request_id, result]))
+
+    def fail(self, request_id: int, error: KvError) -> None:
+        self.outbox.add([request_id, error_result(error)])
+
+
+class Sessions:
+    """Accepts client connections and serves them until cancelled."""
+
+    def __init__(self, service: Service, tls: Tls | None, flusher: Flusher, poller: Poller) -> None:
+        self._service = service
+        self._tls = tls
+        self._flusher = flusher
+        self._poller = poller
+        self._count = 0
+        self._numbers = 0
+        self._nursery: trio.Nursery | None = None
+        self._handlers: dict[str, Callable[[Session, int, list[Any]], None]] = {
+            "range": self._range,
+            "revision": self._read,
+            "lease_keep_alive": self._read,
+            "lease_time_to_live": self._read,
+            "leases": self._read,
+            "watch": service.watch,
+            "watch_cancel": service.watch_cancel,
+            "watch_progress": service.watch_progress,
+            "status": lambda session, rid, _: session.reply(rid, [service.status()]),
+            "members": self._members,
+            "move_leader": self._move_leader,
+            "member_add": self._change_membership,
+            "member_remove": self._change_membership,
+            "member_promote": self._change_membership,
+            "hash": self._hash,
+            "snapshot_open": lambda session, rid, _: session.reply(
+                rid, service.snapshot_open(session)
+            ),
+            "snapshot_read": lambda session, rid, _: session.reply_packed(
+                rid, service.snapshot_read(session)
+            ),
+            "session_open": self._session_open,
+            "hello": self._hello,
+        }
+
+    @property
+    def count(self) -> int:
+        return self._count
+
+    async def serve(self, listener: Listener) -> None:
+        async with trio.open_nursery() as nursery:
+            self._nursery = nursery
+            nursery.start_soon(self._flusher.run)
+            context = self._tls.server if self._tls else None
+            while True:
+                try:
+                    stream = await listener.accept()
+                except OSError as error:  # out of file descriptors, or the client has disconnected
+                    log.warning("accept failed error=%s", error)
+                    await trio.sleep(0.1)
+                    continue
+                if self._count >= SESSIONS_MAX:
+                    log.warning("connection refused sessions=%d", self._count)
+                    await trio.aclose_forcefully(stream)
+                    continue
+                self._count += 1
+                nursery.start_soon(self._serve_one, secured(stream, context))
+
+    def attach(self, stream: trio.abc.Stream) -> None:
+        """Serve a client in this process, without TLS. Raises OSError."""
+        assert self._nursery is not None
+        if self._count >= SESSIONS_MAX:
+            raise OSError(errno.EMFILE, f"{SESSIONS_MAX} connections are open already")
+        self._count += 1
+        self._nursery.start_soon(self._serve_one, stream)
+
+    async def _serve_one(self, stream: trio.abc.Stream) -> None:
+        self._numbers += 1
+        session = Session(self._numbers, stream, self._flusher)
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._write, session, nursery.cancel_scope)
+                await self._read_all(session)
+                with trio.move_on_after(FAREWELL_SECONDS):
+                    while not session.outbox.idle:  # e.g. the error that ended the session
+                        await trio.sleep(0.01)
+                nursery.cancel_scope.cancel()
+        finally:
+            self._count -= 1
+            self._service.forget(session)
+            await trio.aclose_forcefully(session.stream)
+
+    async def _write(self, session: Session, scope: trio.CancelScope) -> None:
+        try:
+            await session.outbox.drain(session.stream)
+        except GONE:
+            scope.cancel()
+
+    async def _read_all(self, session: Session) -> None:
+        """Read requests until the connection ends or the client violates the protocol."""
+        reader = FrameReader(MAX_FRAME_FROM_CLIENT)
+        inbox, outbox, stream = self._service.inbox, session.outbox, session.stream
+
+        def take(data: bytes | bytearray) -> bool:
+            for size, messages in reader.feed(data):
+                self._take(session, messages, size > MAX_REQUEST_BYTES)
+            return not (inbox.full or outbox.crowded)
+
+        try:
+            while not session.greeted:
+                data: bytes | bytearray = b""
+                with trio.move_on_after(HELLO_SECONDS):
+                    data = await stream.receive_some(CHUNK_BYTES)
+                if not data:
+                    return
+                take(data)
+            while await self._poller.feed(stream, take):
+                await inbox.wait_room()
+                await outbox.wait_room()
+        except GONE:
+            return
+        except ProtocolError as error:
+            log.info("closing connection session=%d error=%s", session.number, error)
+            session.fail(0, error)
+
+    def _take(self, session: Session, messages: list[Any], large: bool) -> None:
+        """Dispatch the requests of one frame. Raises ProtocolError."""
+        inbox = self._service.inbox
+        proposals = []
+        refusal = self._service.refusal()
+        for message in messages:
+            if len(message) < 2 or type(message[0]) is not int or type(message[1]) is not str:
+                raise ProtocolError("a request is [id, op, ...]")
+            request_id = message[0]
+            try:
+                if not session.greeted and message[1] != "hello":
+                    raise ProtocolError("the first request on a connection is hello")
+                if message[1] in WRITES or message[1] == ONCE:
+                    command = write = message[1:]
+                    if command[0] == ONCE:
+                        check_once(command)
+                        write = command[4]
+                    if large and len(pack([request_id, *write])) > MAX_REQUEST_BYTES:
+                        raise RequestTooLarge(
+                            f"{RequestTooLarge.text}: the limit is {MAX_REQUEST_BYTES} bytes"
+                        )
+                    if write[0] == "lease_grant" and write[1:2] == [0]:
+                        write[1] = self._service.new_id()
+                    validate(write)
+                    if refusal is not None:
+                        raise refusal
+                    if write[0] == "txn" and is_read_only(write):
+                        inbox.reads.append(Read(session, request_id, "txn", write))
+                        inbox.wake()
+                    else:
+                        proposals.append(Proposal(session, request_id, command))
+                else:
+                    handler = self._handlers.get(message[1])
+                    if handler is None:
+                        raise NotCapable(f"unknown operation {message[1]!r:.50}")
+                    handler(session, request_id, message)
+            except ProtocolError:
+                raise
+            except KvError as error:
+                session.fail(request_id, error)
+        if proposals:
+            inbox.propose(proposals)
+
+    def _hello(self, session: Session, request_id: int, message: list[Any]) -> None:
+        if message[2:3] != [VERSION]:
+            raise ProtocolError(f"this member speaks version {VERSION} of the protocol")
+        session.greeted = True
+        session.reply(request_id, self._service.hello())
+
+    def _session_open(self, session: Session, request_id: int, message: list[Any]) -> None:
+        """Open a client session, which outlives connections (`raftkv.mvcc.sessions`)."""
+        refusal = self._service.refusal()
+        if refusal is not None:
+            raise refusal
+        command = ["session_open", self._service.new_id()]
+        self._service.inbox.propose([Proposal(session, request_id, command)])
+
+    def _range(self, session: Session, request_id: int, message: list[Any]) -> None:
+        if len(message) != 7 or not _are_integers(message[4:]):
+            raise InvalidRequest("range has 5 arguments: key, end, limit, revision, options")
+        validate(["delete", message[2], message[3], False])  # its checks of key and end
+        if message[6] & SERIALIZABLE:
+            if session.backlogged:
+                raise TooManyRequests(SWAMPED)
+            session.reply_packed(request_id, self._service.range_now(message[2:]))
+        else:
+            self._read(session, request_id, message)
+
+    def _read(self, session: Session, request_id: int, message: list[Any]) -> None:
+        refusal = self._service.refusal()
+        if refusal is not None:
+            raise refusal
+        if message[1] != "range":
+            check_arguments(message[1], message[2:])
+        inbox = self._service.inbox
+        inbox.reads.append(Read(session, request_id, message[1], message[2:]))
+        inbox.wake()
+
+    def _move_leader(self, session: Session, request_id: int, message: list[Any]) -> None:
+        if not _are_integers(message[2:]) or len(message) != 3:
+            raise InvalidRequest("move_leader has one argument, a member id")
+        self._service.move_leader(session, request_id, message[2])
+
+    def _members(self, session: Session, request_id: int, message: list[Any]) -> None:
+        if len(message) != 3 or type(message[2]) is not bool:
+            raise InvalidRequest("members has one argument: whether it is to be linearizable")
+        if not message[2]:
+            session.reply(request_id, self._service.members())
+            return
+        refusal = self._service.refusal()
+        if refusal is not None:
+            raise refusal
+        inbox = self._service.inbox
+        inbox.reads.append(Read(session, request_id, "members", [self._service.members]))
+        inbox.wake()
+
+    def _hash(self, session: Session, request_id: int, message: list[Any]) -> None:
+        if not _are_integers(message[2:]) or len(message) != 3:
+            raise InvalidRequest("hash has one argument, a revision")
+        self._service.hash(session, request_id, message[2])
+
+    def _change_membership(self, session: Session, request_id: int, message: list[Any]) -> None:
+        command = message[1:]
+        if command[0] == "member_promote":
+            if len(command) != 2 or not _are_integers(command[1:]):
+                raise InvalidRequest("member_promote has one argument, a member id")
+        else:
+            validate(command)
+        self._service.change_membership(session, request_id, command)
+
+
+def _are_integers(values: list[Any]) -> bool:
+    return all(type(value) is int and value >= 0 for value in values)

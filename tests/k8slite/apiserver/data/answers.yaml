@@ -1,0 +1,291 @@
+# What requests are answered; `tests/k8slite/apiserver/test_answers.py` says how to read a row.
+
+patches that cannot be:
+  - ["POST configmaps", {"metadata": {"name": "a"}, "data": {"k": "v"}}, 201, ""]
+  - - "PATCH:strategic configmaps/a"
+    - {"data": {"k": 1}}
+    - 422
+    - " \"\" is invalid: patch: Invalid value: \"map[data:map[k:1]]\": cannot convert int64 to string"
+  - ["PATCH:merge configmaps/a", {"data": {"k": 1}}, 422, ""]
+  - - "PATCH:strategic configmaps/a"
+    - {"data": [1]}
+    - 422
+    - " \"\" is invalid: patch: Invalid value: \"map[data:[1]]\": cannot restore map from slice"
+  - - "PATCH:strategic configmaps/a"
+    - {"data": {"k": {"a": [true, null, "x"]}}}
+    - 422
+    - " \"\" is invalid: patch: Invalid value: \"map[data:map[k:map[a:[true <nil> x]]]]\": unrecognized type: string"
+  - - "PATCH:strategic configmaps/a"
+    - {"immutable": "yes"}
+    - 422
+    - " \"\" is invalid: patch: Invalid value: \"map[immutable:yes]\": unrecognized type: bool"
+  - - "PATCH:strategic configmaps/a"
+    - {"metadata": "yes"}
+    - 422
+    - " \"\" is invalid: patch: Invalid value: \"map[metadata:yes]\": cannot restore struct from: string"
+  - ["PATCH:strategic configmaps/a", {"kind": "Secret"}, 200, ""]
+  - - "PATCH:strategic configmaps/a?fieldValidation=Strict"
+    - {"x": 1, "metadata": {"y": 2}}
+    - 422
+    - " \"\" is invalid: patch: Invalid value: \"map[metadata:map[y:2] x:1]\": strict decoding error: unknown field \"metadata.y\", unknown field \"x\""
+  - ["PATCH:merge configmaps/a?fieldValidation=Strict", {"x": 1, "metadata": {"y": 2}}, 422, ""]
+  - - "PATCH:json configmaps/a?fieldValidation=Strict"
+    - [{"op": "add", "path": "/x", "value": "b", "z": 1}]
+    - 422
+    - ""
+  - - "PATCH:strategic configmaps/a"
+    - [1]
+    - 400
+    - "error decoding patch: json: cannot unmarshal array into Go value of type map[string]interface {}"
+  - - "PATCH:strategic configmaps/a"
+    - {"$patch": "explode"}
+    - 500
+    - "unknown patch type: explode in map: map[$patch:explode]"
+  - - "PATCH:merge configmaps/a"
+    - [1]
+    - 400
+    - "error decoding patch: json: cannot unmarshal array into Go value of type map[string]interface {}"
+  - ["PATCH:merge configmaps/a", "{\"a", 400, "error decoding patch: unexpected end of JSON input"]
+  - - "PATCH:json configmaps/a"
+    - {}
+    - 400
+    - "error decoding patch: json: cannot unmarshal object into Go value of type []handlers.jsonPatchOp"
+  - - "PATCH:json configmaps/a"
+    - [{"op": "fly", "path": "/data"}]
+    - 422
+    - "the server rejected our request due to an error in our request"
+  - - "PATCH:json configmaps/a"
+    - [{"op": "remove", "path": "/nowhere/at/all"}]
+    - 422
+    - "the server rejected our request due to an error in our request"
+  - - "PATCH:json configmaps/a"
+    - [{"op": "test", "path": "/data/k", "value": "w"}]
+    - 422
+    - "the server rejected our request due to an error in our request"
+  - - "PATCH:json configmaps/a"
+    - [{"op": "replace", "path": "/metadata/name", "value": "b"}]
+    - 400
+    - "the name of the object (b) does not match the name on the URL (a)"
+  - - "PATCH:merge configmaps/a"
+    - {"metadata": {"name": "b"}}
+    - 400
+    - "the name of the object (b) does not match the name on the URL (a)"
+  - - "PATCH:merge configmaps/a"
+    - {"metadata": {"resourceVersion": "1"}}
+    - 409
+    - "Operation cannot be fulfilled on configmaps \"a\": the object has been modified; please apply your changes to the latest version and try again"
+  - - "PATCH:merge configmaps/a"
+    - {"metadata": {"deletionTimestamp": "2020-01-01T00:00:00Z", "deletionGracePeriodSeconds": 3, "creationTimestamp": null}}
+    - 422
+    - "ConfigMap \"a\" is invalid: [metadata.deletionTimestamp: Invalid value: \"2020-01-01T00:00:00Z\": field is immutable, metadata.deletionGracePeriodSeconds: Invalid value: 3: field is immutable]"
+  - - "PATCH:merge configmaps/a"
+    - {"metadata": {"uid": "1"}}
+    - 422
+    - "ConfigMap \"a\" is invalid: metadata.uid: Invalid value: \"1\": field is immutable"
+  - ["PATCH:merge configmaps/a", {"kind": "Secret"}, 422, ""]
+  - ["PATCH:merge configmaps/a", {"apiVersion": "v2"}, 422, ""]
+  - ["PATCH:merge configmaps/nobody", {"data": {}}, 404, "configmaps \"nobody\" not found"]
+  - ["PATCH:json configmaps/nobody", [], 404, "configmaps \"nobody\" not found"]
+  - ["PATCH: configmaps/a", {}, 415, "415: Unsupported Media Type"]
+
+options that do not fit:
+  - ["POST configmaps", {"metadata": {"name": "a"}, "data": {"k": "v"}}, 201, ""]
+  - - "DELETE configmaps/a?propagationPolicy=Foreground&orphanDependents=true"
+    - null
+    - 422
+    - "DeleteOptions.meta.k8s.io \"\" is invalid: propagationPolicy: Invalid value: \"Foreground\": orphanDependents and deletionPropagation cannot be both set"
+  - - "DELETE configmaps/a?propagationPolicy=Never"
+    - null
+    - 422
+    - "DeleteOptions.meta.k8s.io \"\" is invalid: propagationPolicy: Unsupported value: \"Never\": supported values: \"Foreground\", \"Background\", \"Orphan\", \"nil\""
+  - - "DELETE configmaps/a?gracePeriodSeconds=x"
+    - null
+    - 400
+    - "strconv.ParseInt: parsing \"x\": invalid syntax"
+  - ["GET configmaps?limit=x", null, 400, "strconv.ParseInt: parsing \"x\": invalid syntax"]
+  - - "GET configmaps?resourceVersion=x"
+    - null
+    - 400
+    - "invalid resource version: resourceVersion: Invalid value: \"x\": strconv.ParseUint: parsing \"x\": invalid syntax"
+  - - "GET configmaps?resourceVersionMatch=Exact"
+    - null
+    - 422
+    - "ListOptions.meta.k8s.io \"\" is invalid: resourceVersionMatch: Forbidden: resourceVersionMatch is forbidden unless resourceVersion is provided"
+  - - "GET configmaps?continue=abc"
+    - null
+    - 400
+    - "invalid continue token: continue key is not valid: it is malformed"
+  - ["GET configmaps?labelSelector=a=b=c", null, 400, "found '=', expected: ',' or 'end of string'"]
+  - - "GET configmaps?fieldSelector=data=c"
+    - null
+    - 400
+    - "\"data\" is not a known field selector: only \"metadata.name\", \"metadata.namespace\""
+  - ["GET pods?fieldSelector=spec.a=b", null, 400, "field label not supported: spec.a"]
+  - - "GET /apis/batch/v1/namespaces/default/jobs?fieldSelector=a=b"
+    - null
+    - 400
+    - "field label \"a\" not supported for Job"
+  - - "PATCH:apply configmaps/a"
+    - {"apiVersion": "v1", "kind": "ConfigMap"}
+    - 422
+    - "PatchOptions.meta.k8s.io \"\" is invalid: fieldManager: Required value: is required for apply patch"
+  - - "PATCH:apply configmaps/a?fieldManager=x"
+    - {"apiVersion": "v2", "kind": "ConfigMap", "data": {"k": "1"}}
+    - 400
+    - "invalid object type: /v2, Kind=ConfigMap"
+  - - "PATCH:apply configmaps/a?fieldManager=x"
+    - {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"managedFields": []}}
+    - 400
+    - "invalid object type: apps/v1, Kind=Deployment"
+  - - "PATCH:apply configmaps/a?fieldManager=x"
+    - {"kind": "ConfigMap"}
+    - 400
+    - "invalid object type: /, Kind=ConfigMap"
+  - - "PATCH:apply configmaps/a?fieldManager=x"
+    - {"apiVersion": "v1", "kind": "ConfigMap", "data": {"k": 1}, "x": 2}
+    - 500
+    - "failed to create typed patch object (/; /v1, Kind=ConfigMap): errors:\n  .data.k: expected string, got &value.valueUnstructured{Value:1}\n  .x: field not declared in schema"
+  - - "PATCH:merge configmaps/a?fieldManager=xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"
+    - {"data": {"k": "1"}}
+    - 422
+    - "PatchOptions.meta.k8s.io \"\" is invalid: fieldManager: Too long: may not be more than 128 bytes"
+  - - "POST configmaps"
+    - "null"
+    - 422
+    - "ConfigMap \"\" is invalid: metadata.name: Required value: name or generateName is required"
+  - - "POST:yaml configmaps"
+    - "a: [1"
+    - 400
+    - "the object provided is unrecognized (must be of type ConfigMap): yaml: line 1: did not find expected ',' or ']' (613a205b31)"
+  - - "POST:yaml configmaps"
+    - "a: 'x"
+    - 400
+    - "the object provided is unrecognized (must be of type ConfigMap): yaml: found unexpected end of stream (613a202778)"
+
+schemas inside schemas:
+  - - "POST /apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+    - {"metadata": {"name": "as.x.io"}, "spec": {"group": "x.io", "scope": "Namespaced", "names": {"plural": "as", "kind": "A"}, "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object", "properties": {"l": {"type": "array", "items": {"type": "string", "what": "ever"}}}}}}]}}
+    - 201
+    - ""
+  - - "POST /apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+    - {"metadata": {"name": "bs.x.io"}, "spec": {"group": "x.io", "scope": "Namespaced", "names": {"plural": "bs", "kind": "B"}, "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object", "properties": {"l": {"type": "array", "items": {"type": 5}}}}}}]}}
+    - 400
+    - "CustomResourceDefinition in version \"v1\" cannot be handled as a CustomResourceDefinition: json: cannot unmarshal number into Go struct field JSONSchemaProps.type of type string"
+  - - "PATCH:json /apis/apiextensions.k8s.io/v1/customresourcedefinitions/as.x.io"
+    - [{"op": "test", "path": "/spec/versions/0/schema/openAPIV3Schema/properties/l/items", "value": {"type": "string"}}]
+    - 200
+    - ""
+
+parts of pods:
+  - - "POST pods"
+    - {"metadata": {"name": "a"}, "spec": {"containers": [{"name": "c", "image": "i", "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}, "limits": {"cpu": "200m", "memory": "64Mi"}}}], "initContainers": [{"name": "i", "image": "i"}, {"name": "s", "image": "i", "restartPolicy": "Always", "resources": {"requests": {"cpu": "1"}}}]}}
+    - 201
+    - ""
+  - - "POST pods/a/binding"
+    - {"target": {"name": "n"}}
+    - 400
+    - "name in URL does not match name in Binding object"
+  - - "POST pods/a/binding"
+    - {"metadata": {"name": "a"}, "target": {"kind": "Pod"}}
+    - 500
+    - "[target.kind: Unsupported value: \"Pod\": supported values: \"Node\", \"<empty>\", target.name: Required value]"
+  - - "POST pods/a/eviction"
+    - {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "b"}}
+    - 400
+    - "name in URL does not match name in Eviction object"
+  - - "POST pods/a/eviction"
+    - {"apiVersion": "v1", "kind": "Binding", "metadata": {"name": "a"}}
+    - 400
+    - "Binding in version \"v1\" cannot be handled as a Eviction: converting (v1.Binding) to (policy.Eviction): unknown conversion"
+  - - "PATCH:strategic pods/a/resize"
+    - {"spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": null}}}]}}
+    - 200
+    - ""
+  - - "PATCH:strategic pods/a/resize"
+    - {"spec": {"containers": [{"name": "c", "image": "other", "resources": {"requests": {"cpu": "150m"}}}]}}
+    - 200
+    - ""
+  - - "PATCH:strategic pods/a/resize"
+    - {"spec": {"containers": [{"name": "c", "resources": {"requests": {"x.y/z": "1"}, "limits": {"x.y/z": "1"}}}]}}
+    - 422
+    - "Pod \"a\" is invalid: spec: Forbidden: only cpu and memory resources are mutable"
+  - - "PATCH:strategic pods/a/resize"
+    - {"spec": {"initContainers": [{"name": "i", "resources": {"requests": {"cpu": "1"}}}, {"name": "s", "resources": {"requests": {"cpu": "2"}}}]}}
+    - 200
+    - ""
+  - - "PATCH:strategic pods/a/ephemeralcontainers"
+    - {"spec": {"ephemeralContainers": [{"name": "c", "image": "i"}]}}
+    - 422
+    - "Pod \"a\" is invalid: spec.ephemeralContainers[0].name: Duplicate value: \"c\""
+  - - "PATCH:strategic pods/a/ephemeralcontainers"
+    - {"spec": {"ephemeralContainers": [{"name": "d", "image": "i", "ports": [{"containerPort": 1}], "resources": {"limits": {"cpu": "1"}}, "livenessProbe": {"exec": {"command": ["a"]}}, "targetContainerName": "x"}]}}
+    - 422
+    - "Pod \"a\" is invalid: [spec.ephemeralContainers[0].targetContainerName: Not found: \"x\", spec.ephemeralContainers[0].ports: Forbidden: cannot be set for an Ephemeral Container, spec.ephemeralContainers[0].livenessProbe: Forbidden: cannot be set for an Ephemeral Container, spec.ephemeralContainers[0].resources: Forbidden: cannot be set for an Ephemeral Container]"
+  - - "GET pods/a/log?tailLines=-1&sinceSeconds=0&limitBytes=0&container=x"
+    - null
+    - 422
+    - "PodLogOptions \"a\" is invalid: [tailLines: Invalid value: -1: must be greater than or equal to 0, limitBytes: Invalid value: 0: must be greater than 0, sinceSeconds: Invalid value: 0: must be greater than 0]"
+  - - "GET pods/a/log?sinceSeconds=1&sinceTime=2020-01-01T00:00:00Z"
+    - null
+    - 422
+    - "PodLogOptions \"a\" is invalid: : Forbidden: at most one of `sinceTime` or `sinceSeconds` may be specified"
+  - ["GET pods/a/log?container=x", null, 400, "container x is not valid for pod a"]
+  - ["GET pods/a/log", null, 204, ""]
+  - ["GET pods/a/log?tailLines=x", null, 400, "strconv.ParseInt: parsing \"x\": invalid syntax"]
+  - ["GET pods/a/exec?command=x", null, 400, "you must specify at least 1 of stdin, stdout, stderr"]
+  - ["GET pods/a/portforward", null, 400, "pod a does not have a host assigned"]
+  - - "POST serviceaccounts/default/token"
+    - {"spec": {"expirationSeconds": 1}}
+    - 422
+    - "TokenRequest.authentication.k8s.io \"\" is invalid: spec.expirationSeconds: Invalid value: 1: may not specify a duration less than 10 minutes"
+  - - "POST serviceaccounts/default/token"
+    - {"spec": {"boundObjectRef": {"kind": "ConfigMap", "name": "x", "apiVersion": "v1"}}}
+    - 400
+    - "cannot bind token to object of type /v1, Kind=ConfigMap"
+  - - "POST serviceaccounts/default/token"
+    - {"spec": {"boundObjectRef": {"kind": "Pod", "name": "x", "apiVersion": "v1"}}}
+    - 404
+    - "pods \"x\" not found"
+  - ["POST serviceaccounts/none/token", {"spec": {}}, 404, "serviceaccounts \"none\" not found"]
+  - - "GET serviceaccounts/default/token"
+    - null
+    - 405
+    - "the server does not allow this method on the requested resource"
+  - ["PUT pods/a/scale", {}, 404, "the server could not find the requested resource"]
+
+namespaces that end:
+  - ["POST /api/v1/namespaces", {"metadata": {"name": "x"}}, 201, ""]
+  - - "PUT /api/v1/namespaces/x/finalize"
+    - {"metadata": {"name": "x"}, "spec": {"finalizers": ["a b"]}}
+    - 422
+    - "Namespace \"x\" is invalid: [spec.finalizers[0]: Invalid value: \"a b\": name part must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for validation is '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]'), spec.finalizers[0]: Invalid value: \"a b\": name is neither a standard finalizer name nor is it fully qualified]"
+  - - "PUT /api/v1/namespaces/x/finalize"
+    - {"metadata": {"name": "x"}, "spec": {"finalizers": ["kubernetes", "a.b/c"]}}
+    - 200
+    - ""
+  - - "DELETE /api/v1/namespaces/default"
+    - null
+    - 403
+    - "namespaces \"default\" is forbidden: this namespace may not be deleted"
+  - ["DELETE /api/v1/namespaces/x", null, 200, ""]
+  - - "POST /api/v1/namespaces/x/configmaps"
+    - {"metadata": {"name": "a"}}
+    - 403
+    - "configmaps \"a\" is forbidden: unable to create new content in namespace x because it is being terminated"
+  - ["PUT /api/v1/namespaces/x/finalize", {"metadata": {"name": "x"}}, 200, ""]
+  - ["GET /api/v1/namespaces/x", null, 404, "namespaces \"x\" not found"]
+
+what is sent to the wrong place:
+  - ["PUT configmaps", {}, 405, "the server does not allow this method on the requested resource"]
+  - ["PATCH:merge configmaps", {}, 405, "the server does not allow this method on the requested resource"]
+  - ["POST configmaps/a", {}, 405, "the server does not allow this method on the requested resource"]
+
+applied twice said:
+  - - "PATCH:apply configmaps/a?fieldManager=me&fieldValidation=Strict"
+    - "apiVersion: v1\nkind: ConfigMap\ndata:\n  a: x\n  a: y\n"
+    - 400
+    - "error strict decoding YAML: error converting YAML to JSON: yaml: unmarshal errors:\n  line 5: key \"a\" already set in map"
+  - - "PATCH:apply configmaps/a?fieldManager=me"
+    - "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  a: x\n  a: y\n"
+    - 201
+    - ""

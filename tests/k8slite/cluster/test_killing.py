@@ -1,0 +1,159 @@
+"""Killing a node with chaos: its supervisor runs with simulated processes."""
+
+from __future__ import annotations
+
+import math
+import signal
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any, cast
+
+import pytest
+import trio
+from trio.testing import MockClock, wait_all_tasks_blocked
+
+from k8slite.cluster.chaos import targets
+from k8slite.cluster.layout import Layout
+from k8slite.cluster.processes.link import SIGKILLED, Link, Spawned
+from k8slite.cluster.spec import ClusterSpec, Place
+from k8slite.cluster.supervision import supervisor
+from k8slite.cluster.supervision.supervisor import Supervisor
+
+DYING: dict[str, float] = {"proxy-1": 0.01, "kubelet-1": 0.5}
+"""Seconds from SIGKILL to the end: the proxy could be back before the kubelet is gone."""
+FORKING = 0.1
+JOB = ("node-pods starts", "node-pods ends")
+
+
+class Played(Spawned):
+    """A simulated process that is ready at once; a job exits when its work is done."""
+
+    def __init__(self, pid: int, name: str, work: float | None) -> None:
+        super().__init__(pid, cast(trio.SocketStream, None))
+        self.name = name
+        self.work = work
+        self._said = False
+
+    async def next_line(self) -> dict[str, Any] | None:
+        if self._said:
+            await trio.sleep_forever()
+        self._said = True
+        if self.work is not None:
+            await trio.sleep(self.work)
+            self.end(0)
+        return {"result": {}}
+
+    async def aclose(self) -> None:
+        pass
+
+
+class Machine:
+    """Replaces the zygote and the kernel; `told` lists the events in order."""
+
+    def __init__(self, nursery: trio.Nursery, cleaning: float) -> None:
+        self.told: list[str] = []
+        self._nursery = nursery
+        self._cleaning = cleaning
+        self._processes: dict[int, Played] = {}
+
+    async def spawn(self, request: dict[str, Any], listeners: Sequence[int] = ()) -> Spawned:
+        name = request["name"]
+        await trio.sleep(FORKING)
+        work = self._cleaning if "arguments" in request else None
+        pid = len(self._processes) + 1
+        process = self._processes[pid] = Played(pid, name, work)
+        self.told.append(f"{name} starts")
+        self._nursery.start_soon(self._tell_end, process)
+        return process
+
+    async def _tell_end(self, process: Played) -> None:
+        await process.ended.wait()
+        self.told.append(f"{process.name} ends")
+
+    def signal(self, pid: int, number: int) -> None:
+        assert number == signal.SIGKILL
+        self._nursery.start_soon(self._die, self._processes[pid])
+
+    async def _die(self, process: Played) -> None:
+        await trio.sleep(DYING.get(process.name, 0))
+        process.end(SIGKILLED)
+
+
+@asynccontextmanager
+async def node(
+    directory: Path, monkeypatch: pytest.MonkeyPatch, *, cleaning: float
+) -> AsyncIterator[tuple[Supervisor, Machine]]:
+    """Run node-1, whose pods take `seconds` to be stopped."""
+    async with trio.open_nursery() as nursery:
+        machine = Machine(nursery, cleaning)
+        monkeypatch.setattr(supervisor, "_signal", machine.signal)
+        spec = ClusterSpec(control_planes=1, nodes=1)
+        place = Place(port=6443, slot=0, first_port=20000)
+        made = Supervisor(Layout(directory), spec, place, nursery, [])
+        made._link = cast(Link, machine)
+        made._linked.set()
+        made.start("kubelet", "proxy")
+        await made.wait_settled("kubelet", "proxy")
+        machine.told.clear()
+        yield made, machine
+        nursery.cancel_scope.cancel()
+
+
+async def kill(made: Supervisor, seconds: float = 0) -> list[dict[str, Any]]:
+    """Kill the node; returns once all components know."""
+    done = await targets.apply(made, "kill", await targets.find(made, "kill", "node-1"), seconds)
+    await wait_all_tasks_blocked()
+    return done
+
+
+async def test_a_node_comes_back_when_nothing_of_it_is_left(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    async with node(tmp_path, monkeypatch, cleaning=2) as (made, machine):
+        with trio.fail_after(10):
+            done = await kill(made)
+        assert {each["component"] for each in done if each["pid"]} == {"kubelet-1", "proxy-1"}
+        await trio.sleep(5)
+        assert machine.told[:4] == ["proxy-1 ends", "kubelet-1 ends", *JOB]
+        assert set(machine.told[4:]) == {"kubelet-1 starts", "proxy-1 starts"}
+
+
+async def test_what_is_resumed_while_its_node_is_cleaned_waits(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    async with node(tmp_path, monkeypatch, cleaning=2) as (made, machine):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(kill, made, 1000)
+            await trio.sleep(1)
+            assert made.resume(made.kept["kubelet-1"]) == 0
+        await trio.sleep(5)
+        assert machine.told[2:] == [*JOB, "kubelet-1 starts"]
+
+
+async def test_what_is_being_forked_is_killed_before_its_node_is_cleaned(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    async with node(tmp_path, monkeypatch, cleaning=2) as (made, machine):
+        await kill(made, 4)
+        await trio.sleep_until(made.kept["kubelet-1"].dead_until or 0)
+        await trio.sleep(FORKING / 2)
+        machine.told.clear()
+        await kill(made, 1000)
+        assert set(machine.told[:2]) == {"kubelet-1 starts", "proxy-1 starts"}
+        assert machine.told[2:] == ["proxy-1 ends", "kubelet-1 ends", *JOB]
+
+
+async def test_a_kill_that_takes_too_long_is_told_and_the_node_comes_back(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    async with node(tmp_path, monkeypatch, cleaning=math.inf) as (made, machine):
+        with pytest.raises(targets.NotDone, match=r"pods of node-1 were reached within 30 s"):
+            await kill(made)
+        await trio.sleep(5)
+        assert "node-pods ends" in machine.told  # clean-up ends before the start
+        assert made.kept["kubelet-1"].state == "running"
+
+        monkeypatch.setitem(DYING, "kubelet-1", math.inf)
+        with pytest.raises(targets.NotDone, match=r"^kubelet-1 did not end within 30 s of SIGKILL"):
+            await kill(made)

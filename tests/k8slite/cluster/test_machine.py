@@ -1,0 +1,66 @@
+"""The kind of cluster that `up` chooses. test_user_namespace.py tests it with the kernel."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from k8slite.cluster.host import capabilities, user_namespace
+from k8slite.cluster.host.capabilities import UnsupportedOption, choose
+from k8slite.cluster.host.user_namespace import subordinate_ids
+
+
+@pytest.fixture
+def user(monkeypatch: pytest.MonkeyPatch) -> pytest.MonkeyPatch:
+    """An ordinary user on a machine where everything is available and permitted."""
+    monkeypatch.setattr("os.geteuid", lambda: 1000)
+    monkeypatch.setattr("shutil.which", lambda name, path=None: f"/usr/sbin/{name}")
+    monkeypatch.setattr(user_namespace, "missing", lambda directory: "")
+    monkeypatch.setattr(user_namespace, "has_other_ids", lambda: True)
+    return monkeypatch
+
+
+def test_an_ordinary_user_has_containers_in_a_user_namespace(user: pytest.MonkeyPatch) -> None:
+    choice = choose("auto", "auto", Path("/home/a"))
+    assert choice[:2] == ("oci", "iptables")
+    assert choice.user_namespace
+    assert "user namespace" in choice.notice
+    assert "uidmap" not in choice.notice
+    user.setattr(user_namespace, "has_other_ids", lambda: False)
+    assert "uidmap" in choose("auto", "auto", Path("/home/a")).notice
+
+
+def test_where_that_is_forbidden_pods_are_processes(user: pytest.MonkeyPatch) -> None:
+    user.setattr(user_namespace, "missing", lambda directory: f"{directory} is odd")
+    choice = choose("auto", "auto", Path("/home/a"))
+    assert choice[:2] == ("process", "userspace")
+    assert not choice.user_namespace
+    assert choice.notice.startswith("/home/a is odd: pods run as processes")
+    with pytest.raises(UnsupportedOption, match=r"--runtime oci.*/home/a is odd"):
+        choose("oci", "auto", Path("/home/a"))
+
+
+def test_processes_are_still_to_be_had(user: pytest.MonkeyPatch) -> None:
+    for asked in (("process", "auto"), ("auto", "userspace")):
+        choice = choose(*asked, Path("/home/a"))
+        assert choice == ("process", "userspace", "", False)
+
+
+def test_root_needs_no_user_namespace(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("os.geteuid", lambda: 0)
+    monkeypatch.setattr(capabilities, "why_no_containers", lambda directory: "")
+    monkeypatch.setattr("k8slite.network.egress.egress_unavailable_reason", lambda: "")
+    assert choose("auto", "auto", Path("/root")) == ("oci", "iptables", "", False)
+    monkeypatch.setattr("k8slite.network.egress.egress_unavailable_reason", lambda: "no tunnel")
+    assert "other machines (no tunnel)" in choose("auto", "auto", Path("/root")).notice
+
+
+def test_ranges_of_ids_go_by_name_or_number(tmp_path: Path) -> None:
+    file = tmp_path / "subuid"
+    assert subordinate_ids(str(file), 4242) is None
+    file.write_text("somebody:100000:65536\n4242:5:10\n4242:300000:70000\n")
+    assert subordinate_ids(str(file), 4242) == (300000, 65536)
+    assert subordinate_ids(str(file), 4243) is None
+    file.write_text("root:100000:65536\nodd\n")
+    assert subordinate_ids(str(file), 0) == (100000, 65536)

@@ -1,4 +1,0 @@
-"""Runs the same images under the `oci` runtime and under containerd, and compares the containers.
-
-As root, `python -m tests.kubelet.image_cases FIRST:LAST` compares the cases of these seeds.
-"""
