@@ -4,8 +4,7 @@ Owns the files, and which part of them is durable:
 
 - If a process is killed, nothing is lost.
 - After a power loss, a file has everything that was synced and a random part of the rest, possibly
-with
-  zeros in a sector. Of the files created, renamed and deleted since the last directory sync, a
+  with zeros in a sector. Of the files created, renamed and deleted since the last directory sync, a
   random prefix of these operations remains, as with a journal.
 - After a failed sync, the data is readable but never becomes durable, as on Linux.
 
@@ -119,7 +118,12 @@ class SimDisk:
         """Additional seconds per sync."""
         self.hung: trio.Event | None = None
         """If set, syncs wait for this event."""
+        self.hangs = 0
+        """The number of faults that keep `hung` set."""
         self.syncs = 0
+        self.syncs_begun = 0
+        self.refused = 0
+        """How many appends have failed with ENOSPC."""
 
     # The Disk protocol, for one incarnation of the process
 
@@ -162,6 +166,7 @@ class SimDisk:
     def append(self, inode: _Inode, data: bytes | bytearray | memoryview) -> None:
         room = min(self.limits) - self.used if self.limits else math.inf
         if len(data) > room:
+            self.refused += 1
             inode.content += bytes(data)[: max(0, int(room))]
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), self._label)
         inode.content += data
@@ -175,6 +180,7 @@ class SimDisk:
         """Make a file (None: the directory) durable in its state at the time of the call."""
         size = len(inode.content) if inode is not None else len(self._journal)
         epoch = self._machine.boots
+        self.syncs_begun += 1
         await self._take_time()
         if not life.kernel_alive or epoch != self._machine.boots:
             raise OSError(errno.EIO, os.strerror(errno.EIO), self._label)
@@ -186,7 +192,7 @@ class SimDisk:
         self.syncs += 1
         if inode is not None:
             inode.made_durable(size)
-            self._fabric.note(f"disk {self._label} sync {inode.number} {size}")
+            self._fabric.note_detail(f"disk {self._label} sync {inode.number} {size}")
         else:
             for changes in self._journal[:size]:
                 _apply(self._durable, changes)

@@ -38,17 +38,27 @@ class Fabric:
         self._links: dict[tuple[str, str], Link] = {}
         self._owners: dict[str, str] = {}
         self._connections = 0
+        self.on_link: list[Callable[[Link], None]] = []
+        """Called with each new link, so that a fault can reach hosts that are created later."""
+        self.detailed = True
+        """Whether the trace gets every packet and sync. Without them, a run is faster."""
 
     def random(self, purpose: str) -> random.Random:
         return stream(self.seed, purpose)
 
     def note(self, line: str) -> None:
-        """Write a line to the trace."""
-        self.trace.add(self.now(), line)
+        """Write an event to the trace, such as a fault. The last ones explain a failure."""
+        self.trace.add_event(self.now(), line)
+
+    def note_detail(self, line: str) -> None:
+        """Write a line to the trace that is too frequent to explain anything."""
+        if self.detailed:
+            self.trace.add(self.now(), line)
 
     def note_data(self, what: str, data: bytes) -> None:
         """Write the length and checksum of data to the trace."""
-        self.trace.add(self.now(), f"{what} {len(data)} {zlib.crc32(data):08x}")
+        if self.detailed:
+            self.trace.add(self.now(), f"{what} {len(data)} {zlib.crc32(data):08x}")
 
     def next_connection(self) -> int:
         self._connections += 1
@@ -61,6 +71,8 @@ class Fabric:
             settings = LOOPBACK if source == target else self.settings
             rng = self.random(f"link {source} {target}")
             link = self._links[source, target] = Link(source, target, settings, rng)
+            for listener in self.on_link:
+                listener(link)
         return link
 
     def links(self) -> list[Link]:

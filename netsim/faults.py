@@ -45,10 +45,16 @@ class NetworkFaults(abc.ABC):
     def _between(self, sources: Group, targets: Group) -> list[Link]:
         return [
             self.fabric.link(source, target)
-            for source in self._group(sources)
-            for target in self._group(targets)
+            for source in self._networks(sources)
+            for target in self._networks(targets)
             if source != target
         ]
+
+    def _networks(self, group: Group) -> list[str]:
+        """The hosts whose links a group uses: a further process uses those of its host."""
+        machines = self.fabric.machines
+        names = (machines[n].network if n in machines else n for n in self._group(group))
+        return list(dict.fromkeys(names))
 
     @contextlib.contextmanager
     def _blocked(self, what: str, links: list[Link]) -> Iterator[None]:
@@ -158,16 +164,19 @@ class Faults(NetworkFaults):
     @contextlib.contextmanager
     def hung_disk(self, host: HostLike) -> Iterator[None]:
         """Syncs on the host do not return."""
-        disks = [disk for disk in self._disks(host) if disk.hung is None]
-        release = trio.Event()
+        disks = self._disks(host)
         for disk in disks:
-            disk.hung = release
+            disk.hangs += 1
+            if disk.hung is None:
+                disk.hung = trio.Event()
         try:
             yield
         finally:
             for disk in disks:
-                disk.hung = None
-            release.set()
+                disk.hangs -= 1
+                if disk.hung is not None and not disk.hangs:
+                    disk.hung.set()
+                    disk.hung = None
 
     @contextlib.contextmanager
     def full_disk(self, host: HostLike, capacity: float = 0.0) -> Iterator[None]:

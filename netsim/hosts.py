@@ -42,10 +42,19 @@ class Surroundings(Protocol):
 class SimHost:
     """One machine of a World. Created by `World.host`."""
 
-    def __init__(self, world: Surroundings, fabric: Fabric, name: str, window: int) -> None:
+    def __init__(
+        self,
+        world: Surroundings,
+        fabric: Fabric,
+        name: str,
+        window: int,
+        parent: SimHost | None = None,
+    ) -> None:
         self._world = world
         self._fabric = fabric
-        self._machine = Machine(name)
+        self._machine: Machine = Machine(name, None if parent is None else parent._machine)
+        self.processes: list[SimHost] = []
+        """The further processes on this machine: see `World.process`."""
         self._disks: dict[str, SimDisk] = {}
         self.disk_settings = DiskSettings()
         self.clock_offset = 0.0
@@ -109,6 +118,10 @@ class SimHost:
     def alive(self) -> bool:
         """Whether its process runs."""
         return self.life.alive
+
+    @property
+    def powered(self) -> bool:
+        return self._machine.powered
 
     @property
     def paused(self) -> bool:

@@ -41,10 +41,15 @@ class Port(Protocol):
 class Machine:
     """The kernel of a host, which works independently of the process."""
 
-    __slots__ = ("boots", "life", "name", "paused", "powered")
+    __slots__ = ("boots", "life", "name", "network", "paused", "powered", "sharing")
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, parent: Machine | None = None) -> None:
         self.name = name
+        self.network: str = name if parent is None else parent.network
+        """The host whose links and addresses it uses."""
+        self.sharing: list[Machine] = [] if parent is None else parent.sharing
+        """All that use this network, itself included."""
+        self.sharing.append(self)
         self.boots = 1
         self.powered = True
         self.paused = False

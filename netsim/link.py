@@ -43,7 +43,9 @@ class Link:
         "_loss",
         "_losses",
         "blocks",
+        "lost",
         "rng",
+        "sent",
         "settings",
         "source",
         "target",
@@ -57,6 +59,10 @@ class Link:
         self.settings = settings
         self.rng = rng
         self.blocks = 0
+        self.sent = 0
+        """How many segments were sent."""
+        self.lost = 0
+        """How many transmissions were lost, by chance or because the link was blocked."""
         self._delays: list[tuple[float, float]] = []
         self._losses: list[float] = []
         self._caps: list[float] = []
@@ -111,6 +117,7 @@ class Link:
 
     def transit(self, now: float, size: int) -> float:
         """Transmission time of `size` bytes sent at `now`, in seconds, with retransmissions."""
+        self.sent += 1
         seconds = self._latency
         rng = self.rng
         if self._jitter:
@@ -122,6 +129,7 @@ class Link:
             for _ in range(_LOSSES_MAX):
                 if rng.random() >= self._loss:
                     break
+                self.lost += 1
                 seconds += again
                 again *= 2
         return seconds

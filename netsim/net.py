@@ -10,6 +10,7 @@ from __future__ import annotations
 import collections
 import errno
 import os
+from collections.abc import Awaitable, Callable
 from typing import Any, Generic, NoReturn, Protocol, TypeVar
 
 import trio
@@ -108,6 +109,8 @@ class SimNet:
         self._machine = machine
         self._window = window
         self._next_port = FIRST_FREE_PORT
+        self.translate: Callable[[Any], Awaitable[AddressLike]] | None = None
+        """Replaces the destination of each new connection, as NAT does. It may raise OSError."""
 
     def _life(self) -> Life:
         """The caller's life. Callers from outside the simulation get the host's current one."""
@@ -123,8 +126,8 @@ class SimNet:
             _fail(errno.ENETDOWN, f"{life} has ended")
         where = "*"
         if address.host not in _ANY:
-            owner, where = self._fabric.resolve(address.host, life.machine.name)
-            if owner != life.machine.name:
+            owner, where = self._fabric.resolve(address.host, life.machine.network)
+            if owner != life.machine.network:
                 _fail(
                     errno.EADDRNOTAVAIL, f"{address.host} is not an address of {life.machine.name}"
                 )
@@ -138,21 +141,25 @@ class SimNet:
         bound: Any = type(address)
         listener: SimListener[A] = SimListener(life, (where, port), bound(address.host, port))
         life.listeners[where, port] = listener
-        self._fabric.note(f"{life} listens {where} {port}")
+        self._fabric.note_detail(f"{life} listens {where} {port}")
         return listener
 
     @staticmethod
     def _taken(life: Life, where: str, port: int) -> bool:
         """Whether the address conflicts with an existing listener."""
-        if where != "*":
-            return (where, port) in life.listeners or ("*", port) in life.listeners
-        return any(taken == port for _, taken in life.listeners)
+        return any(
+            taken == port and (where == other or "*" in (where, other))
+            for machine in life.machine.sharing
+            for other, taken in machine.life.listeners
+        )
 
     async def open_stream(self, address: AddressLike) -> trio.abc.Stream:
         await trio.lowlevel.checkpoint()
         life = self._life()
+        if self.translate is not None:
+            address = await self.translate(address)
         fabric = self._fabric
-        source = life.machine.name
+        source = life.machine.network
         target, where = fabric.resolve(address.host, source)
         there, back = fabric.link(source, target), fabric.link(target, source)
         pause = 1.0
@@ -163,11 +170,13 @@ class SimNet:
                 break
             machine = fabric.machines[target]
             if not there.blocked and machine.powered:
-                listener = self._find(target, where, address.port)
-                if listener is None or not listener.full:
+                found = self._find(target, where, address.port)
+                if found is None or not found[1].full:
                     await trio.sleep(back.transit(fabric.now(), 0))
                     if not back.blocked and life.alive:
                         return self._connect(life, target, where, address)
+            if there.blocked or back.blocked:
+                (there if there.blocked else back).lost += 1
             await trio.sleep_until(began + pause)
             pause *= 2
         if not life.alive:
@@ -175,22 +184,23 @@ class SimNet:
         _fail(errno.ETIMEDOUT, f"{address.host} port {address.port} from {source}")
 
     def _connect(self, life: Life, target: str, where: str, address: AddressLike) -> SimStream:
-        listener = self._find(target, where, address.port)
-        if listener is None:
-            self._fabric.note(f"{life} refused {address.host} {address.port}")
+        found = self._find(target, where, address.port)
+        if found is None:
+            self._fabric.note_detail(f"{life} refused {address.host} {address.port}")
             raise ConnectionRefusedError(
                 errno.ECONNREFUSED,
                 f"Connection refused: {address.host} port {address.port}",
             )
-        server = self._fabric.machines[target].life
+        server, listener = found
         near, far = connect_streams(self._fabric, life, server, self._window)
-        self._fabric.note(f"{near!r} opened to {where} {address.port}")
+        self._fabric.note_detail(f"{near!r} opened to {where} {address.port}")
         listener.arrive(far)
         return near
 
-    def _find(self, target: str, where: str, port: int) -> Port | None:
-        life = self._fabric.machines[target].life
-        if not life.alive:
-            return None
-        listeners = life.listeners
-        return listeners.get((where, port)) or listeners.get(("*", port))
+    def _find(self, target: str, where: str, port: int) -> tuple[Life, Port] | None:
+        for machine in self._fabric.machines[target].sharing:
+            life = machine.life
+            listener = life.listeners.get((where, port)) or life.listeners.get(("*", port))
+            if listener is not None and life.alive:
+                return life, listener
+        return None

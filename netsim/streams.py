@@ -295,7 +295,7 @@ class SimStream(trio.abc.HalfCloseableStream):
                 fabric.note_data(out.label, data)
             else:
                 out.eof_arrived = True
-                fabric.note(f"{out.label} end")
+                fabric.note_detail(f"{out.label} end")
         if queue:
             self._deliver_at(queue[0][0])
         out.wake_reader()
@@ -306,6 +306,7 @@ class SimStream(trio.abc.HalfCloseableStream):
         if not self._life.kernel_alive:
             out.clear()
             return
+        out.link.lost += 1
         if out.pause == 0.0:
             out.stalled_at = now
             out.pause = RETRANSMIT_MIN
@@ -330,7 +331,7 @@ class SimStream(trio.abc.HalfCloseableStream):
         if self._closed or self._broken:
             return
         self._broken = why
-        self._fabric.note(f"{self._in.label} reset")
+        self._fabric.note_detail(f"{self._in.label} reset")
         self._out.clear()
         self._in.wake_reader()
         self._out.wake_writer()
@@ -403,7 +404,7 @@ def connect_streams(
 ) -> tuple[SimStream, SimStream]:
     """Create a connection. Returns (client's end, server's end)."""
     number = fabric.next_connection()
-    source, target = client.machine.name, server.machine.name
+    source, target = client.machine.network, server.machine.network
     there = _Pipe(fabric, fabric.link(source, target), f"{source}>{target} c{number}", window)
     back = _Pipe(fabric, fabric.link(target, source), f"{target}>{source} c{number}", window)
     near = SimStream(fabric, client, incoming=back, outgoing=there)

@@ -13,6 +13,7 @@ import hashlib
 __all__ = ["Trace"]
 
 TAIL_LINES_MAX = 400
+EVENTS_MAX = 15
 _BATCH = 512
 
 
@@ -26,6 +27,12 @@ class Trace:
             maxlen=None if keep else TAIL_LINES_MAX
         )
         self._count = 0
+        self.events: collections.deque[tuple[float, str]] = collections.deque(maxlen=EVENTS_MAX)
+        """The last lines that were added as events, with their times."""
+
+    def add_event(self, time: float, line: str) -> None:
+        self.events.append((time, line))
+        self.add(time, line)
 
     def add(self, time: float, line: str) -> None:
         self._batch.append(f"{time!r} {line}")

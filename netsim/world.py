@@ -42,7 +42,6 @@ EPOCH = 1_767_225_600.0
 """2026-01-01T00:00:00Z, the start time of every world."""
 WINDOW_BYTES = 131_072
 DEFAULT_LINKS = LinkSettings()
-ENDING_LINES = 30
 
 
 class World(Faults):
@@ -61,6 +60,8 @@ class World(Faults):
         self._rng = self.fabric.random("world")
         self._nursery: trio.Nursery | None = None
         self._freezer: Freezer | None = None
+        self.explain: Callable[[], list[str]] = self.last_events
+        """Gives the lines that are added to an error of the run. It can be replaced."""
 
     def time(self) -> float:
         """Seconds since the world began."""
@@ -73,6 +74,10 @@ class World(Faults):
     def note(self, line: str) -> None:
         """Write a line to the trace."""
         self.fabric.note(line)
+
+    def last_events(self) -> list[str]:
+        """The last faults, crashes and notes, each with its time."""
+        return [f"{at - self._began:9.3f} s  {line}" for at, line in self.trace.events]
 
     @property
     def trace_hash(self) -> str:
@@ -89,6 +94,16 @@ class World(Faults):
             self.fabric.own(address, name)
         return host
 
+    def process(self, name: str, on: str | SimHost) -> SimHost:
+        """A further process on a host, created on the first call. It has the host's addresses and
+        links. It can crash and pause alone, and does so whenever the host does."""
+        if name not in self.hosts:
+            parent = self.find(on)
+            host = self.hosts[name] = SimHost(self, self.fabric, name, self.window, parent)
+            parent.processes.append(host)
+            self._live(host)
+        return self.hosts[name]
+
     def find(self, host: str | SimHost) -> SimHost:
         """The host with this name. Raises UnknownHost."""
         if not isinstance(host, str):
@@ -104,6 +119,8 @@ class World(Faults):
         its peers get no answer. Without, the kernel keeps running: files are complete, and
         connections are reset."""
         host = self.find(host)
+        for process in host.processes:
+            self.crash(process, power=power)
         machine = host._machine
         life = host.life
         if machine.paused:
@@ -129,8 +146,17 @@ class World(Faults):
         """Start a crashed host again, by default with its programs. No effect on a running host."""
         host = self.find(host)
         await trio.lowlevel.checkpoint()
-        if host.life.alive:
-            return
+        self.restart_nowait(host, programs=programs)
+
+    def restart_nowait(self, host: str | SimHost, *, programs: bool = True) -> None:
+        """Like `restart`, without a checkpoint."""
+        host = self.find(host)
+        if not host.life.alive:
+            self._boot(host, programs)
+        for process in host.processes:
+            self.restart_nowait(process, programs=programs)
+
+    def _boot(self, host: SimHost, programs: bool) -> None:
         machine = host._machine
         if not machine.powered:
             machine.powered = True
@@ -147,6 +173,8 @@ class World(Faults):
     def pause(self, host: str | SimHost) -> None:
         """Stop all tasks of the host, as SIGSTOP does. Its kernel keeps running."""
         host = self.find(host)
+        for process in host.processes:
+            self.pause(process)
         if not host.paused and host.alive:
             self.note(f"pause {host.life}")
             host._machine.paused = True
@@ -158,18 +186,27 @@ class World(Faults):
     def resume(self, host: str | SimHost) -> None:
         """Continue a paused host. Deadlines that passed meanwhile expire at once."""
         host = self.find(host)
+        for process in host.processes:
+            self.resume(process)
         if host.paused:
             self.note(f"resume {host.life}")
             host._machine.paused = False
             host.thaw()
 
-    def reset_connections(self, a: str | SimHost, b: str | SimHost) -> None:
-        """Reset all connections between two hosts. A part of the data in flight may arrive."""
-        first, second = self.find(a), self.find(b)
-        self.note(f"reset {first.name} {second.name}")
-        streams = [stream for stream in list(first.life.streams) if stream.hosts[1] == second.name]
+    def reset_connections(self, a: str | SimHost, b: str | SimHost) -> int:
+        """Reset all connections between two hosts, and return their number. A part of the data in
+        flight may arrive."""
+        first, second = self.find(a)._machine, self.find(b)._machine
+        streams = [
+            stream
+            for machine in first.sharing
+            for stream in machine.life.streams
+            if stream.hosts[1] == second.network
+        ]
+        self.fabric.note_detail(f"reset {first.name} {second.name}")
         for stream in streams:
             stream.break_off(self._rng)
+        return len(streams)
 
     # The timeline
 
@@ -222,16 +259,15 @@ async def open_world(
 
 @contextlib.contextmanager
 def _explained(world: World) -> Iterator[None]:
-    """Add seed, time and trace to errors, and unwrap groups that contain a single error."""
+    """Add seed, time and last events to errors, and unwrap groups that contain a single error."""
     try:
         yield
     except BaseException as raised:
         error = raised
         while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
             error = error.exceptions[0]
-        lines = [f"netsim: seed {world.seed}, {world.time():.6f} virtual seconds; the last lines:"]
-        lines += world.trace.lines[-ENDING_LINES:]
-        error.add_note("\n    ".join(lines))
+        head = f"netsim: seed {world.seed}, {world.time():.6f} virtual seconds"
+        error.add_note("\n    ".join([head, *world.explain()]))
         if error is raised:
             raise
         raise error from None
@@ -254,7 +290,7 @@ def run(
     """Run `main(world, *args)` in a new world. Returns its result and the hash of the trace.
 
     `trace_to` gets all lines of the trace, even after an error. Exceptions get the seed, the
-    virtual time and the last lines of the trace as notes.
+    virtual time and the last events as notes.
     """
 
     async def body() -> Outcome[T]:
