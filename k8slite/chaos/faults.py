@@ -11,18 +11,8 @@ from typing import ClassVar, Final
 
 import attrs
 
-from k8slite.chaos.options import (
-    DURATION,
-    OFFSET,
-    PERCENT,
-    RATE,
-    TEXT,
-    InvalidFault,
-    bounded_duration,
-    list_of,
-    one_of,
-    option,
-)
+from k8slite.chaos.fields import TEXT, Invalid, choice, list_of, option
+from k8slite.chaos.options import LIFETIME, OFFSET, PERCENTAGE, RATE, bounded_duration
 from k8slite.chaos.targets import TARGET, Role, Target
 
 __all__ = [
@@ -37,7 +27,7 @@ SHAPES: Final = ("majority", "ring", "bridge")
 _DELAY: Final = bounded_duration(DELAY_SECONDS_MAX)
 
 
-@attrs.frozen
+@attrs.frozen(kw_only=True)
 class Fault:
     """The base of all faults.
 
@@ -48,25 +38,23 @@ class Fault:
     kind: ClassVar[str]
     aliases: ClassVar[tuple[str, ...]] = ()
 
-    seconds: float | None = attrs.field(
-        default=None, kw_only=True, metadata=option("for", DURATION, "how long it lasts")
-    )
+    seconds: float | None = option(LIFETIME, "how long it lasts", None, key="for")
 
 
-@attrs.frozen
+@attrs.frozen(kw_only=True)
 class TargetedFault(Fault):
     """A fault that hits components, nodes or pods."""
 
     on_pods: ClassVar[bool] = False
     """Whether pods can be its target."""
 
-    target: Target = attrs.field(metadata=option("target", TARGET, "what it hits"))
+    target: Target = option(TARGET, "what it hits")
 
 
 # --- processes -----------------------------------------------------------------------------------
 
 
-@attrs.frozen
+@attrs.frozen(kw_only=True)
 class Kill(TargetedFault):
     """Kill it with SIGKILL, and restart it after a while, so that others take over.
 
@@ -77,7 +65,7 @@ class Kill(TargetedFault):
     on_pods = True
 
 
-@attrs.frozen
+@attrs.frozen(kw_only=True)
 class Pause(TargetedFault):
     """Stop it with SIGSTOP: it keeps its memory, but does nothing."""
 
@@ -85,7 +73,7 @@ class Pause(TargetedFault):
     on_pods = True
 
 
-@attrs.frozen
+@attrs.frozen(kw_only=True)
 class Restart(TargetedFault):
     """Shut it down gracefully, so that a leader hands over first, and start it again.
 
@@ -95,7 +83,7 @@ class Restart(TargetedFault):
     kind = "restart"
 
 
-@attrs.frozen
+@attrs.frozen(kw_only=True)
 class PowerLoss(TargetedFault):
     """Cut its power, so that it also loses what it has not synced to disk (simulation only).
 
@@ -108,30 +96,24 @@ class PowerLoss(TargetedFault):
 # --- the network ---------------------------------------------------------------------------------
 
 
-@attrs.frozen
+@attrs.frozen(kw_only=True)
 class NetworkFault(TargetedFault):
     """A fault of the links between the target and its peers, by default all others."""
 
     on_pods = True
 
-    peers: Target | None = attrs.field(
-        default=None, metadata=option("peers", TARGET, "the other end (default: all others)")
-    )
-    direction: str = attrs.field(
-        default="both",
-        kw_only=True,
-        metadata=option(
-            "direction",
-            one_of("both", "to", "from"),
-            "affect only what the target sends to its peers, or what it gets from them",
-        ),
+    peers: Target | None = option(TARGET, "the other end (default: all others)", None)
+    direction: str = option(
+        choice("both", "to", "from"),
+        "affect only what the target sends to its peers, or what it gets from them",
+        "both",
     )
 
 
 EVERY_MEMBER: Final = Role("raftkv", "all")
 
 
-@attrs.frozen
+@attrs.frozen(kw_only=True)
 class Partition(NetworkFault):
     """Cut it off from all others or from its peers, or split the cluster into groups.
 
@@ -142,74 +124,54 @@ class Partition(NetworkFault):
 
     kind = "partition"
 
-    target: Target = attrs.field(
-        default=EVERY_MEMBER, metadata=option("target", TARGET, "what is cut off, or divided")
-    )
-    groups: tuple[Target, ...] = attrs.field(
-        default=(),
-        kw_only=True,
-        metadata=option("groups", list_of(TARGET), "groups that do not reach each other"),
-    )
-    shape: str | None = attrs.field(
-        default=None,
-        kw_only=True,
-        metadata=option("shape", one_of(*SHAPES), "divide the target (default: the store) so"),
-    )
+    target: Target = option(TARGET, "what is cut off, or divided", EVERY_MEMBER)
+    groups: tuple[Target, ...] = option(list_of(TARGET), "groups that do not reach each other", ())
+    shape: str | None = option(choice(*SHAPES), "divide the target (default: the store) so", None)
 
     def __attrs_post_init__(self) -> None:
         if len(self.groups) == 1:
-            raise InvalidFault("a partition needs at least two groups", "groups")
+            raise Invalid("a partition needs at least two groups", "groups")
         if self.groups and (self.shape or self.target != EVERY_MEMBER):
-            raise InvalidFault("groups say everything: leave out target and shape", "groups")
+            raise Invalid("groups say everything: leave out target and shape", "groups")
         if (self.groups or self.shape) and (self.peers or self.direction != "both"):
             key = "groups" if self.groups else "shape"
-            raise InvalidFault("cannot be combined with peers or a direction", key)
+            raise Invalid("cannot be combined with peers or a direction", key)
 
 
-@attrs.frozen
+@attrs.frozen(kw_only=True)
 class Drop(NetworkFault):
     """Drop a share of the packets from and to it."""
 
     kind = "drop"
     aliases = ("loss",)
 
-    percent: float = attrs.field(
-        default=20.0, kw_only=True, metadata=option("percent", PERCENT, "share of packets to lose")
-    )
+    percent: float = option(PERCENTAGE, "share of packets to lose", 20.0)
 
 
-@attrs.frozen
+@attrs.frozen(kw_only=True)
 class Delay(NetworkFault):
     """Delay what it sends and receives."""
 
     kind = "delay"
 
-    by: float = attrs.field(
-        default=0.1, kw_only=True, metadata=option("by", _DELAY, "delay in each direction")
-    )
-    jitter: float = attrs.field(
-        default=0.0,
-        kw_only=True,
-        metadata=option(
-            "jitter",
-            bounded_duration(DELAY_SECONDS_MAX, zero=True),
-            "the delay varies evenly by up to this much, up and down",
-        ),
+    by: float = option(_DELAY, "delay in each direction", 0.1)
+    jitter: float = option(
+        bounded_duration(DELAY_SECONDS_MAX, zero=True),
+        "the delay varies evenly by up to this much, up and down",
+        0.0,
     )
 
 
-@attrs.frozen
+@attrs.frozen(kw_only=True)
 class Bandwidth(NetworkFault):
     """Limit the bandwidth of each of its links."""
 
     kind = "bandwidth"
 
-    rate: float = attrs.field(
-        kw_only=True, metadata=option("rate", RATE, "in each direction, such as 1mbit or 50kB/s")
-    )
+    rate: float = option(RATE, "in each direction, such as 1mbit or 50kB/s")
 
 
-@attrs.frozen
+@attrs.frozen(kw_only=True)
 class Reset(NetworkFault):
     """Reset its connections, once or again and again.
 
@@ -219,18 +181,14 @@ class Reset(NetworkFault):
     kind = "reset"
     on_pods = False
 
-    every: float = attrs.field(
-        default=1.0,
-        kw_only=True,
-        metadata=option("every", bounded_duration(3600.0), "time between resets while it lasts"),
-    )
+    every: float = option(bounded_duration(3600.0), "time between resets while it lasts", 1.0)
 
     def __attrs_post_init__(self) -> None:
         if self.direction != "both":
-            raise InvalidFault("a reset ends both directions of a connection", "direction")
+            raise Invalid("a reset ends both directions of a connection", "direction")
 
 
-@attrs.frozen
+@attrs.frozen(kw_only=True)
 class FailDns(TargetedFault):
     """Make the DNS queries of pods fail."""
 
@@ -238,40 +196,36 @@ class FailDns(TargetedFault):
     aliases = ("dns",)
     on_pods = True
 
-    names: tuple[str, ...] = attrs.field(
-        default=(),
-        kw_only=True,
-        metadata=option("names", list_of(TEXT), "only these names; * is a wildcard (default: all)"),
+    names: tuple[str, ...] = option(
+        list_of(TEXT), "only these names; * is a wildcard (default: all)", ()
     )
 
 
 # --- disks and clocks ----------------------------------------------------------------------------
 
 
-@attrs.frozen
+@attrs.frozen(kw_only=True)
 class DiskFault(TargetedFault):
     """A fault of the disks of the store members in the target."""
 
 
-@attrs.frozen
+@attrs.frozen(kw_only=True)
 class SlowDisk(DiskFault):
     """Make every sync of a store member's disk take longer."""
 
     kind = "slow-disk"
 
-    by: float = attrs.field(
-        default=0.1, kw_only=True, metadata=option("by", _DELAY, "added to each sync")
-    )
+    by: float = option(_DELAY, "added to each sync", 0.1)
 
 
-@attrs.frozen
+@attrs.frozen(kw_only=True)
 class HangDisk(DiskFault):
     """Make the syncs of a store member's disk hang."""
 
     kind = "hang-disk"
 
 
-@attrs.frozen
+@attrs.frozen(kw_only=True)
 class Fill(DiskFault):
     """Fill the disk of a store member or a node."""
 
@@ -279,7 +233,7 @@ class Fill(DiskFault):
     aliases = ("full-disk", "fill-disk")
 
 
-@attrs.frozen
+@attrs.frozen(kw_only=True)
 class LoseDisk(DiskFault):
     """Kill a store member and erase its data; at the end, an empty member replaces it.
 
@@ -289,20 +243,18 @@ class LoseDisk(DiskFault):
     kind = "lose-disk"
 
 
-@attrs.frozen
+@attrs.frozen(kw_only=True)
 class Skew(TargetedFault):
     """Set the wall clock of a component ahead or back."""
 
     kind = "skew"
     aliases = ("clock-skew",)
 
-    by: float = attrs.field(
-        kw_only=True, metadata=option("by", OFFSET, "how far ahead; negative for back")
-    )
+    by: float = option(OFFSET, "how far ahead; negative for back")
 
     def __attrs_post_init__(self) -> None:
         if not 0 < abs(self.by) <= SKEW_SECONDS_MAX:
-            raise InvalidFault("must not be 0, and at most ten years", "by")
+            raise Invalid("must not be 0, and at most ten years", "by")
 
 
 ALL: Final = (

@@ -26,8 +26,8 @@ from k8slite.api.values.duration import parse_duration
 
 __all__ = [
     "BOOLEAN", "DURATION", "PERCENT", "POSITIVE_DURATION", "TEXT", "Invalid", "Type", "at",
-    "choice", "duration_text", "integer", "list_of", "mapping", "matching", "number", "one_of",
-    "option", "record", "shown", "unknown",
+    "choice", "duration_text", "integer", "key_of", "list_of", "mapping", "matching", "number",
+    "one_of", "option", "record", "shown", "unknown",
 ]  # fmt: skip
 
 Key = str | int
@@ -239,7 +239,8 @@ def option(
     return attrs.field(default=default, metadata={"type": kind, "help": description, "key": key})
 
 
-def _key_of(field: Any) -> str:
+def key_of(field: Any) -> str:
+    """The key in files of a field that `option` has declared."""
     first, *rest = field.name.split("_")
     key: str = field.metadata["key"] or first + "".join(word.title() for word in rest)
     return key
@@ -251,7 +252,7 @@ def record(cls: type, *, short: str = "", **later: Type) -> Type:
     `short`: the key whose value may stand for the whole mapping, as in `run: date`. `later`: by
     name, the types of the fields that were declared with None, such as recursive ones.
     """
-    fields = {_key_of(field): field for field in attrs.fields(cls) if "type" in field.metadata}
+    fields = {key_of(field): field for field in attrs.fields(cls) if "type" in field.metadata}
     types = {key: field.metadata["type"] or later[field.name] for key, field in fields.items()}
     required = [key for key, field in fields.items() if field.default is attrs.NOTHING]
 

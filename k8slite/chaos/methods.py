@@ -60,7 +60,7 @@ class FaultMethods(abc.ABC):
 
     Targets are those of `k8slite chaos`, such as "raft-leader" or "pods:default/app=web", or lists
     of them. Without `seconds`, a fault lasts until it is healed, unless its method says otherwise.
-    A mistake in the arguments raises `InvalidFault`, a ValueError.
+    A mistake in the arguments raises `Invalid`, a ValueError.
     """
 
     __slots__ = ()

@@ -12,19 +12,10 @@ import attrs
 
 from k8slite.api.selectors import parse_labels
 from k8slite.api.values.names import check_dns_label, check_dns_subdomain
-from k8slite.chaos.options import (
-    BOOLEAN,
-    PERCENT,
-    TEXT,
-    InvalidFault,
-    integer,
-    list_of,
-    option,
-    options_of,
-    suggestion,
-)
+from k8slite.chaos.fields import BOOLEAN, TEXT, Invalid, integer, list_of, option, record
+from k8slite.chaos.options import PERCENTAGE
 
-__all__ = ["PodInfo", "Pods", "parse_pods", "pods_from_mapping", "select_pods"]
+__all__ = ["PODS", "PodInfo", "Pods", "parse_pods", "select_pods"]
 
 _TEXTS: Final = list_of(TEXT)
 
@@ -37,33 +28,21 @@ class Pods:
     with `:2` or `:50%` at the end for some of them. Other conditions need the form of a mapping.
     """
 
-    namespaces: tuple[str, ...] = attrs.field(
-        default=(), metadata=option("namespaces", _TEXTS, "their namespaces (default: all)")
-    )
-    labels: str = attrs.field(default="", metadata=option("labels", TEXT, "a label selector"))
-    names: tuple[str, ...] = attrs.field(
-        default=(), metadata=option("names", _TEXTS, "pods as NAMESPACE/NAME")
-    )
-    nodes: tuple[str, ...] = attrs.field(
-        default=(), metadata=option("nodes", _TEXTS, "the nodes on which they run")
-    )
-    count: int | None = attrs.field(
-        default=None, metadata=option("count", integer(1), "draw this many of them")
-    )
-    percent: float | None = attrs.field(
-        default=None, metadata=option("percent", PERCENT, "draw this share of them, rounded up")
-    )
-    follow: bool = attrs.field(
-        default=True, metadata=option("follow", BOOLEAN, "include pods that start later")
-    )
+    namespaces: tuple[str, ...] = option(_TEXTS, "their namespaces (default: all)", ())
+    labels: str = option(TEXT, "a label selector", "")
+    names: tuple[str, ...] = option(_TEXTS, "pods as NAMESPACE/NAME", ())
+    nodes: tuple[str, ...] = option(_TEXTS, "the nodes on which they run", ())
+    count: int | None = option(integer(1, 1_000_000), "draw this many of them", None)
+    percent: float | None = option(PERCENTAGE, "draw this share of them, rounded up", None)
+    follow: bool = option(BOOLEAN, "include pods that start later", True)
 
     def __attrs_post_init__(self) -> None:
         try:
             parse_labels(self.labels)
         except ValueError as error:
-            raise InvalidFault(f"{self.labels!r} is not a label selector: {error}") from None
+            raise Invalid(f"{self.labels!r} is not a label selector: {error}") from None
         if self.count is not None and self.percent is not None:
-            raise InvalidFault("give either a count or a percentage of pods, not both")
+            raise Invalid("give either a count or a percentage of pods, not both")
 
     @property
     def follows(self) -> bool:
@@ -87,14 +66,17 @@ class Pods:
         text = f"pods:{self.namespaces[0] if self.namespaces else '*'}/{self.labels}{share}"
         if parse_pods(text) == self:
             return text
-        values = [(each, getattr(self, each.attribute)) for each in options_of(Pods)]
-        return {"pods": {o.key: o.type.write(value) for o, value in values if value != o.default}}
+        return {"pods": PODS.write(self)}
 
     def __str__(self) -> str:
         written = self.written()
         if isinstance(written, str):
             return written
         return f"pods({', '.join(f'{key}={value}' for key, value in written['pods'].items())})"
+
+
+PODS: Final = record(Pods)
+"""The value of `{pods: {...}}`."""
 
 
 @attrs.frozen
@@ -130,34 +112,21 @@ def parse_pods(text: str) -> Pods:
         namespace, selector = "default", rest  # a label's key may contain a slash too
     if prefix == "pod":
         if namespace == "*" or check_dns_subdomain(selector):
-            raise InvalidFault(
+            raise Invalid(
                 f"{text!r} names no pod: write pod:NAMESPACE/NAME or pods:NAMESPACE/KEY=VALUE"
             )
         return Pods(names=(f"{namespace}/{selector}",))
     selector, _, share = selector.partition(":")
     if not (slash or selector) or not re.fullmatch(r"([1-9][0-9]*|[0-9.]+%)?", share):
-        raise InvalidFault(
+        raise Invalid(
             f"{text!r} selects no pods: write pods:NAMESPACE/KEY=VALUE, optionally with :2 or :50%"
         )
     return Pods(
         namespaces=() if namespace == "*" else (namespace,),
         labels=selector,
         count=int(share) if share.isdigit() else None,
-        percent=PERCENT.read(share) if share.endswith("%") else None,
+        percent=PERCENTAGE.read(share) if share.endswith("%") else None,
     )
-
-
-def pods_from_mapping(mapping: object) -> Pods:
-    """Parse the value of `{pods: {...}}`. Raises ValueError."""
-    options = {each.key: each for each in options_of(Pods)}
-    if not isinstance(mapping, Mapping):
-        raise InvalidFault(f"`pods` takes a mapping with some of {', '.join(options)}")
-    values = {}
-    for key, value in mapping.items():
-        if key not in options:
-            raise InvalidFault(f"pods have no condition {key!r}: {suggestion(key, options)}")
-        values[options[key].attribute] = options[key].type.read(value)
-    return Pods(**values)
 
 
 def select_pods(target: Pods, pods: Iterable[PodInfo], rng: random.Random) -> list[PodInfo]:

@@ -21,7 +21,7 @@ from k8slite.chaos.faults import (
     Partition,
     TargetedFault,
 )
-from k8slite.chaos.options import suggestion
+from k8slite.chaos.fields import unknown
 from k8slite.chaos.pod_targets import PodInfo, select_pods
 from k8slite.chaos.targets import (
     CONTROL_ROLES,
@@ -321,8 +321,7 @@ class _Resolver:
     def _holder(self, target: LeaseHolder) -> Hit:
         key, holders = f"{target.namespace}/{target.name}", self.snapshot.holders
         if key not in holders:
-            hint = f": {suggestion(key, holders)}" if holders else ""
-            raise NotNow(f"there is no Lease {key}{hint}")
+            raise NotNow(unknown("Lease", key, holders))
         if not (identity := holders[key]):
             raise NotNow(f"nobody holds the Lease {key} now")
         # A node's Lease is held by its kubelet. Pods in the Lease's namespace come before others.

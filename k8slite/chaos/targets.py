@@ -12,8 +12,8 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.chaos.options import InvalidFault, ValueType, options_of, suggestion
-from k8slite.chaos.pod_targets import Pods, parse_pods, pods_from_mapping
+from k8slite.chaos.fields import Invalid, Type, at, shown, unknown
+from k8slite.chaos.pod_targets import PODS, Pods, parse_pods
 
 __all__ = [
     "CONTROL_ROLES", "TARGET", "TARGETS_HELP", "Host", "LeaseHolder", "Named", "Pods", "Role",
@@ -129,7 +129,9 @@ def parse_target(value: object) -> Target:
     if isinstance(value, str) and value.startswith(("{", "[")):
         value = _from_json(value)  # as `command_of` writes a target that has no short form
     if isinstance(value, Mapping) and list(value) == ["pods"]:
-        return pods_from_mapping(value["pods"])
+        with at("pods"):
+            pods: Pods = PODS.read(value["pods"])
+        return pods
     if isinstance(value, str):
         # Commas are part of label selectors, so only a plus sign can join those.
         texts = re.split(r"\+" if "pods:" in value else "[+,]", value)
@@ -137,7 +139,7 @@ def parse_target(value: object) -> Target:
     elif isinstance(value, (list, tuple)) and value:
         parts = [part for each in value for part in parts_of(parse_target(each))]
     else:
-        raise InvalidFault(f"{value!r} is not a target such as raft-leader or pods:default/app=web")
+        raise Invalid(f"must be a target such as raft-leader or node-1, not {shown(value)}")
     return parts[0] if len(parts) == 1 else Several(tuple(parts))
 
 
@@ -152,7 +154,7 @@ def _from_json(text: str) -> object:
     try:
         return json.loads(text)
     except ValueError as error:
-        raise InvalidFault(f"{text!r} is neither a target nor JSON: {error}") from None
+        raise Invalid(f"{text!r} is neither a target nor JSON: {error}") from None
 
 
 def _parse_text(text: str) -> Target:
@@ -170,19 +172,19 @@ def _parse_text(text: str) -> Target:
     known += [str(Named(role, number)) for role in _ROLES[:-1]]
     if role in _ROLES and which not in _BY_ELECTION:
         known += [str(Role(role, which)) for which in _BY_NUMBER]
-    raise InvalidFault(f"there is no target {text!r}: {suggestion(text, known)}")
+    raise Invalid(unknown("target", text, known))
 
 
 def _parse_prefixed(prefix: str, rest: str) -> Target:
     if prefix in ("pod", "pods"):
         return parse_pods(f"{prefix}:{rest}")
     if prefix not in ("zone", "lease", "host"):
-        known = suggestion(f"{prefix}:", ("pod:", "pods:", "lease:", "zone:", "host:"))
-        raise InvalidFault(f"no target begins with {prefix + ':'!r}: {known}")
+        known = ("pod:", "pods:", "lease:", "zone:", "host:")
+        raise Invalid(unknown("kind of target", f"{prefix}:", known))
     namespace, slash, name = rest.rpartition("/")
     if not name or (slash and (prefix != "lease" or not re.fullmatch("[-a-z0-9]+", namespace))):
         form = "NAMESPACE/NAME" if prefix == "lease" else "NAME"
-        raise InvalidFault(f"'{prefix}:{rest}' is not a target: write {prefix}:{form}")
+        raise Invalid(f"'{prefix}:{rest}' is not a target: write {prefix}:{form}")
     if prefix == "lease":
         return LeaseHolder(namespace or "default", name)
     return Zone(name) if prefix == "zone" else Host(name)
@@ -194,21 +196,11 @@ _ONE: Final = [
         "type": "object",
         "required": ["pods"],
         "additionalProperties": False,
-        "properties": {
-            "pods": {
-                "type": "object",
-                "additionalProperties": False,
-                "properties": {
-                    each.key: {**each.type.schema, "description": each.help}
-                    for each in options_of(Pods)
-                },
-            }
-        },
+        "properties": {"pods": PODS.schema},
     },
 ]
-TARGET: Final = ValueType(
-    "TARGET",
-    {"anyOf": [*_ONE, {"type": "array", "minItems": 1, "items": {"anyOf": _ONE}}]},
+TARGET: Final = Type(
     parse_target,
+    {"anyOf": [*_ONE, {"type": "array", "minItems": 1, "items": {"anyOf": _ONE}}]},
     write_target,
 )

@@ -15,13 +15,14 @@ from typing import Any, Final
 
 from k8slite.chaos import faults
 from k8slite.chaos.faults import FailDns, Fault, TargetedFault
-from k8slite.chaos.options import InvalidFault, Option, options_of, suggestion
+from k8slite.chaos.fields import Invalid, Type, at, record, unknown
+from k8slite.chaos.options import Option, loosely, options_of
 from k8slite.chaos.targets import TARGET, LeaseHolder, Pods, Target, parts_of
 
 __all__ = [
     "FAULTS", "POSITIONAL", "command_of", "describe", "fault_class", "flag_of", "help_of",
     "make_fault", "parse_fault", "parse_step", "schema_of", "spellings_of", "targets_of",
-    "write_step",
+    "type_of", "write_step",
 ]  # fmt: skip
 
 FAULTS: Final[dict[str, type[Fault]]] = {cls.kind: cls for cls in faults.ALL}
@@ -59,62 +60,55 @@ def targets_of(fault: Fault) -> list[Target]:
 
 
 def parse_step(step: object) -> Fault:
-    """Parse a mapping with one key, such as `{"kill": {...}}`. Raises InvalidFault."""
+    """Parse a mapping with one key, such as `{"kill": {...}}`. Raises Invalid."""
     if not isinstance(step, Mapping) or len(step) != 1:
-        raise InvalidFault("a fault is a mapping with one key, such as kill: {target: raft-leader}")
+        raise Invalid("a fault is a mapping with one key, such as kill: {target: raft-leader}")
     ((word, body),) = step.items()
     return parse_fault(word, body)
 
 
 def parse_fault(word: str, body: object) -> Fault:
     """Parse the key and the value of a step. A text as the value is the target. Raises
-    InvalidFault, whose path begins with `word`.
+    Invalid, whose path begins with `word`.
     """
     cls = fault_class(word)
     if cls is None:
-        raise InvalidFault(f"there is no fault {word!r}: {suggestion(word, FAULTS)}")
-    try:
-        return _parse(cls, {"target": body} if isinstance(body, str) else body or {})
-    except InvalidFault as error:
-        raise InvalidFault(error.reason, word, *error.path) from None
+        raise Invalid(unknown("fault", word, FAULTS))
+    with at(word):
+        fault: Fault = type_of(cls).read(body)
+    return fault
 
 
 def make_fault(word: str, **values: Any) -> Fault:
     """Make a fault from arguments of Python or the command line, by the names of its attributes.
 
-    Unlike in files, a number is a time in seconds. None is the default. Raises InvalidFault.
+    Unlike in files, a number is a time in seconds. None is the default. Raises Invalid.
     """
-    options = {each.attribute: each for each in options_of(fault_class(word) or Fault)}
-    body = {
-        options[name].key if name in options else name: (
-            options[name].type.loosen(value) if name in options else value
-        )
-        for name, value in values.items()
-        if value is not None
-    }
-    return parse_fault(word, body)
+    options = {each.attribute: each for each in options_of(FAULTS[word])}
+    given = [(options[name], value) for name, value in values.items() if value is not None]
+    return parse_fault(word, {each.key: loosely(each, value) for each, value in given})
 
 
-def _parse(cls: type[Fault], body: object) -> Fault:
-    options = {each.key: each for each in options_of(cls)}
-    if not isinstance(body, Mapping):
-        raise InvalidFault(f"takes a mapping with some of {', '.join(options)}")
-    values = {}
-    for key, value in body.items():
-        if key not in options:
-            raise InvalidFault(f"there is no such option: {suggestion(key, options)}", str(key))
-        try:
-            values[options[key].attribute] = options[key].type.read(value)
-        except ValueError as error:
-            raise InvalidFault(str(error), key) from None
-    for each in options.values():
-        if each.required and each.key not in body:
-            raise InvalidFault(f"needs `{each.key}`: {each.help}")
-    if cls is faults.Partition and not body.keys() & {"target", "groups", "shape"}:
-        raise InvalidFault("needs `target`, `groups` or `shape`")
-    fault = cls(**values)
-    _check_pods(fault)
-    return fault
+def type_of(cls: type[Fault]) -> Type:
+    """How the value of a step with this fault is read, described and written."""
+    fields = record(cls, short="target" if issubclass(cls, TargetedFault) else "")
+
+    def read(body: Any) -> Fault:
+        fault: Fault = fields.read(body)
+        ends = {"target", "groups", "shape"}
+        if (
+            cls is faults.Partition
+            and isinstance(body or {}, Mapping)
+            and ends.isdisjoint(body or {})
+        ):
+            raise Invalid("needs 'target', 'groups' or 'shape'")
+        _check_pods(fault)
+        return fault
+
+    def write(fault: Fault) -> dict[str, Any]:
+        return {each.key: each.type.write(value) for each, value in _given(fault)}
+
+    return Type(read, {"description": help_of(cls), **fields.schema}, write)
 
 
 def _check_pods(fault: Fault) -> None:
@@ -123,9 +117,9 @@ def _check_pods(fault: Fault) -> None:
     targets = targets_of(fault)
     if not fault.on_pods and any(isinstance(each, Pods) for each in targets):
         possible = [word for word, cls in FAULTS.items() if getattr(cls, "on_pods", False)]
-        raise InvalidFault(f"cannot hit pods; these can: {', '.join(possible)}", "target")
+        raise Invalid(f"cannot hit pods; these can: {', '.join(possible)}", "target")
     if isinstance(fault, FailDns) and not all(isinstance(t, Pods | LeaseHolder) for t in targets):
-        raise InvalidFault("only pods use DNS: write pods:NAMESPACE/KEY=VALUE", "target")
+        raise Invalid("only pods use DNS: write pods:NAMESPACE/KEY=VALUE", "target")
 
 
 def _given(fault: Fault) -> list[tuple[Option, Any]]:
@@ -141,23 +135,12 @@ def _given(fault: Fault) -> list[tuple[Option, Any]]:
 
 def write_step(fault: Fault) -> dict[str, Any]:
     """The step that `parse_step` reads as this fault. It has only what JSON can hold."""
-    return {fault.kind: {each.key: each.type.write(value) for each, value in _given(fault)}}
+    return {fault.kind: type_of(type(fault)).write(fault)}
 
 
-def schema_of(cls: type[Fault]) -> dict[str, Any]:
+def schema_of(cls: type[Fault]) -> Mapping[str, Any]:
     """The JSON Schema of the value of a step with this fault."""
-    options = options_of(cls)
-    mapping: dict[str, Any] = {
-        "type": "object",
-        "additionalProperties": False,
-        "required": [each.key for each in options if each.required],
-        "properties": {
-            each.key: {**each.type.schema, "description": each.help} for each in options
-        },
-    }
-    is_short = "target" in mapping["properties"] and mapping["required"] in ([], ["target"])
-    forms = {"anyOf": [mapping, {"type": "string"}]} if is_short else mapping
-    return {"description": help_of(cls), **forms}
+    return type_of(cls).schema
 
 
 # --- command lines -------------------------------------------------------------------------------
@@ -165,7 +148,7 @@ def schema_of(cls: type[Fault]) -> dict[str, Any]:
 
 def flag_of(option: Option) -> str:
     """The flag of an option, such as `--for`. That of a list is singular, as it is repeated."""
-    key = option.key.removesuffix("s") if option.type.schema.get("type") == "array" else option.key
+    key = option.key.removesuffix("s") if option.is_list else option.key
     return "--" + re.sub("[A-Z]", lambda match: f"-{match[0].lower()}", key)
 
 
@@ -184,7 +167,7 @@ def _arguments(fault: Fault) -> list[str]:
         elif isinstance(written, bool):
             words.append(flag if written else f"--no-{flag[2:]}")
         else:
-            for word in map(_word, written if each.type.schema.get("items") else [written]):
+            for word in map(_word, written if each.is_list else [written]):
                 words += [f"{flag}={word}"] if word.startswith("-") else [flag, word]
     return words
 
