@@ -13,12 +13,14 @@ from typing import Any, Protocol, TypeAlias
 import attrs
 import trio
 
+from k8slite.chaos.faults import Fault
+from k8slite.chaos.injection import Injection
 from k8slite.chaos.scenario.commands import Command
 from k8slite.client.client import Client
 from raftkv.base.host import Host
 from raftkv.client import KvClient
 
-__all__ = ["CannotInject", "CommandResult", "Connect", "Injection", "World", "WorldError"]
+__all__ = ["CannotInject", "CommandResult", "Connect", "World", "WorldError"]
 
 Connect: TypeAlias = Callable[[], Awaitable[trio.abc.Stream]]
 """Opens a new connection. Raises OSError."""
@@ -30,15 +32,6 @@ class WorldError(Exception):
 
 class CannotInject(Exception):
     """A fault cannot start, for example because nothing matches its target."""
-
-
-@attrs.frozen
-class Injection:
-    """A fault that has started."""
-
-    id: str
-    chosen: tuple[str, ...]
-    """What its targets stood for at that moment: components, or pods as `namespace/name`."""
 
 
 @attrs.frozen
@@ -75,17 +68,17 @@ class World(Protocol):
         `reasons` and `components`. Raises WorldError."""
         ...
 
-    async def inject(self, fault: Any, seed: int) -> Injection:
+    async def inject(self, fault: Fault, seed: int) -> Injection:
         """Resolve the fault's targets, with `seed` for any choice among them, and start it.
 
-        The caller ends it with `heal`. A world whose cluster can outlive the caller also ends it
-        when the caller dies. Raises CannotInject, WorldError.
+        The caller ends it with `heal`, after `Injection.seconds`. A world whose cluster can outlive
+        the caller also ends it when the caller dies. Raises CannotInject, WorldError.
         """
         ...
 
-    async def heal(self, injection: Injection) -> str:
-        """End a fault, even if its targets are gone. Returns the evidence that it took effect,
-        such as "dropped 212 packets", or "" if there is none. Raises WorldError."""
+    async def heal(self, injection: Injection) -> Injection:
+        """End a fault, even if it has ended or its targets are gone, and return it with its
+        evidence. Raises WorldError."""
         ...
 
     async def reach_service(self, namespace: str, name: str, port: str) -> Connect:

@@ -6,7 +6,9 @@ use, as most processes never read YAML.
 
 from __future__ import annotations
 
-from functools import lru_cache
+import math
+from collections.abc import Callable, Iterator
+from functools import lru_cache, partial
 from typing import Any
 
 YamlError = ValueError
@@ -85,13 +87,13 @@ def _text_key(key: Any) -> str:
     return "null" if key is None else str(key)
 
 
-def _check_depth(text: bytes | str) -> None:
+def _check_depth(text: bytes | str, events_max: float = EVENTS_MAX) -> None:
     """Limit the depth, since libyaml's recursion could overflow the stack. Raises YamlError."""
     import yaml
 
     depth = 0
     for number, event in enumerate(yaml.parse(text, Loader=_loader())):
-        if number > EVENTS_MAX:
+        if number > events_max:
             raise YamlError("the document has too many parts; send it as JSON")
         if isinstance(event, yaml.CollectionStartEvent):
             depth += 1
@@ -171,6 +173,22 @@ def load_all(text: bytes | str) -> list[Any]:
         return [document for document in loaded if document is not None]
     except yaml.YAMLError as error:
         raise YamlError(str(error)) from None
+
+
+def compose_all(text: str) -> Iterator[tuple[Any, Callable[[], Any]]]:
+    """The syntax tree of each document, which knows its lines, with a function that gives its data.
+
+    For a user's own files, which may be large. Raises YamlError, and the errors of PyYAML.
+    """
+    _check_depth(text, math.inf)
+    loader = _loader()(text)
+    try:
+        while loader.check_node():
+            node = loader.get_node()
+            _check_size(node)
+            yield node, partial(loader.construct_document, node)
+    finally:
+        loader.dispose()
 
 
 def dump(value: Any) -> str:

@@ -9,17 +9,21 @@ from __future__ import annotations
 import math
 import random
 from collections.abc import Iterator
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 import attrs
 
 from k8slite.api.meta import Obj
-from k8slite.chaos.fields import DURATION, POSITIVE_DURATION, Invalid, Key, integer, option
+from k8slite.chaos.expectations import Condition
+from k8slite.chaos.faults import Fault
+from k8slite.chaos.fields import BOOLEAN, DURATION, POSITIVE_DURATION, Invalid, Key, integer, option
 from k8slite.chaos.scenario.commands import COMMAND, Command
+from k8slite.chaos.vocabulary import targets_of
 
 __all__ = [
     "Apply", "Delete", "Heal", "Inject", "Manifests", "Parallel", "Random", "Repeat", "Run",
-    "Sequence", "Step", "Wait", "WaitUntil", "expand", "planned_seconds", "walk",
+    "Sequence", "Step", "Wait", "WaitUntil", "expand", "planned_seconds", "size",
+    "walk",
 ]  # fmt: skip
 
 STEPS_MAX: Final = 100_000
@@ -37,16 +41,21 @@ class Manifests:
 
 @attrs.frozen
 class Inject:
-    """Start a fault. The next step follows at once."""
+    """Start a fault. The next step follows at once. `heal` and windows can refer to its name."""
 
-    fault: Any
+    fault: Fault
+    name: str = ""
 
 
 @attrs.frozen
 class Heal:
-    """End the faults of a target, or all faults."""
+    """End the faults that have this name, kind or target, or all faults."""
 
-    target: str = "all"
+    which: str = "all"
+
+    def ends(self, step: Inject) -> bool:
+        targets = map(str, targets_of(step.fault))
+        return self.which in ("all", step.name, step.fault.kind, *targets)
 
 
 @attrs.frozen
@@ -60,7 +69,7 @@ class Wait:
 class WaitUntil:
     """Wait for a condition. The experiment fails if it does not come true in time."""
 
-    until: Any = option(None, "`healthy`, or a condition as in `expect`")
+    until: Condition | str = option(None, "`healthy`, or a condition as in `expect`")
     timeout: float = option(POSITIVE_DURATION, "how long it may take (default: 2m)", 120.0)
 
 
@@ -84,6 +93,7 @@ class Run:
 
     command: Command = option(COMMAND, "a line for the shell, or a list of words")
     timeout: float = option(POSITIVE_DURATION, "how long it may take (default: 2m)", 120.0)
+    background: bool = option(BOOLEAN, "go on at once, and kill it at the end of the run", False)
 
 
 @attrs.frozen

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 import attrs
 
+from k8slite.chaos.expectations import EXPECTATION, Expectation
 from k8slite.chaos.fields import BOOLEAN, TEXT, Invalid, choice, integer, list_of, option, record
 from k8slite.chaos.scenario.loads import LOAD, ApiLoad, Load, StoreLoad
 from k8slite.chaos.scenario.steps import STEPS_MAX, Manifests, Step, size
@@ -46,7 +47,9 @@ class Scenario:
     )
     load: tuple[Load, ...] | None = option(list_of(LOAD), "requests during the steps", None)
     steps: tuple[Step, ...] = option(None, "faults, waits, manifests and commands")
-    expect: tuple[Any, ...] = option(None, "what must hold, besides what is always checked", ())
+    expect: tuple[Expectation, ...] = option(
+        list_of(EXPECTATION), "what must hold, besides what is always checked", ()
+    )
     directory: str = attrs.field(default=".", eq=False)
     """Where its commands run: the directory of its file."""
 

@@ -1,0 +1,330 @@
+"""The format of a scenario: from plain data to values and back, and its JSON Schema. Pure."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+import attrs
+import yaml
+
+from k8slite.chaos import vocabulary
+from k8slite.chaos.expectations import CONDITIONS
+from k8slite.chaos.faults import Fault
+from k8slite.chaos.fields import (
+    DURATION,
+    TEXT,
+    Invalid,
+    Type,
+    at,
+    list_of,
+    mapping,
+    one_of,
+    record,
+    unknown,
+)
+from k8slite.chaos.options import InvalidFault
+from k8slite.chaos.scenario import steps as s
+from k8slite.chaos.scenario.loads import NAME
+from k8slite.chaos.scenario.manifests import is_chaos_mesh, objects_of
+from k8slite.chaos.scenario.references import check_references
+from k8slite.chaos.scenario.values import Scenario
+
+__all__ = ["Include", "json_schema", "mapping_of", "scenario_from", "yaml_of"]
+
+API_VERSION: Final = "k8slite.io/v1"
+KIND: Final = "Scenario"
+MESH: Final = "chaosMesh"
+ANCHORS: Final = "x-"
+"""Keys with this prefix are ignored, as a place for YAML's anchors."""
+
+Include = Callable[[str, Callable[[Any], Any]], list[Any]]
+"""Given a file's name and a reader, returns what the reader makes of each document of the file."""
+
+_MANIFEST: Final = {"type": "object", "required": ["apiVersion", "kind"]}
+_FILES: Final = {
+    "anyOf": [
+        {"type": "string", "description": "a file or directory, relative to this file"},
+        _MANIFEST,
+        {"type": "array", "items": {"anyOf": [{"type": "string"}, _MANIFEST]}},
+    ]
+}
+
+
+def _no_files(name: str, read: Callable[[Any], Any]) -> list[Any]:
+    raise Invalid(f"cannot read {name!r}, since this scenario has no directory")
+
+
+# Manifests
+
+
+def _each_manifest(value: Any, include: Include, read: Callable[[Any], Any]) -> list[Any]:
+    """Apply `read` to a manifest, to those of a file, or to a list of either."""
+    if isinstance(value, str):
+        return include(TEXT.read(value), read)
+    if not isinstance(value, list | tuple) or not value:
+        return [read(value or None)]
+    found = []
+    for index, each in enumerate(value):
+        with at(index):
+            found += _each_manifest(each, include, read)
+    return found
+
+
+def _manifests(include: Include) -> Type:
+    def read(value: Any) -> s.Manifests:
+        lists = _each_manifest(value, include, objects_of)
+        file = value if isinstance(value, str) else ""
+        return s.Manifests(tuple(each for objects in lists for each in objects), file)
+
+    def write(manifests: s.Manifests) -> Any:
+        objects = list(manifests.objects)
+        return objects[0] if len(objects) == 1 else objects
+
+    return Type(read, _FILES, write)
+
+
+def _applying(include: Include, what: str) -> Type:
+    """The type of a step whose manifests can be objects, or faults of Chaos Mesh."""
+
+    def read_one(manifest: Any) -> list[Any]:
+        if what == MESH or is_chaos_mesh(manifest):
+            return [_read_fault(MESH, manifest)]
+        return objects_of(manifest)
+
+    def read(value: Any) -> s.Step:
+        found = [each for some in _each_manifest(value, include, read_one) for each in some]
+        steps: list[s.Step] = [each for each in found if isinstance(each, s.Inject)]
+        if objects := tuple(each for each in found if not isinstance(each, s.Inject)):
+            steps.insert(0, s.Apply(s.Manifests(objects, value if isinstance(value, str) else "")))
+        return steps[0] if len(steps) == 1 else s.Sequence(tuple(steps))
+
+    def write(step: s.Apply | s.Inject) -> Any:
+        if isinstance(step, s.Inject):
+            return _write_fault(step)
+        return _manifests(include).write(step.manifests)
+
+    return Type(read, _FILES, write)
+
+
+# Faults
+
+
+def _read_fault(word: str, body: Any) -> s.Inject:
+    name = ""
+    if word != MESH and isinstance(body, Mapping) and "name" in body:
+        with at("name"):
+            name = NAME.read(body["name"])
+        body = {key: value for key, value in body.items() if key != "name"}
+    try:
+        return s.Inject(vocabulary.parse_fault(word, body), name)
+    except InvalidFault as error:
+        raise Invalid(error.reason, *error.path[1:]) from None
+
+
+def _write_fault(step: s.Inject) -> Any:
+    body = vocabulary.write_step(step.fault)[step.fault.kind]
+    return {**body, "name": step.name} if step.name else body
+
+
+def _fault(word: str, cls: type[Fault]) -> Type:
+    schema = vocabulary.schema_of(cls)
+    name = {**NAME.schema, "description": "a name for `heal` and for windows"}
+    for form in schema.get("anyOf", [schema]):
+        form.get("properties", {}).setdefault("name", name)
+    return Type(functools.partial(_read_fault, word), schema, _write_fault)
+
+
+# Steps
+
+
+def _wait() -> Type:
+    condition = one_of("condition", CONDITIONS, lambda value: value.kind)
+
+    def read_until(value: Any) -> Any:
+        if isinstance(value, str) and value not in (s.HEALTHY, *CONDITIONS):
+            raise Invalid(unknown("condition", value, [s.HEALTHY, *CONDITIONS]))
+        return value if value == s.HEALTHY else condition.read(value)
+
+    until = Type(
+        read_until,
+        {"anyOf": [{"const": s.HEALTHY}, condition.schema]},
+        lambda value: value if value == s.HEALTHY else condition.write(value),
+    )
+    long = record(s.WaitUntil, until=until)
+
+    def read(value: Any) -> s.Step:
+        if value == s.HEALTHY:
+            return s.WaitUntil(s.HEALTHY)
+        step: s.Step = (
+            long.read(value) if isinstance(value, Mapping) else s.Wait(DURATION.read(value))
+        )
+        return step
+
+    def write(step: s.Wait | s.WaitUntil) -> Any:
+        return DURATION.write(step.seconds) if isinstance(step, s.Wait) else long.write(step)
+
+    return Type(read, {"anyOf": [DURATION.schema, {"const": s.HEALTHY}, long.schema]}, write)
+
+
+def _holding(cls: type, inner: Type) -> Type:
+    """The type of a step that has a single field."""
+    schema = {**inner.schema, "description": (cls.__doc__ or "").partition("\n")[0]}
+    field = attrs.fields(cls)[0].name
+    return Type(
+        lambda value: cls(inner.read(value)), schema, lambda step: inner.write(getattr(step, field))
+    )
+
+
+def _key_of(step: s.Step) -> str:
+    if isinstance(step, s.Inject):
+        return step.fault.kind
+    return "wait" if isinstance(step, s.WaitUntil) else type(step).__name__.lower()
+
+
+def _step(include: Include) -> tuple[Type, Mapping[str, Any]]:
+    """The type of a step, and the schema to which it refers."""
+
+    def read(value: Any) -> s.Step:
+        if isinstance(value, list | tuple):
+            return s.Sequence(steps.read(value))
+        if isinstance(value, Mapping) and "apiVersion" in value:
+            applied: s.Step = kinds["apply"].read(value)
+            return applied
+        return s.Heal() if value == "heal" else keyed.read(value)
+
+    step = Type(read, {"$ref": "#/definitions/step"}, lambda value: keyed.write(value))
+    steps = list_of(step, at_least=1)
+    which = Type(lambda value: TEXT.read("all" if value in (None, {}) else value), TEXT.schema)
+    kinds = {
+        "wait": _wait(),
+        **{
+            word: _fault(word, cls)
+            for cls in vocabulary.FAULTS.values()
+            for word in vocabulary.spellings_of(cls)
+            if cls.kind != MESH
+        },
+        MESH: _applying(include, MESH),
+        "heal": _holding(s.Heal, which),
+        "apply": _applying(include, "apply"),
+        "delete": _holding(s.Delete, _manifests(include)),
+        "run": record(s.Run, short="command"),
+        "sequence": _holding(s.Sequence, steps),
+        "parallel": _holding(s.Parallel, steps),
+        "repeat": record(s.Repeat, steps=steps),
+        "random": record(s.Random, steps=steps),
+    }
+    keyed = one_of("step", kinds, _key_of)
+    return step, {"anyOf": [keyed.schema, steps.schema, _MANIFEST, {"const": "heal"}]}
+
+
+# The document
+
+
+def _spec(include: Include) -> Type:
+    return record(Scenario, setup=list_of(_manifests(include)), steps=list_of(_step(include)[0]))
+
+
+def _without_anchors(value: Any) -> dict[str, Any]:
+    return {k: v for k, v in mapping(value).items() if not str(k).startswith(ANCHORS)}
+
+
+def _check_keys(value: Mapping[str, Any], *valid: str) -> None:
+    for key in value:
+        if key not in valid:
+            raise Invalid(unknown("field", key, valid), key)
+
+
+def _check_header(document: Mapping[str, Any]) -> None:
+    kind = document.get("kind")
+    if is_chaos_mesh(document):
+        raise Invalid(
+            f"this is a fault, not a {KIND}: make it a step of one, `apply: FILE`", "kind"
+        )
+    if "kind" in document and kind != KIND:
+        raise Invalid(unknown("kind", kind, [KIND]), "kind")
+    for key in document:
+        if key in _spec(_no_files).schema["properties"]:
+            raise Invalid("belongs below 'spec'", key)
+    _check_keys(document, "apiVersion", "kind", "metadata", "spec")
+    for key, example in (("apiVersion", API_VERSION), ("kind", KIND), ("spec", "{steps: [...]}")):
+        if key not in document:
+            raise Invalid(f"{key!r} is missing: write `{key}: {example}`")
+    if document["apiVersion"] != API_VERSION:
+        raise Invalid(unknown("version", document["apiVersion"], [API_VERSION]), "apiVersion")
+
+
+def scenario_from(data: Any, *, name: str = "scenario", include: Include = _no_files) -> Scenario:
+    """The scenario of a document. `name` is used if it has none. Raises Invalid."""
+    if not isinstance(data, Mapping):
+        raise Invalid(f"a scenario is a mapping that starts with `apiVersion: {API_VERSION}`")
+    document = _without_anchors(data)
+    _check_header(document)
+    with at("metadata"):
+        metadata = mapping(document.get("metadata"))
+        _check_keys(metadata, "name", "labels", "annotations")
+        with at("name"):
+            name = TEXT.read(metadata.get("name") or name)
+    with at("spec"):
+        scenario: Scenario = _spec(include).read(_without_anchors(document["spec"]))
+        check_references(scenario)
+    return attrs.evolve(scenario, name=name)
+
+
+def mapping_of(scenario: Scenario) -> dict[str, Any]:
+    """The document of a scenario. It needs no other file, as the manifests are included."""
+    spec = _spec(_no_files).write(scenario)
+    metadata = {"name": scenario.name}
+    return {"apiVersion": API_VERSION, "kind": KIND, "metadata": metadata, "spec": spec}
+
+
+class _Dumper(yaml.SafeDumper):
+    def ignore_aliases(self, data: Any) -> bool:
+        return True
+
+    def represent_text(self, text: str) -> yaml.Node:
+        return self.represent_scalar("tag:yaml.org,2002:str", text, "|" if "\n" in text else None)
+
+    def represent_block(self, value: dict[str, Any]) -> yaml.Node:
+        """Only the fields of a step go on one line, so that `- wait: 2s` stays as it is."""
+        texts = [each for each in value.values() if isinstance(each, str)]
+        is_flat = not any(isinstance(each, dict | list) for each in value.values())
+        flow = (
+            is_flat and len(value) > 1 and len("".join(texts)) < 60 and "\n" not in "".join(texts)
+        )
+        return self.represent_mapping("tag:yaml.org,2002:map", value, flow_style=flow)
+
+
+_Dumper.add_representer(str, _Dumper.represent_text)
+_Dumper.add_representer(dict, _Dumper.represent_block)
+
+
+def yaml_of(scenario: Scenario) -> str:
+    """The text of a file with this scenario."""
+    document = mapping_of(scenario)
+    return yaml.dump(document, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=100)
+
+
+def json_schema() -> dict[str, Any]:
+    """The JSON Schema of scenario files, for editors."""
+    anchors = {"patternProperties": {f"^{ANCHORS}": {}}, "additionalProperties": False}
+    metadata = {
+        "name": TEXT.schema,
+        "labels": {"type": "object"},
+        "annotations": {"type": "object"},
+    }
+    return {
+        "$schema": "http://json-schema.org/draft-07/schema#",
+        "title": "k8slite scenario",
+        "type": "object",
+        "required": ["apiVersion", "kind", "spec"],
+        "properties": {
+            "apiVersion": {"const": API_VERSION},
+            "kind": {"const": KIND},
+            "metadata": {"type": "object", "properties": metadata, "additionalProperties": False},
+            "spec": {**_spec(_no_files).schema, **anchors},
+        },
+        **anchors,
+        "definitions": {"step": _step(_no_files)[1]},
+    }

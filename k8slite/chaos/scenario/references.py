@@ -1,0 +1,39 @@
+"""Checks that the parts of a scenario fit each other and the cluster. Pure."""
+
+from __future__ import annotations
+
+import contextlib
+import random
+
+from k8slite.chaos.faults import TargetedFault
+from k8slite.chaos.fields import Invalid, unknown
+from k8slite.chaos.resolution import NoTarget, NotNow, Snapshot, resolve
+from k8slite.chaos.scenario.steps import Heal, Inject, walk
+from k8slite.chaos.scenario.values import Scenario
+from k8slite.chaos.vocabulary import targets_of
+
+__all__ = ["check_references", "check_targets"]
+
+
+def check_references(scenario: Scenario) -> None:
+    """Raise Invalid, with a path below `spec`, for a name that stands for nothing."""
+    steps = list(walk(scenario.steps, "steps"))
+    faults = [step for _, step in steps if isinstance(step, Inject)]
+    for path, step in steps:
+        if isinstance(step, Heal) and step.which != "all" and not any(map(step.ends, faults)):
+            words = ["all"]
+            for each in faults:
+                words += [each.name, each.fault.kind, *map(str, targets_of(each.fault))]
+            known = dict.fromkeys(filter(None, words))
+            raise Invalid(unknown("fault", step.which, known), *path, "heal")
+
+
+def check_targets(scenario: Scenario, snapshot: Snapshot) -> None:
+    """Raise Invalid for a fault that a cluster with these components can never have."""
+    for path, step in walk(scenario.steps, "spec", "steps"):
+        if isinstance(step, Inject) and isinstance(step.fault, TargetedFault):
+            try:
+                with contextlib.suppress(NotNow):
+                    resolve(step.fault, snapshot, random.Random(0))
+            except NoTarget as error:
+                raise Invalid(str(error), *path, step.fault.kind, "target") from None
