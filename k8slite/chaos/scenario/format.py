@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import functools
+import copy
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
@@ -24,7 +24,6 @@ from k8slite.chaos.fields import (
     record,
     unknown,
 )
-from k8slite.chaos.options import InvalidFault
 from k8slite.chaos.scenario import steps as s
 from k8slite.chaos.scenario.loads import NAME
 from k8slite.chaos.scenario.manifests import is_chaos_mesh, objects_of
@@ -90,7 +89,7 @@ def _applying(include: Include, what: str) -> Type:
 
     def read_one(manifest: Any) -> list[Any]:
         if what == MESH or is_chaos_mesh(manifest):
-            return [_read_fault(MESH, manifest)]
+            return [_fault(vocabulary.FAULTS[MESH]).read(manifest)]
         return objects_of(manifest)
 
     def read(value: Any) -> s.Step:
@@ -102,7 +101,7 @@ def _applying(include: Include, what: str) -> Type:
 
     def write(step: s.Apply | s.Inject) -> Any:
         if isinstance(step, s.Inject):
-            return _write_fault(step)
+            return _fault(type(step.fault)).write(step)
         return _manifests(include).write(step.manifests)
 
     return Type(read, _FILES, write)
@@ -111,29 +110,26 @@ def _applying(include: Include, what: str) -> Type:
 # Faults
 
 
-def _read_fault(word: str, body: Any) -> s.Inject:
-    name = ""
-    if word != MESH and isinstance(body, Mapping) and "name" in body:
+def _fault(cls: type[Fault]) -> Type:
+    """The type of a step with this fault, which may also have a name."""
+    plain = vocabulary.type_of(cls)
+
+    def read(body: Any) -> s.Inject:
+        if cls.kind == MESH or not isinstance(body, Mapping) or "name" not in body:
+            return s.Inject(plain.read(body))
         with at("name"):
             name = NAME.read(body["name"])
-        body = {key: value for key, value in body.items() if key != "name"}
-    try:
-        return s.Inject(vocabulary.parse_fault(word, body), name)
-    except InvalidFault as error:
-        raise Invalid(error.reason, *error.path[1:]) from None
+        return s.Inject(plain.read({k: v for k, v in body.items() if k != "name"}), name)
 
+    def write(step: s.Inject) -> Any:
+        body = plain.write(step.fault)
+        return {**body, "name": step.name} if step.name else body
 
-def _write_fault(step: s.Inject) -> Any:
-    body = vocabulary.write_step(step.fault)[step.fault.kind]
-    return {**body, "name": step.name} if step.name else body
-
-
-def _fault(word: str, cls: type[Fault]) -> Type:
-    schema = vocabulary.schema_of(cls)
-    name = {**NAME.schema, "description": "a name for `heal` and for windows"}
+    schema = copy.deepcopy(dict(plain.schema))
     for form in schema.get("anyOf", [schema]):
-        form.get("properties", {}).setdefault("name", name)
-    return Type(functools.partial(_read_fault, word), schema, _write_fault)
+        if form.get("additionalProperties") is False:
+            form["properties"]["name"] = {**NAME.schema, "description": "for `heal` and windows"}
+    return Type(read, schema, write)
 
 
 # Steps
@@ -200,7 +196,7 @@ def _step(include: Include) -> tuple[Type, Mapping[str, Any]]:
     kinds = {
         "wait": _wait(),
         **{
-            word: _fault(word, cls)
+            word: _fault(cls)
             for cls in vocabulary.FAULTS.values()
             for word in vocabulary.spellings_of(cls)
             if cls.kind != MESH
