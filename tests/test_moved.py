@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
 from importlib import import_module
+from inspect import getsource
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -31,12 +33,12 @@ def test_a_former_name_is_the_present_one():
     for name, names in NAMES.items():
         module = import_module(name)
         for former, present in names.items():
-            owner, _, method = former.rpartition(".")
+            owner, _, member = former.rpartition(".")
             home, _, found = present.rpartition(":")
             if owner:
-                assert hasattr(getattr(module, owner), present)
-                double = SimpleNamespace(**{present: lambda *given, **named: (given, named)})
-                assert getattr(getattr(module, owner), method)(double, 1, b=2) == ((1,), {"b": 2})
+                owner = getattr(module, owner)
+                assert re.search(rf"\b{present}\b", "".join(map(getsource, owner.__mro__[:-1])))
+                assert getattr(owner, member).fget(SimpleNamespace(**{present: 7})) == 7
             else:
                 assert getattr(module, former) is getattr(import_module(home or name), found)
 

@@ -19,11 +19,12 @@ from k8slite.scheduler.framework import (
     SKIP,
     Handle,
     InvalidArgs,
+    NodeInfo,
+    PodInfo,
     Rejection,
+    Snapshot,
     scale_to_max,
 )
-from k8slite.scheduler.cache.pod_info import PodInfo
-from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
 
 GPU = "nvidia.com/gpu"
 

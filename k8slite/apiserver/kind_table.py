@@ -15,7 +15,7 @@ from k8slite.api.helpers.resource_metrics import RESOURCE_METRICS, SCHEMAS
 from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS, KIND, KINDS, Kind
 from k8slite.api.meta import Obj, condition_is
 from k8slite.apiserver.objects import storage_kind
-from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.watch_cache import WatchCache
 
 __all__ = ["KindTable", "is_custom"]
@@ -32,8 +32,8 @@ def is_custom(kind: Kind) -> bool:
 class KindTable:
     """See the module."""
 
-    def __init__(self, mirror: WatchCache) -> None:
-        self._cache = mirror.cache(CUSTOM_RESOURCE_DEFINITIONS)
+    def __init__(self, watch_cache: WatchCache) -> None:
+        self._cache = watch_cache.cache(CUSTOM_RESOURCE_DEFINITIONS)
         self._built_at = -1
         self._custom: dict[tuple[str, str, str], CustomKind] = {}
         self._group_versions: set[tuple[str, str]] = set()

@@ -49,10 +49,10 @@ class Listeners:
         core = self._core
         while True:
             await core.availability.wait_rotation(False)
-            log.warning("out of rotation, closing connections=%d", core.crowd.open)
+            log.warning("out of rotation, closing connections=%d", core.connections.open)
             connections = list(self._connections)
-            for cache in core.mirror.caches():
-                cache.audiences.close()
+            for cache in core.watch_cache.caches():
+                cache.groups.close()
             await trio.sleep(LAST_RESPONSES_SECONDS)
             for connection in connections:
                 connection.cancel()
@@ -78,14 +78,14 @@ class Listeners:
                 return
             except OSError as error:
                 log.warning("accept failed: %s", error)
-                core.crowd.make_room()  # the process may have run out of file descriptors
+                core.connections.make_room()  # the process may have run out of file descriptors
                 await trio.sleep(ACCEPT_RETRY_SECONDS)
                 continue
             core.metrics.connections.add()
-            if core.crowd.enter():
+            if core.connections.enter():
                 connections.start_soon(self._serve, stream)
             else:
-                log.warning("too many connections, refused one open=%d", core.crowd.open)
+                log.warning("too many connections, refused one open=%d", core.connections.open)
                 await trio.aclose_forcefully(stream)
 
     async def _serve(self, stream: trio.abc.Stream) -> None:
@@ -100,11 +100,11 @@ class Listeners:
                     tls=core.config.tls,
                     body_bytes_max=core.config.body_bytes_max,
                     address=_address_of(stream),
-                    crowd=core.crowd,
+                    crowd=core.connections,
                 )
         finally:
             del self._connections[scope]
-            core.crowd.leave()
+            core.connections.leave()
 
 
 def _address_of(stream: trio.abc.Stream) -> Address | None:

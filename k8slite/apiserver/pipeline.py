@@ -24,6 +24,7 @@ from k8slite.apiserver.aggregation.remotes import Service
 from k8slite.apiserver.audit.log import IDENT_MAX
 from k8slite.apiserver.auth.authorize import attributes_of, refusal
 from k8slite.apiserver.auth.impersonation import Impersonator, wanted_user
+from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.availability import OutOfRotation
 from k8slite.apiserver.core import Core
 from k8slite.apiserver.flow.cpu_throttle import CpuThrottle
@@ -37,7 +38,7 @@ from k8slite.apiserver.http.message import (
 from k8slite.apiserver.nonresource.paths import serve_path
 from k8slite.apiserver.observability.health import HEALTH_PATHS
 from k8slite.apiserver.registry.identity import new_uid
-from k8slite.apiserver.request.call import Call, User
+from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.request.errors import TooCostly, as_api_error
 from k8slite.apiserver.request.info import RequestInfo, request_info
 from k8slite.apiserver.request.negotiation import indented, may_need_rewriting, translated
@@ -74,7 +75,7 @@ class Pipeline:
         self._core = core
         self._name = new_uid(core.host.rng)[:24].encode()
         self._numbers = count(1)
-        self._rests = CpuThrottle(core.host.processor_seconds)
+        self._throttle = CpuThrottle(core.host.processor_seconds)
         self._impersonator = Impersonator(core.authorizer)
 
     async def handle(self, request: Request) -> Answer:
@@ -119,7 +120,7 @@ class Pipeline:
         if not isinstance(answer, UpgradeResponse):
             answer.headers += _date(int(request.received_at + seconds))
         if isinstance(answer, Response) and may_need_rewriting(request):
-            with core.crowd.downloads.holding(len(answer.body)):
+            with core.connections.downloads.holding(len(answer.body)):
                 return await indented(request, await translated(request, answer))
         return answer
 
@@ -135,7 +136,7 @@ class Pipeline:
             user = await self._identify(request, info)
         seat = await core.flow.take_seat(user, info, len(request.body))
         try:
-            answer = await self._rests.run(user.name, self._serve(request, info, user))
+            answer = await self._throttle.run(user.name, self._serve(request, info, user))
             if seat is not None:
                 answer.headers += seat.told
             return answer
@@ -199,14 +200,14 @@ class Pipeline:
         return handler(call) if call.info.verb in _UNBOUNDED else _within(most, handler, call)
 
     async def _has_caught_up(self) -> bool:
-        """Bring the mirror up to date. Returns whether that has changed it.
+        """Bring the watch cache up to date. Returns whether that has changed it.
 
         A permission that was granted through another server may not have arrived here yet. Before a
         refusal, the check is therefore repeated with fresh state, if there is any.
         """
-        before = self._core.mirror.revision
+        before = self._core.watch_cache.revision
         try:
-            return await self._core.mirror.wait_fresh() != before
+            return await self._core.watch_cache.wait_fresh() != before
         except ApiError:
             return False
 

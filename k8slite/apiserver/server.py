@@ -1,4 +1,4 @@
-"""Runs an API server: listeners, connections, the mirror, and background loops.
+"""Runs an API server: listeners, connections, the watch cache, and background loops.
 
 `async with open_apiserver(config, host) as server:` enters when the server answers requests and its
 bootstrap objects exist. It exits when all connections are closed.
@@ -89,9 +89,9 @@ class Apiserver:
         core = self.core
         availability = core.availability
         return {
-            "revision": core.mirror.revision,
+            "revision": core.watch_cache.revision,
             "requests": core.metrics.requests,
-            "connections": core.crowd.open,
+            "connections": core.connections.open,
             "ready": core.ready["bootstrap"] and not (availability.problem or core.leaving),
             "leaving": core.leaving,
             "serving": availability.in_rotation,
@@ -129,9 +129,9 @@ async def open_apiserver(
         core.addresses = tuple(listener.address for listener in listeners)
         pipeline = Pipeline(core)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(core.mirror.run)
-            await core.mirror.synced.wait()
-            nursery.start_soon(core.crowd.run)
+            nursery.start_soon(core.watch_cache.run)
+            await core.watch_cache.synced.wait()
+            nursery.start_soon(core.connections.run)
             nursery.start_soon(core.availability.run)
             nursery.start_soon(Listeners(core, pipeline.handle, listeners).run)
             nursery.start_soon(_bookmarks, core)
@@ -159,30 +159,32 @@ async def open_apiserver(
 
 
 def _make_core(config: ApiserverConfig, host: Host, store: Store) -> Core:
-    mirror = WatchCache(
+    watch_cache = WatchCache(
         store,
         history_events=config.watch_history_events,
         store_seconds=config.store_seconds,
     )
-    backends = Backends(host, mirror, config.kubelet_tls, config.proxy_client)
+    backends = Backends(host, watch_cache, config.kubelet_tls, config.proxy_client)
     signer = None
     if config.service_account_private_key:
         signer = Signer(config.service_account_private_key)
-    kinds = KindTable(mirror)
+    kinds = KindTable(watch_cache)
     return Core(
         config,
         host,
         store,
-        mirror,
+        watch_cache,
         kinds,
-        make_authenticator(config, mirror, backends, signer),
-        make_authorizer(config, mirror, backends),
+        make_authenticator(config, watch_cache, backends, signer),
+        make_authorizer(config, watch_cache, backends),
         signer,
         backends,
         ConnectionTracker(config.connections_max),
-        FlowControl(mirror, kinds, config.requests_max),
-        Remotes(mirror, kinds, host),
-        Availability(mirror.wait_fresh, config.store_check_seconds, config.store_outage_seconds),
+        FlowControl(watch_cache, kinds, config.requests_max),
+        Remotes(watch_cache, kinds, host),
+        Availability(
+            watch_cache.wait_fresh, config.store_check_seconds, config.store_outage_seconds
+        ),
         open_plugins(config),
     )
 
@@ -194,7 +196,7 @@ async def _bootstrap(core: Core) -> None:
             await bootstrap(core)
             await register_built_in(core)
             await publish_trust(core)
-            await core.mirror.wait_fresh()
+            await core.watch_cache.wait_fresh()
             return
         except (KvError, ApiError) as error:
             log.warning("bootstrap waits for the store: %s", error)
@@ -205,8 +207,8 @@ async def _bookmarks(core: Core) -> None:
     """Send bookmarks to idle watches, so that they can resume from a recent revision."""
     while True:
         await trio.sleep(core.config.bookmark_seconds)
-        for cache in core.mirror.caches():
-            cache.audiences.bookmark(core.mirror.revision)
+        for cache in core.watch_cache.caches():
+            cache.groups.bookmark(core.watch_cache.revision)
 
 
 async def _compact(core: Core) -> None:
@@ -214,19 +216,19 @@ async def _compact(core: Core) -> None:
 
     All servers do this. `Compacted` means that another one was faster, which is fine.
     """
-    before = core.mirror.revision
+    before = core.watch_cache.revision
     while True:
         await trio.sleep(core.config.compact_seconds)
         try:
             with trio.move_on_after(core.config.store_seconds):
                 await core.store.compact(before)
-                core.mirror.compacted = before
+                core.watch_cache.compacted = before
         except Compacted:
             log.debug("already compacted revision=%s", before)
-            core.mirror.compacted = before
+            core.watch_cache.compacted = before
         except KvError as error:
             log.warning("compaction failed revision=%s: %s", before, error)
-        before = core.mirror.revision
+        before = core.watch_cache.revision
 
 
 BOOTSTRAP_RETRY_SECONDS = 0.5

@@ -40,7 +40,7 @@ class Shutdown:
         core = self._core
         if core.leaving:
             return
-        core.leaving, core.crowd.keep_alive = True, False
+        core.leaving, core.connections.keep_alive = True, False
         with trio.move_on_after(max(delay_seconds, RESIGN_SECONDS)):
             if core.config.bootstrap:
                 await self._membership.leave()
@@ -48,9 +48,11 @@ class Shutdown:
         for listener in self._listeners:
             await listener.aclose()
         await trio.lowlevel.checkpoint()  # a connection that was just accepted is counted
-        for cache in core.mirror.caches():
-            cache.audiences.close()
+        for cache in core.watch_cache.caches():
+            cache.groups.close()
         with trio.move_on_after(drain_seconds) as patience:
-            await core.crowd.drain(grace_seconds=delay_seconds)
+            await core.connections.drain(grace_seconds=delay_seconds)
         if patience.cancelled_caught:
-            log.warning("stopped while requests were in progress connections=%d", core.crowd.open)
+            log.warning(
+                "stopped while requests were in progress connections=%d", core.connections.open
+            )

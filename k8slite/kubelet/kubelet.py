@@ -393,7 +393,7 @@ class _Assembly:
         )
         self.kubelet = kubelet = Kubelet(context, nursery, workers, heartbeat, address)
         plugins.subscribe(
-            partial(kubelet.devices_changed, heartbeat.hurry), kubelet.devices_changed
+            partial(kubelet.devices_changed, heartbeat.trigger_now), kubelet.devices_changed
         )
         mirrored = context.statuses.mirrored
         self._statics = StaticPods(

@@ -14,19 +14,15 @@ from attrs import field, frozen
 
 from k8slite.api.meta import Obj
 from k8slite.api.values.duration import parse_duration
-from k8slite.scheduler.framework import (
-    EXTENSION_POINTS,
-    SCORE_MAX,
-    Factory,
-    Handle,
-    InvalidArgs,
-    Plugin,
-)
+from k8slite.scheduler.extenders import ExtenderConfig
+from k8slite.scheduler.extension_points import EXTENSION_POINTS, Plugin
+from k8slite.scheduler.framework import Factory, Handle
 from k8slite.scheduler.plugins.table import DEFAULTS
 from k8slite.scheduler.profile import Profile, make_profile
+from k8slite.scheduler.results import SCORE_MAX, InvalidArgs
 
 __all__ = [
-    "DEFAULT_CONFIGURATION", "Configuration", "ExtenderConfig", "InvalidConfiguration",
+    "DEFAULT_CONFIGURATION", "Configuration", "InvalidConfiguration",
     "ProfileConfig", "build_profiles", "default_profile", "read_configuration",
 ]  # fmt: skip
 
@@ -63,27 +59,6 @@ class ProfileConfig:
     points: Mapping[str, PluginSet] = field(factory=dict)
     """By extension point or "multiPoint"."""
     args: Mapping[str, Mapping[str, Any]] = field(factory=dict)
-
-
-@frozen(kw_only=True)
-class ExtenderConfig:
-    """`managed`: the extender is only called for pods that request these resources (empty: for
-    all). `ignored`: those of them that the scheduler does not check itself.
-    """
-
-    url: str
-    filter_verb: str = ""
-    preempt_verb: str = ""
-    prioritize_verb: str = ""
-    bind_verb: str = ""
-    weight: int = 1
-    seconds: float = 5.0
-    node_names_only: bool = False
-    managed: tuple[str, ...] = ()
-    ignored: tuple[str, ...] = ()
-    ignorable: bool = False
-    ca: bytes = b""
-    insecure: bool = False
 
 
 @frozen(kw_only=True)

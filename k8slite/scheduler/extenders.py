@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 
 import orjson
 import trio
+from attrs import frozen
 
 from k8slite.api.meta import name
 from k8slite.client.dialler import Dialler
@@ -22,15 +23,14 @@ from k8slite.client.errors import Unreachable
 from k8slite.client.pool import Pool
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.snapshot import Snapshot
-from k8slite.scheduler.config import ExtenderConfig
 from k8slite.scheduler.cycle.decide import Feasible
 from k8slite.scheduler.cycle.preempt import Candidate
-from k8slite.scheduler.framework import SCORE_MAX, BindFailed, Rejection
+from k8slite.scheduler.results import SCORE_MAX, BindFailed, Rejection
 from raftkv.base.host import Address, Host
 from raftkv.base.http.client import STREAM_ERRORS, ConnectionLost, encode_request
 from raftkv.base.tls import unverified_context, verifying_context
 
-__all__ = ["ExtenderFailed", "Extenders"]
+__all__ = ["ExtenderConfig", "ExtenderFailed", "Extenders"]
 
 log = logging.getLogger(__name__)
 EXTENDER_SCORE_MAX = 10
@@ -238,3 +238,24 @@ def _agreed(
 def _lower(answer: Any) -> dict[str, Any]:
     """Lower-case keys, because extenders in Go may capitalise them."""
     return {str(k).lower(): v for k, v in answer.items()} if isinstance(answer, dict) else {}
+
+
+@frozen(kw_only=True)
+class ExtenderConfig:
+    """`managed`: the extender is only called for pods that request these resources (empty: for
+    all). `ignored`: those of them that the scheduler does not check itself.
+    """
+
+    url: str
+    filter_verb: str = ""
+    preempt_verb: str = ""
+    prioritize_verb: str = ""
+    bind_verb: str = ""
+    weight: int = 1
+    seconds: float = 5.0
+    node_names_only: bool = False
+    managed: tuple[str, ...] = ()
+    ignored: tuple[str, ...] = ()
+    ignorable: bool = False
+    ca: bytes = b""
+    insecure: bool = False

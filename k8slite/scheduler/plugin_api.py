@@ -8,7 +8,6 @@ from __future__ import annotations
 import logging
 import random
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING
 
 import trio
 
@@ -32,11 +31,9 @@ from k8slite.scheduler.bind.volumes import VolumeBinder
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.devices.claims import ClaimBinder
+from k8slite.scheduler.extenders import Extenders
+from k8slite.scheduler.profile import Profile
 from raftkv.base.host import Host
-
-if TYPE_CHECKING:
-    from k8slite.scheduler.extenders import Extenders
-    from k8slite.scheduler.profile import Profile
 
 __all__ = ["Services"]
 

@@ -9,7 +9,7 @@ from attrs import field, frozen
 
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.snapshot import Snapshot
-from k8slite.scheduler.framework import (
+from k8slite.scheduler.extension_points import (
     Bind,
     Filter,
     Permit,

@@ -27,9 +27,9 @@ from k8slite.scheduler.bind.status import write_refusal
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.config import DEFAULT_CONFIGURATION, Configuration, build_profiles
-from k8slite.scheduler.cycle.decide import Decision, Feasible, choose, decide, find_feasible
+from k8slite.scheduler.cycle.decide import Feasible, choose, decide, find_feasible
 from k8slite.scheduler.extenders import ExtenderFailed, Extenders
-from k8slite.scheduler.framework import Handle, PostFilterResult
+from k8slite.scheduler.framework import Handle
 from k8slite.scheduler.handlers import Watchers
 from k8slite.scheduler.loader import find_plugin
 from k8slite.scheduler.metrics import Measures
@@ -37,6 +37,7 @@ from k8slite.scheduler.plugin_api import Services
 from k8slite.scheduler.profile import Profile
 from k8slite.scheduler.queueing.hints import ASSIGNED_POD, Action, Change
 from k8slite.scheduler.queueing.queue import SchedulingQueue
+from k8slite.scheduler.results import Decision, PostFilterResult
 from raftkv.base.host import Address, Host
 from raftkv.base.nursery import open_background
 

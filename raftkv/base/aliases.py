@@ -9,9 +9,10 @@ from __future__ import annotations
 import importlib
 import importlib.util
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from operator import attrgetter
 from types import CodeType, ModuleType
 
 __all__ = ["forward", "install"]
@@ -22,7 +23,7 @@ def install(modules: Mapping[str, str], names: Mapping[str, Mapping[str, str]]) 
 
     `modules` maps a former module to the present one. `names` maps a present module to its former
     names, and each of those to the present name: `name`, or `module:name` if it has moved away.
-    A former method is written `Class.method`.
+    A former method or attribute is written `Class.name`.
     """
     sys.meta_path.insert(0, _Finder(modules, names))
 
@@ -79,9 +80,9 @@ class _Renamed(SourceFileLoader):
     def exec_module(self, module: ModuleType) -> None:
         super().exec_module(module)
         for former, present in self._names.items():
-            owner, _, method = former.rpartition(".")
+            owner, _, member = former.rpartition(".")
             if owner:
-                setattr(getattr(module, owner), method, _calling(present))
+                setattr(getattr(module, owner), member, property(attrgetter(present)))
         vars(module)["__getattr__"] = partial(self._resolve, module)
 
     def _resolve(self, module: ModuleType, former: str) -> object:
@@ -89,8 +90,3 @@ class _Renamed(SourceFileLoader):
             raise AttributeError(f"module {self.name!r} has no attribute {former!r}")
         home, _, present = self._names[former].rpartition(":")
         return getattr(importlib.import_module(home) if home else module, present)
-
-
-def _calling(present: str) -> Callable[..., object]:
-    """A method that calls another one by its name, so that it also finds a subclass's own."""
-    return lambda self, *arguments, **named: getattr(self, present)(*arguments, **named)

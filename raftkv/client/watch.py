@@ -11,18 +11,15 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from typing import TYPE_CHECKING
 
 import trio
 
 from raftkv.base.streams import Wakeup
 from raftkv.client.connection import Connection, ConnectionLost
+from raftkv.client.router import Router
 from raftkv.client.types import WatchBatch
 from raftkv.errors import Compacted, KvError, LeaderChanged, NotApplied
 from raftkv.wire.protocol import is_error, raise_error
-
-if TYPE_CHECKING:
-    from raftkv.client.client import KvClient
 
 __all__ = ["Watch"]
 
@@ -35,7 +32,7 @@ class Watch:
     """The events of a range, made by `KvClient.watch`. Only one task at a time may iterate."""
 
     def __init__(
-        self, client: KvClient, key: bytes, end: bytes | None, start_revision: int, options: int
+        self, client: Router, key: bytes, end: bytes | None, start_revision: int, options: int
     ) -> None:
         self._client = client
         self._key = key

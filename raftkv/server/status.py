@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
+from raftkv.server.config import ServerConfig
+from raftkv.server.connections import Sessions
+from raftkv.server.integrity import Integrity
+from raftkv.server.peers import Peers
+from raftkv.server.replica import Replica
+from raftkv.server.snapshots import Snapshots
 from raftkv.wire.protocol import MAX_REQUEST_BYTES
-
-if TYPE_CHECKING:
-    from raftkv.server.main import Server
 
 __all__ = ["status"]
 
@@ -15,7 +18,18 @@ VERSION = "3.6.0"
 """The etcd version whose semantics the store follows. Some clients check it."""
 
 
-def status(server: Server) -> dict[str, Any]:
+class _Member(Protocol):
+    config: ServerConfig
+    replica: Replica
+    integrity: Integrity
+    snapshots: Snapshots
+    peers: Peers
+    sessions: Sessions
+
+    def client_address_of(self, member: int, /) -> str: ...
+
+
+def status(server: _Member) -> dict[str, Any]:
     """Sizes are in bytes, times in seconds. Cheap: no iteration over keys."""
     config, replica = server.config, server.replica
     machine, raft = replica.machine, replica.node.status()

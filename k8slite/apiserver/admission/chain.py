@@ -31,8 +31,7 @@ from k8slite.apiserver.admission.dynamic.webhooks import (
     validating_webhooks,
 )
 from k8slite.apiserver.admission.namespaces import namespace_lifecycle
-from k8slite.apiserver.admission.nodes import restrict_node
-from k8slite.apiserver.admission.plugins import NODE_RESTRICTION
+from k8slite.apiserver.admission.nodes import NODE_RESTRICTION, restrict_node
 from k8slite.apiserver.admission.repairs import drop_repeated_owners, keep_field_owners
 from k8slite.apiserver.auth.authorize import NODE_PREFIX
 from k8slite.apiserver.request.call import Call
@@ -50,7 +49,7 @@ _VALIDATING = policies.BINDINGS, VALIDATING
 
 def _is_configured(call: Call, kinds: tuple[Kind, Kind]) -> bool:
     """Whether there are policies or webhooks. Most clusters need not prepare for them."""
-    cache = call.core.mirror.cache
+    cache = call.context.watch_cache.cache
     return bool(cache(kinds[0]).entries or cache(kinds[1]).entries)
 
 
@@ -84,7 +83,7 @@ async def admit_part(
         call.check_namespace(new["metadata"])
         if call.namespace:
             new["metadata"]["namespace"] = call.namespace
-    if operation == CREATE and "NamespaceLifecycle" in call.core.plugins.names:
+    if operation == CREATE and "NamespaceLifecycle" in call.context.plugins.names:
         await namespace_lifecycle(call, new, None)
     attributes = Attributes(call, operation, new, old, body)
     if _is_configured(call, _MUTATING) and not is_exempt(call):
@@ -112,14 +111,14 @@ async def _mutate(attributes: Attributes, plugins: Callable[[], Awaitable[None]]
 
 
 async def _admit(call: Call, new: Obj, old: Obj | None) -> None:
-    for hook in call.core.plugins.changing(call.kind.resource):
+    for hook in call.context.plugins.changing(call.kind.resource):
         await hook(call, new, old)
 
 
 async def validate_admission(call: Call, new: Obj, old: Obj | None) -> None:
     """Run all plugins that may only refuse. Raises ApiError."""
     always = ALWAYS.get(call.kind.resource, ())
-    for hook in (*always, *call.core.plugins.refusing(call.kind.resource)):
+    for hook in (*always, *call.context.plugins.refusing(call.kind.resource)):
         await hook(call, new, old)
     is_node = call.user.name.startswith(NODE_PREFIX)
     if (is_node or _is_configured(call, _VALIDATING)) and not is_exempt(call):
@@ -135,7 +134,7 @@ async def review_delete(call: Call, old: Obj, options: Obj) -> None:
 
 
 async def _ask(attributes: Attributes) -> None:
-    if NODE_RESTRICTION in attributes.call.core.plugins.names:
+    if NODE_RESTRICTION in attributes.call.context.plugins.names:
         await restrict_node(attributes)
     await validating_policies(attributes)
     await validating_webhooks(attributes)

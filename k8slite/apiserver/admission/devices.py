@@ -50,10 +50,10 @@ def _granted(claim: Obj) -> list[Any]:
 
 
 async def _is_labelled(call: Call) -> bool:
-    cache = call.core.mirror.cache(NAMESPACES)
+    cache = call.context.watch_cache.cache(NAMESPACES)
     for fresh in (False, True):
         if fresh:
-            await call.core.mirror.wait_fresh()
+            await call.context.watch_cache.wait_fresh()
         entry = cache.get("", call.namespace)
         labels = entry.parsed()["metadata"].get("labels") if entry is not None else None
         if (labels or {}).get(ADMIN_LABEL) == "true":
@@ -96,10 +96,10 @@ async def claim_status_authority(call: Call, new: Obj, old: Obj | None) -> None:
 
 async def _refused(call: Call, asked: Attributes) -> str:
     """Why the user is not allowed; "" if allowed."""
-    decision = await call.core.authorizer.decide(call.user, asked)
+    decision = await call.context.authorizer.decide(call.user, asked)
     if not decision.allowed:
-        await call.core.mirror.wait_fresh()  # the permission may be new
-        decision = await call.core.authorizer.decide(call.user, asked)
+        await call.context.watch_cache.wait_fresh()  # the permission may be new
+        decision = await call.context.authorizer.decide(call.user, asked)
     return "" if decision.allowed else refusal(call.user, asked, decision.reason).message
 
 

@@ -22,7 +22,7 @@ async def default_ingress_class(call: Call, new: Obj, old: Obj | None) -> None:
         return
     found = [
         entry.name
-        for entry in call.core.mirror.cache(INGRESS_CLASSES).entries.values()
+        for entry in call.context.watch_cache.cache(INGRESS_CLASSES).entries.values()
         if (entry.parsed()["metadata"].get("annotations") or {}).get(_DEFAULT) == "true"
     ]
     if len(found) > 1:

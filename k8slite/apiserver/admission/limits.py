@@ -24,7 +24,7 @@ _CONTAINERS = (("container", "containers"), ("init container", "initContainers")
 
 def _items(call: Call, type_: str) -> Iterator[Obj]:
     """The items of this type in the LimitRanges of the call's namespace."""
-    for entry in call.core.mirror.cache(LIMIT_RANGES).select(f"{call.namespace}/"):
+    for entry in call.context.watch_cache.cache(LIMIT_RANGES).select(f"{call.namespace}/"):
         for item in (entry.parsed().get("spec") or {}).get("limits") or ():
             if item.get("type") == type_:
                 yield item
@@ -32,7 +32,7 @@ def _items(call: Call, type_: str) -> Iterator[Obj]:
 
 async def default_limits(call: Call, new: Obj, old: Obj | None) -> None:
     """Set missing requests and limits of containers."""
-    if old is not None or not call.core.mirror.cache(LIMIT_RANGES).entries:
+    if old is not None or not call.context.watch_cache.cache(LIMIT_RANGES).entries:
         return
     notes: list[str] = []
     for item in _items(call, "Container"):
@@ -61,7 +61,7 @@ async def within_limits(call: Call, new: Obj, old: Obj | None) -> None:
     """Raises ApiError 403 for violations."""
     if old is not None and call.kind.plural == "pods" and call.info.subresource != "resize":
         return
-    if not call.core.mirror.cache(LIMIT_RANGES).entries:
+    if not call.context.watch_cache.cache(LIMIT_RANGES).entries:
         return
     problems: list[str] = []
     spec = new.get("spec") or {}

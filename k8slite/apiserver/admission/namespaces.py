@@ -19,10 +19,10 @@ async def namespace_lifecycle(call: Call, new: Obj, old: Obj | None) -> None:
     if old is not None or not call.kind.namespaced or call.kind.resource in _ALWAYS:
         return
     name = call.namespace
-    cache = call.core.mirror.cache(NAMESPACES)
+    cache = call.context.watch_cache.cache(NAMESPACES)
     entry = cache.get("", name)
     if entry is None:
-        await call.core.mirror.wait_fresh()
+        await call.context.watch_cache.wait_fresh()
         entry = cache.get("", name)
     if entry is None:
         raise not_found(NAMESPACES, name)

@@ -6,6 +6,7 @@ The node authorizer (`auth/nodes.py`) has already checked verb and resource.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from typing import Final
 
 from cryptography.x509.oid import NameOID
 
@@ -19,7 +20,7 @@ from k8slite.apiserver.auth import rbac
 from k8slite.apiserver.auth.authorize import NODE_PREFIX
 from k8slite.apiserver.auth.authorize import NODES as NODE_GROUP
 
-__all__ = ["restrict_node"]
+__all__ = ["NODE_RESTRICTION", "restrict_node"]
 
 MIRROR = "kubernetes.io/config.mirror"
 KUBELET_SIGNERS = (
@@ -105,7 +106,7 @@ def _mirror_pod(asked: Attributes, node: str) -> str:
         return f"{can_only} pods with a controller owner reference set to itself"
     if owner.get("blockOwnerDeletion"):
         return f'node "{node}" must not set blockOwnerDeletion on an owner reference'
-    known = asked.call.core.mirror.cache(NODES).get("", node)
+    known = asked.call.context.watch_cache.cache(NODES).get("", node)
     if known is None:
         raise not_found(NODES, node)
     uid = known.parsed()["metadata"]["uid"]
@@ -232,7 +233,7 @@ def _audiences_of(asked: Attributes, pod: Obj) -> Iterator[str]:
     """Those of its projected tokens, and those that the CSI drivers of its volumes ask for."""
 
     def spec_of(resource: str, name: str, namespace: str = "") -> Obj:
-        entry = asked.call.core.mirror.cache(KIND[resource]).get(namespace, name)
+        entry = asked.call.context.watch_cache.cache(KIND[resource]).get(namespace, name)
         return {} if entry is None else entry.peek().get("spec") or {}
 
     volumes = [*(pod["spec"].get("volumes") or ())]
@@ -302,7 +303,10 @@ def _node_of(obj: Obj | None) -> str:
 
 def _stored_pod(asked: Attributes, name: str) -> Obj:
     """Raises ApiError 404."""
-    entry = asked.call.core.mirror.cache(PODS).get(asked.namespace, name)
+    entry = asked.call.context.watch_cache.cache(PODS).get(asked.namespace, name)
     if entry is None:
         raise not_found(PODS, name)
     return entry.parsed()
+
+
+NODE_RESTRICTION: Final = "NodeRestriction"

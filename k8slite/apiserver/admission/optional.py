@@ -55,7 +55,7 @@ async def selector_of_namespace(call: Call, new: Obj, old: Obj | None) -> None:
     """PodNodeSelector: apply the namespace's node selector. Raises ApiError 403."""
     if old is not None:
         return
-    namespace = call.core.mirror.cache(NAMESPACES).get("", call.namespace)
+    namespace = call.context.watch_cache.cache(NAMESPACES).get("", call.namespace)
     notes = (namespace.parsed()["metadata"].get("annotations") or {}) if namespace else {}
     try:
         selector = parse_labels(notes.get(NODE_SELECTOR, ""))
@@ -76,15 +76,15 @@ async def make_namespace(call: Call, new: Obj, old: Obj | None) -> None:
 
     if old is not None or not call.namespace or call.info.subresource:
         return
-    if call.core.mirror.cache(NAMESPACES).get("", call.namespace) is not None:
+    if call.context.watch_cache.cache(NAMESPACES).get("", call.namespace) is not None:
         return
-    made = internal_call(call.core, NAMESPACES, "create", "", call.namespace)
+    made = internal_call(call.context, NAMESPACES, "create", "", call.namespace)
     try:
         await create_object(made, {"metadata": {"name": call.namespace}})
     except ApiError as error:
         if error.reason != "AlreadyExists":
             raise
-    await call.core.mirror.wait_fresh()
+    await call.context.watch_cache.wait_fresh()
 
 
 async def no_external_ips(call: Call, new: Obj, old: Obj | None) -> None:

@@ -49,7 +49,7 @@ async def may_set_owners(call: Call, new: Obj, old: Obj | None) -> None:
 
 def _finalizers_of(call: Call, owner: Obj) -> Iterator[Attributes]:
     group, _, version = str(owner.get("apiVersion", "")).rpartition("/")
-    for kind in call.core.kinds.all():
+    for kind in call.context.kinds.all():
         if (kind.group, kind.version, kind.kind) == (group, version, owner.get("kind")):
             namespace = call.namespace if kind.namespaced else ""
             name = owner.get("name", "")

@@ -7,11 +7,10 @@ and may not. All may raise ApiError.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Collection
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from k8slite.api.meta import Obj
 from k8slite.apiserver.admission import optional
 from k8slite.apiserver.admission.certificates import may_approve, may_sign, no_master
 from k8slite.apiserver.admission.configuration import Settings, read_admission
@@ -19,6 +18,7 @@ from k8slite.apiserver.admission.events import EventLimits
 from k8slite.apiserver.admission.ingresses import default_ingress_class
 from k8slite.apiserver.admission.limits import default_limits, within_limits
 from k8slite.apiserver.admission.namespaces import namespace_lifecycle
+from k8slite.apiserver.admission.nodes import NODE_RESTRICTION
 from k8slite.apiserver.admission.owners import may_set_owners
 from k8slite.apiserver.admission.pod_security import asked_levels, pod_security, template_security
 from k8slite.apiserver.admission.pods import (
@@ -39,14 +39,12 @@ from k8slite.apiserver.admission.storage import (
 )
 from k8slite.apiserver.admission.taints import taint_new_node
 from k8slite.apiserver.config import ApiserverConfig
-from k8slite.apiserver.request.call import Call
+from k8slite.apiserver.request.call import Hook
 from k8slite.text_files import read_config
 
-__all__ = ["NODE_RESTRICTION", "Plugins", "check_names", "names_in", "open_plugins"]
+__all__ = ["Plugins", "check_names", "names_in", "open_plugins"]
 
-Hook = Callable[[Call, Obj, Obj | None], Awaitable[None]]
 EVERY: Final = ""
-NODE_RESTRICTION: Final = "NodeRestriction"
 REQUESTS: Final = "certificatesigningrequests.certificates.k8s.io"
 MAKERS: Final = (
     "replicationcontrollers",

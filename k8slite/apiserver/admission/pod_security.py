@@ -25,8 +25,8 @@ def _complaint(policy: Policy, metadata: Obj, spec: Obj) -> str:
 
 def _judge(call: Call, metadata: Obj, spec: Obj, name: str, *, enforced: bool) -> None:
     """Check a pod or template against the namespace's policies. Raises ApiError 403."""
-    settings = call.core.plugins.settings.pod_security
-    namespace = call.core.mirror.cache(NAMESPACES).get("", call.namespace)
+    settings = call.context.plugins.settings.pod_security
+    namespace = call.context.watch_cache.cache(NAMESPACES).get("", call.namespace)
     labels = (namespace.parsed()["metadata"].get("labels") or {}) if namespace else {}
     labels = {**settings.defaults, **labels}
     if not (call.request.audit or any(label.startswith(_NOTE) for label in labels)):
@@ -102,7 +102,7 @@ async def asked_levels(call: Call, new: Obj, old: Obj | None) -> None:
 def _warn_of_pods(call: Call, namespace: str, policy: Policy) -> None:
     if policy.level == PRIVILEGED:
         return
-    entries = list(call.core.mirror.cache(PODS).select(f"{namespace}/"))
+    entries = list(call.context.watch_cache.cache(PODS).select(f"{namespace}/"))
     alike: dict[str, list[str]] = {}
     for entry in entries[:_PODS_CHECKED_MAX]:
         pod = entry.parsed()

@@ -8,7 +8,7 @@ from k8slite.api.status import forbidden, plain_internal
 from k8slite.api.values.quantity import parse
 from k8slite.apiserver.registry.identity import lasting_name
 from k8slite.apiserver.request.call import Call
-from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.watching.entry import Entry
 
 __all__ = [
     "MIRROR",
@@ -31,11 +31,11 @@ _TAINTS = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
 
 
 async def _look_up(call: Call, kind_name: str, namespace: str, name: str) -> Entry | None:
-    """Find an object by name. If it is not in the mirror, look again after an update."""
-    cache = call.core.mirror.cache(KIND[kind_name])
+    """Find an object by name. If it is not in the watch cache, look again after an update."""
+    cache = call.context.watch_cache.cache(KIND[kind_name])
     found = cache.get(namespace, name)
     if found is None:
-        await call.core.mirror.wait_fresh()
+        await call.context.watch_cache.wait_fresh()
         found = cache.get(namespace, name)
     return found
 
@@ -154,7 +154,7 @@ async def priority(call: Call, new: Obj, old: Obj | None) -> None:
 def _default_priority(call: Call) -> Obj | None:
     """The default PriorityClass; of several, the one with the lowest value."""
     lowest = None
-    for entry in call.core.mirror.cache(PRIORITY_CLASSES).having("globalDefault", "true"):
+    for entry in call.context.watch_cache.cache(PRIORITY_CLASSES).having("globalDefault", "true"):
         if lowest is None or entry.parsed()["value"] < lowest["value"]:
             lowest = entry.parsed()
     return lowest
@@ -189,7 +189,7 @@ async def default_tolerations(call: Call, new: Obj, old: Obj | None) -> None:
                     "key": taint,
                     "operator": "Exists",
                     "effect": "NoExecute",
-                    "tolerationSeconds": call.core.config.toleration_seconds,
+                    "tolerationSeconds": call.context.config.toleration_seconds,
                 },
             ]
     if given:
@@ -266,6 +266,6 @@ async def topology_labels(call: Call, new: Obj, old: Obj | None) -> None:
 
 def topology_of(call: Call, node: str) -> dict[str, str]:
     """The zone and region labels of a node; {} if it is unknown."""
-    entry = call.core.mirror.cache(NODES).get("", node)
+    entry = call.context.watch_cache.cache(NODES).get("", node)
     labels = entry.parsed()["metadata"].get("labels") or {} if entry is not None else {}
     return {key: labels[key] for key in _TOPOLOGY if key in labels}

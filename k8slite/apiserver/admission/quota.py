@@ -30,12 +30,11 @@ from k8slite.api.helpers.quota import (
 from k8slite.api.kinds import RESOURCE_QUOTAS
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError, forbidden, plain_internal
-from k8slite.apiserver.core import Core
 from k8slite.apiserver.objects import encode, storage_key
-from k8slite.apiserver.request.call import Call
+from k8slite.apiserver.request.call import Call, Context
 from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.store.base import Write
-from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.watching.entry import Entry
 
 __all__ = ["Turn", "charges", "quota_turn"]
 
@@ -48,7 +47,7 @@ class Turn:
     revision: int = 0
 
 
-_turns: WeakKeyDictionary[Core, dict[str, Turn]] = WeakKeyDictionary()
+_turns: WeakKeyDictionary[Context, dict[str, Turn]] = WeakKeyDictionary()
 """Locks by namespace, removed when they are no longer used."""
 
 
@@ -57,10 +56,10 @@ _FREE = nullcontext(Turn())
 
 
 def quota_turn(call: Call, new: Obj, old: Obj | None) -> AbstractAsyncContextManager[Turn]:
-    """Lock the namespace's quotas within this server. On entry, the mirror contains the last commit
+    """Lock the namespace's quotas within this server. On entry, the cache has the last commit
     that charged them.
     """
-    if not call.core.mirror.cache(RESOURCE_QUOTAS).entries:
+    if not call.context.watch_cache.cache(RESOURCE_QUOTAS).entries:
         return _FREE
     return _quota_turn(call, new, old)
 
@@ -70,11 +69,11 @@ async def _quota_turn(call: Call, new: Obj, old: Obj | None) -> AsyncIterator[Tu
     if not _charged(call, new, old):
         yield Turn()
         return
-    turns = _turns.setdefault(call.core, {})
+    turns = _turns.setdefault(call.context, {})
     turn = turns.setdefault(call.namespace, Turn())
     try:
         async with turn.lock:
-            await call.core.mirror.wait_revision(turn.revision)
+            await call.context.watch_cache.wait_revision(turn.revision)
             yield turn
     finally:
         if not turn.lock.locked() and turns.get(call.namespace) is turn:
@@ -84,14 +83,17 @@ async def _quota_turn(call: Call, new: Obj, old: Obj | None) -> AsyncIterator[Tu
 async def charges(call: Call, new: Obj, old: Obj | None) -> list[Write]:
     """The writes that charge the affected quotas. Raises ApiError 403.
 
-    Before a request is refused, the mirror is brought up to date.
+    Before a request is refused, the watch cache is brought up to date.
     """
-    if not (call.core.mirror.cache(RESOURCE_QUOTAS).entries or call.core.plugins.settings.limited):
+    if not (
+        call.context.watch_cache.cache(RESOURCE_QUOTAS).entries
+        or call.context.plugins.settings.limited
+    ):
         return []
     charged = _charged(call, new, old)
     uncovered = _uncovered(call, new, old)
     if uncovered or any(_refusal(call, new, entry, more) for entry, more in charged):
-        await call.core.mirror.wait_fresh()
+        await call.context.watch_cache.wait_fresh()
         charged = _charged(call, new, old)
         if uncovered := _uncovered(call, new, old):
             raise uncovered
@@ -115,7 +117,7 @@ def _charged(call: Call, new: Obj, old: Obj | None) -> list[tuple[Entry, Amounts
     if not kind.namespaced or not call.namespace:
         return []
     found: list[tuple[Entry, Amounts]] = []
-    for entry in call.core.mirror.cache(RESOURCE_QUOTAS).select(f"{call.namespace}/"):
+    for entry in call.context.watch_cache.cache(RESOURCE_QUOTAS).select(f"{call.namespace}/"):
         quota = entry.parsed()
         hard = (quota.get("status") or {}).get("hard") or {}
         names = [name for name in hard if plain_kind(name) == kind.resource]
@@ -132,14 +134,14 @@ def _charged(call: Call, new: Obj, old: Obj | None) -> list[tuple[Entry, Amounts
 def _uncovered(call: Call, new: Obj, old: Obj | None) -> ApiError | None:
     """The error if the configuration requires a quota for this resource and there is none."""
     kind = call.kind
-    limits = [each for each in call.core.plugins.settings.limited if each.kind == kind.resource]
+    limits = [each for each in call.context.plugins.settings.limited if each.kind == kind.resource]
     if not limits or not call.namespace:
         return None
     more = grown(usage(kind, new), {} if old is None else usage(kind, old))
     names = {name for name in more for each in limits if any(p in name for p in each.contains)}
     terms = [term for each in limits for term in each.scopes if in_scope(term, kind, new)]
     scopes = set[str]()
-    for entry in call.core.mirror.cache(RESOURCE_QUOTAS).select(f"{call.namespace}/"):
+    for entry in call.context.watch_cache.cache(RESOURCE_QUOTAS).select(f"{call.namespace}/"):
         quota = entry.parsed()
         scopes |= {term["scopeName"] for term in scopes_of(quota) if in_scope(term, kind, new)}
         if selects(quota, kind, new):

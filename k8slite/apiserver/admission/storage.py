@@ -32,7 +32,7 @@ async def default_storage_class(call: Call, new: Obj, old: Obj | None) -> None:
     new.setdefault("spec", {})
     if old is not None or names_class(new):
         return
-    classes = call.core.mirror.cache(STORAGE_CLASSES).entries.values()
+    classes = call.context.watch_cache.cache(STORAGE_CLASSES).entries.values()
     found = default_class(entry.parsed() for entry in classes)
     if found:
         new["spec"]["storageClassName"] = found
@@ -46,7 +46,7 @@ async def growing_claim(call: Call, new: Obj, old: Obj | None) -> None:
     if (old.get("status") or {}).get("phase") != "Bound":
         raise forbidden(call.kind, name, "Only bound persistent volume claims can be expanded")
     class_ = new["spec"].get("storageClassName")
-    entry = call.core.mirror.cache(STORAGE_CLASSES).get("", class_) if class_ else None
+    entry = call.context.watch_cache.cache(STORAGE_CLASSES).get("", class_) if class_ else None
     if entry is None or not entry.parsed().get("allowVolumeExpansion"):
         why = (
             "only dynamically provisioned pvc can be resized and the storageclass that "

@@ -23,7 +23,7 @@ from k8slite.apiserver.outbound.backends import BackendError
 from k8slite.apiserver.outbound.endpoints import ready_endpoints
 from k8slite.apiserver.registry.verbs.managed_fields import track_own_status
 from k8slite.apiserver.request.negotiation import read
-from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.loops import rewrite, run_rounds
 from k8slite.recovery import UNFORESEEN
 
@@ -72,7 +72,7 @@ async def _round(core: Core, looked: dict[str, tuple[Hashable, float]]) -> bool:
         results.append(is_well)
 
     async with trio.open_nursery() as nursery:
-        for entry in list(core.mirror.cache(API_SERVICES).entries.values()):
+        for entry in list(core.watch_cache.cache(API_SERVICES).entries.values()):
             if (entry.parsed().get("spec") or {}).get("service"):
                 nursery.start_soon(one, entry)
             elif (get_condition(entry.parsed(), "Available") or {}).get("reason") != "Local":
@@ -85,12 +85,12 @@ def _inputs(core: Core, service: Service) -> Hashable:
     obj, reference = service.obj, service.reference
     name, namespace = reference.get("name", ""), reference.get("namespace", "")
     own = {"spec": obj["spec"], "labels": obj["metadata"].get("labels")}
-    entry = core.mirror.cache(SERVICES).get(namespace, name)
+    entry = core.watch_cache.cache(SERVICES).get(namespace, name)
     ports = (entry.parsed().get("spec") or {}).get("ports") if entry else None
     endpoints = [
         endpoint
         for port in ports or ()
-        for endpoint in ready_endpoints(core.mirror, namespace, name, port.get("name") or "")
+        for endpoint in ready_endpoints(core.watch_cache, namespace, name, port.get("name") or "")
     ]
     return orjson.dumps([own, ports]), tuple(endpoints)
 
@@ -125,7 +125,7 @@ def _check_service(core: Core, service: Service) -> None:
     reference = service.reference
     name, namespace = reference.get("name", ""), reference.get("namespace", "")
     shown = f'service/{name} in "{namespace}"'
-    entry = core.mirror.cache(SERVICES).get(namespace, name)
+    entry = core.watch_cache.cache(SERVICES).get(namespace, name)
     if entry is None:
         raise _Unavailable("ServiceNotFound", f"{shown} is not present")
     spec = entry.parsed().get("spec") or {}
@@ -137,7 +137,7 @@ def _check_service(core: Core, service: Service) -> None:
         message = f"{shown} is not listening on port {service.port}"
         raise _Unavailable("ServicePortError", message)
     port_name = found.get("name") or ""
-    if not ready_endpoints(core.mirror, namespace, name, port_name):
+    if not ready_endpoints(core.watch_cache, namespace, name, port_name):
         message = f'endpointslices for {shown} have no addresses with port name "{port_name}"'
         raise _Unavailable("MissingEndpoints", message)
 

@@ -16,8 +16,8 @@ from k8slite.api.meta import Obj, condition_is, format_time, set_condition
 from k8slite.api.status import ApiError
 from k8slite.api.strategies import LOCAL
 from k8slite.apiserver.bootstrap.objects import new_object
-from k8slite.apiserver.core import Core
 from k8slite.apiserver.objects import encode, storage_key
+from k8slite.apiserver.request.call import Context
 from k8slite.apiserver.store.base import Changed, Write
 from k8slite.apiserver.watching.loops import run_rounds
 from raftkv.errors import KvError
@@ -31,34 +31,34 @@ AT_START, ALWAYS = "onstart", "true"
 _ITSELF = "apiregistration.k8s.io"
 
 
-async def register_built_in(core: Core) -> None:
+async def register_built_in(context: Context) -> None:
     """Create the missing ones for built-in kinds. Raises KvError."""
     served = dict.fromkeys((kind.group, kind.version) for kind in KINDS)
-    known = core.mirror.cache(API_SERVICES)
+    known = context.watch_cache.cache(API_SERVICES)
     writes = [
-        _write(core, group, version, AT_START)
+        _write(context, group, version, AT_START)
         for group, version in served
         if group != _ITSELF and known.get("", f"{version}.{group}") is None
     ]
     while writes:
         try:
-            await core.store.commit(writes)
+            await context.store.commit(writes)
             return
         except Changed as changed:  # another server is starting at the same time
             writes = [w for w in writes if changed.current.get(w.key) is None]
 
 
-async def run_registrations(core: Core) -> None:
+async def run_registrations(context: Context) -> None:
     """Run forever: follow the definitions."""
     kinds = (CUSTOM_RESOURCE_DEFINITIONS, API_SERVICES)
-    await run_rounds(core, kinds, lambda: _round(core))
+    await run_rounds(context, kinds, lambda: _round(context))
 
 
-async def _round(core: Core) -> bool:
-    wanted = set(_of_definitions(core))
-    entries = core.mirror.cache(API_SERVICES).entries
+async def _round(context: Context) -> bool:
+    wanted = set(_of_definitions(context))
+    entries = context.watch_cache.cache(API_SERVICES).entries
     writes = [
-        _write(core, group, version, ALWAYS)
+        _write(context, group, version, ALWAYS)
         for group, version in sorted(wanted)
         if f"{version}.{group}" not in entries
     ]
@@ -70,8 +70,8 @@ async def _round(core: Core) -> bool:
             writes.append(Write(storage_key(API_SERVICES, "", entry.name), None, entry.revision))
     for write in writes:
         try:
-            with trio.fail_after(core.config.store_seconds):
-                await core.store.commit([write])
+            with trio.fail_after(context.config.store_seconds):
+                await context.store.commit([write])
         except Changed:
             log.debug("another server was faster key=%s", write.key)
         except (KvError, ApiError, trio.TooSlowError) as error:
@@ -80,8 +80,8 @@ async def _round(core: Core) -> bool:
     return True
 
 
-def _of_definitions(core: Core) -> Iterator[tuple[str, str]]:
-    for entry in core.mirror.cache(CUSTOM_RESOURCE_DEFINITIONS).entries.values():
+def _of_definitions(context: Context) -> Iterator[tuple[str, str]]:
+    for entry in context.watch_cache.cache(CUSTOM_RESOURCE_DEFINITIONS).entries.values():
         definition = entry.parsed()
         if condition_is(definition, "Established"):
             for version in definition["spec"].get("versions") or ():
@@ -89,7 +89,7 @@ def _of_definitions(core: Core) -> Iterator[tuple[str, str]]:
                     yield definition["spec"]["group"], version["name"]
 
 
-def _write(core: Core, group: str, version: str, managed: str) -> Write:
+def _write(context: Context, group: str, version: str, managed: str) -> Write:
     name, priority = f"{version}.{group}", priority_of(group, version)
     spec: Obj = {
         "version": version,
@@ -99,8 +99,10 @@ def _write(core: Core, group: str, version: str, managed: str) -> Write:
     if group:
         spec["group"] = group
     obj = new_object(
-        core, API_SERVICES, {"metadata": {"name": name, "labels": {MANAGED: managed}}, "spec": spec}
+        context,
+        API_SERVICES,
+        {"metadata": {"name": name, "labels": {MANAGED: managed}}, "spec": spec},
     )
     obj["status"] = {}
-    set_condition(obj["status"], LOCAL, format_time(core.now()))
+    set_condition(obj["status"], LOCAL, format_time(context.now()))
     return Write(storage_key(API_SERVICES, "", name), encode(obj), 0)

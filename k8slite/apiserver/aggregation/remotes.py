@@ -70,11 +70,11 @@ class DiscoveryDocuments(NamedTuple):
 class Remotes:
     """See the module."""
 
-    def __init__(self, mirror: WatchCache, kinds: KindTable, host: Host) -> None:
-        self._mirror = mirror
+    def __init__(self, watch_cache: WatchCache, kinds: KindTable, host: Host) -> None:
+        self._watch_cache = watch_cache
         self._kinds = kinds
         self._host = host
-        self._cache = mirror.cache(API_SERVICES)
+        self._cache = watch_cache.cache(API_SERVICES)
         self._heard: dict[str, DiscoveryDocuments] = {}
         self._seen_at = -1
         self._found: dict[tuple[str, str], Service] = {}
@@ -103,7 +103,7 @@ class Remotes:
             ca = base64.b64decode(spec.get("caBundle") or "").decode()
         except (binascii.Error, UnicodeDecodeError) as error:
             raise BackendError(f"caBundle cannot be read: {error}") from None
-        found = service_endpoint(self._mirror, namespace, name, service.port, self._host.rng)
+        found = service_endpoint(self._watch_cache, namespace, name, service.port, self._host.rng)
         server_name = f"{name}.{namespace}.svc"
         host = f"{server_name}:{service.port}"
         return Place(

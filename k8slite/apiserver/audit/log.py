@@ -13,10 +13,10 @@ from k8slite.apiserver.audit.files import LogFile
 from k8slite.apiserver.audit.policy import Policy, read_policy
 from k8slite.apiserver.audit.record import Answer, Record
 from k8slite.apiserver.auth.rbac import Decision
+from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.config import ApiserverConfig
 from k8slite.apiserver.http.message import Request, Response
 from k8slite.apiserver.registry.identity import new_uid
-from k8slite.apiserver.request.call import User
 from k8slite.apiserver.request.info import RequestInfo
 from k8slite.text_files import read_config
 from raftkv.base.host import Host
@@ -46,9 +46,9 @@ class AuditLog:
         decision = self._policy.decide(user, info)
         if decision.level == "None":
             return
-        request.audit = Record(request, info, decision, self._ident(request))
-        request.audit.of_user(user)
-        self._tell(request.audit, "RequestReceived")
+        record = request.audit = Record(request, info, decision, self._ident(request))
+        record.of_user(user)
+        self._tell(record, "RequestReceived")
 
     def _ident(self, request: Request) -> str:
         return request.header(b"audit-id")[:IDENT_MAX] or new_uid(self._host.rng)
@@ -62,7 +62,7 @@ class AuditLog:
     def end(self, request: Request, info: RequestInfo, answer: Answer) -> None:
         """Log the response. For a stream, completion is logged when it ends."""
         record = request.audit
-        if record is None:
+        if not isinstance(record, Record):
             if isinstance(answer, Response) and answer.status == UNAUTHORIZED:
                 self._unknown(request, info, answer)
             return

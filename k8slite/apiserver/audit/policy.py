@@ -11,30 +11,14 @@ from attrs import frozen
 
 from k8slite.api.encoding import yaml_codec
 from k8slite.api.meta import Obj
-from k8slite.apiserver.request.call import User
+from k8slite.apiserver.audit.decision import Decision
+from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.request.info import RequestInfo
 
-__all__ = ["LEVELS", "STAGES", "Decision", "Policy", "read_policy"]
+__all__ = ["LEVELS", "STAGES", "Policy", "read_policy"]
 
 LEVELS = ("None", "Metadata", "Request", "RequestResponse")
 STAGES = ("RequestReceived", "ResponseStarted", "ResponseComplete", "Panic")
-
-
-@frozen
-class Decision:
-    """The audit level of a request, and the stages to omit."""
-
-    level: str
-    omit_stages: frozenset[str] = frozenset()
-    omit_managed_fields: bool = False
-
-    @property
-    def logs_request(self) -> bool:
-        return self.level in ("Request", "RequestResponse")
-
-    @property
-    def logs_response(self) -> bool:
-        return self.level == "RequestResponse"
 
 
 @frozen

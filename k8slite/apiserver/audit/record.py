@@ -13,10 +13,10 @@ from k8slite.api.encoding import yaml_codec
 from k8slite.api.encoding.protobuf_reader import MAGIC, ProtobufError, read_envelope, read_object
 from k8slite.api.meta import Obj, format_micro_time
 from k8slite.api.schema import type_of_gvk
-from k8slite.apiserver.audit.policy import Decision
+from k8slite.apiserver.audit.decision import Decision
 from k8slite.apiserver.auth.authorize import attributes_of
+from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.http.message import Request, Response, StreamResponse, UpgradeResponse
-from k8slite.apiserver.request.call import User
 from k8slite.apiserver.request.info import RequestInfo
 
 __all__ = ["Record", "readable"]
@@ -26,7 +26,7 @@ _TEXT_MAX = 1024
 
 
 class Record:
-    """See the module."""
+    """Collects what is known about a request, and makes the event of each stage from it."""
 
     def __init__(self, request: Request, info: RequestInfo, decision: Decision, ident: str) -> None:
         self.ident = ident

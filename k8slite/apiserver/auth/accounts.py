@@ -14,8 +14,8 @@ from typing import Any
 from k8slite.api.kinds import NODES, PODS, SECRETS, SERVICE_ACCOUNTS, Kind
 from k8slite.api.meta import Obj, format_time, parse_time
 from k8slite.apiserver.auth.jwt import LEGACY_ISSUER, InvalidToken, Verifier
-from k8slite.apiserver.request.call import User
-from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.auth.user import User
+from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.watch_cache import WatchCache
 
 __all__ = ["CREDENTIAL", "LAST_USED", "ServiceAccountTokens"]
@@ -34,8 +34,8 @@ INVALID_SINCE = "kubernetes.io/legacy-token-invalid-since"
 class ServiceAccountTokens:
     """See the module."""
 
-    def __init__(self, mirror: WatchCache, verifier: Verifier, issuer: str) -> None:
-        self._mirror = mirror
+    def __init__(self, watch_cache: WatchCache, verifier: Verifier, issuer: str) -> None:
+        self._watch_cache = watch_cache
         self._verifier = verifier
         self._issuer = issuer
         self._claims: dict[str, dict[str, Any]] = {}
@@ -105,7 +105,7 @@ class ServiceAccountTokens:
             return None
         if self._find(SERVICE_ACCOUNTS, namespace, name, uid, now) is None:
             return None
-        secret = self._mirror.cache(SECRETS).get(
+        secret = self._watch_cache.cache(SECRETS).get(
             namespace, str(claims.get(f"{_LEGACY}secret.name", ""))
         )
         if secret is None or secret.parsed()["metadata"].get("deletionTimestamp"):
@@ -125,7 +125,7 @@ class ServiceAccountTokens:
 
     def _find(self, kind: Kind, namespace: str, name: str, uid: str, now: float) -> Obj | None:
         """The object with this name and uid, or None if it is deleted."""
-        entry = self._mirror.cache(kind).get(namespace, name)
+        entry = self._watch_cache.cache(kind).get(namespace, name)
         if entry is None or entry.parsed()["metadata"].get("uid") != uid:
             return None
         deleted = entry.parsed()["metadata"].get("deletionTimestamp")

@@ -21,11 +21,11 @@ from k8slite.apiserver.auth.bootstrap_tokens import user_of_bootstrap_token
 from k8slite.apiserver.auth.configuration import Anonymous
 from k8slite.apiserver.auth.front_proxy import FrontProxy
 from k8slite.apiserver.auth.oidc import OpenIdConnect
+from k8slite.apiserver.auth.user import ANONYMOUS, User
 from k8slite.apiserver.auth.webhooks import TokenWebhook
 from k8slite.apiserver.config import StaticToken
 from k8slite.apiserver.http.message import Request
-from k8slite.apiserver.request.call import ANONYMOUS, User
-from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.watch_cache import WatchCache
 
 __all__ = ["Authenticator", "Authenticators"]
@@ -53,8 +53,8 @@ class Authenticators:
 class Authenticator:
     """See the module."""
 
-    def __init__(self, mirror: WatchCache, ways: Authenticators) -> None:
-        self._mirror = mirror
+    def __init__(self, watch_cache: WatchCache, ways: Authenticators) -> None:
+        self._watch_cache = watch_cache
         self._ways = ways
         self._static = {t.token: _known(User(t.user, t.uid, t.groups)) for t in ways.tokens}
         self._certificates: dict[bytes, tuple[User | None, float]] = {}
@@ -122,7 +122,7 @@ class Authenticator:
         if user is None and ways.accounts is not None:
             user = ways.accounts.user_of(token, now, audiences)
         if user is None and for_us:
-            user = user_of_bootstrap_token(self._mirror, token, now)
+            user = user_of_bootstrap_token(self._watch_cache, token, now)
         if user is None and for_us and ways.oidc is not None:
             user = await ways.oidc.user_of(token, now)
         if user is None and ways.webhook is not None:

@@ -13,7 +13,7 @@ import re
 
 from k8slite.api.kinds import SECRETS
 from k8slite.api.meta import Obj, parse_time
-from k8slite.apiserver.request.call import User
+from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.watching.watch_cache import WatchCache
 
 __all__ = ["user_of_bootstrap_token"]
@@ -25,13 +25,13 @@ _TOKEN = re.compile(r"([a-z0-9]{6})\.([a-z0-9]{16})")
 _GROUP = re.compile(r"system:bootstrappers:[a-z0-9:-]{0,255}[a-z0-9]")
 
 
-def user_of_bootstrap_token(mirror: WatchCache, token: str, now: float) -> User | None:
+def user_of_bootstrap_token(watch_cache: WatchCache, token: str, now: float) -> User | None:
     """The user of a valid token; None for other tokens."""
     match = _TOKEN.fullmatch(token)
     if match is None:
         return None
     ident, secret = match.groups()
-    entry = mirror.cache(SECRETS).get(NAMESPACE, f"bootstrap-token-{ident}")
+    entry = watch_cache.cache(SECRETS).get(NAMESPACE, f"bootstrap-token-{ident}")
     if entry is None:
         return None
     obj = entry.parsed()

@@ -33,8 +33,8 @@ NO_RELATION = "no relationship found between node '{}' and this object"
 class NodeAuthorizer:
     """Decides for the group system:nodes. `rules` are those of the role system:node."""
 
-    def __init__(self, mirror: WatchCache, rules: Callable[[], Sequence[Rule]]) -> None:
-        self._mirror = mirror
+    def __init__(self, watch_cache: WatchCache, rules: Callable[[], Sequence[Rule]]) -> None:
+        self._watch_cache = watch_cache
         self._rules = rules
         self._ways: dict[tuple[str, str], Callable[[str, Attributes], str | None]] = {
             ("", "secrets"): self._read,
@@ -159,10 +159,10 @@ class NodeAuthorizer:
         `resource`.
         """
         if resource in NAMING_NODES:
-            for entry in self._mirror.cache(NAMING_NODES[resource]).having(NODE_NAME, node):
+            for entry in self._watch_cache.cache(NAMING_NODES[resource]).having(NODE_NAME, node):
                 yield resource, "", entry.name
             return
-        for pod in self._mirror.cache(PODS).having(NODE_NAME, node):
+        for pod in self._watch_cache.cache(PODS).having(NODE_NAME, node):
             yield "pods", pod.namespace, pod.name
             for found, name in references_of(pod.parsed()):
                 yield found, pod.namespace, name
@@ -187,6 +187,6 @@ class NodeAuthorizer:
                         yield "secrets", secret.get("namespace", namespace), secret.get("name", "")
 
     def _find(self, kind: Kind, namespace: str, name: str) -> Obj:
-        entry = self._mirror.cache(kind).get(namespace, name)
+        entry = self._watch_cache.cache(kind).get(namespace, name)
         spec: Obj = entry.parsed()["spec"] if entry is not None else {}
         return spec

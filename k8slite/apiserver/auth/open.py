@@ -33,7 +33,7 @@ T = TypeVar("T")
 
 
 def make_authenticator(
-    config: ApiserverConfig, mirror: WatchCache, backends: Backends, signer: Signer | None
+    config: ApiserverConfig, watch_cache: WatchCache, backends: Backends, signer: Signer | None
 ) -> Authenticator:
     """Raises OSError, or ValueError with the file and the field."""
     public_keys = config.service_account_public_keys
@@ -41,7 +41,7 @@ def make_authenticator(
         public_keys = public_keys or (signer.public_key(),)
     issuer, accounts = config.service_account_issuer, None
     if public_keys:
-        accounts = ServiceAccountTokens(mirror, Verifier(public_keys), issuer)
+        accounts = ServiceAccountTokens(watch_cache, Verifier(public_keys), issuer)
     settings = Authentication()
     if config.authentication_config:
         settings = _read(config.authentication_config, read_authentication)
@@ -60,13 +60,15 @@ def make_authenticator(
         settings.anonymous or Anonymous(config.anonymous),
         issuer,
     )
-    return Authenticator(mirror, ways)
+    return Authenticator(watch_cache, ways)
 
 
-def make_authorizer(config: ApiserverConfig, mirror: WatchCache, backends: Backends) -> Authorizer:
+def make_authorizer(
+    config: ApiserverConfig, watch_cache: WatchCache, backends: Backends
+) -> Authorizer:
     """Raises OSError, or ValueError with the file and the field."""
-    rbac = Rbac(mirror)
-    nodes = NodeAuthorizer(mirror, lambda: rbac.role_rules("system:node"))
+    rbac = Rbac(watch_cache)
+    nodes = NodeAuthorizer(watch_cache, lambda: rbac.role_rules("system:node"))
     if not config.authorization:
         return Authorizer(rbac, nodes, (Settings("AlwaysAllow"),))
     if not config.authorization_config:

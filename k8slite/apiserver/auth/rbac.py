@@ -1,4 +1,4 @@
-"""Role-based access control, with an index of the roles and bindings in the mirror.
+"""Role-based access control, with an index of the roles and bindings in the watch cache.
 
 Decisions are cached until one of the four kinds has changed. There are no deny rules.
 """
@@ -17,8 +17,8 @@ from k8slite.api.selectors import (
     LabelSelector,
     from_object,
 )
-from k8slite.apiserver.request.call import User
-from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.auth.user import User
+from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.index import Index
 from k8slite.apiserver.watching.watch_cache import WatchCache
 
@@ -106,8 +106,8 @@ class _Grant(NamedTuple):
 class Rbac:
     """See the module."""
 
-    def __init__(self, mirror: WatchCache) -> None:
-        self._caches = [mirror.cache(kind) for kind in _KINDS]
+    def __init__(self, watch_cache: WatchCache) -> None:
+        self._caches = [watch_cache.cache(kind) for kind in _KINDS]
         cluster_roles, cluster_bindings, roles, bindings = self._caches
         self._cluster_grants = Index(cluster_bindings, _grants_in)
         self._grants = Index(bindings, _grants_in)

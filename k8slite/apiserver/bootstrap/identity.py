@@ -86,7 +86,7 @@ class Membership:
     async def leave(self) -> None:
         """Remove this server from the endpoints at shutdown."""
         self._leaving = True
-        cache = self._core.mirror.cache(LEASES)
+        cache = self._core.watch_cache.cache(LEASES)
         entry = cache.get(NAMESPACE, self._name)
         try:
             if entry is not None:
@@ -99,7 +99,7 @@ class Membership:
     async def _renew(self) -> None:
         core = self._core
         now = core.now()
-        entry = core.mirror.cache(LEASES).get(NAMESPACE, self._name)
+        entry = core.watch_cache.cache(LEASES).get(NAMESPACE, self._name)
         annotations = {ADVERTISED: f"{self._host}:{self._port}"}
         spec = {
             "holderIdentity": self._holder,
@@ -130,7 +130,7 @@ class Membership:
         now = trio.current_time()
         alive = set() if leaving else {(self._host, self._port)}
         seen: dict[str, tuple[int, float]] = {}
-        for entry in self._core.mirror.cache(LEASES).select(f"{NAMESPACE}/"):
+        for entry in self._core.watch_cache.cache(LEASES).select(f"{NAMESPACE}/"):
             metadata = entry.parsed()["metadata"]
             if (metadata.get("labels") or {}).get(LABEL) != SELECTED:
                 continue
@@ -181,7 +181,7 @@ class Membership:
         await self._drop_slices({SERVICE_NAME, *(f"{SERVICE_NAME}-{p}" for p in ports[1:])})
 
     async def _drop_slices(self, wanted: set[str]) -> None:
-        cache = self._core.mirror.cache(ENDPOINT_SLICES)
+        cache = self._core.watch_cache.cache(ENDPOINT_SLICES)
         for entry in list(cache.select("default/")):
             labels = entry.parsed()["metadata"].get("labels") or {}
             ours = labels.get("kubernetes.io/service-name") == SERVICE_NAME
@@ -191,7 +191,7 @@ class Membership:
 
     async def _ensure(self, kind: Kind, name: str, labels: Obj, parts: Obj) -> None:
         core = self._core
-        entry = core.mirror.cache(kind).get("default", name)
+        entry = core.watch_cache.cache(kind).get("default", name)
         key = storage_key(kind, "default", name)
         if entry is None:
             metadata = {"name": name, "namespace": "default", "labels": labels}
@@ -208,7 +208,7 @@ class Membership:
 
     async def _ensure_service(self) -> None:
         core = self._core
-        if core.mirror.cache(SERVICES).get("default", SERVICE_NAME) is not None:
+        if core.watch_cache.cache(SERVICES).get("default", SERVICE_NAME) is not None:
             return
         network = ipaddress.ip_network(core.config.service_cidrs[0])
         ip = str(network.network_address + 1)

@@ -20,12 +20,12 @@ from k8slite.api.strategies import prepare_for_create
 from k8slite.apiserver.bootstrap.flow import PRODUCER, flow_objects
 from k8slite.apiserver.bootstrap.rbac import rbac_objects
 from k8slite.apiserver.bootstrap.renewal import renewed
-from k8slite.apiserver.core import Core
 from k8slite.apiserver.flow.control import FLOW_SCHEMAS
 from k8slite.apiserver.flow.dangling import with_condition
 from k8slite.apiserver.objects import encode, storage_key
 from k8slite.apiserver.registry.identity import fill_created
 from k8slite.apiserver.registry.verbs.managed_fields import SERVER_MANAGER
+from k8slite.apiserver.request.call import Context
 from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.store.base import Changed, Write
 from raftkv.errors import KvError
@@ -42,19 +42,19 @@ TRACKING = "kube-apiserver-legacy-service-account-token-tracking"
 PRIORITIES = {"system-cluster-critical": 2_000_000_000, "system-node-critical": 2_000_001_000}
 
 
-def lasting_objects(core: Core) -> Iterator[tuple[Kind, Obj]]:
+def lasting_objects(context: Context) -> Iterator[tuple[Kind, Obj]]:
     """Those that come back if somebody deletes them."""
     for name in NAMES:
         yield NAMESPACES, {"metadata": {"name": name}, "spec": {}}
     yield (
         KIND["servicecidrs.networking.k8s.io"],
-        {"metadata": {"name": "kubernetes"}, "spec": {"cidrs": core.config.service_cidrs}},
+        {"metadata": {"name": "kubernetes"}, "spec": {"cidrs": context.config.service_cidrs}},
     )
 
 
-def objects(core: Core) -> Iterator[tuple[Kind, Obj]]:
+def objects(context: Context) -> Iterator[tuple[Kind, Obj]]:
     """All objects, in the order of creation."""
-    yield from lasting_objects(core)
+    yield from lasting_objects(context)
     yield from rbac_objects()
     for name, value in PRIORITIES.items():
         where = "cluster" if "cluster" in name else "node"
@@ -64,28 +64,28 @@ def objects(core: Core) -> Iterator[tuple[Kind, Obj]]:
             {"metadata": {"name": name}, "value": value, "description": about},
         )
     tracking = {"name": TRACKING, "namespace": "kube-system"}
-    yield CONFIG_MAPS, {"metadata": tracking, "data": {"since": format_time(core.now())[:10]}}
+    yield CONFIG_MAPS, {"metadata": tracking, "data": {"since": format_time(context.now())[:10]}}
 
 
-def new_object(core: Core, kind: Kind, obj: Obj, manager: str = SERVER_MANAGER) -> Obj:
+def new_object(context: Context, kind: Kind, obj: Obj, manager: str = SERVER_MANAGER) -> Obj:
     """A complete object, ready to be stored: metadata, defaults, strategy."""
     obj = {"apiVersion": kind.api_version, "kind": kind.kind, **obj}
     namespace = obj["metadata"].get("namespace", "")
-    fill_created(kind, obj, namespace, core.now(), core.host.rng)
+    fill_created(kind, obj, namespace, context.now(), context.host.rng)
     apply_defaults(kind, obj)
-    if core.config.track_field_owners:
-        track_update(kind, None, obj, manager, format_time(core.now()))
+    if context.config.track_field_owners:
+        track_update(kind, None, obj, manager, format_time(context.now()))
     prepare_for_create(kind, obj)
     return obj
 
 
-async def bootstrap(core: Core) -> None:
+async def bootstrap(context: Context) -> None:
     """Create missing objects and update old ones. Raises KvError if the store fails."""
-    await _ensure(core, objects(core), SERVER_MANAGER)
-    await _ensure(core, flow_objects(), PRODUCER)
+    await _ensure(context, objects(context), SERVER_MANAGER)
+    await _ensure(context, flow_objects(), PRODUCER)
 
 
-async def keep_objects(core: Core) -> None:
+async def keep_objects(context: Context) -> None:
     """Run forever: restore lasting objects, and the built-in FlowSchemas and priority levels.
 
     Not after each change, or servers of different versions would overwrite each other's objects in
@@ -94,42 +94,42 @@ async def keep_objects(core: Core) -> None:
     while True:
         await trio.sleep(KEEP_SECONDS)
         try:
-            await _ensure(core, lasting_objects(core), SERVER_MANAGER)
-            await _ensure(core, flow_objects(), PRODUCER)
+            await _ensure(context, lasting_objects(context), SERVER_MANAGER)
+            await _ensure(context, flow_objects(), PRODUCER)
         except KvError as error:
             log.warning("built-in objects wait for the store: %s", error)
 
 
-async def _ensure(core: Core, wanted: Iterable[tuple[Kind, Obj]], manager: str) -> None:
+async def _ensure(context: Context, wanted: Iterable[tuple[Kind, Obj]], manager: str) -> None:
     writes: list[Write] = []
     for kind, obj in wanted:
         namespace, name = obj["metadata"].get("namespace", ""), obj["metadata"]["name"]
-        entry = core.mirror.cache(kind).get(namespace, name)
+        entry = context.watch_cache.cache(kind).get(namespace, name)
         made: Obj | None
         if entry is None:
-            made = new_object(core, kind, obj, manager)
-            if kind is FLOW_SCHEMAS and core.config.track_field_owners:
-                made = with_condition(made, core.now(), found=True)
+            made = new_object(context, kind, obj, manager)
+            if kind is FLOW_SCHEMAS and context.config.track_field_owners:
+                made = with_condition(made, context.now(), found=True)
         else:
             apply_defaults(kind, obj)
             old = read(kind, entry)
             made = renewed(kind, old, obj)
-            if made is not None and core.config.track_field_owners:
-                track_update(kind, old, made, manager, format_time(core.now()))
+            if made is not None and context.config.track_field_owners:
+                track_update(kind, old, made, manager, format_time(context.now()))
         if made is not None:
             key = storage_key(kind, namespace, name)
             writes.append(Write(key, encode(made), entry.revision if entry else 0))
     for start in range(0, len(writes), COMMIT_WRITES):
-        await _commit(core, writes[start : start + COMMIT_WRITES])
+        await _commit(context, writes[start : start + COMMIT_WRITES])
     if writes:
         log.info("bootstrap objects=%d", len(writes))
 
 
-async def _commit(core: Core, writes: list[Write]) -> None:
+async def _commit(context: Context, writes: list[Write]) -> None:
     """Write all. Other servers may write some of them at the same time."""
     while writes:
         try:
-            await core.store.commit(writes)
+            await context.store.commit(writes)
             return
         except Changed as changed:
             now = {key: item.revision if item else 0 for key, item in changed.current.items()}

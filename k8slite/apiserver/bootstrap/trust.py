@@ -10,8 +10,8 @@ import orjson
 from k8slite.api.kinds import CONFIG_MAPS
 from k8slite.api.meta import Obj
 from k8slite.apiserver.bootstrap.objects import new_object
-from k8slite.apiserver.core import Core
 from k8slite.apiserver.objects import encode, storage_key
+from k8slite.apiserver.request.call import Context
 from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.store.base import Changed, Write
 
@@ -28,8 +28,8 @@ _LISTS = {
 }
 
 
-def _data(core: Core) -> Obj:
-    config, data = core.config, {}
+def _data(context: Context) -> Obj:
+    config, data = context.config, {}
     if config.client_ca:
         data["client-ca-file"] = config.client_ca.decode()
     if config.proxy_client_ca:
@@ -38,15 +38,15 @@ def _data(core: Core) -> Obj:
     return data
 
 
-async def publish_trust(core: Core) -> None:
+async def publish_trust(context: Context) -> None:
     """Write the ConfigMap if it has changed. Raises KvError."""
-    data = _data(core)
+    data = _data(context)
     if not data:
         return
-    entry = core.mirror.cache(CONFIG_MAPS).get(NAMESPACE, NAME)
+    entry = context.watch_cache.cache(CONFIG_MAPS).get(NAMESPACE, NAME)
     if entry is None:
         metadata = {"name": NAME, "namespace": NAMESPACE}
-        obj = new_object(core, CONFIG_MAPS, {"metadata": metadata, "data": data})
+        obj = new_object(context, CONFIG_MAPS, {"metadata": metadata, "data": data})
     else:
         obj = read(CONFIG_MAPS, entry)
         if obj.get("data") == data:
@@ -54,6 +54,6 @@ async def publish_trust(core: Core) -> None:
         obj["data"] = data
     key = storage_key(CONFIG_MAPS, NAMESPACE, NAME)
     try:
-        await core.store.commit([Write(key, encode(obj), entry.revision if entry else 0)])
+        await context.store.commit([Write(key, encode(obj), entry.revision if entry else 0)])
     except Changed:
         return  # another server with the same certificates was faster

@@ -18,14 +18,13 @@ from k8slite.api.meta import Obj, condition_is, copy, format_time, set_condition
 from k8slite.api.status import ApiError
 from k8slite.api.validation.definitions.spec import approval
 from k8slite.api.validation.extensions import bundle_problem
-from k8slite.apiserver.core import Core
 from k8slite.apiserver.objects import resource_prefix
 from k8slite.apiserver.registry.kinds.custom import CLEANUP
 from k8slite.apiserver.registry.verbs.deletes import DeleteOptions, delete_object
 from k8slite.apiserver.registry.verbs.managed_fields import track_own_status
-from k8slite.apiserver.request.call import internal_call
+from k8slite.apiserver.request.call import Context, internal_call
 from k8slite.apiserver.store.base import Changed, Write
-from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.loops import rewrite, run_rounds
 from raftkv.errors import KvError
 
@@ -34,10 +33,10 @@ __all__ = ["run_definitions"]
 log = logging.getLogger(__name__)
 
 
-async def run_definitions(core: Core) -> None:
+async def run_definitions(context: Context) -> None:
     """Run forever: check all definitions whenever one has changed."""
     settled: _Settled = {}
-    await run_rounds(core, (CUSTOM_RESOURCE_DEFINITIONS,), lambda: _round(core, settled))
+    await run_rounds(context, (CUSTOM_RESOURCE_DEFINITIONS,), lambda: _round(context, settled))
 
 
 _Settled = dict[str, tuple[int, dict[str, Obj]]]
@@ -46,10 +45,10 @@ This saves work, as there may be a thousand large definitions.
 """
 
 
-async def _round(core: Core, settled: _Settled) -> bool:
+async def _round(context: Context, settled: _Settled) -> bool:
     """Reconcile every definition once. Returns False if another round is needed soon."""
     done = True
-    entries = list(core.mirror.cache(CUSTOM_RESOURCE_DEFINITIONS).entries.values())
+    entries = list(context.watch_cache.cache(CUSTOM_RESOURCE_DEFINITIONS).entries.values())
     groups = _accepted_names(entries)
     for name in settled.keys() - {entry.name for entry in entries}:
         del settled[name]
@@ -62,9 +61,9 @@ async def _round(core: Core, settled: _Settled) -> bool:
         new = {**old, "metadata": dict(old["metadata"]), "status": copy(old.get("status") or {})}
         try:
             if old["metadata"].get("deletionTimestamp"):
-                done = await _clean(core, new) and done
+                done = await _clean(context, new) and done
             else:
-                _accept(core, new, state[1])
+                _accept(context, new, state[1])
                 if new["status"]["acceptedNames"] != state[1][entry.name]:
                     changed = {entry.name: new["status"]["acceptedNames"]}
                     groups[new["spec"]["group"]] = state[1] | changed
@@ -72,10 +71,12 @@ async def _round(core: Core, settled: _Settled) -> bool:
                 if not new["metadata"].get("deletionTimestamp"):
                     settled[entry.name] = state
                 continue
-            track_own_status(core, CUSTOM_RESOURCE_DEFINITIONS, old, new)
+            track_own_status(context, CUSTOM_RESOURCE_DEFINITIONS, old, new)
             metadata = new["metadata"]
             gone = metadata.get("deletionTimestamp") and not metadata.get("finalizers")
-            done &= await rewrite(core, CUSTOM_RESOURCE_DEFINITIONS, entry, None if gone else new)
+            done &= await rewrite(
+                context, CUSTOM_RESOURCE_DEFINITIONS, entry, None if gone else new
+            )
         except Changed:
             log.debug("an object changed meanwhile definition=%s", entry.name)
         except (KvError, ApiError, trio.TooSlowError) as error:
@@ -94,7 +95,7 @@ def _accepted_names(entries: Sequence[Entry]) -> dict[str, dict[str, Obj]]:
     return found
 
 
-def _accept(core: Core, definition: Obj, accepted_names: Mapping[str, Obj]) -> None:
+def _accept(context: Context, definition: Obj, accepted_names: Mapping[str, Obj]) -> None:
     """Accept the names that are free. Establish the definition if it got all of them.
 
     `accepted_names`: those of all definitions in its group.
@@ -106,7 +107,7 @@ def _accept(core: Core, definition: Obj, accepted_names: Mapping[str, Obj]) -> N
     others = [names for other, names in accepted_names.items() if other != name]
     accepted, conflict = accept_names(definition, _names_taken(group, others))
     status["acceptedNames"] = accepted
-    now = format_time(core.now())
+    now = format_time(context.now())
     reason, message = conflict or ("NoConflicts", "no conflicts found")
     condition = {
         "type": "NamesAccepted",
@@ -162,7 +163,7 @@ def _names_taken(group: str, others: Iterable[Obj]) -> Names:
     return taken
 
 
-async def _clean(core: Core, definition: Obj) -> bool:
+async def _clean(context: Context, definition: Obj) -> bool:
     """Delete all objects of a definition that is being deleted, then remove our finalizer."""
     finalizers = definition["metadata"].get("finalizers") or []
     if CLEANUP not in finalizers:
@@ -173,31 +174,31 @@ async def _clean(core: Core, definition: Obj) -> bool:
         "reason": "InstanceDeletionInProgress",
         "message": "CustomResource deletion is in progress",
     }
-    set_condition(definition["status"], condition, format_time(core.now()))
-    if not await _delete_objects(core, definition):
+    set_condition(definition["status"], condition, format_time(context.now()))
+    if not await _delete_objects(context, definition):
         return False
     definition["metadata"]["finalizers"] = [f for f in finalizers if f != CLEANUP]
     return True
 
 
-async def _delete_objects(core: Core, definition: Obj) -> bool:
+async def _delete_objects(context: Context, definition: Obj) -> bool:
     """Returns whether all are gone."""
     customs = sorted(custom_kinds(definition), key=lambda c: c.kind.api_version != c.storage)
     group, plural = definition["spec"]["group"], definition["spec"]["names"]["plural"]
     if definition["metadata"]["name"] in KIND:  # its objects are those of the built-in kind
         return True
-    cache = core.mirror.raw_cache(group, plural)
+    cache = context.watch_cache.raw_cache(group, plural)
     for entry in list(cache.entries.values()):
         if not customs:  # no version is served, so nobody could remove a finalizer
             key = resource_prefix(group, plural) + entry.key.encode()
-            with trio.fail_after(core.config.store_seconds):
-                await core.store.commit([Write(key, None, entry.revision)])
+            with trio.fail_after(context.config.store_seconds):
+                await context.store.commit([Write(key, None, entry.revision)])
             continue
-        call = internal_call(core, customs[0].kind, "delete", entry.namespace, entry.name)
+        call = internal_call(context, customs[0].kind, "delete", entry.namespace, entry.name)
         try:
             await delete_object(call, entry.namespace, entry.name, DeleteOptions())
         except ApiError as error:
             if error.code != 404:
                 raise
-    await core.mirror.wait_fresh()
+    await context.watch_cache.wait_fresh()
     return not cache.entries

@@ -12,8 +12,8 @@ import trio
 
 from k8slite.api.kinds import EVENTS
 from k8slite.api.meta import Obj, parse_time
-from k8slite.apiserver.core import Core
 from k8slite.apiserver.objects import storage_key
+from k8slite.apiserver.request.call import Context
 from k8slite.apiserver.store.base import Changed, Write
 from raftkv.errors import KvError
 
@@ -37,12 +37,12 @@ def last_seen(event: Obj) -> float:
     return max((parse_time(text) for text in times if text), default=0.0)
 
 
-async def expire_events(core: Core) -> None:
+async def expire_events(context: Context) -> None:
     """Run forever."""
-    life = core.config.event_seconds
+    life = context.config.event_seconds
     while True:
         await trio.sleep(life / CHECKS_PER_LIFE)
-        cache, before = core.mirror.cache(EVENTS), core.now() - life
+        cache, before = context.watch_cache.cache(EVENTS), context.now() - life
         old = [
             Write(storage_key(EVENTS, entry.namespace, entry.name), None, entry.revision)
             for entry in cache.entries.values()
@@ -50,8 +50,8 @@ async def expire_events(core: Core) -> None:
         ]
         for start in range(0, len(old), COMMIT_WRITES):
             try:
-                with trio.move_on_after(core.config.store_seconds):
-                    await core.store.commit(old[start : start + COMMIT_WRITES])
+                with trio.move_on_after(context.config.store_seconds):
+                    await context.store.commit(old[start : start + COMMIT_WRITES])
             except Changed:
                 log.debug("events changed while they expired")
             except KvError as error:

@@ -11,7 +11,7 @@ import base64
 from k8slite.api.kinds import CONFIG_MAPS, SECRETS, SERVICE_ACCOUNTS
 from k8slite.api.meta import Obj, copy
 from k8slite.apiserver.auth.jwt import LEGACY_ISSUER
-from k8slite.apiserver.core import Core
+from k8slite.apiserver.request.call import Context
 from k8slite.apiserver.watching.loops import rewrite, run_rounds
 
 __all__ = ["filled", "run_account_secrets"]
@@ -23,17 +23,17 @@ CHECK_SECONDS = 30.0
 """The cluster's CA certificate may be published after the Secret was created."""
 
 
-async def run_account_secrets(core: Core) -> None:
+async def run_account_secrets(context: Context) -> None:
     """Run forever: check these Secrets whenever a Secret or a service account changes."""
-    if core.signer is not None:
+    if context.signer is not None:
         kinds = (SECRETS, SERVICE_ACCOUNTS)
-        await run_rounds(core, kinds, lambda: _round(core), every_seconds=CHECK_SECONDS)
+        await run_rounds(context, kinds, lambda: _round(context), every_seconds=CHECK_SECONDS)
 
 
-async def _round(core: Core) -> bool:
+async def _round(context: Context) -> bool:
     done = True
-    accounts = core.mirror.cache(SERVICE_ACCOUNTS)
-    for entry in core.mirror.cache(SECRETS).having("type", TYPE):
+    accounts = context.watch_cache.cache(SERVICE_ACCOUNTS)
+    for entry in context.watch_cache.cache(SECRETS).having("type", TYPE):
         secret = entry.parsed()
         annotations = secret["metadata"].get("annotations") or {}
         if not annotations.get(NAME):
@@ -43,18 +43,18 @@ async def _round(core: Core) -> bool:
         uid = annotations.get(UID)
         new: Obj | None = None
         if known is not None and uid in (None, "", known["metadata"]["uid"]):
-            new = filled(core, secret, known)
+            new = filled(context, secret, known)
             if new == secret:
                 continue
         elif not uid:
             continue  # the account may not have arrived yet
-        done = await rewrite(core, SECRETS, entry, new) and done
+        done = await rewrite(context, SECRETS, entry, new) and done
     return done
 
 
-def filled(core: Core, secret: Obj, account: Obj) -> Obj:
+def filled(context: Context, secret: Obj, account: Obj) -> Obj:
     """The Secret with all its data and annotations."""
-    assert core.signer is not None
+    assert context.signer is not None
     new, metadata = copy(secret), account["metadata"]
     namespace = metadata["namespace"]
     new["metadata"].setdefault("annotations", {})[UID] = metadata["uid"]
@@ -69,9 +69,9 @@ def filled(core: Core, secret: Obj, account: Obj) -> Obj:
             f"{prefix}service-account.uid": metadata["uid"],
             "sub": f"system:serviceaccount:{namespace}:{metadata['name']}",
         }
-        data["token"] = _encoded(core.signer.sign(claims))
+        data["token"] = _encoded(context.signer.sign(claims))
     data.setdefault("namespace", _encoded(namespace))
-    authority = core.mirror.cache(CONFIG_MAPS).get(namespace, ROOT_CA)
+    authority = context.watch_cache.cache(CONFIG_MAPS).get(namespace, ROOT_CA)
     if authority is not None and "ca.crt" not in data:
         data["ca.crt"] = _encoded((authority.parsed().get("data") or {}).get("ca.crt", ""))
     return new

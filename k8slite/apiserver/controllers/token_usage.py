@@ -12,8 +12,8 @@ import trio
 from k8slite.api.kinds import SECRETS
 from k8slite.api.meta import copy, format_time
 from k8slite.apiserver.auth.accounts import LAST_USED
-from k8slite.apiserver.core import Core
-from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.request.call import Context
+from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.loops import rewrite
 
 __all__ = ["run_token_uses"]
@@ -22,7 +22,7 @@ QUEUE_MAX = 100
 """If the queue is full, the token's next use is recorded instead."""
 
 
-async def run_token_uses(core: Core) -> None:
+async def run_token_uses(context: Context) -> None:
     """Run forever: record the first use of each token on each day."""
     send, receive = trio.open_memory_channel[Entry](QUEUE_MAX)
 
@@ -30,8 +30,8 @@ async def run_token_uses(core: Core) -> None:
         with suppress(trio.WouldBlock):
             send.send_nowait(entry)
 
-    core.authenticator.watch_secret_tokens(used)
+    context.authenticator.watch_secret_tokens(used)
     async for entry in receive:
         new = copy(entry.parsed())
-        new["metadata"].setdefault("labels", {})[LAST_USED] = format_time(core.now())[:10]
-        await rewrite(core, SECRETS, entry, new)
+        new["metadata"].setdefault("labels", {})[LAST_USED] = format_time(context.now())[:10]
+        await rewrite(context, SECRETS, entry, new)

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from k8slite.api.caches import Memo
 from k8slite.api.meta import Obj
-from k8slite.apiserver.request.call import User
+from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.request.info import RequestInfo
 
 __all__ = ["Classifier", "Flow"]

@@ -8,10 +8,10 @@ from typing import NamedTuple
 
 from k8slite.api.kinds import KIND
 from k8slite.api.meta import Obj
+from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.flow.classify import Classifier
 from k8slite.apiserver.flow.levels import Level
 from k8slite.apiserver.kind_table import KindTable
-from k8slite.apiserver.request.call import User
 from k8slite.apiserver.request.info import RequestInfo
 from k8slite.apiserver.watching.watch_cache import WatchCache
 
@@ -45,12 +45,12 @@ class Seat(NamedTuple):
 class FlowControl:
     """Admits requests. Without any configuration, as at the first start, all are admitted."""
 
-    def __init__(self, mirror: WatchCache, kinds: KindTable, requests_max: int) -> None:
-        self._mirror = mirror
+    def __init__(self, watch_cache: WatchCache, kinds: KindTable, requests_max: int) -> None:
+        self._watch_cache = watch_cache
         self._kinds = kinds
         self._requests_max = requests_max
-        self._schemas = mirror.cache(FLOW_SCHEMAS)
-        self._configurations = mirror.cache(LEVELS)
+        self._schemas = watch_cache.cache(FLOW_SCHEMAS)
+        self._configurations = watch_cache.cache(LEVELS)
         self._built_at: tuple[int, ...] = ()
         self._classifier = Classifier(())
         self._levels: dict[str, Level] = {}
@@ -96,7 +96,7 @@ class FlowControl:
         kind = self._kinds.find(info.group, info.version, info.resource)
         if kind is None:
             return 1
-        count = len(self._mirror.cache(kind).entries)
+        count = len(self._watch_cache.cache(kind).entries)
         return max(1, min(WIDTH_MAX, math.ceil(count / OBJECTS_PER_SEAT)))
 
     def _refresh(self) -> None:

@@ -38,7 +38,7 @@ class CpuThrottle:
 
     def __init__(self, processor_seconds: Callable[[], float]) -> None:
         self._processor_seconds = processor_seconds
-        self._rests: dict[str, _Rest] = {}
+        self._throttle: dict[str, _Rest] = {}
 
     @types.coroutine
     def run(self, user: str, request: Coroutine[Any, Any, T]) -> Generator[Any, Any, T]:
@@ -48,7 +48,7 @@ class CpuThrottle:
         task of the server.
         """
         try:
-            if (rest := self._rests.get(user)) and trio.current_time() < rest.until:
+            if (rest := self._throttle.get(user)) and trio.current_time() < rest.until:
                 yield from _wait(rest).__await__()
             resumed_with = None
             while True:
@@ -67,8 +67,10 @@ class CpuThrottle:
 
     def _charge(self, user: str, seconds: float) -> None:
         now = trio.current_time()
-        self._rests = {u: r for u, r in self._rests.items() if r.until > now or r.line.locked()}
-        rest = self._rests.setdefault(user, _Rest(now))
+        self._throttle = {
+            u: r for u, r in self._throttle.items() if r.until > now or r.line.locked()
+        }
+        rest = self._throttle.setdefault(user, _Rest(now))
         rest.until = min(max(rest.until, now) + seconds * REST_SHARE, now + REST_SECONDS_MAX)
 
 

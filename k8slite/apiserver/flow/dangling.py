@@ -5,8 +5,8 @@ from __future__ import annotations
 from k8slite.api.apply import server_side_apply
 from k8slite.api.meta import Obj, format_time, get_condition
 from k8slite.api.status import quote
-from k8slite.apiserver.core import Core
 from k8slite.apiserver.flow.control import FLOW_SCHEMAS, LEVELS
+from k8slite.apiserver.request.call import Context
 from k8slite.apiserver.watching.loops import rewrite, run_rounds
 
 __all__ = ["run_dangling", "with_condition"]
@@ -14,23 +14,23 @@ __all__ = ["run_dangling", "with_condition"]
 MANAGER = "api-priority-and-fairness-config-consumer-v1"
 
 
-async def run_dangling(core: Core) -> None:
+async def run_dangling(context: Context) -> None:
     """Run forever: check after each change of a FlowSchema or priority level.
 
     Every API server does this. Writes are conditional on the revision.
     """
-    await run_rounds(core, (FLOW_SCHEMAS, LEVELS), lambda: _round(core))
+    await run_rounds(context, (FLOW_SCHEMAS, LEVELS), lambda: _round(context))
 
 
-async def _round(core: Core) -> bool:
+async def _round(context: Context) -> bool:
     done = True
-    levels = core.mirror.cache(LEVELS)
-    for entry in list(core.mirror.cache(FLOW_SCHEMAS).entries.values()):
+    levels = context.watch_cache.cache(LEVELS)
+    for entry in list(context.watch_cache.cache(FLOW_SCHEMAS).entries.values()):
         schema = entry.parsed()
         found = levels.get("", _level(schema)) is not None
-        new = with_condition(schema, core.now(), found=found)
+        new = with_condition(schema, context.now(), found=found)
         if new is not schema:
-            done = await rewrite(core, FLOW_SCHEMAS, entry, new) and done
+            done = await rewrite(context, FLOW_SCHEMAS, entry, new) and done
     return done
 
 

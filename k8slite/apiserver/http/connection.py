@@ -157,10 +157,10 @@ class _Connection:
         handler: Handler,
         peer: Peer,
         body_bytes_max: int,
-        crowd: ConnectionTracker,
+        connections: ConnectionTracker,
     ) -> None:
         self._stream = stream
-        self._crowd = crowd
+        self._connections = connections
         self._handler = handler
         self._parser = RequestParser(peer, body_bytes_max)
         self._scope = trio.CancelScope()
@@ -208,7 +208,7 @@ class _Connection:
 
     async def _read(self) -> None:
         with suppress(*BROKEN):
-            while await self._crowd.poller.feed(self._stream, self._take):
+            while await self._connections.poller.feed(self._stream, self._take):
                 await self._resume_reading.wait()
         self._lingers = False
         self._end()
@@ -220,7 +220,7 @@ class _Connection:
             return True
         self._held += len(data)
         if self._held > SMALL_BYTES_MAX:
-            self._crowd.uploads.hold(self._refuse_upload, self._held)
+            self._connections.uploads.hold(self._refuse_upload, self._held)
         if self._ended:
             return False
         if parser.ready or not self._waiting:
@@ -247,7 +247,7 @@ class _Connection:
 
     def _release(self) -> None:
         if self._held > SMALL_BYTES_MAX:
-            self._crowd.uploads.hold(self._refuse_upload, 0)
+            self._connections.uploads.hold(self._refuse_upload, 0)
         self._held = 0
 
     def _read_on(self) -> None:
@@ -296,37 +296,37 @@ class _Connection:
             close = (
                 parser.upgraded is not None
                 or not (parser.keep_alive or parser.ready)
-                or not self._crowd.keep_alive
+                or not self._connections.keep_alive
             )
             if isinstance(answer, Response):
                 if len(answer.body) >= GZIP_BYTES_MIN:
                     await self._send_large(request, answer, close)
                 else:
                     self._unsent, self._flushing = _wire_form(request, answer, close), True
-                    self._crowd.flusher.mark(self)
+                    self._connections.flusher.mark(self)
                 del answer  # an idle connection must not keep a large list
             elif isinstance(answer, StreamResponse):
-                self._crowd.endless(answer.endless)
+                self._connections.endless(answer.endless)
                 try:
                     await self._stream_answer(answer, close)
                 finally:
-                    self._crowd.endless(-answer.endless)
+                    self._connections.endless(-answer.endless)
             else:
-                self._crowd.endless(1)
+                self._connections.endless(1)
                 try:
                     await self._upgrade(answer)
                 finally:
-                    self._crowd.endless(-1)
+                    self._connections.endless(-1)
                 return False
             if close:
                 return False
 
     async def _receive(self) -> None:
         """Wait for a complete request, for the end, or for data that the task must send."""
-        parser, crowd = self._parser, self._crowd
+        parser, connections = self._parser, self._connections
         begun = parser.begun
         seconds = RECEIVE_SECONDS if begun else IDLE_SECONDS
-        number = crowd.quiet(self._scope, seconds, idle=self._used and not begun)
+        number = connections.quiet(self._scope, seconds, idle=self._used and not begun)
         self._waiting, self._ahead = True, 0
         if self._paused:
             self._read_on()
@@ -339,11 +339,11 @@ class _Connection:
                     return
                 if parser.begun and not begun:
                     begun = True
-                    crowd.begun(number, RECEIVE_SECONDS)
+                    connections.begun(number, RECEIVE_SECONDS)
                 await self._news.wait()
         finally:
             self._waiting = False
-            crowd.busy(number)
+            connections.busy(number)
 
     async def _send_large(self, request: Request, answer: Response, close: bool) -> None:
         """Send without a copy of the whole. Raises BrokenResourceError for a slow client."""
@@ -355,7 +355,7 @@ class _Connection:
             return scope.cancel_called
 
         scope = trio.move_on_after(SEND_SECONDS + len(answer.body) / SEND_BYTES_PER_SECOND)
-        with scope, self._crowd.downloads.holding(len(answer.body), give_up):
+        with scope, self._connections.downloads.holding(len(answer.body), give_up):
             answer = await _compressed(request, answer)
             body, length = memoryview(answer.body), len(answer.body) + len(answer.tail)
             first = head(answer.status, answer.content_type, answer.headers, length, close=close)

@@ -7,17 +7,17 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
 from functools import lru_cache
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 from urllib.parse import parse_qsl
 
 import orjson
 import trio
 
+from k8slite.api.meta import Obj
+from k8slite.apiserver.audit.decision import Decision
+from k8slite.apiserver.auth.user import User
 from raftkv.base.host import Address
 from raftkv.base.tls import TlsStream
-
-if TYPE_CHECKING:
-    from k8slite.apiserver.audit.record import Record
 
 __all__ = [
     "REASONS",
@@ -72,6 +72,20 @@ class Peer(NamedTuple):
     certificate: bytes | None
 
 
+class AuditRecord(Protocol):
+    """What the steps of a request add to its audit events (see `audit/record.py`)."""
+
+    decision: Decision
+
+    def as_user(self, user: User, constraint: str) -> None: ...
+
+    def name_object(self, name: str) -> None: ...
+
+    def decoded(self, obj: Obj) -> None: ...
+
+    def annotate(self, key: str, value: str) -> None: ...
+
+
 _NONE: Mapping[bytes, list[bytes]] = {}
 
 
@@ -107,7 +121,7 @@ class Request:
         self.body = body
         self.peer = peer
         self._query: dict[str, list[str]] | None = None
-        self.audit: Record | None = None
+        self.audit: AuditRecord | None = None
         self.received_at = 0.0
         self.answer_type = ""
         self.seconds = 0.0

@@ -38,9 +38,9 @@ _OF_LEVELS: dict[str, Callable[[Level], int]] = {
 
 def add_gauges(core: Core) -> None:
     """Register them with the server's metrics."""
-    gauge, caches, metrics = core.metrics.registry.gauge, core.mirror.caches, core.metrics
+    gauge, caches, metrics = core.metrics.registry.gauge, core.watch_cache.caches, core.metrics
     gauge("kubernetes_build_info", tuple(_BUILD), lambda: {tuple(_BUILD.values()): 1})
-    gauge("apiserver_store_revision", (), lambda: {(): core.mirror.revision})
+    gauge("apiserver_store_revision", (), lambda: {(): core.watch_cache.revision})
     gauge(
         "apiserver_storage_objects",
         ("resource",),
@@ -79,13 +79,13 @@ def add_gauges(core: Core) -> None:
 def _watchers(core: Core) -> Values:
     return {
         ("apiserver", cache.group, cache.plural, "WATCH"): count
-        for cache in core.mirror.caches()
-        if (count := len(cache.audiences.members()))
+        for cache in core.watch_cache.caches()
+        if (count := len(cache.groups.members()))
     }
 
 
 def _unavailable(core: Core) -> Values:
-    entries = core.mirror.cache(API_SERVICES).entries.values()
+    entries = core.watch_cache.cache(API_SERVICES).entries.values()
     return {(entry.name,): not condition_is(entry.parsed(), "Available") for entry in entries}
 
 

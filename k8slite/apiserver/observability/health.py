@@ -63,7 +63,7 @@ async def probe_store(core: Core) -> None:
     answered = False
     with trio.move_on_after(PROBE_SECONDS):
         try:
-            await core.mirror.wait_fresh()
+            await core.watch_cache.wait_fresh()
             answered = True
         except ApiError as error:
             log.info("health: %s", error.message)
@@ -75,7 +75,7 @@ def _checks(core: Core, name: str) -> dict[str, bool]:
     store = core.ready.get("store", False)
     checks = {"ping": True, "log": True, "loopback-serving-certificate": True, "etcd": store}
     if name == "readyz":
-        checks |= {"etcd-readiness": store, "informer-sync": core.mirror.synced.is_set()}
+        checks |= {"etcd-readiness": store, "informer-sync": core.watch_cache.synced.is_set()}
     checks |= dict.fromkeys(_BOOTSTRAP, core.ready.get("bootstrap", False))
     if name == "readyz":
         checks["shutdown"] = not core.leaving

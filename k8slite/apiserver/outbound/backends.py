@@ -93,7 +93,7 @@ class Place(NamedTuple):
     """Present the proxy client certificate, which aggregated servers trust to name the user."""
 
 
-def place_of(mirror: WatchCache, config: Obj, ca: str, rng: Random) -> Place:
+def place_of(watch_cache: WatchCache, config: Obj, ca: str, rng: Random) -> Place:
     """Resolve a webhook's clientConfig. Raises BackendError."""
     if config.get("url"):
         url = config["url"]
@@ -106,16 +106,16 @@ def place_of(mirror: WatchCache, config: Obj, ca: str, rng: Random) -> Place:
     port = service.get("port") or 443
     server_name = f"{name}.{namespace}.svc"
     path = "/" + (service.get("path") or "").removeprefix("/")
-    address, pod = service_endpoint(mirror, namespace, name, port, rng)
+    address, pod = service_endpoint(watch_cache, namespace, name, port, rng)
     host = f"{server_name}:{port}"
     return Place(address, server_name, host, path, f"https://{host}{path}", ca, pod)
 
 
 def service_endpoint(
-    mirror: WatchCache, namespace: str, name: str, port: int, rng: Random
+    watch_cache: WatchCache, namespace: str, name: str, port: int, rng: Random
 ) -> Endpoint:
     """A random ready endpoint of a Service. Raises BackendError."""
-    entry = mirror.cache(SERVICES).get(namespace, name)
+    entry = watch_cache.cache(SERVICES).get(namespace, name)
     if entry is None:
         raise BackendError(f'service "{name}" not found')
     spec = entry.parsed().get("spec") or {}
@@ -124,7 +124,7 @@ def service_endpoint(
     found = next((p for p in spec.get("ports") or () if p.get("port") == port), None)
     if found is None:
         raise BackendError(f'no service port {port} found for service "{name}"')
-    endpoints = ready_endpoints(mirror, namespace, name, found.get("name") or "")
+    endpoints = ready_endpoints(watch_cache, namespace, name, found.get("name") or "")
     if not endpoints:
         raise BackendError(f'no endpoints available for service "{name}"')
     return rng.choice(endpoints)
@@ -145,19 +145,19 @@ class Backends:
     def __init__(
         self,
         host: Host,
-        mirror: WatchCache,
+        watch_cache: WatchCache,
         kubelet_tls: ssl.SSLContext | None = None,
         identity: tuple[str, str] | None = None,
     ) -> None:
         self._host = host
-        self._mirror = mirror
+        self._watch_cache = watch_cache
         self._kubelet_tls = kubelet_tls
         self._identity = identity
         self._idle: list[tuple[Place, Connection]] = []
 
     def identified_by(self, identity: tuple[str, str]) -> Backends:
         """A new client with another client certificate and its own connections."""
-        return Backends(self._host, self._mirror, self._kubelet_tls, identity)
+        return Backends(self._host, self._watch_cache, self._kubelet_tls, identity)
 
     async def post(self, place: Place, query: str, body: bytes) -> Response:
         """POST JSON and return the whole response. Raises BackendError. Callers limit the time."""
@@ -255,7 +255,7 @@ class Backends:
         if place.pod is None:
             return await self._host.net.open_stream(place.address)
         try:
-            kubelet = address_of_kubelet(self._mirror, place.pod.node)
+            kubelet = address_of_kubelet(self._watch_cache, place.pod.node)
         except ApiError as error:
             raise BackendError(f"dial tcp {place.address}: {error.message}") from None
         stream = await self._host.net.open_stream(kubelet)

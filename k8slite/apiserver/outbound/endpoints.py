@@ -31,11 +31,11 @@ class Endpoint(NamedTuple):
 
 
 def ready_endpoints(
-    mirror: WatchCache, namespace: str, service: str, port_name: str
+    watch_cache: WatchCache, namespace: str, service: str, port_name: str
 ) -> list[Endpoint]:
     """All ready endpoints of a Service's port."""
     found: list[Endpoint] = []
-    for entry in mirror.cache(ENDPOINT_SLICES).select(f"{namespace}/"):
+    for entry in watch_cache.cache(ENDPOINT_SLICES).select(f"{namespace}/"):
         slice_ = entry.parsed()
         if (slice_["metadata"].get("labels") or {}).get(_SERVICE) == service:
             found += _endpoints(slice_, namespace, port_name)

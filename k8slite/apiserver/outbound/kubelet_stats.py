@@ -16,7 +16,7 @@ from k8slite.api.kinds import NODES
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
 from k8slite.apiserver.request.call import Call
-from k8slite.apiserver.streaming.kubelets import kubelet_address, open_kubelet
+from k8slite.apiserver.streaming.dial import kubelet_address, open_kubelet
 from k8slite.streaming.bytes import BROKEN
 
 __all__ = ["Summaries"]
@@ -52,7 +52,7 @@ class Summaries:
         async with trio.open_nursery() as nursery:
             for node in wanted:
                 nursery.start_soon(self._ask, call, node, limit)
-        for gone in self._heard.keys() - call.core.mirror.cache(NODES).entries.keys():
+        for gone in self._heard.keys() - call.context.watch_cache.cache(NODES).entries.keys():
             del self._heard[gone]
         found = {node: self._heard[node].summary for node in wanted if node in self._heard}
         return {node: summary for node, summary in found.items() if summary is not None}

@@ -9,21 +9,21 @@ import orjson
 import trio
 
 from k8slite.api.meta import Obj
-from k8slite.apiserver.core import Core
 from k8slite.apiserver.outbound.backends import BackendError, place_of, refusal_words
+from k8slite.apiserver.request.call import Context
 
 __all__ = ["ask_for_review"]
 
 
-async def ask_for_review(core: Core, config: Obj, review: Obj, seconds: int) -> Obj:
+async def ask_for_review(context: Context, config: Obj, review: Obj, seconds: int) -> Obj:
     """Return the webhook's response, a JSON object. Raises BackendError in client-go's words."""
     url = config.get("url") or ""
     try:
         ca = base64.b64decode(config.get("caBundle") or "").decode()
-        place = place_of(core.mirror, config, ca, core.host.rng)
+        place = place_of(context.watch_cache, config, ca, context.host.rng)
         url = place.url
         with trio.fail_after(seconds):
-            answer = await core.backends.post(place, f"timeout={seconds}s", orjson.dumps(review))
+            answer = await context.backends.post(place, f"timeout={seconds}s", orjson.dumps(review))
     except trio.TooSlowError:
         raise BackendError(_post(url, seconds, "context deadline exceeded")) from None
     except (BackendError, binascii.Error, UnicodeDecodeError) as error:

@@ -1,43 +1,47 @@
-"""A request as handlers and admission see it, and its user.
+"""A request as handlers and admission see it, and the parts of the server that they may use.
 
-A Call lives as long as its request.
+A Call lives as long as its request. A Context has no listeners, fairness, audit log or aggregation:
+those belong to the pipeline around the handlers (`core.py`).
 """
 
 from __future__ import annotations
 
 import re
 from bisect import bisect_left
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Iterable
 from itertools import accumulate
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple, Protocol
+
+from attrs import define, field
 
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.api.status import bad_request
+from k8slite.apiserver.admission.configuration import Settings
+from k8slite.apiserver.auth.authenticate import Authenticator
+from k8slite.apiserver.auth.authorize import Authorizer
+from k8slite.apiserver.auth.jwt import Signer
+from k8slite.apiserver.auth.rbac import Attributes
+from k8slite.apiserver.auth.user import SERVER, User
+from k8slite.apiserver.config import ApiserverConfig
+from k8slite.apiserver.http.connection_tracker import ConnectionTracker
 from k8slite.apiserver.http.message import Peer, Request
+from k8slite.apiserver.kind_table import KindTable
+from k8slite.apiserver.objects import storage_key, storage_kind
+from k8slite.apiserver.observability.metrics import Metrics
+from k8slite.apiserver.outbound.backends import Backends
 from k8slite.apiserver.request.info import RequestInfo, is_true
+from k8slite.apiserver.store.base import Store
+from k8slite.apiserver.store.encrypted import EncryptedStore
+from k8slite.apiserver.watching.entry import Entry
+from k8slite.apiserver.watching.watch_cache import WatchCache
+from raftkv.base.host import Host
 
-if TYPE_CHECKING:
-    from k8slite.apiserver.auth.rbac import Attributes
-    from k8slite.apiserver.core import Core
-
-__all__ = ["ANONYMOUS", "SERVER", "Call", "User", "internal_call"]
+__all__ = ["Call", "Context", "Hook", "internal_call"]
 
 WARNINGS_LENGTH_MAX = 4096
 CUT_WARNING_LENGTH = 256
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
-
-
-class User(NamedTuple):
-    """An authenticated user. Authenticators set `extra`; reviews show it."""
-
-    name: str
-    uid: str = ""
-    groups: tuple[str, ...] = ()
-    extra: Mapping[str, tuple[str, ...]] = {}
-
-
-ANONYMOUS = User("system:anonymous", "", ("system:unauthenticated",))
 
 
 class Written(NamedTuple):
@@ -48,18 +52,71 @@ class Written(NamedTuple):
     revision: int
 
 
+Hook = Callable[["Call", Obj, Obj | None], Awaitable[None]]
+"""A step of admission. It gets the new object, and the old one or None."""
+
+
+class AdmissionPlugins(Protocol):
+    """The admission plugins that a server runs."""
+
+    names: set[str]
+    settings: Settings
+
+    def changing(self, resource: str) -> tuple[Hook, ...]: ...
+
+    def refusing(self, resource: str) -> tuple[Hook, ...]: ...
+
+
+class KubeletStats(Protocol):
+    """The source of the usage of nodes and pods."""
+
+    async def of(self, call: Call, nodes: Iterable[str]) -> dict[str, Obj]: ...
+
+
+@define(eq=False)
+class Context:
+    """What the handlers of resources share."""
+
+    config: ApiserverConfig
+    host: Host
+    store: Store
+    watch_cache: WatchCache
+    kinds: KindTable
+    authenticator: Authenticator
+    authorizer: Authorizer
+    signer: Signer | None
+    backends: Backends
+    connections: ConnectionTracker
+    plugins: AdmissionPlugins = field(kw_only=True)
+    summaries: KubeletStats = field(kw_only=True)
+    metrics: Metrics = field(kw_only=True, factory=Metrics)
+    encrypted: EncryptedStore | None = field(kw_only=True, default=None)
+    """The store, if values are encrypted."""
+
+    def is_stale(self, kind: Kind, entry: Entry) -> bool:
+        """Whether the entry is encrypted with another key or provider than new writes."""
+        if self.encrypted is None:
+            return False
+        key = storage_key(storage_kind(kind), entry.namespace, entry.name)
+        return self.encrypted.is_stale(key)
+
+    def now(self) -> float:
+        """Wall-clock time in seconds since 1970."""
+        return self.host.now()
+
+
 class Call:
-    """A request, its user, its kind, and the server that handles it."""
+    """A request, its user, its kind, and the context in which it is handled."""
 
     __slots__ = (
-        "annotations", "core", "info", "kind", "namespace", "request", "user", "warnings",
+        "annotations", "context", "info", "kind", "namespace", "request", "user", "warnings",
         "written",
     )  # fmt: skip
 
     def __init__(
-        self, core: Core, request: Request, info: RequestInfo, user: User, kind: Kind
+        self, context: Context, request: Request, info: RequestInfo, user: User, kind: Kind
     ) -> None:
-        self.core = core
+        self.context = context
         self.request = request
         self.info = info
         self.user = user
@@ -91,7 +148,7 @@ class Call:
 
     async def may(self, asked: Attributes) -> bool:
         """Whether the user is also authorized to do this."""
-        return (await self.core.authorizer.decide(self.user, asked)).allowed
+        return (await self.context.authorizer.decide(self.user, asked)).allowed
 
     def warn(self, text: str) -> None:
         """Add a Warning header to the response, unless the text has control characters."""
@@ -116,11 +173,8 @@ class Call:
         )
 
 
-SERVER = User("system:apiserver", "", ("system:masters",))
-
-
-def internal_call(core: Core, kind: Kind, verb: str, namespace: str, name: str) -> Call:
+def internal_call(context: Context, kind: Kind, verb: str, namespace: str, name: str) -> Call:
     """A call that the server makes itself, without a request of a client."""
     request = Request("GET", "", "", {}, b"", Peer(None, None))
     info = RequestInfo("", verb, kind.group, kind.version, namespace, kind.plural, name)
-    return Call(core, request, info, SERVER, kind)
+    return Call(context, request, info, SERVER, kind)

@@ -32,7 +32,7 @@ from k8slite.apiserver.request.accept import (
 )
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.versions.conversion import from_stored, is_stored_version
-from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.watching.entry import Entry
 
 __all__ = [
     "JSON",
@@ -260,7 +260,7 @@ def negotiate(call: Call) -> NegotiatedFormat:
                 text = f"must be {', '.join(map(repr, _INCLUDED))}, or empty"
                 problem = invalid_value("includeObject", included, text).message()
                 raise bad_request(f"Unable to convert to Table as requested: {problem}")
-            columns = call.core.kinds.printer_columns(call.kind)
+            columns = call.context.kinds.printer_columns(call.kind)
             return NegotiatedFormat("table", params["v"], included, columns)
         if style in ("PartialObjectMetadata", "PartialObjectMetadataList"):
             _check_shape(call, style)

@@ -33,7 +33,7 @@ from k8slite.api.values.numbers import NotANumber, parse_int
 from k8slite.apiserver.http.message import Request
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.request.info import is_true
-from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.events import Attribute
 
 __all__ = [

@@ -13,15 +13,13 @@ import httptools
 import trio
 
 from k8slite.api.status import ApiError
-from k8slite.apiserver.request.call import Call
-from k8slite.streaming.bytes import BROKEN, ByteStream, why
+from k8slite.streaming.bytes import ByteStream, why
 from raftkv.base.host import Address
 from raftkv.base.http.client import HEAD_BYTES_MAX, request_line, response_parser
 
-__all__ = ["Backend", "open_backend", "secured", "unreachable"]
+__all__ = ["Backend", "secured", "unreachable"]
 
 READ_BYTES = 64 * 1024
-CONNECT_SECONDS = 10.0
 Header = tuple[bytes, bytes]
 
 
@@ -130,21 +128,6 @@ async def secured(stream: trio.abc.Stream, address: Address, tls: ssl.SSLContext
     secure = trio.SSLStream(stream, tls, server_hostname=address.host, https_compatible=True)
     await secure.do_handshake()
     return Backend(secure, address)
-
-
-async def open_backend(call: Call, address: Address, tls: ssl.SSLContext | None) -> Backend:
-    """Connect. Raises ApiError 503 with the reason."""
-    stream: trio.abc.Stream | None = None
-    try:
-        with trio.fail_after(CONNECT_SECONDS):
-            stream = await call.core.host.net.open_stream(address)
-            return await secured(stream, address, tls)
-    except BaseException as error:
-        if stream is not None:
-            await trio.aclose_forcefully(stream)
-        if isinstance(error, (*BROKEN, trio.TooSlowError)):
-            raise unreachable(address, error) from None
-        raise
 
 
 def unreachable(address: Address, error: BaseException) -> ApiError:

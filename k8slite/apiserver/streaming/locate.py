@@ -13,7 +13,7 @@ from k8slite.api.values.numbers import is_count
 from k8slite.apiserver.outbound.endpoints import PodOnNode, behind_node, ready_endpoints
 from k8slite.apiserver.registry.verbs.reads import find
 from k8slite.apiserver.request.call import Call
-from k8slite.apiserver.streaming.kubelets import kubelet_address
+from k8slite.apiserver.streaming.dial import kubelet_address
 from raftkv.base.host import Address
 from raftkv.base.tls import unverified_context
 
@@ -64,7 +64,7 @@ def _node(call: Call, given: _Name, node: Obj) -> Target:
     """For the kubelet's port, use our client certificate; other ports are ordinary backends."""
     address = kubelet_address(call, given.name)
     if given.port in ("", str(address.port)):
-        return Target(address, call.core.config.kubelet_tls, kubelet=True)
+        return Target(address, call.context.config.kubelet_tls, kubelet=True)
     return Target(Address(address.host, _number(given.port)), _tls(given.scheme))
 
 
@@ -91,10 +91,10 @@ def _service(call: Call, given: _Name, service: Obj) -> Target:
         if found is None:
             raise _unavailable(f'no service port {wanted} found for service "{name}"')
         wanted = found.get("name") or ""
-    found_at = ready_endpoints(call.core.mirror, call.namespace, name, wanted)
+    found_at = ready_endpoints(call.context.watch_cache, call.namespace, name, wanted)
     if not found_at:
         raise _unavailable(f'no endpoints available for service "{name}"')
-    address, where = call.core.host.rng.choice(found_at)
+    address, where = call.context.host.rng.choice(found_at)
     if (name, call.namespace) != ("kubernetes", "default"):
         _require_allowed(call, address.host)
     return Target(address, _tls(given.scheme), pod=where)
@@ -111,7 +111,7 @@ def _require_allowed(call: Call, ip: str) -> None:
     except ValueError:
         raise bad_request("address not allowed") from None
     address = getattr(address, "ipv4_mapped", None) or address
-    if address.is_loopback and call.core.config.allow_loopback_endpoints:
+    if address.is_loopback and call.context.config.allow_loopback_endpoints:
         return
     if (
         address.is_loopback

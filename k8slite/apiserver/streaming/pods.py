@@ -13,7 +13,7 @@ from k8slite.apiserver.auth.authorize import attributes_of, refusal
 from k8slite.apiserver.registry.subresource.logs import container_of
 from k8slite.apiserver.registry.verbs.reads import find
 from k8slite.apiserver.request.call import Call
-from k8slite.apiserver.streaming.kubelets import kubelet_address, open_kubelet
+from k8slite.apiserver.streaming.dial import kubelet_address, open_kubelet
 from k8slite.apiserver.streaming.passing import Answer, pass_on, upgrade_headers
 
 __all__ = ["attach_pod", "exec_pod", "forward_ports"]
@@ -63,7 +63,7 @@ async def _require_create(call: Call) -> None:
     asked = attributes_of(call.info)._replace(verb="create")
     if call.info.verb == "create" or await call.may(asked):
         return
-    await call.core.mirror.wait_fresh()
+    await call.context.watch_cache.wait_fresh()
     if not await call.may(asked):
         raise refusal(call.user, asked)
 

@@ -11,8 +11,8 @@ from urllib.parse import quote
 
 from k8slite.apiserver.http.message import Response
 from k8slite.apiserver.request.call import Call
-from k8slite.apiserver.streaming.backend import Header, open_backend
-from k8slite.apiserver.streaming.kubelets import open_kubelet, open_pod
+from k8slite.apiserver.streaming.backend import Header
+from k8slite.apiserver.streaming.dial import open_backend, open_kubelet, open_pod
 from k8slite.apiserver.streaming.links import LinkRewriter, turned
 from k8slite.apiserver.streaming.locate import Target, locate
 from k8slite.apiserver.streaming.passing import HOP_BY_HOP, Answer, pass_on, upgrade_headers
@@ -78,7 +78,7 @@ def _headers(call: Call, target: Target, prefix: str, path: str) -> list[Header]
         headers += upgrade_headers(given)
     if request.body or request.method in ("POST", "PUT", "PATCH"):
         headers.append((b"Content-Length", b"%d" % len(request.body)))
-    scheme = b"https" if call.core.config.tls is not None else b"http"
+    scheme = b"https" if call.context.config.tls is not None else b"http"
     uri = quote(prefix + path, safe=_SAFE).encode()
     forwarded: list[Header] = [(b"X-Forwarded-Uri", uri), (b"X-Forwarded-Proto", scheme)]
     if b"host" in given:

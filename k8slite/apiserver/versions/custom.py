@@ -23,15 +23,15 @@ from k8slite.api.custom.shape import apply_schema_defaults, prune
 from k8slite.api.kinds import Kind, by_path
 from k8slite.api.meta import Obj, copy
 from k8slite.api.status import ApiError, resource_not_found
-from k8slite.apiserver.core import Core
 from k8slite.apiserver.kind_table import is_custom
 from k8slite.apiserver.objects import decode_body, encode
 from k8slite.apiserver.outbound.backends import ANSWER_BYTES_MAX, BackendError
 from k8slite.apiserver.outbound.webhook_reviews import ask_for_review
 from k8slite.apiserver.registry.identity import new_uid
+from k8slite.apiserver.request.call import Context
 from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.versions.conversion import from_stored, is_stored_version, to_stored
-from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.watching.entry import Entry
 
 __all__ = [
     "answer_steps",
@@ -67,14 +67,14 @@ def is_outdated(kind: Kind, entry: Entry) -> bool:
     )
 
 
-async def prepare(core: Core, kind: Kind, entries: Iterable[Entry]) -> None:
+async def prepare(context: Context, kind: Kind, entries: Iterable[Entry]) -> None:
     """Convert entries so that `forms.read` can decode them. Raises ApiError 500."""
     if is_custom(kind):
         entries = list(entries)
         for start in range(0, len(entries), BATCH_OBJECTS):
             if start:
                 await trio.lowlevel.checkpoint()  # after a schema change, an object takes half a ms
-            with_current_schema(core, kind, entries[start : start + BATCH_OBJECTS])
+            with_current_schema(context, kind, entries[start : start + BATCH_OBJECTS])
     if not kind.stored_as:
         return
     pending = [
@@ -88,14 +88,14 @@ async def prepare(core: Core, kind: Kind, entries: Iterable[Entry]) -> None:
     for start in range(0, len(pending), size):
         batch = pending[start : start + size]
         objects = [_as_stored(kind, entry) for entry in batch]
-        made = await _convert(core, kind, objects, kind.api_version)
+        made = await _convert(context, kind, objects, kind.api_version)
         for entry, obj in zip(batch, made, strict=True):
             entry.converted = {**entry.converted, kind.version: (kind, obj)}
 
 
-def with_current_schema(core: Core, kind: Kind, entries: Iterable[Entry]) -> Iterable[Entry]:
+def with_current_schema(context: Context, kind: Kind, entries: Iterable[Entry]) -> Iterable[Entry]:
     """The entries. Those older than their definition are adapted to its schema in place."""
-    custom = core.kinds.custom(kind) if is_custom(kind) else None
+    custom = context.kinds.custom(kind) if is_custom(kind) else None
     if custom is None:
         return entries
     entries = list(entries)
@@ -121,10 +121,10 @@ def _as_stored(kind: Kind, entry: Entry) -> Obj:
     return obj
 
 
-async def in_version(core: Core, asked: Kind, wanted: Kind, obj: Obj) -> Obj:
+async def in_version(context: Context, asked: Kind, wanted: Kind, obj: Obj) -> Obj:
     """A copy of an object, converted to another version. Raises ApiError 500."""
     if asked.stored_as:
-        return (await _convert(core, asked, [copy(obj)], wanted.api_version))[0]
+        return (await _convert(context, asked, [copy(obj)], wanted.api_version))[0]
     return from_stored(wanted, copy(to_stored(asked, copy(obj))))
 
 
@@ -147,15 +147,15 @@ def _built_in(kind: Kind, api_version: str) -> Kind | None:
     return by_path(group, version, kind.plural)
 
 
-async def _seen_in(core: Core, kind: Kind, obj: Obj, api_version: str) -> Seen | None:
+async def _seen_in(context: Context, kind: Kind, obj: Obj, api_version: str) -> Seen | None:
     """Convert an object to another version; None if that version no longer exists. Raises ApiError
     500.
     """
     if is_custom(kind):
-        schema = _definition(core, kind).schemas.get(api_version)
+        schema = _definition(context, kind).schemas.get(api_version)
         if schema is None:
             return None
-        (obj,) = await _convert(core, kind, [copy(obj)], api_version)
+        (obj,) = await _convert(context, kind, [copy(obj)], api_version)
         return Seen(shape_of(kind, schema), obj)
     now, then = _built_in(kind, obj["apiVersion"]), _built_in(kind, api_version)
     if now is None or then is None:
@@ -163,56 +163,56 @@ async def _seen_in(core: Core, kind: Kind, obj: Obj, api_version: str) -> Seen |
     return Seen(shape_of(then), from_stored(then, copy(to_stored(now, copy(obj)))))
 
 
-async def answer_steps(core: Core, kind: Kind, steps: Steps[T]) -> T:
+async def answer_steps(context: Context, kind: Kind, steps: Steps[T]) -> T:
     """Run the steps, converting each object that they yield. Raises ApiError."""
     answer: Seen | None = None
     try:
         while True:
             obj, api_version = steps.send(answer)
-            answer = await _seen_in(core, kind, obj, api_version)
+            answer = await _seen_in(context, kind, obj, api_version)
     except StopIteration as end:
         found: T = end.value
         return found
 
 
-async def stored_value(core: Core, kind: Kind, obj: Obj) -> bytes:
+async def stored_value(context: Context, kind: Kind, obj: Obj) -> bytes:
     """Encode an object for the store. Raises ApiError 500."""
     if not is_custom(kind):
         return encode(to_stored(kind, obj))
-    custom = _definition(core, kind)
+    custom = _definition(context, kind)
     if kind.stored_as:
-        obj = (await _convert(core, kind, [copy(obj)], custom.storage))[0]
+        obj = (await _convert(context, kind, [copy(obj)], custom.storage))[0]
     return encode(obj, api_version=custom.storage)
 
 
-async def as_read(core: Core, kind: Kind, obj: Obj, value: bytes, revision: int) -> Obj:
+async def as_read(context: Context, kind: Kind, obj: Obj, value: bytes, revision: int) -> Obj:
     """The object for the response to a write: with the defaults of the stored version, and without
     what that cannot hold. Raises ApiError 500.
     """
     if kind.stored_as in ("", kind.api_version):
         return obj
     entry = Entry.of("", revision, value)
-    await prepare(core, kind, (entry,))
+    await prepare(context, kind, (entry,))
     return read(kind, entry)
 
 
-def _definition(core: Core, kind: Kind) -> CustomKind:
-    found = core.kinds.custom(kind)
+def _definition(context: Context, kind: Kind) -> CustomKind:
+    found = context.kinds.custom(kind)
     if found is None:  # the definition was deleted during the request
         raise resource_not_found()
     return found
 
 
-async def _convert(core: Core, kind: Kind, objects: list[Obj], wanted: str) -> list[Obj]:
+async def _convert(context: Context, kind: Kind, objects: list[Obj], wanted: str) -> list[Obj]:
     """Convert all objects that are in other versions. Raises ApiError 500."""
-    custom = _definition(core, kind)
+    custom = _definition(context, kind)
     others = [obj for obj in objects if obj["apiVersion"] != wanted]
     if not others:
         return objects
     if custom.conversion is None:
         made = iter([{**obj, "apiVersion": wanted} for obj in others])
     else:
-        made = iter(await _ask(core, custom, custom.conversion, others, wanted))
+        made = iter(await _ask(context, custom, custom.conversion, others, wanted))
     schema = custom.schemas.get(wanted)
     result = []
     for obj in objects:
@@ -225,12 +225,12 @@ async def _convert(core: Core, kind: Kind, objects: list[Obj], wanted: str) -> l
 
 
 async def _ask(
-    core: Core, custom: CustomKind, webhook: Obj, objects: list[Obj], wanted: str
+    context: Context, custom: CustomKind, webhook: Obj, objects: list[Obj], wanted: str
 ) -> list[Obj]:
-    uid = new_uid(core.host.rng)
+    uid = new_uid(context.host.rng)
     head = f"conversion webhook for {objects[0]['apiVersion']}, Kind={custom.kind.kind}"
     try:
-        response = await _exchange(core, webhook, uid, objects, wanted)
+        response = await _exchange(context, webhook, uid, objects, wanted)
         made = _converted(response)
         if len(made) != len(objects):
             raise _ConversionError(f"returned {len(made)} objects, expected {len(objects)}")
@@ -239,7 +239,9 @@ async def _ask(
         raise ApiError(500, "", f"{head} {error}") from None
 
 
-async def _exchange(core: Core, webhook: Obj, uid: str, objects: list[Obj], wanted: str) -> Obj:
+async def _exchange(
+    context: Context, webhook: Obj, uid: str, objects: list[Obj], wanted: str
+) -> Obj:
     """Call the webhook and return its ConversionResponse. Raises _ConversionError."""
     accepted = webhook.get("conversionReviewVersions") or ["v1"]
     version = next((v for v in accepted if v in _VERSIONS), None)
@@ -249,7 +251,7 @@ async def _exchange(core: Core, webhook: Obj, uid: str, objects: list[Obj], want
     request = {"uid": uid, "desiredAPIVersion": wanted, "objects": objects}
     review, config = {**frame, "request": request}, webhook.get("clientConfig") or {}
     try:
-        answer = await ask_for_review(core, config, review, TIMEOUT_SECONDS)
+        answer = await ask_for_review(context, config, review, TIMEOUT_SECONDS)
     except BackendError as error:
         raise _ConversionError(f"failed: {error}") from None
     return _read(answer, frame, uid, strict=version == "v1")

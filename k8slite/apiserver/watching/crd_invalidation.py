@@ -12,8 +12,8 @@ from typing import Any
 import trio
 
 from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS
-from k8slite.apiserver.core import Core
-from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.request.call import Context
+from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.loops import run_rounds
 from k8slite.apiserver.watching.subscription import Subscription
 
@@ -22,9 +22,9 @@ __all__ = ["end_former_watches"]
 GRACE_SECONDS = 1.0
 
 
-async def end_former_watches(core: Core) -> None:
+async def end_former_watches(context: Context) -> None:
     """Run forever."""
-    definitions = core.mirror.cache(CUSTOM_RESOURCE_DEFINITIONS)
+    definitions = context.watch_cache.cache(CUSTOM_RESOURCE_DEFINITIONS)
     known: dict[str, tuple[Any, ...]] = {}
 
     async with trio.open_nursery() as nursery:
@@ -33,14 +33,14 @@ async def end_former_watches(core: Core) -> None:
             current = {entry.name: _served_by(entry) for entry in definitions.entries.values()}
             for name, (group, plural, *rest) in known.items():
                 if current.get(name) != (group, plural, *rest):
-                    watching = core.mirror.raw_cache(group, plural).audiences.members()
+                    watching = context.watch_cache.raw_cache(group, plural).groups.members()
                     if watching:
                         nursery.start_soon(_end, watching)
             known.clear()
             known.update(current)
             return True
 
-        await run_rounds(core, (CUSTOM_RESOURCE_DEFINITIONS,), look)
+        await run_rounds(context, (CUSTOM_RESOURCE_DEFINITIONS,), look)
 
 
 def _served_by(definition: Entry) -> tuple[Any, ...]:

@@ -1,6 +1,6 @@
 """Schedules sending events to watchers: at once when there is little to do, in batches under load.
 
-Owns the queue of audiences with new events. One task runs it.
+Owns the queue of groups with new events. One task runs it.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ TASKS_PER_REQUEST = 4
 IDLE_SECONDS = 50e-6
 """If other tasks return sooner, they had nothing to do."""
 REST_SECONDS_PER_WATCHER = 75e-6
-"""The least time from one round of an audience to its next: 7.5 ms for a hundred watchers."""
+"""The least time from one round of a group to its next: 7.5 ms for a hundred watchers."""
 REST_SECONDS_MIN = 1e-3
 REST_SECONDS_MAX = 0.025
 
@@ -46,8 +46,8 @@ class Dispatcher:
     Serving five hundred watchers takes longer than the next write. So a round is interrupted
     regularly for other tasks, and gets as much time as they do. Events that arrive before a
     watcher's turn are sent together: a write costs nearly the same for ten events as for one.
-    For the same reason a large audience rests between rounds, which leaves the processors to
-    writers and clients. That delays neither other audiences nor an event after a quiet time.
+    For the same reason a large group rests between rounds, which leaves the processors to
+    writers and clients. That delays neither other groups nor an event after a quiet time.
     """
 
     def __init__(self) -> None:

@@ -6,11 +6,11 @@ change costs the same however many objects exist, and nothing if nobody reads.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Mapping
-from typing import TYPE_CHECKING, Generic, TypeVar
+from collections.abc import Callable, Hashable, Iterator, Mapping
+from typing import Generic, Protocol, TypeVar
 
-if TYPE_CHECKING:
-    from k8slite.apiserver.watching.cache import Entry, KindCache
+from k8slite.apiserver.watching.entry import Entry
+from k8slite.apiserver.watching.events import Event
 
 __all__ = ["Index"]
 
@@ -18,10 +18,20 @@ Term = TypeVar("Term", bound=Hashable)
 Value = TypeVar("Value")
 
 
+class _Cache(Protocol):
+    @property
+    def revision(self) -> int: ...
+
+    @property
+    def entries(self) -> Mapping[str, Entry]: ...
+
+    def history(self, revision: int) -> Iterator[Event] | None: ...
+
+
 class Index(Generic[Term, Value]):
     """`describe` returns the terms under which an object is found, each with a value."""
 
-    def __init__(self, cache: KindCache, describe: Callable[[Entry], Mapping[Term, Value]]) -> None:
+    def __init__(self, cache: _Cache, describe: Callable[[Entry], Mapping[Term, Value]]) -> None:
         self._cache = cache
         self._describe = describe
         self._revision = -1

@@ -9,10 +9,10 @@ import trio
 
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
-from k8slite.apiserver.core import Core
 from k8slite.apiserver.objects import encode, storage_key
+from k8slite.apiserver.request.call import Context
 from k8slite.apiserver.store.base import Changed, Write
-from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.events import Interest
 from k8slite.apiserver.watching.subscription import Subscription
 from k8slite.recovery import recover
@@ -28,7 +28,7 @@ QUEUE_EVENTS_MAX = 1_000
 
 
 async def run_rounds(
-    core: Core,
+    context: Context,
     kinds: Sequence[Kind],
     work: Callable[[], Awaitable[bool]],
     *,
@@ -41,10 +41,10 @@ async def run_rounds(
     news = trio.Event()
 
     async def listen(kind: Kind) -> None:
-        cache = core.mirror.cache(kind)
+        cache = context.watch_cache.cache(kind)
         while True:
             subscription = Subscription(QUEUE_EVENTS_MAX)
-            with cache.audiences.joined(Interest(), subscription):
+            with cache.groups.joined(Interest(), subscription):
                 news.set()
                 while not subscription.closed:
                     await subscription.take()
@@ -62,7 +62,7 @@ async def run_rounds(
                 await news.wait()
 
 
-async def rewrite(core: Core, kind: Kind, entry: Entry, new: Obj | None) -> bool:
+async def rewrite(context: Context, kind: Kind, entry: Entry, new: Obj | None) -> bool:
     """Replace the object of an entry by `new`, or delete it if None. Returns False if the store is
     unavailable.
 
@@ -72,8 +72,8 @@ async def rewrite(core: Core, kind: Kind, entry: Entry, new: Obj | None) -> bool
     key = storage_key(kind, entry.namespace, entry.name)
     value = None if new is None else encode(new)
     try:
-        with trio.fail_after(core.config.store_seconds):
-            await core.store.commit([Write(key, value, entry.revision)])
+        with trio.fail_after(context.config.store_seconds):
+            await context.store.commit([Write(key, value, entry.revision)])
     except Changed:
         log.debug("%s changed meanwhile key=%s", kind.resource, entry.key)
     except (KvError, trio.TooSlowError) as error:

@@ -1,6 +1,6 @@
 """The events that one watcher has yet to read.
 
-Usually the queue stays empty and the watcher's task asleep, because its audience writes to the
+Usually the queue stays empty and the watcher's task asleep, because its group writes to the
 connection directly. The task takes over while it sends the initial events, or if the socket is
 full. A watcher that falls too far behind is closed, and its client lists again. Events are shared
 by all queues, so slow watchers together hold at most the latest BACKLOG_BYTES_MAX of events.

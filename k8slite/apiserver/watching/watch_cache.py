@@ -4,7 +4,7 @@ One watch of the store serves all resources, so a single revision says how fresh
 (kube-apiserver has one watch for each resource, and needs progress requests for each.)
 
 A read that must be up to date (`wait_fresh`) asks the store for its current revision, and waits
-until the mirror has reached it. Only one such question is sent at a time; reads that arrive
+until the watch cache has reached it. Only one such question is sent at a time; reads that arrive
 meanwhile share the next one. An API server without contact to a majority therefore refuses such
 reads instead of answering from old data.
 """
@@ -57,7 +57,7 @@ class WatchCache:
         self.compacted = 0
         """The revision up to which the store has deleted its history."""
         self.synced = trio.Event()
-        self._waker = Dispatcher()
+        self._dispatcher = Dispatcher()
         self._written = Written()
         self._store = store
         self._history_events = history_events
@@ -86,7 +86,7 @@ class WatchCache:
         cache = self._caches.get((group, plural))
         if cache is None:
             cache = KindCache(
-                group, plural, self._history_events, self._waker, self._written, self._floor
+                group, plural, self._history_events, self._dispatcher, self._written, self._floor
             )
             self._caches[group, plural] = cache
         return cache
@@ -100,7 +100,7 @@ class WatchCache:
     async def run(self) -> None:
         """Follow the store forever; list everything again if history is missing."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._waker.run)
+            nursery.start_soon(self._dispatcher.run)
             listed = False
             while True:
                 try:
@@ -167,7 +167,7 @@ class WatchCache:
     # --- freshness ------------------------------------------------------------------------------
 
     async def wait_revision(self, revision: int) -> None:
-        """Wait until the mirror has everything up to `revision`."""
+        """Wait until the watch cache has everything up to `revision`."""
         while self.revision < revision:
             advanced = self._advanced
             with trio.move_on_after(PROGRESS_SECONDS):
@@ -185,7 +185,7 @@ class WatchCache:
             raise too_large_resource_version(revision, self.revision)
 
     async def wait_fresh(self) -> int:
-        """Wait until the mirror has every commit that was acknowledged before this call; return its
+        """Wait until the cache has every commit that was acknowledged before this call; return its
         revision.
 
         Raises ApiError 503 if the store does not answer in time.

@@ -1,6 +1,6 @@
 """The watchers of a kind, grouped by what they want to see.
 
-An event is matched and encoded once for each audience, however many members that has. Audiences are
+An event is matched and encoded once for each group, however many members that has. Audiences are
 indexed by what their selectors require, so the pod of one node costs nothing for the kubelets of
 the others. The Waker decides when they are served. Nothing here waits for a client.
 """
@@ -43,12 +43,12 @@ class WatcherGroup:
     busy (with the initial events, or a full socket) get the events in their own queue.
     """
 
-    def __init__(self, waker: Dispatcher, interest: Interest, place: Place) -> None:
+    def __init__(self, dispatcher: Dispatcher, interest: Interest, place: Place) -> None:
         self.place = place
         self.members: dict[Subscription, int] = {}
         """Each with the number of the next event to send."""
         self.rests_until = -inf
-        self._waker = waker
+        self._dispatcher = dispatcher
         self._filter = interest.filter
         self._news: list[Pair] = []
         """Events that some member has not yet got."""
@@ -65,16 +65,16 @@ class WatcherGroup:
         self._bookmarks.pop(member, None)
 
     def offer(self, event: Event) -> None:
-        """Queue an event of the audience's scope for the next round, if the members see it."""
+        """Queue an event of the group's scope for the next round, if the members see it."""
         if seen := seen_as(self._filter, event):
             self._news.append((seen, event))
             self._count += 1
-            self._waker.add(self)
+            self._dispatcher.add(self)
 
     def offer_bookmark(self, revision: int, members: Iterable[Subscription]) -> None:
         """Offer it to these members after their events. Later members may have seen more."""
         self._bookmarks |= dict.fromkeys(members, revision)
-        self._waker.add(self)
+        self._dispatcher.add(self)
 
     def tell(self) -> Iterator[None]:
         """See `waker.Told`."""
@@ -124,26 +124,26 @@ class _Parcel:
 class WatcherGroups:
     """All watchers of one kind."""
 
-    def __init__(self, waker: Dispatcher) -> None:
-        self._waker = waker
+    def __init__(self, dispatcher: Dispatcher) -> None:
+        self._dispatcher = dispatcher
         self._all: dict[Interest, WatcherGroup] = {}
         self._index: defaultdict[Place, list[WatcherGroup]] = defaultdict(list)
         self._attributes: defaultdict[str, Counter[Attribute | None]] = defaultdict(Counter)
-        """For each scope, the attributes by which audiences are indexed."""
+        """For each scope, the attributes by which groups are indexed."""
 
     def members(self) -> list[Subscription]:
-        return [member for audience in self._all.values() for member in audience.members]
+        return [member for group in self._all.values() for member in group.members]
 
     @contextmanager
     def joined(self, interest: Interest, member: Subscription) -> Iterator[WatcherGroup]:
         """Within the context, the subscription gets all new events of this interest."""
-        audience = self._all.get(interest) or self._add(interest)
-        audience.join(member)
+        group = self._all.get(interest) or self._add(interest)
+        group.join(member)
         try:
-            yield audience
+            yield group
         finally:
-            audience.leave(member)
-            if not audience.members:
+            group.leave(member)
+            if not group.members:
                 self._remove(interest)
 
     def _add(self, interest: Interest) -> WatcherGroup:
@@ -152,15 +152,15 @@ class WatcherGroups:
         places: list[Place] = [(scope, *each) for each in required] or [(scope, None, None)]
         # Of `app=db,instance=7`, the value that fewer others require is likely the rarer one.
         place = min(places, key=lambda each: len(self._index.get(each, ())))
-        audience = self._all[interest] = WatcherGroup(self._waker, interest, place)
-        self._index[place].append(audience)
+        group = self._all[interest] = WatcherGroup(self._dispatcher, interest, place)
+        self._index[place].append(group)
         self._attributes[scope][place[1]] += 1
-        return audience
+        return group
 
     def _remove(self, interest: Interest) -> None:
-        audience = self._all.pop(interest)
-        scope, attribute, _ = place = audience.place
-        self._index[place].remove(audience)
+        group = self._all.pop(interest)
+        scope, attribute, _ = place = group.place
+        self._index[place].remove(group)
         if not self._index[place]:
             del self._index[place]
         self._attributes[scope] -= Counter([attribute])
@@ -168,12 +168,12 @@ class WatcherGroups:
             del self._attributes[scope]
 
     def offer(self, event: Event) -> None:
-        """Pass an event to the audiences that selected the object before it, or select it now."""
+        """Pass an event to the groups that selected the object before it, or select it now."""
         if not self._all:
             return
         for place in self._places(event):
-            for audience in self._index.get(place, ()):
-                audience.offer(event)
+            for group in self._index.get(place, ()):
+                group.offer(event)
 
     def _places(self, event: Event) -> Iterator[Place]:
         for scope in event.entry.scopes:
@@ -188,8 +188,8 @@ class WatcherGroups:
 
     def bookmark(self, revision: int) -> None:
         """Send a bookmark to all watchers that want them."""
-        for audience in self._all.values():
-            audience.offer_bookmark(revision, audience.members)
+        for group in self._all.values():
+            group.offer_bookmark(revision, group.members)
 
     def close(self) -> None:
         """End all present watches."""

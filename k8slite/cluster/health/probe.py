@@ -37,7 +37,7 @@ async def probe(server: Apiserver, spec: ClusterSpec) -> dict[str, Any]:
         return {"reads": False, "leaving": True}
     if not server.status().get("serving", True) or not await _reads(server):
         return {"reads": False}
-    entries = server.core.mirror.cache(NODES).select("")
+    entries = server.core.watch_cache.cache(NODES).select("")
     found = {entry.name: entry for entry in entries}
     # The user may have switched off the controllers that remove the taints.
     taints = () if spec.controllers else TAINTS
@@ -53,7 +53,7 @@ async def _reads(server: Apiserver) -> bool:
     with trio.move_on_after(GIVE_UP_SECONDS):
         while True:
             try:
-                await server.core.mirror.wait_fresh()
+                await server.core.watch_cache.wait_fresh()
             except ApiError:
                 await trio.sleep(RETRY_SECONDS)
             else:

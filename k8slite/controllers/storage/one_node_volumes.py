@@ -45,7 +45,7 @@ class OneNodeVolumes:
         """Volumes reserved for the node."""
         return [volume for volume, at in self._promised.items() if at == node]
 
-    def let_go(self, volume: str) -> list[str]:
+    def release(self, volume: str) -> list[str]:
         """Release the volume. Returns the nodes that wait for it."""
         self._promised.pop(volume, None)
         return [*self._waiting.pop(volume, ())]

@@ -191,7 +191,7 @@ async def run_attach_detach_controller(context: Context) -> None:
         assert changed is not None
         queue.add(changed["spec"]["nodeName"])
         own = changed["spec"]["source"].get("persistentVolumeName") or ""
-        for node in exclusive.let_go(own) if new is None and is_own(changed) else ():
+        for node in exclusive.release(own) if new is None and is_own(changed) else ():
             queue.add(node)
         volume, told = volumes.get(own), _news(old, new)
         if volume is None or told is None:
@@ -241,7 +241,7 @@ async def run_attach_detach_controller(context: Context) -> None:
             *(each for one in here for each in _volume_of_attachment(one)),
         }
         for given_up in [volume for volume in exclusive.of(own) if volume not in needed]:
-            for node in exclusive.let_go(given_up):
+            for node in exclusive.release(given_up):
                 queue.add(node)
         actions, again = plan_node(
             nodes.get(own),

@@ -137,7 +137,7 @@ class Heartbeat:
         )
         self._reported_at = self._host.now()
 
-    def hurry(self) -> None:
+    def trigger_now(self) -> None:
         """Report the status soon, as others wait for a change."""
         self._hurry.set()
 

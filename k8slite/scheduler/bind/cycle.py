@@ -19,9 +19,9 @@ from k8slite.client.errors import REQUEST_ERRORS, ClientError
 from k8slite.scheduler.bind.permit import WaitingPod
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.snapshot import Snapshot
-from k8slite.scheduler.framework import BindFailed, Rejection, Wait
 from k8slite.scheduler.plugin_api import Services
 from k8slite.scheduler.profile import Profile
+from k8slite.scheduler.results import BindFailed, Rejection, Wait
 from raftkv.base.host import Host
 
 __all__ = ["BINDINGS_MAX", "Binder", "Outcome", "PodGone"]

@@ -6,7 +6,7 @@ import trio
 from attrs import define, field
 
 from k8slite.scheduler.cache.pod_info import PodInfo
-from k8slite.scheduler.framework import BindFailed
+from k8slite.scheduler.results import BindFailed
 
 __all__ = ["WaitingPod", "WaitingPods"]
 

@@ -9,16 +9,13 @@ counts, and they are recomputed when needed.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable
-from typing import TYPE_CHECKING
 
 from attrs import define, field, frozen
 
 from k8slite.api.selectors import LabelSelector, from_map
+from k8slite.scheduler.cache.node_info import NodeInfo
+from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.terms import Choice, Spaces, Term
-
-if TYPE_CHECKING:
-    from k8slite.scheduler.cache.node_info import NodeInfo
-    from k8slite.scheduler.cache.pod_info import PodInfo
 
 __all__ = ["Counters", "PodCount", "NodeFilter"]
 

@@ -5,18 +5,33 @@ The sums are updated with each pod, never recomputed.
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Sequence
-from typing import TypeVar
+from collections.abc import Hashable, Iterable, Sequence
+from typing import Protocol, TypeVar
 
 from k8slite.api.meta import Obj
-from k8slite.scheduler.cache.counters import Counters
+from k8slite.scheduler.cache.change_log import ChangeLog
 from k8slite.scheduler.cache.pod_info import HostPort, PodInfo, add_to, amounts
-from k8slite.scheduler.cache.scores import ChangeLog
 
 __all__ = ["NodeInfo"]
 
 REGION, ZONE = "topology.kubernetes.io/region", "topology.kubernetes.io/zone"
 K = TypeVar("K", bound=Hashable)
+
+
+class _Counters(Protocol):
+    """The counts over all nodes, which a node keeps up to date (`counters.py`)."""
+
+    soft_tainted: int
+
+    def clear(self) -> None: ...
+
+    def taints_changed(self) -> None: ...
+
+    def count_images(self, images: Iterable[str], number: int, /) -> None: ...
+
+    def count_claims(self, claims: Iterable[str], number: int, /) -> None: ...
+
+    def changed(self, node: NodeInfo, pod: PodInfo, number: int) -> None: ...
 
 
 class NodeInfo:
@@ -42,7 +57,7 @@ class NodeInfo:
         "unschedulable",
     )
 
-    def __init__(self, name: str, counters: Counters, log: ChangeLog) -> None:
+    def __init__(self, name: str, counters: _Counters, log: ChangeLog) -> None:
         self.name = name
         self._counters = counters
         self._log = log

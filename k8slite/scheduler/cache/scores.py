@@ -7,42 +7,22 @@ the node. So equal pods share the work. Nodes are identified by their index in t
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from k8slite.scheduler.cache.change_log import ChangeLog
+from k8slite.scheduler.cache.node_info import NodeInfo
 from k8slite.scheduler.cache.ranking import Ranking
+from k8slite.scheduler.results import Rejection
 
-if TYPE_CHECKING:
-    from k8slite.scheduler.cache.node_info import NodeInfo
-    from k8slite.scheduler.framework import Rejection
+__all__ = ["REFUSED", "UNKNOWN", "Look", "Memo", "Verdict"]
 
-__all__ = ["LOG_MAX", "REFUSED", "UNKNOWN", "ChangeLog", "Look", "Memo", "Verdict"]
-
-LOG_MAX = 16_384
-"""How many changes of nodes are kept. A memo that is further behind is rebuilt."""
 LOOKS_MAX = 128
 """The most changed nodes to evaluate at once. If there are more, they are evaluated on demand."""
 UNKNOWN: Final = -1
 REFUSED: Final = -2
-Verdict = tuple["Rejection", str]
+Verdict = tuple[Rejection, str]
 """The reason for a rejection, and the plugin."""
-Look = Callable[["NodeInfo"], tuple[Verdict | None, int]]
-
-
-class ChangeLog:
-    """Names of changed nodes in order. `first`: the number of the oldest entry."""
-
-    __slots__ = ("first", "names")
-
-    def __init__(self) -> None:
-        self.names: list[str] = []
-        self.first = 0
-
-    def append(self, name: str) -> None:
-        self.names.append(name)
-        if len(self.names) > LOG_MAX:
-            half = LOG_MAX // 2
-            self.first += half
-            del self.names[:half]
+Look = Callable[[NodeInfo], tuple[Verdict | None, int]]
 
 
 class Memo:

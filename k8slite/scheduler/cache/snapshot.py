@@ -13,10 +13,11 @@ from collections.abc import Hashable, Iterable, Iterator
 from contextlib import contextmanager
 
 from k8slite.api.meta import Obj, deleting, name, uid
+from k8slite.scheduler.cache.change_log import ChangeLog
 from k8slite.scheduler.cache.counters import Counters, NodeFilter, PodCount
 from k8slite.scheduler.cache.node_info import NodeInfo
 from k8slite.scheduler.cache.pod_info import PodInfo
-from k8slite.scheduler.cache.scores import ChangeLog, Look, Memo
+from k8slite.scheduler.cache.scores import Look, Memo
 from k8slite.scheduler.cache.storage import Storage
 from k8slite.scheduler.cache.terms import Choice, Term
 from k8slite.scheduler.devices.inventory import Devices

@@ -7,15 +7,12 @@ that label form one domain.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from attrs import frozen
 
 from k8slite.api.meta import Obj
 from k8slite.api.selectors import LabelSelector, from_map, from_object
-
-if TYPE_CHECKING:
-    from k8slite.scheduler.cache.pod_info import PodInfo
 
 __all__ = ["PREFERRED", "REQUIRED", "Choice", "Spaces", "Term", "read_terms", "selector_of"]
 
@@ -23,6 +20,16 @@ REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
 Spaces = Mapping[str, Mapping[str, str]]
 """The labels of each namespace."""
+
+
+class _Pod(Protocol):
+    """What terms read of a `PodInfo`, which holds its own terms."""
+
+    namespace: str
+    labels: Mapping[str, str]
+    owner: str
+    stopping: bool
+    affinity: Obj
 
 
 @frozen(cache_hash=True)
@@ -39,7 +46,7 @@ class Choice:
     living: bool = False
     also: tuple[Choice, ...] = ()
 
-    def matches(self, other: PodInfo, spaces: Spaces) -> bool:
+    def matches(self, other: _Pod, spaces: Spaces) -> bool:
         if self.living and other.stopping:
             return False
         if self.owner:
@@ -48,7 +55,7 @@ class Choice:
             return False
         return all(each.matches(other, spaces) for each in self.also)
 
-    def _here(self, other: PodInfo, spaces: Spaces) -> bool:
+    def _here(self, other: _Pod, spaces: Spaces) -> bool:
         near = other.namespace in self.namespaces or (
             self.spaces is not None and self.spaces.matches(spaces.get(other.namespace, {}))
         )
@@ -83,7 +90,7 @@ def selector_of(term: Obj, labels: Mapping[str, str]) -> LabelSelector:
     return from_object(selector)
 
 
-def read_terms(pod: PodInfo) -> tuple[Term, ...]:
+def read_terms(pod: _Pod) -> tuple[Term, ...]:
     """All affinity terms of a pod, in order."""
     found: list[Term] = []
     for side, sign in (("podAffinity", 1), ("podAntiAffinity", -1)):
@@ -94,7 +101,7 @@ def read_terms(pod: PodInfo) -> tuple[Term, ...]:
     return tuple(found)
 
 
-def _read(side: str, term: Obj, pod: PodInfo, weight: int) -> Term:
+def _read(side: str, term: Obj, pod: _Pod, weight: int) -> Term:
     namespaces = tuple(term.get("namespaces") or ())
     wanted = term.get("namespaceSelector")
     spaces = None

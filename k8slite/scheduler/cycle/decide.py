@@ -11,18 +11,18 @@ from __future__ import annotations
 import itertools
 import random
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any
 
 from attrs import define, field
 
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.scores import REFUSED, UNKNOWN, Verdict
 from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
-from k8slite.scheduler.framework import SKIP, PreFilterResult, Rejection
 from k8slite.scheduler.profile import FilterEntry, Profile, ScoreEntry
+from k8slite.scheduler.results import SKIP, Decision, PreFilterResult, Rejection
 
 __all__ = [
-    "NODES_MIN", "Decision", "Feasible", "choose", "decide", "find_feasible", "fit_message",
+    "NODES_MIN", "Feasible", "choose", "decide", "find_feasible", "fit_message",
     "nodes_to_find", "obstacle",
 ]  # fmt: skip
 
@@ -30,18 +30,6 @@ NODES_MIN = 100
 """In smaller clusters all nodes are evaluated."""
 PERCENT_MIN = 5
 NO_NODES = "no nodes available to schedule pods"
-
-
-class Decision(NamedTuple):
-    """`node`: "" if none fits. Then `message` says why, `plugins` names the filters that rejected
-    nodes, and `resolvable` lists nodes where evicting pods could help. `looked_at`: how many nodes
-    were searched."""
-
-    node: str
-    message: str = ""
-    plugins: tuple[str, ...] = ()
-    looked_at: int = 0
-    resolvable: tuple[str, ...] = ()
 
 
 @define

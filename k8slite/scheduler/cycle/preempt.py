@@ -17,8 +17,8 @@ from k8slite.api.selectors import from_object
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
 from k8slite.scheduler.cycle.decide import fit_message, obstacle
-from k8slite.scheduler.framework import Rejection
 from k8slite.scheduler.profile import Profile
+from k8slite.scheduler.results import Rejection
 
 __all__ = ["Candidate", "candidates", "cheapest", "not_eligible", "useless_message"]
 

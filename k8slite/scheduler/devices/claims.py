@@ -20,7 +20,7 @@ from k8slite.client.events import EventRecorder
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.devices.extended import mappings_of
-from k8slite.scheduler.framework import BindFailed
+from k8slite.scheduler.results import BindFailed
 from raftkv.base.host import Host
 
 __all__ = ["ClaimBinder", "unready"]

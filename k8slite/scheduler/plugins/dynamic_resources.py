@@ -14,7 +14,6 @@ from k8slite.api.values.duration import parse_duration
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
 from k8slite.scheduler.cache.storage import allowed_by
-from k8slite.scheduler.cycle.decide import Decision
 from k8slite.scheduler.devices.allocate import (
     Busy,
     Unallocatable,
@@ -28,6 +27,7 @@ from k8slite.scheduler.devices.inventory import Devices, NotReady, claims_of
 from k8slite.scheduler.framework import (
     SKIP,
     BindFailed,
+    Decision,
     Handle,
     InvalidArgs,
     PostFilterResult,

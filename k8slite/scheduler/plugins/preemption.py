@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import random
 from collections.abc import Awaitable, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.snapshot import Snapshot
-from k8slite.scheduler.cycle.decide import Decision
 from k8slite.scheduler.cycle.preempt import (
     CANDIDATES_MIN,
     PERCENT_MIN,
@@ -18,11 +17,9 @@ from k8slite.scheduler.cycle.preempt import (
     not_eligible,
     useless_message,
 )
-from k8slite.scheduler.framework import Handle, InvalidArgs, PostFilterResult, Rejection
+from k8slite.scheduler.extenders import Extenders
+from k8slite.scheduler.framework import Decision, Handle, InvalidArgs, PostFilterResult, Rejection
 from k8slite.scheduler.queueing.hints import ASSIGNED_POD, Action, Change, QueueingHint
-
-if TYPE_CHECKING:
-    from k8slite.scheduler.extenders import Extenders
 
 __all__ = ["DefaultPreemption"]
 

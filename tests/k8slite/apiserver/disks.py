@@ -119,6 +119,6 @@ async def good(session: Session, method: str, path: str, body: Any = None, **mor
 
 
 def stored(server: Apiserver, name: str) -> tuple[str, dict[str, Any]]:
-    entry = server.core.mirror.raw_cache("rec.io", "disks").get("default", name)
+    entry = server.core.watch_cache.raw_cache("rec.io", "disks").get("default", name)
     assert entry is not None
     return entry.version, entry.parsed()["spec"]

@@ -13,8 +13,8 @@ import yaml
 
 from k8slite.apiserver.audit.files import LogFile, Rotation, old_name, too_many
 from k8slite.apiserver.audit.policy import read_policy
+from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.http.message import Peer, Request
-from k8slite.apiserver.request.call import User
 from k8slite.apiserver.request.info import request_info
 from tests.k8slite.apiserver.support import (
     Watcher,

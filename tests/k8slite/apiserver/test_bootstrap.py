@@ -43,7 +43,7 @@ async def test_a_newer_server_adds_what_roles_lack(server: Apiserver, session: S
         (scheduler, {**own, "rules": []}),
     ):
         assert (await session.call("PATCH", path, patch, content_type=MERGE))[0] == 200
-    await server.core.mirror.wait_fresh()
+    await server.core.watch_cache.wait_fresh()
     await bootstrap(server.core)
     _, after = await session.call("GET", node)
     assert after["rules"][0] == mine
@@ -52,8 +52,8 @@ async def test_a_newer_server_adds_what_roles_lack(server: Apiserver, session: S
     _, again = await session.call("GET", proxier)
     assert again["subjects"] == [somebody, *bound["subjects"]]
     assert not (await session.call("GET", scheduler))[1].get("rules")
-    await server.core.mirror.wait_fresh()
-    version = server.core.mirror.revision
+    await server.core.watch_cache.wait_fresh()
+    version = server.core.watch_cache.revision
     await bootstrap(server.core)
     assert await server.core.store.current_revision() == version
 

@@ -76,8 +76,8 @@ async def test_the_history_is_limited_by_bytes(monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.setattr(cache, "HISTORY_BYTES_MAX", 2_500_000)
     async with open_test_apiserver() as server, open_session(server) as session:
         made = [await session.call("POST", MAPS, config_map(name, a=LONG)) for name in "abcd"]
-        await server.core.mirror.wait_fresh()
-        floor = server.core.mirror.raw_cache("", "configmaps").floor
+        await server.core.watch_cache.wait_fresh()
+        floor = server.core.watch_cache.raw_cache("", "configmaps").floor
         assert str(floor) == made[1][1]["metadata"]["resourceVersion"]
 
 

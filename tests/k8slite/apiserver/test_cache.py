@@ -168,7 +168,7 @@ async def test_lost_history_closes_watchers_and_lists_again(
         cache = mirror.raw_cache("", "configmaps")
         assert list(cache.entries) == ["d/old"]
         subscription = Subscription(10)
-        with cache.audiences.joined(Interest(), subscription):
+        with cache.groups.joined(Interest(), subscription):
             store.lose.set()
             assert await subscription.take() == []
         assert subscription.closed

@@ -20,7 +20,7 @@ async def test_a_thousand_idle_connections_keep_nobody_out() -> None:
         async with open_session(server) as session:
             for _ in range(3):
                 assert (await session.call("GET", "/api/v1/namespaces/default"))[0] == 200
-        assert server.core.crowd.open <= 60
+        assert server.core.connections.open <= 60
         assert await idle[0].receive_some(10) == b""
         for stream in idle:
             await trio.aclose_forcefully(stream)

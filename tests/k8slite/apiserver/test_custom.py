@@ -152,8 +152,8 @@ async def test_objects_are_read_anew_only_for_a_new_schema(
 ) -> None:
     await establish(server, session)
     await session.call("POST", FOOS, foo("a", replicas=2))
-    await server.core.mirror.wait_fresh()
-    entry = server.core.mirror.raw_cache("rec.io", "foos").get("default", "a")
+    await server.core.watch_cache.wait_fresh()
+    entry = server.core.watch_cache.raw_cache("rec.io", "foos").get("default", "a")
     assert entry is not None
     names = {"spec": {"names": {"shortNames": ["fx"]}}}
     path = f"{DEFINITIONS}/foos.rec.io"
@@ -168,7 +168,7 @@ async def test_objects_are_read_anew_only_for_a_new_schema(
         del new["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
         new["spec"]["names"]["shortNames"] = ["fx"]
         await session.call("PATCH", path, new, content_type=MERGE)
-        await server.core.mirror.wait_fresh()
+        await server.core.watch_cache.wait_fresh()
 
 
 async def test_each_version_knows_its_own_fields(server: Apiserver, session: Session) -> None:
@@ -287,7 +287,7 @@ async def test_a_definition_takes_its_resources_with_it(
             await trio.sleep(0.01)
     status, _ = await session.call("GET", FOOS)
     assert status == 404
-    assert not server.core.mirror.raw_cache("rec.io", "foos").entries
+    assert not server.core.watch_cache.raw_cache("rec.io", "foos").entries
 
 
 async def test_watches_end_when_their_definition_changes(

@@ -202,7 +202,7 @@ async def test_a_port_is_free_as_soon_as_its_deletion_is_answered(
     server: Apiserver, session: Session, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The mirror gets no events here until somebody waits for them."""
-    mirror, late = server.core.mirror, []
+    mirror, late = server.core.watch_cache, []
     apply, wait_fresh = mirror._apply, mirror.wait_fresh
 
     async def catch_up() -> int:

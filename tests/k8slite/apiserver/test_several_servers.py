@@ -72,7 +72,7 @@ async def test_what_one_has_established_the_other_serves_at_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, path: str
 ) -> None:
     async with open_pair(tmp_path) as (first, second):
-        mirror, held = second.core.mirror, list[Any]()
+        mirror, held = second.core.watch_cache, list[Any]()
         apply, wait_fresh = mirror._apply, mirror.wait_fresh
 
         async def catch_up() -> int:

@@ -65,7 +65,7 @@ async def test_readiness_goes_first_and_connections_last() -> None:
                 assert "[-]shutdown failed: reason withheld" in session.text.decode()
                 async with open_session(server) as late:  # connections are still accepted
                     assert (await late.call("GET", "/livez"))[0] == 200
-                while not server.core.crowd.closing:
+                while not server.core.connections.closing:
                     await trio.sleep(0.01)
                 with pytest.raises(OSError, match="connect"):
                     await trio.open_tcp_stream(*server.address)

@@ -34,7 +34,7 @@ async def test_each_version_is_served(hooks: Hooks, with_webhook: bool) -> None:
     async with world(hooks if with_webhook else None) as (server, session):
         made = await good(session, "POST", TWO, disk("v2", "a", **{new: "5"}))
         assert (made["apiVersion"], made["spec"]) == ("rec.io/v2", {new: "5"})
-        await server.core.mirror.wait_fresh()
+        await server.core.watch_cache.wait_fresh()
         assert stored(server, "a") == ("rec.io/v1", {"size": "5"})
         await good(session, "POST", ONE, disk("v1", "b", size="6"))
         found = await good(session, "GET", f"{TWO}/b")
@@ -117,11 +117,11 @@ async def test_objects_are_rewritten_in_the_new_storage_version(hooks: Hooks) ->
             each["storage"] = each["name"] == "v2"
         changed = await good(session, "PUT", path, found)
         assert changed["status"]["storedVersions"] == ["v1", "v2"]
-        await server.core.mirror.wait_fresh()
+        await server.core.watch_cache.wait_fresh()
         assert stored(server, "a") == ("rec.io/v1", {"size": "1"})
         assert (await good(session, "GET", f"{TWO}/a"))["spec"] == {"capacity": "1"}
         await good(session, "PUT", f"{ONE}/a", await good(session, "GET", f"{ONE}/a"))
-        await server.core.mirror.wait_fresh()
+        await server.core.watch_cache.wait_fresh()
         assert stored(server, "a") == ("rec.io/v2", {"capacity": "1"})
         assert (await good(session, "GET", f"{ONE}/a"))["spec"] == {"size": "1"}
         changed = await good(session, "GET", path)

@@ -144,14 +144,14 @@ async def test_a_stuck_client_is_let_go() -> None:
             await stream.send_all(
                 encode_request("GET", f"{MAPS}?watch=1&resourceVersion=0", None, "", "", ADMIN)
             )
-            cache = server.core.mirror.raw_cache("", "configmaps")
+            cache = server.core.watch_cache.raw_cache("", "configmaps")
             value = b"x" * 200_000
             raw = b'{"metadata":{"name":"c"},"data":{"k":"%b"}}' % value
             with trio.fail_after(20):
-                while not cache.audiences.members():
+                while not cache.groups.members():
                     await trio.lowlevel.checkpoint()
-                while cache.audiences.members():
-                    revision = server.core.mirror.revision
+                while cache.groups.members():
+                    revision = server.core.watch_cache.revision
                     cache.apply("default/c", revision, raw)
                     await trio.lowlevel.checkpoint()
 
@@ -184,7 +184,7 @@ async def test_pages_are_of_one_revision(server: Apiserver, session: Session) ->
     assert names == ["c0", "c1", "c2", "c3", "c4"]
     versions = {page["metadata"]["resourceVersion"] for page in (first, second, third)}
     assert len(versions) == 1
-    await server.core.store.compact(server.core.mirror.revision)
+    await server.core.store.compact(server.core.watch_cache.revision)
     token = first["metadata"]["continue"]
     status, refused = await session.call("GET", f"{MAPS}?limit=2&continue={token}")
     assert (status, refused["reason"]) == (410, "Expired")
@@ -336,7 +336,7 @@ async def test_watches_end_well_when_the_server_stops() -> None:
                     await late.stream.send_all(request)
                     await store.asked.wait()
                     stop.set()
-                    while not server.core.crowd.closing:
+                    while not server.core.connections.closing:
                         await trio.sleep(0.01)
                     store.may_tell.set()
                     said = b"".join([bytes(chunk) async for chunk in late.stream])

@@ -39,7 +39,7 @@ class Stage(ExitStack):
         self.cache.apply(key, self.revision, value)
 
     def join(self, subscription: Subscription, interest: Interest | None = None) -> Subscription:
-        self.enter_context(self.cache.audiences.joined(interest or Interest(), subscription))
+        self.enter_context(self.cache.groups.joined(interest or Interest(), subscription))
         return subscription
 
     def start(self, client: Client, interest: Interest | None = None) -> Client:
@@ -128,12 +128,12 @@ async def test_each_sees_what_it_selects_from_its_joining_on(
             client.clock = autojump_clock
             clients.append((client, interest, stage.revision))
         elif chance < 0.15:
-            stage.cache.audiences.bookmark(stage.revision)
+            stage.cache.groups.bookmark(stage.revision)
         elif chance < 0.2:
             await trio.sleep(rng.random())
         elif chance < 0.3:
             visitors.close()
-            visitors.enter_context(stage.cache.audiences.joined(interest, Subscription(5)))
+            visitors.enter_context(stage.cache.groups.joined(interest, Subscription(5)))
         else:
             for _ in range(rng.choice((1, 1, 3, 70))):
                 labels = {key: rng.choice("12") for key in "ab" if rng.random() < 0.8}
@@ -151,7 +151,7 @@ async def test_each_sees_what_it_selects_from_its_joining_on(
             assert not any(last < revision <= mark for revision in wanted)
     visitors.close()
     stage.close()
-    assert not any(kept for kept in vars(stage.cache.audiences).values() if kept is not stage.waker)
+    assert not any(kept for kept in vars(stage.cache.groups).values() if kept is not stage.waker)
 
 
 async def test_a_slow_member_is_closed_alone(
@@ -170,7 +170,7 @@ async def test_idle_watches_get_bookmarks_if_they_ask(
     stage: Stage, autojump_clock: trio.testing.MockClock
 ) -> None:
     asking, other = stage.start(Client()), stage.join(Subscription(1))
-    stage.cache.audiences.bookmark(7)
+    stage.cache.groups.bookmark(7)
     await trio.sleep(1)
     assert (asking.marks, other.take_bookmark()) == ([(7, 0)], 0)
 
@@ -182,7 +182,7 @@ async def test_no_bookmark_follows_dropped_events(
     stuck = stage.join(Subscription(1, bookmarks=True))
     stage.write()
     stage.write()
-    stage.cache.audiences.bookmark(2)
+    stage.cache.groups.bookmark(2)
     await trio.sleep(1)
     assert (await stuck.take(), stuck.take_bookmark()) == ([], 0)
 
@@ -194,7 +194,7 @@ async def test_who_holds_too_many_bytes_is_closed(
     monkeypatch.setattr("k8slite.apiserver.watching.subscription.BACKLOG_BYTES_MAX", 100_000)
     maps, of_maps = KindCache("", "configmaps", 10, stage.waker, stage.written), Subscription(99)
     fast, of_pods = stage.start(Client()), stage.join(Subscription(99))
-    with maps.audiences.joined(Interest(), of_maps):
+    with maps.groups.joined(Interest(), of_maps):
         maps.apply("d/a", 1, OBJECT)
         for _ in range(11):
             assert not of_pods.closed

@@ -12,8 +12,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from k8slite.api.meta import Obj, name, uid
+from k8slite.scheduler.cache.change_log import LOG_MAX
 from k8slite.scheduler.cache.pod_info import PodInfo, pod_info
-from k8slite.scheduler.cache.scores import LOG_MAX
 from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.cache.terms import PREFERRED, REQUIRED
 from k8slite.scheduler.config import default_profile

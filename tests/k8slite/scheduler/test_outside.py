@@ -15,8 +15,9 @@ from k8slite.api.meta import Obj, deleting, name
 from k8slite.client.client import ClientConfig
 from k8slite.scheduler import scheduler as scheduler_module
 from k8slite.scheduler.config import read_configuration
-from k8slite.scheduler.framework import Handle, Rejection, Wait
+from k8slite.scheduler.framework import Handle
 from k8slite.scheduler.plugins.table import PLUGINS
+from k8slite.scheduler.results import Rejection, Wait
 from k8slite.scheduler.scheduler import Scheduler, SchedulerConfig, run_scheduling
 from raftkv.base.host import Address
 from tests.k8slite.client.fake_api import FakeApi

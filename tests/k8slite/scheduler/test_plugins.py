@@ -11,13 +11,14 @@ from k8slite.api.meta import Obj
 from k8slite.scheduler.cache.pod_info import pod_info
 from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.config import Configuration, ProfileConfig, build_profiles
-from k8slite.scheduler.cycle.decide import Decision, decide
-from k8slite.scheduler.framework import SKIP, Handle, InvalidArgs, PreFilterResult
+from k8slite.scheduler.cycle.decide import decide
+from k8slite.scheduler.framework import Handle
 from k8slite.scheduler.plugins.node_affinity import NodeAffinity
 from k8slite.scheduler.plugins.pod_affinity import PodAffinity
 from k8slite.scheduler.plugins.resources import BalancedAllocation, ResourcesFit, interpolated
 from k8slite.scheduler.plugins.spread import TopologySpread
 from k8slite.scheduler.plugins.table import PLUGINS
+from k8slite.scheduler.results import SKIP, Decision, InvalidArgs, PreFilterResult
 from tests.k8slite.scheduler.objects import node, pod
 
 GPU = "nvidia.com/gpu"

@@ -1,4 +1,4 @@
 """Dynamic admission: policies in CEL, and webhooks.
 
-Configurations are read from the mirror for each request. Without any, this costs nothing.
+Configurations are read from the watch cache for each request. Without any, this costs nothing.
 """

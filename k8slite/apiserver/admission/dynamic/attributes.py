@@ -9,8 +9,9 @@ import orjson
 from k8slite.api.encoding.codec import IGNORE, Expected, from_parsed
 from k8slite.api.kinds import NAMESPACES, Kind
 from k8slite.api.meta import Obj
+from k8slite.apiserver.auth.user import SERVER
 from k8slite.apiserver.registry.kinds.table import strategy_of
-from k8slite.apiserver.request.call import SERVER, Call
+from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.request.options import is_dry_run
 from k8slite.apiserver.versions.custom import in_version
 
@@ -75,7 +76,7 @@ class Attributes:
         """The object's namespace; None for cluster-scoped kinds."""
         if not self.kind.namespaced:
             return None
-        entry = self.call.core.mirror.cache(NAMESPACES).get("", self.namespace)
+        entry = self.call.context.watch_cache.cache(NAMESPACES).get("", self.namespace)
         return {"apiVersion": "v1", "kind": "Namespace", **entry.parsed()} if entry else None
 
     def namespace_labels(self) -> Any:
@@ -89,14 +90,14 @@ class Attributes:
 
     def versions(self) -> list[Kind]:
         """The kind, and the other versions in which its objects are served."""
-        kind, served = self.kind, self.call.core.kinds.versions(self.kind)
+        kind, served = self.kind, self.call.context.kinds.versions(self.kind)
         return [kind, *(each for each in served if each.api_version != kind.api_version)]
 
     async def shown_as(self, kind: Kind, obj: Obj | None) -> Obj | None:
         """An object in this version. It is a copy unless the version is the same."""
         if obj is None or kind is self.kind or self.body is not None:
             return obj
-        return await in_version(self.call.core, self.kind, kind, obj)
+        return await in_version(self.call.context, self.kind, kind, obj)
 
     async def take(self, kind: Kind, patched: Obj) -> bool:
         """Replace `new` by a changed object in this version. Returns whether it differs.
@@ -109,7 +110,7 @@ class Attributes:
         if self.body is not None:
             return self._become(decoded)
         if kind is not call.kind:
-            decoded = await in_version(call.core, kind, call.kind, decoded)
+            decoded = await in_version(call.context, kind, call.kind, decoded)
         strategy = strategy_of(call.kind)
         strategy.decoded(call, decoded, IGNORE)
         strategy.defaults(call, decoded)

@@ -73,12 +73,12 @@ async def kind_for_webhook(attributes: Attributes, hook: Obj) -> Kind | None:
 async def ask(attributes: Attributes, hook: Obj, kind: Kind, *, mutating: bool) -> Verdict:
     """Raises ApiError: the webhook's refusal, or 500 if the call failed."""
     name = hook["name"]
-    request = attributes.request(kind, new_uid(attributes.call.core.host.rng))
+    request = attributes.request(kind, new_uid(attributes.call.context.host.rng))
     if request["dryRun"] and hook.get("sideEffects") not in ("None", "NoneOnDryRun"):
         raise bad_request(f'admission webhook "{name}" does not support dry run')
     request["object"] = await attributes.shown_as(kind, attributes.new)
     request["oldObject"] = await attributes.shown_as(kind, attributes.old)
-    metrics, type_ = attributes.call.core.metrics, "admit" if mutating else "validating"
+    metrics, type_ = attributes.call.context.metrics, "admit" if mutating else "validating"
     labels, begun = (name, attributes.operation, type_), trio.current_time()
     try:
         response = await _exchange(attributes, hook, request, mutating)
@@ -128,7 +128,7 @@ async def _exchange(attributes: Attributes, hook: Obj, request: Obj, mutating: b
     frame = {"kind": "AdmissionReview", "apiVersion": f"admission.k8s.io/{version}"}
     review, config = {**frame, "request": request}, hook.get("clientConfig") or {}
     try:
-        answer = await ask_for_review(attributes.call.core, config, review, seconds)
+        answer = await ask_for_review(attributes.call.context, config, review, seconds)
     except BackendError as error:
         raise _CallFailed(f"failed to call webhook: {error}") from None
     response = answer.get("response")

@@ -19,7 +19,7 @@ from k8slite.apiserver.admission.dynamic.expressions import Bindings, conditions
 from k8slite.apiserver.admission.dynamic.matching import matching_kind
 from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.versions.custom import prepare
-from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.watching.entry import Entry
 
 __all__ = ["Evaluation", "Invocation", "invocations"]
 
@@ -55,14 +55,14 @@ _REVIEWS = ("authentication.k8s.io", "authorization.k8s.io")
 
 async def invocations(attributes: Attributes, policies: Kind, bindings: Kind) -> list[Invocation]:
     """The matching policies, ordered by the names of policy and binding."""
-    mirror = attributes.call.core.mirror
+    watch_cache = attributes.call.context.watch_cache
     if attributes.kind.group in _REVIEWS:
         return []
     found = []
-    ordered = sorted(mirror.cache(bindings).entries.values(), key=_policy_name)
+    ordered = sorted(watch_cache.cache(bindings).entries.values(), key=_policy_name)
     for binding in ordered:
         bound = binding.parsed().get("spec") or {}
-        policy = mirror.cache(policies).get("", bound.get("policyName", ""))
+        policy = watch_cache.cache(policies).get("", bound.get("policyName", ""))
         if policy is None:
             continue
         spec = policy.parsed().get("spec") or {}
@@ -95,7 +95,7 @@ async def _parameters(attributes: Attributes, spec: Obj, bound: Obj) -> list[Obj
     kind = next(
         (
             k
-            for k in attributes.call.core.kinds.all()
+            for k in attributes.call.context.kinds.all()
             if (k.api_version, k.kind) == (wanted["apiVersion"], wanted["kind"])
         ),
         None,
@@ -115,8 +115,8 @@ async def _parameters(attributes: Attributes, spec: Obj, bound: Obj) -> list[Obj
                 "cannot use namespaced paramRef in policy binding that matches cluster-scoped "
                 "resources"
             )
-    core = attributes.call.core
-    cache = core.mirror.cache(kind)
+    context = attributes.call.context
+    cache = context.watch_cache.cache(kind)
     if reference.get("name"):
         entry = cache.get(namespace, reference["name"])
         entries = [] if entry is None else [entry]
@@ -132,7 +132,7 @@ async def _parameters(attributes: Attributes, spec: Obj, bound: Obj) -> list[Obj
             return []
         raise LookupError("no params found for policy binding with `Deny` parameterNotFoundAction")
     try:
-        await prepare(core, kind, entries)
+        await prepare(context, kind, entries)
     except ApiError as error:
         raise LookupError(error.message) from None
     return [read(kind, entry) for entry in entries]

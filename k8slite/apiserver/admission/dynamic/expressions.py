@@ -16,7 +16,7 @@ from k8slite.api.meta import Obj
 from k8slite.api.selectors import SelectorError, parse_fields, parse_labels
 from k8slite.apiserver.admission.dynamic.attributes import Attributes
 from k8slite.apiserver.auth import rbac
-from k8slite.apiserver.request.call import User
+from k8slite.apiserver.auth.user import User
 
 __all__ = ["Bindings", "conditions_hold"]
 
@@ -84,7 +84,7 @@ class Bindings:
             asked = asked._replace(fields=parse_fields(question.get("fieldSelector", "")))
         with suppress(SelectorError):
             asked = asked._replace(labels=parse_labels(question.get("labelSelector", "")))
-        decision = await call.core.authorizer.decide(user, asked)
+        decision = await call.context.authorizer.decide(user, asked)
         reason, error = ("", decision.reason) if decision.failed else (decision.reason, "")
         return orjson.dumps(
             {"allowed": decision.allowed, "reason": reason, "error": error}

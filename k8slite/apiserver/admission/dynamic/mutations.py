@@ -33,7 +33,7 @@ async def mutating_policies(attributes: Attributes, pass_: Pass) -> None:
     """Apply the policies to `attributes.new` in place. Raises ApiError 403 for errors, unless the
     policy ignores them.
     """
-    if not attributes.call.core.mirror.cache(BINDINGS).entries:
+    if not attributes.call.context.watch_cache.cache(BINDINGS).entries:
         return
     pass_.begin(attributes.new)
     errors: list[tuple[Invocation, str, str]] = []
@@ -162,7 +162,7 @@ async def _applied(
     except ValueError as error:
         raise _MutationError(f"error applying patch: {error}") from None
     configuration |= {"apiVersion": kind.api_version, "kind": kind.kind}
-    custom = attributes.call.core.kinds.custom(kind) if is_custom(kind) else None
+    custom = attributes.call.context.kinds.custom(kind) if is_custom(kind) else None
     schema = None if custom is None else custom.schema
     try:
         decoded = from_parsed(copy(configuration), kind, WARN)

@@ -37,7 +37,7 @@ class _Failure(NamedTuple):
 
 async def validating_policies(attributes: Attributes) -> None:
     """Raises ApiError with the first denial. Warnings are added to the response."""
-    if not attributes.call.core.mirror.cache(BINDINGS).entries:
+    if not attributes.call.context.watch_cache.cache(BINDINGS).entries:
         return
     denials: list[_Failure] = []
     for invocation in await invocations(attributes, POLICIES, BINDINGS):

@@ -30,14 +30,14 @@ class _Hook(NamedTuple):
 
 def _hooks(attributes: Attributes, kind: Kind) -> Iterator[_Hook]:
     """All webhooks in configurations of this kind, in the order in which they are called."""
-    for entry in attributes.call.core.mirror.cache(kind).entries.values():
+    for entry in attributes.call.context.watch_cache.cache(kind).entries.values():
         for hook in entry.parsed().get("webhooks") or ():
             yield _Hook(entry.name, hook)
 
 
 async def mutating_webhooks(attributes: Attributes, pass_: Pass) -> None:
     """Apply the patches of webhooks to `attributes.new` in place. Raises ApiError."""
-    if not attributes.call.core.mirror.cache(MUTATING).entries:
+    if not attributes.call.context.watch_cache.cache(MUTATING).entries:
         return
     pass_.begin(attributes.new)
     for number, hook in enumerate(_hooks(attributes, MUTATING)):
@@ -86,7 +86,7 @@ async def _mutate(attributes: Attributes, hook: Obj, kind: Kind, verdict: Verdic
 
 async def validating_webhooks(attributes: Attributes) -> None:
     """Raises the ApiError of the first refusal, in the order of the configurations."""
-    if not attributes.call.core.mirror.cache(VALIDATING).entries:
+    if not attributes.call.context.watch_cache.cache(VALIDATING).entries:
         return
     wanted = [
         (hook.hook, kind)

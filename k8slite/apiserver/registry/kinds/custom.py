@@ -135,7 +135,7 @@ def _validate_kind(call: Call, obj: Obj) -> list[FieldError]:
 
 
 def _definition(call: Call) -> CustomKind:
-    found = call.core.kinds.custom(call.kind)
+    found = call.context.kinds.custom(call.kind)
     if found is None:  # the definition was deleted during the request
         raise resource_not_found()
     return found

@@ -2,8 +2,8 @@
 
 A cluster IP is an IPAddress object with that name, from the range of any ready ServiceCIDR. A node
 port is an internal key. Both are created on condition that they do not exist, so any number of API
-servers can allocate. Free ones are looked up in the mirror; after a collision, the commit fails and
-is retried.
+servers can allocate. Free ones are looked up in the watch cache; after a collision, the commit
+fails and is retried.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class ServiceStrategy(Strategy):
         if new is None:
             return [*_free_ips(before_ips), *_free_ports(before_ports)]
         if _held(new) != _held(old):  # what it asks for may have been released a moment ago
-            await call.core.mirror.wait_fresh()
+            await call.context.watch_cache.wait_fresh()
         writes: list[Write] = []
         _allocate_ips(call, new, old, before_ips, writes)
         _allocate_ports(call, new, before_ports, writes)
@@ -99,7 +99,7 @@ def _allocate_ips(
         if ip not in before:
             if ip:
                 ip = str(_address_in(service, ip, ranges[family]))
-                if call.core.mirror.cache(IP_ADDRESSES).get("", ip) is not None:
+                if call.context.watch_cache.cache(IP_ADDRESSES).get("", ip) is not None:
                     _refuse(service, ip, "provided IP is already allocated")
             else:
                 ip = _pick_ip(call, ranges[family])
@@ -110,8 +110,10 @@ def _allocate_ips(
 
 def _ranges(call: Call) -> dict[str, list[Network]]:
     """The ranges of cluster IPs by family, in the cluster's order."""
-    own = [ipaddress.ip_network(each) for each in call.core.config.service_cidrs]
-    cidrs = [entry.parsed() for entry in call.core.mirror.cache(SERVICE_CIDRS).entries.values()]
+    own = [ipaddress.ip_network(each) for each in call.context.config.service_cidrs]
+    cidrs = [
+        entry.parsed() for entry in call.context.watch_cache.cache(SERVICE_CIDRS).entries.values()
+    ]
     ready = [ipaddress.ip_network(n) for c in cidrs if _is_ready(c) for n in c["spec"]["cidrs"]]
     known = ready if cidrs else own  # before the first ServiceCIDR exists
     return {f"IPv{o.version}": [n for n in known if n.version == o.version] for o in own}
@@ -165,8 +167,8 @@ def _pick_ip(call: Call, networks: Sequence[Network]) -> str:
 
 def _free_ip(call: Call, network: Network) -> str:
     """A random free address of the range; "" if there is none."""
-    taken = call.core.mirror.cache(IP_ADDRESSES).entries
-    rng = call.core.host.rng
+    taken = call.context.watch_cache.cache(IP_ADDRESSES).entries
+    rng = call.context.host.rng
     first, end = _usable(network)
     size = min(end - first, 1 << 20)
     low = min(max(_RESERVED, size // 16), 256) if size > 4 * _RESERVED else 0
@@ -186,8 +188,8 @@ def _take_ip(call: Call, service: Obj, ip: str) -> Write:
     address = {
         "metadata": {
             "name": ip,
-            "uid": new_uid(call.core.host.rng),
-            "creationTimestamp": format_time(call.core.now()),
+            "uid": new_uid(call.context.host.rng),
+            "creationTimestamp": format_time(call.context.now()),
             "labels": {
                 "ipaddress.kubernetes.io/ip-family": family_of(ip),
                 "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io",
@@ -244,7 +246,7 @@ def _allocate_ports(call: Call, service: Obj, before: list[int], writes: list[Wr
 
 
 def _port_cache(call: Call) -> Any:
-    return call.core.mirror.raw_cache("k8slite.internal", "nodeports").entries
+    return call.context.watch_cache.raw_cache("k8slite.internal", "nodeports").entries
 
 
 def _take_port(
@@ -252,7 +254,7 @@ def _take_port(
 ) -> None:
     if number in before:
         return
-    config = call.core.config
+    config = call.context.config
     problem: FieldError | None = None
     if not is_dry_run(call) and not config.node_port_first <= number <= config.node_port_last:
         problem = invalid_value(
@@ -271,7 +273,7 @@ def _take_port(
 def _pick_port(call: Call, also_taken: set[int]) -> int:
     if is_dry_run(call):  # like kube-apiserver, shows a port that is not allocated
         return max(also_taken, default=_NOBODYS_PORT) + 1
-    config, rng, taken = call.core.config, call.core.host.rng, _port_cache(call)
+    config, rng, taken = call.context.config, call.context.host.rng, _port_cache(call)
     for _ in range(_TRIES):
         port = rng.randint(config.node_port_first, config.node_port_last)
         if str(port) not in taken and port not in also_taken:

@@ -46,7 +46,7 @@ class CertificateStrategy(Strategy):
         super().prepare_status(call, new, old)
         decides = call.info.subresource == "approval"
         prepare = prepare_decision if decides else prepare_certificate
-        prepare(new, old, format_time(call.core.now()))
+        prepare(new, old, format_time(call.context.now()))
 
     def validate_status(self, call: Call, new: Obj, old: Obj) -> list[FieldError]:
         if call.info.subresource == "approval":
@@ -59,7 +59,7 @@ class StatefulSetStrategy(Strategy):
 
     def defaults(self, call: Call, obj: Obj) -> None:
         super().defaults(call, obj)
-        if MAX_UNAVAILABLE_STATEFUL_SET in call.core.config.features:
+        if MAX_UNAVAILABLE_STATEFUL_SET in call.context.config.features:
             _rolling(obj).setdefault("maxUnavailable", 1)
 
     def prepare_create(self, call: Call, obj: Obj) -> None:
@@ -72,7 +72,7 @@ class StatefulSetStrategy(Strategy):
         super().prepare_update(call, new, old)
 
     def _drop_disabled(self, call: Call, obj: Obj) -> None:
-        if MAX_UNAVAILABLE_STATEFUL_SET not in call.core.config.features:
+        if MAX_UNAVAILABLE_STATEFUL_SET not in call.context.config.features:
             _rolling(obj).pop("maxUnavailable", None)
 
 

@@ -29,7 +29,7 @@ from k8slite.apiserver.registry.verbs.modify import modify
 from k8slite.apiserver.registry.verbs.writes import read_as
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.request.negotiation import read
-from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.watching.entry import Entry
 
 __all__ = ["evict"]
 
@@ -48,8 +48,8 @@ async def evict(call: Call) -> Response:
     await admit_part(call, EVICTION, eviction)
     options = deletes.options_of(eviction.get("deleteOptions") or {}, call)
     for _ in range(ATTEMPTS_MAX):
-        await call.core.mirror.wait_fresh()
-        entry = call.core.mirror.cache(call.kind).get(call.namespace, call.info.name)
+        await call.context.watch_cache.wait_fresh()
+        entry = call.context.watch_cache.cache(call.kind).get(call.namespace, call.info.name)
         if entry is None:
             raise not_found(call.kind, call.info.name)
         pod = read(call.kind, entry)
@@ -105,7 +105,9 @@ def _budget_of(call: Call, pod: Obj) -> Entry | None:
     labels = pod["metadata"].get("labels")
     budgets = [
         entry
-        for entry in call.core.mirror.cache(POD_DISRUPTION_BUDGETS).select(f"{call.namespace}/")
+        for entry in call.context.watch_cache.cache(POD_DISRUPTION_BUDGETS).select(
+            f"{call.namespace}/"
+        )
         if from_object((entry.parsed().get("spec") or {}).get("selector")).matches(labels)
     ]
     if len(budgets) > 1:
@@ -120,7 +122,7 @@ def _budget_of(call: Call, pod: Obj) -> Entry | None:
 
 async def _charge(call: Call, budget: str, pod: str) -> None:
     """Subtract one allowed disruption from a budget. Raises ApiError 403, 429."""
-    now = format_time(call.core.now())
+    now = format_time(call.context.now())
 
     def transform(old: Obj) -> Obj:
         new = copy(old)
@@ -137,14 +139,14 @@ async def _charge(call: Call, budget: str, pod: str) -> None:
                 "observedGeneration": old["metadata"].get("generation", 0),
             }
             set_condition(status, condition, now)
-        track_own_status(call.core, POD_DISRUPTION_BUDGETS, old, new)
+        track_own_status(call.context, POD_DISRUPTION_BUDGETS, old, new)
         return new
 
     kind = POD_DISRUPTION_BUDGETS
     info = type(call.info)(
         call.info.path, "update", kind.group, kind.version, call.namespace, kind.plural, budget
     )
-    await modify(Call(call.core, call.request, info, call.user, kind), transform, part="raw")
+    await modify(Call(call.context, call.request, info, call.user, kind), transform, part="raw")
 
 
 def _check(budget: Obj, status: Obj) -> None:
@@ -173,7 +175,7 @@ async def _mark_disrupted(call: Call, options: deletes.DeleteOptions) -> deletes
 
     Returns the options with the pod's new resourceVersion, if they contained one.
     """
-    now = format_time(call.core.now())
+    now = format_time(call.context.now())
 
     def transform(old: Obj) -> Obj:
         deletes.check_preconditions(call, old, options)

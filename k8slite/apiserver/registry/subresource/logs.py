@@ -18,7 +18,7 @@ from k8slite.apiserver.registry.verbs.reads import find
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.request.options import integer
 from k8slite.apiserver.streaming.backend import unreachable
-from k8slite.apiserver.streaming.kubelets import kubelet_address, open_kubelet
+from k8slite.apiserver.streaming.dial import kubelet_address, open_kubelet
 from k8slite.apiserver.streaming.log_socket import choose, log_socket
 from k8slite.apiserver.streaming.passing import copying
 from k8slite.streaming.bytes import BROKEN

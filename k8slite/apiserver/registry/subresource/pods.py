@@ -56,14 +56,14 @@ async def bind(call: Call) -> Response:
     if problems:
         texts = [problem.message() for problem in problems]
         raise plain_internal(texts[0] if len(texts) == 1 else f"[{', '.join(texts)}]")
-    if target.get("kind") == "Node" and "PodTopologyLabels" in call.core.plugins.names:
+    if target.get("kind") == "Node" and "PodTopologyLabels" in call.context.plugins.names:
         labels = binding["metadata"].get("labels") or {}
         binding["metadata"]["labels"] = {**topology_of(call, target["name"]), **labels}
     await admit_part(call, BINDING, binding)
     call.kind, call.info.name = PODS, name
     target = binding.get("target") or {}
     uid = binding["metadata"].get("uid")
-    now = format_time(call.core.now())
+    now = format_time(call.context.now())
 
     def transform(old: Obj) -> Obj:
         metadata, spec = old["metadata"], old["spec"]

@@ -62,7 +62,7 @@ _BUILT_IN = _Paths()
 
 
 def _paths(call: Call) -> _Paths:
-    custom = call.core.kinds.custom(call.kind) if is_custom(call.kind) else None
+    custom = call.context.kinds.custom(call.kind) if is_custom(call.kind) else None
     if custom is None or custom.scale is None:
         return _BUILT_IN
     scale = custom.scale
@@ -113,13 +113,13 @@ def to_scale(kind: Kind, obj: Obj, paths: _Paths = _BUILT_IN) -> Obj:
 def _answer(call: Call, obj: Obj) -> Response:
     form = negotiate(call)
     scale = to_scale(call.kind, obj, _paths(call))
-    return form.response(200, form.value(SCALE_KIND, scale, call.core.now()))
+    return form.response(200, form.value(SCALE_KIND, scale, call.context.now()))
 
 
 async def get_scale(call: Call) -> Response:
     """GET .../scale"""
     entry = await find(call)
-    await prepare(call.core, call.kind, (entry,))
+    await prepare(call.context, call.kind, (entry,))
     obj, wanted = read(call.kind, entry), _paths(call).wanted
     if is_custom(call.kind) and _find(obj, wanted) is None:
         raise internal(f'the spec replicas field "{wanted}" does not exist')
@@ -173,7 +173,7 @@ async def _change(call: Call, transform: Transform, *, applied: bool = False) ->
         scale = await made if isinstance(made, Awaitable) else made
         writes.check_name(call, scale)
         if not applied and before["metadata"].get("managedFields"):
-            manager, now = manager_of(call), format_time(call.core.now())
+            manager, now = manager_of(call), format_time(call.context.now())
             track_update(SCALE_KIND, before, scale, manager, now, subresource="scale")
         await admit_part(call, SCALE, scale, before, operation=UPDATE, validate=_validate)
         give_owners_back(scale, old, replicas_field, kind.api_version)

@@ -35,9 +35,9 @@ _BINDABLE = {"Pod": PODS, "Secret": SECRETS, "Node": NODES}
 
 async def create_token(call: Call) -> Response:
     """POST serviceaccounts/NAME/token"""
-    core = call.core
+    context = call.context
     entry = await find(call)
-    if core.signer is None:
+    if context.signer is None:
         raise ApiError(404, "NotFound", "the server could not find the requested resource", {})
     request = read_as(call, TOKEN_REQUEST)
     call.check_namespace(request["metadata"])
@@ -48,9 +48,9 @@ async def create_token(call: Call) -> Response:
     await admit_part(call, TOKEN_REQUEST, request, validate=_validate)
     spec = request.get("spec") or {}
     seconds = spec.get("expirationSeconds", DEFAULT_SECONDS)
-    audiences = list(spec.get("audiences") or [core.config.service_account_issuer])
+    audiences = list(spec.get("audiences") or [context.config.service_account_issuer])
     account = entry.parsed()["metadata"]
-    now = int(core.now())
+    now = int(context.now())
     private: Obj = {
         "namespace": call.namespace,
         "serviceaccount": {"name": account["name"], "uid": account["uid"]},
@@ -62,8 +62,8 @@ async def create_token(call: Call) -> Response:
         "aud": audiences,
         "exp": now + seconds,
         "iat": now,
-        "iss": core.config.service_account_issuer,
-        "jti": new_uid(core.host.rng),
+        "iss": context.config.service_account_issuer,
+        "jti": new_uid(context.host.rng),
         "kubernetes.io": private,
         "nbf": now,
         "sub": f"system:serviceaccount:{call.namespace}:{account['name']}",
@@ -71,7 +71,7 @@ async def create_token(call: Call) -> Response:
     if (
         seconds == WARN_AFTER_SECONDS
         and "pod" in private
-        and audiences == [core.config.service_account_issuer]
+        and audiences == [context.config.service_account_issuer]
     ):
         private["warnafter"] = claims["exp"]
         claims["exp"] = now + EXTENDED_SECONDS
@@ -91,7 +91,7 @@ async def create_token(call: Call) -> Response:
             "boundObjectRef": reference or None,
         },
         "status": {
-            "token": core.signer.sign(claims),
+            "token": context.signer.sign(claims),
             "expirationTimestamp": format_time(now + seconds),
         },
     }
@@ -137,10 +137,13 @@ async def _bind(call: Call, reference: Obj, private: Obj) -> None:
         shown = version if "/" in version else f"/{version}"
         raise bad_request(f"cannot bind token to object of type {shown}, Kind={said}")
     name = reference.get("name", "")
-    cache, namespace = call.core.mirror.cache(kind), call.namespace if kind.namespaced else ""
+    cache, namespace = (
+        call.context.watch_cache.cache(kind),
+        call.namespace if kind.namespaced else "",
+    )
     entry = cache.get(namespace, name)
     if entry is None:
-        await call.core.mirror.wait_fresh()
+        await call.context.watch_cache.wait_fresh()
         entry = cache.get(namespace, name)
     if entry is None:
         raise not_found(kind, name)
@@ -160,7 +163,7 @@ async def _bind(call: Call, reference: Obj, private: Obj) -> None:
         raise conflict_kind(said, "", name, message)
     private[said.lower()] = {"name": name, "uid": uid}
     if kind is PODS and spec.get("nodeName"):
-        node = call.core.mirror.cache(NODES).get("", spec["nodeName"])
+        node = call.context.watch_cache.cache(NODES).get("", spec["nodeName"])
         private["node"] = {"name": spec["nodeName"]}
         if node is not None:
             private["node"]["uid"] = node.parsed()["metadata"]["uid"]

@@ -22,7 +22,7 @@ from k8slite.apiserver.request.options import is_dry_run
 from k8slite.apiserver.store.base import Changed, Item, Write
 from k8slite.apiserver.versions.conversion import is_stored_version
 from k8slite.apiserver.versions.custom import as_read, stored_value
-from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.watching.entry import Entry
 
 __all__ = ["ATTEMPTS_MAX", "Conflict", "commit", "remove"]
 
@@ -53,7 +53,7 @@ async def commit(
     if is_dry_run(call):
         await _companions(call, strategy, new, before)
         await charges(call, new, before)
-        if old is None and await call.core.store.get(key) is not None:
+        if old is None and await call.context.store.get(key) is not None:
             raise Conflict(None)
         return new
     pristine = copy(new) if strategy.has_companions else new
@@ -67,7 +67,7 @@ async def commit(
                 *await _companions(call, strategy, new, before),
                 *await charges(call, new, before),
             ]
-            value = await stored_value(call.core, kind, new)
+            value = await stored_value(call.context, kind, new)
             written = [Write(key, value, expected), *companions]
             try:
                 revision = await _store(call, "create" if old is None else "update", written)
@@ -75,21 +75,21 @@ async def commit(
                 current = changed.current[key]
                 if (current.revision if current else 0) != expected:
                     raise Conflict(current) from None
-                await call.core.mirror.wait_fresh()
+                await call.context.watch_cache.wait_fresh()
                 continue
             turn.revision = revision
             metadata["resourceVersion"] = str(revision)
             if is_stored_version(kind):
                 call.written = Written(new, value, revision)
-            return await as_read(call.core, kind, new, value, revision)
+            return await as_read(call.context, kind, new, value, revision)
     raise conflict(kind, metadata["name"])
 
 
 async def _store(call: Call, operation: str, writes: list[Write]) -> int:
     """Returns the revision. Raises Changed."""
-    core, kind, begun = call.core, call.kind, trio.current_time()
-    revision = await core.store.commit(writes, await claimed(call))
-    core.metrics.commit_seconds.observe(
+    context, kind, begun = call.context, call.kind, trio.current_time()
+    revision = await context.store.commit(writes, await claimed(call))
+    context.metrics.commit_seconds.observe(
         trio.current_time() - begun, kind.group, operation, kind.plural
     )
     return revision
@@ -116,5 +116,7 @@ async def remove(call: Call, strategy: Strategy, obj: Obj, entry: Entry) -> int:
     except Changed as changed:
         current = changed.current[key]
         if current is not None and current.revision == entry.revision:
-            await call.core.mirror.wait_fresh()  # a companion or the author's Lease has changed
+            await (
+                call.context.watch_cache.wait_fresh()
+            )  # a companion or the author's Lease has changed
         raise Conflict(current) from None

@@ -35,7 +35,7 @@ from k8slite.apiserver.request.info import is_true
 from k8slite.apiserver.request.negotiation import negotiate, read
 from k8slite.apiserver.request.options import integer, list_options
 from k8slite.apiserver.versions.custom import prepare
-from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.watching.entry import Entry
 
 __all__ = [
     "DeleteOptions",
@@ -157,9 +157,9 @@ async def delete_object(
     call: Call, namespace: str, name: str, options: DeleteOptions, *, admitted: bool = False
 ) -> Deletion:
     """Delete or mark one object. `admitted`: skip admission. Raises ApiError."""
-    mirror, kind = call.core.mirror, call.kind
-    cache = mirror.cache(kind)
-    await mirror.wait_fresh()
+    watch_cache, kind = call.context.watch_cache, call.kind
+    cache = watch_cache.cache(kind)
+    await watch_cache.wait_fresh()
     entry = cache.get(namespace, name)
     for _ in range(ATTEMPTS_MAX):
         if entry is None:
@@ -167,7 +167,7 @@ async def delete_object(
         try:
             return await _attempt(call, entry, options, admitted=admitted)
         except Conflict as moved:
-            call.core.metrics.conflicts_retried.add()
+            call.context.metrics.conflicts_retried.add()
             item = moved.current
             entry = item and Entry.of(entry.key, item.revision, item.value)
     raise conflict(kind, name)
@@ -176,7 +176,7 @@ async def delete_object(
 async def _attempt(call: Call, entry: Entry, options: DeleteOptions, *, admitted: bool) -> Deletion:
     kind = call.kind
     strategy = strategy_of(kind)
-    await prepare(call.core, kind, (entry,))
+    await prepare(call.context, kind, (entry,))
     obj = read(kind, entry)
     metadata = obj["metadata"]
     check_preconditions(call, obj, options)
@@ -187,7 +187,7 @@ async def _attempt(call: Call, entry: Entry, options: DeleteOptions, *, admitted
     if not admitted:
         shown = options._replace(grace_seconds=grace) if kind.resource == "pods" else options
         await review_delete(call, obj, shown.fields())
-    now = call.core.now()
+    now = call.context.now()
     finalizers = _finalizers(kind, obj, options.policy)
     if not metadata.get("deletionTimestamp"):
         finalizers += [f for f in strategy.deletion_finalizers if f not in finalizers]
@@ -272,7 +272,7 @@ async def delete_collection(call: Call) -> Response:
     _warn(call, options)
     form = negotiate(call)
     part = await read_slice(call, list_options(call, call.kind))
-    await prepare(call.core, call.kind, part.entries)
+    await prepare(call.context, call.kind, part.entries)
     pending = iter(part.entries)
 
     async def work() -> None:
@@ -289,5 +289,5 @@ async def delete_collection(call: Call) -> Response:
             nursery.start_soon(work)
     if errors:
         raise errors[0]
-    body = form.list(call.kind, part.entries, call.core.now(), part.revision)
+    body = form.list(call.kind, part.entries, call.context.now(), part.revision)
     return form.response(200, body)

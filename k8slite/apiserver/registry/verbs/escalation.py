@@ -52,12 +52,12 @@ async def _check_binding(call: Call, new: Obj) -> None:
     if await _may(call, "bind", role.plural, name):
         return
     namespace = call.namespace if role.namespaced else ""
-    cache = call.core.mirror.cache(role)
+    cache = call.context.watch_cache.cache(role)
     if cache.get(namespace, name) is None:
-        await call.core.mirror.wait_fresh()
+        await call.context.watch_cache.wait_fresh()
     if cache.get(namespace, name) is None:
         raise not_found(role, name)
-    granted = call.core.authorizer.rbac.role_rules(name, namespace)  # also aggregated ones
+    granted = call.context.authorizer.rbac.role_rules(name, namespace)  # also aggregated ones
     if problem := await _missing(call, [rule.raw for rule in granted]):
         raise forbidden(call.kind, new["metadata"].get("name", ""), problem)
 
@@ -69,14 +69,14 @@ async def _may(call: Call, verb: str, plural: str, name: str) -> bool:
 
 async def _missing(call: Call, wanted: Sequence[Obj]) -> str:
     """The error text for permissions that the user lacks, or ""."""
-    rbac, user = call.core.authorizer.rbac, call.user
+    rbac, user = call.context.authorizer.rbac, call.user
 
     def lacking() -> list[Obj]:
         return uncovered([rule.raw for rule in rbac.rules(user, call.namespace)], wanted)
 
     if not lacking():
         return ""
-    await call.core.mirror.wait_fresh()
+    await call.context.watch_cache.wait_fresh()
     if not (missing := lacking()):
         return ""
     groups = " ".join(map(quote, user.groups))

@@ -1,9 +1,9 @@
 """Checks that the author of a write still holds its leader election Lease (see
 `k8slite.api.fencing`).
 
-The mirror gives the revision at which the Lease was as claimed. The write's transaction requires
-that revision. So the store decides, in the order of its log. An outdated mirror can cause a retry,
-but never a write by a former leader.
+The watch cache gives the revision at which the Lease was as claimed. The write's transaction
+requires that revision. So the store decides, in the order of its log. An outdated mirror can cause
+a retry, but never a write by a former leader.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ async def claimed(call: Call) -> tuple[Unchanged, ...]:
         raise bad_request(f"{CLAIM_HEADER}: expected NAMESPACE/NAME TRANSITIONS HOLDER") from None
     found = _look(call, claim)
     if found is None:
-        await call.core.mirror.wait_fresh()
+        await call.context.watch_cache.wait_fresh()
         found = _look(call, claim)
     if found is None:
         where = f"{claim.namespace}/{claim.name}"
@@ -44,7 +44,7 @@ async def claimed(call: Call) -> tuple[Unchanged, ...]:
 
 
 def _look(call: Call, claim: Claim) -> Unchanged | None:
-    entry = call.core.mirror.cache(LEASES).get(claim.namespace, claim.name)
+    entry = call.context.watch_cache.cache(LEASES).get(claim.namespace, claim.name)
     if entry is None or not claim.holds(entry.parsed()):
         return None
     return Unchanged(storage_key(LEASES, claim.namespace, claim.name), entry.revision)

@@ -35,9 +35,8 @@ from k8slite.api.status import (
     plain_internal,
     required,
 )
-from k8slite.apiserver.core import Core
 from k8slite.apiserver.kind_table import is_custom
-from k8slite.apiserver.request.call import Call
+from k8slite.apiserver.request.call import Call, Context
 from k8slite.apiserver.versions.custom import answer_steps, differing
 
 __all__ = [
@@ -70,7 +69,7 @@ def manager_of(call: Call) -> str:
 
 
 def _schema(call: Call) -> Obj | None:
-    custom = call.core.kinds.custom(call.kind) if is_custom(call.kind) else None
+    custom = call.context.kinds.custom(call.kind) if is_custom(call.kind) else None
     return None if custom is None else custom.schema
 
 
@@ -86,7 +85,7 @@ async def track(call: Call, new: Obj, old: Obj | None, subresource: str) -> None
         empty = empty_object(call.kind, new)
         if said := _take_managed_fields(call, new, empty, subresource):
             old = _with_owners(empty, said)
-    if not call.core.config.track_field_owners:
+    if not call.context.config.track_field_owners:
         return
     if old is not None and not old["metadata"].get("managedFields"):
         return
@@ -95,13 +94,13 @@ async def track(call: Call, new: Obj, old: Obj | None, subresource: str) -> None
     elsewhere: Elsewhere = {}
     if old is not None and versions:
         steps = change_elsewhere(kind, subresource, old, new, versions)
-        elsewhere = await answer_steps(call.core, kind, steps)
+        elsewhere = await answer_steps(call.context, kind, steps)
     track_update(
         kind,
         old,
         new,
         manager_of(call),
-        format_time(call.core.now()),
+        format_time(call.context.now()),
         subresource=subresource,
         schema=_schema(call),
         elsewhere=elsewhere,
@@ -141,7 +140,7 @@ def _take_managed_fields(call: Call, new: Obj, old: Obj, subresource: str) -> li
     said = new["metadata"].pop("managedFields", None)
     if theirs:
         new["metadata"]["managedFields"] = theirs
-    if not said or said == theirs or subresource or not call.core.config.track_field_owners:
+    if not said or said == theirs or subresource or not call.context.config.track_field_owners:
         return theirs
     chosen = [] if said == [{}] else said if all(map(is_entry, said)) else theirs
     new["metadata"]["managedFields"] = chosen
@@ -156,10 +155,10 @@ def _with_owners(obj: Obj, owners: list[Obj]) -> Obj:
     return {**obj, "metadata": {**obj["metadata"], "managedFields": owners}}
 
 
-def track_own_status(core: Core, kind: Kind, old: Obj, new: Obj) -> None:
+def track_own_status(context: Context, kind: Kind, old: Obj, new: Obj) -> None:
     """Update managedFields in `new` after the server itself has changed the status of `old`."""
     if old["metadata"].get("managedFields"):
-        now = format_time(core.now())
+        now = format_time(context.now())
         track_update(kind, old, new, SERVER_MANAGER, now, subresource="status")
 
 
@@ -167,7 +166,7 @@ def track_answer(call: Call, obj: Obj) -> None:
     """Set managedFields in an object that is not stored, such as a review or a token."""
     group, _, version = obj["apiVersion"].rpartition("/")
     kind = Kind(group=group, version=version, kind=obj["kind"], plural=call.kind.plural)
-    manager, now = manager_of(call), format_time(call.core.now())
+    manager, now = manager_of(call), format_time(call.context.now())
     track_update(kind, None, obj, manager, now, subresource=call.info.subresource)
 
 
@@ -277,13 +276,13 @@ class Configuration:
             live,
             copy(self._raw),
             manager_of(call),
-            format_time(call.core.now()),
+            format_time(call.context.now()),
             force=call.flag("force"),
             subresource=subresource,
             schema=self._schema,
             differing=differing(self._kind, live) if live is not None else (),
         )
-        merged = await answer_steps(call.core, self._kind, steps)
+        merged = await answer_steps(call.context, self._kind, steps)
         if self._refused:
             lines = "".join(f"\n  {each}" for each in self._refused)
             why = f"error converting YAML to JSON: yaml: unmarshal errors:{lines}"

@@ -1,7 +1,7 @@
 """Changes a stored object: the steps that all updates, patches and subresources share.
 
-A change is computed from the newest state in the mirror, and committed only if the store still has
-that state. Otherwise it is computed again from what the store returned. A refusal that may be
+A change is computed from the newest state in the watch cache, and committed only if the store still
+has that state. Otherwise it is computed again from what the store returned. A refusal that may be
 caused by old state is checked against fresh state first.
 """
 
@@ -34,7 +34,7 @@ from k8slite.apiserver.registry.verbs.managed_fields import (
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.versions.custom import is_outdated, prepare
-from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.watching.entry import Entry
 
 __all__ = ["Change", "Transform", "modify", "other_object", "relevant_errors"]
 
@@ -65,13 +65,13 @@ async def modify(
     `applied`: the new object contains the ownership of its fields. `replaced`: `transform` ignores
     the old object.
     """
-    mirror, kind = call.core.mirror, call.kind
-    cache = mirror.cache(kind)
+    watch_cache, kind = call.context.watch_cache, call.kind
+    cache = watch_cache.cache(kind)
     entry = cache.get(call.namespace, call.info.name)
     fresh = False
     for _ in range(ATTEMPTS_MAX):
         if entry is None and not fresh:
-            await mirror.wait_fresh()
+            await watch_cache.wait_fresh()
             fresh = True
             entry = cache.get(call.namespace, call.info.name)
         if entry is None:
@@ -89,7 +89,7 @@ async def modify(
         except _Stale:
             entry, fresh = None, False
         except Conflict as moved:
-            call.core.metrics.conflicts_retried.add()
+            call.context.metrics.conflicts_retried.add()
             fresh = True
             entry = None
             if moved.current is not None:
@@ -115,7 +115,7 @@ async def _attempt(
 ) -> Change:
     kind = call.kind
     strategy = strategy_of(kind)
-    await prepare(call.core, kind, (entry,))
+    await prepare(call.context, kind, (entry,))
     old = read(kind, entry)
     try:
         # another `read` is cheaper than a copy of `old`
@@ -129,7 +129,7 @@ async def _attempt(
     except ApiError:
         await _require_newest(call, entry, fresh=fresh)
         raise
-    if new == old and not is_outdated(kind, entry) and not call.core.is_stale(kind, entry):
+    if new == old and not is_outdated(kind, entry) and not call.context.is_stale(kind, entry):
         await _require_newest(call, entry, fresh=fresh)
         return Change(old)
     if _vanishes(strategy, new):
@@ -170,7 +170,7 @@ async def _check_change(
 
 def relevant_errors(call: Call, problems: list[FieldError]) -> list[FieldError]:
     """Allow loopback addresses in endpoints if pods share the machine's network."""
-    if not call.core.config.allow_loopback_endpoints:
+    if not call.context.config.allow_loopback_endpoints:
         return problems
     return [each for each in problems if "in the loopback range" not in each.detail]
 
@@ -179,8 +179,8 @@ async def _require_newest(call: Call, entry: Entry, *, fresh: bool) -> None:
     """Make sure that `entry` is the newest state. Raises _Stale if it is not."""
     if fresh:
         return
-    await call.core.mirror.wait_fresh()
-    newest = call.core.mirror.cache(call.kind).get(call.namespace, call.info.name)
+    await call.context.watch_cache.wait_fresh()
+    newest = call.context.watch_cache.cache(call.kind).get(call.namespace, call.info.name)
     if newest is None or newest.revision != entry.revision:
         raise _Stale
 

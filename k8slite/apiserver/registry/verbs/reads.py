@@ -1,8 +1,8 @@
 """The verbs get and list: at which revision a read is answered, and from where.
 
-Reads are answered from the mirror. If a read must be up to date, it first waits until the mirror
-has caught up. Only lists at an older revision (`resourceVersionMatch=Exact`, or later pages) are
-read from the store.
+Reads are answered from the watch cache. If a read must be up to date, it first waits until the
+watch cache has caught up. Only lists at an older revision (`resourceVersionMatch=Exact`, or later
+pages) are read from the store.
 """
 
 from __future__ import annotations
@@ -35,7 +35,8 @@ from k8slite.apiserver.request.options import (
 from k8slite.apiserver.store.base import prefix_end
 from k8slite.apiserver.versions.conversion import is_stored_version
 from k8slite.apiserver.versions.custom import prepare
-from k8slite.apiserver.watching.cache import Entry, KindCache
+from k8slite.apiserver.watching.cache import KindCache
+from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.watch_cache import WatchCache
 from raftkv.errors import Compacted, FutureRevision, KvError
 
@@ -59,12 +60,12 @@ async def find(call: Call, *, version: int | None = None) -> Entry:
 
     Raises ApiError 404.
     """
-    mirror = call.core.mirror
+    watch_cache = call.context.watch_cache
     if version is None:
-        await mirror.wait_fresh()
+        await watch_cache.wait_fresh()
     elif version:
-        await mirror.wait_at_least(version)
-    entry = mirror.cache(call.kind).get(call.namespace, call.info.name)
+        await watch_cache.wait_at_least(version)
+    entry = watch_cache.cache(call.kind).get(call.namespace, call.info.name)
     if entry is None:
         raise not_found(call.kind, call.info.name)
     return entry
@@ -77,15 +78,15 @@ async def get(call: Call) -> Response:
         raise bad_request("the export parameter, deprecated since v1.14, is no longer supported")
     entry = await find(call, version=resource_version(call.param("resourceVersion")))
     if len(entry.body) > LARGE_BYTES:
-        await call.core.crowd.downloads.wait_room()
+        await call.context.connections.downloads.wait_room()
     if form is JSON and call.kind.resource in KIND and is_stored_version(call.kind):
         return encoded(200, object_bytes(entry.body, call.kind))
-    await prepare(call.core, call.kind, (entry,))
+    await prepare(call.context, call.kind, (entry,))
     if _skips_json(call, form):
         return _protobuf(
             enveloped(call.kind.api_version, call.kind.kind, message(call.kind, entry))
         )
-    return form.response(200, form.object(call.kind, entry, call.core.now()))
+    return form.response(200, form.object(call.kind, entry, call.context.now()))
 
 
 class Slice(NamedTuple):
@@ -102,16 +103,16 @@ async def list_(call: Call) -> Response:
     form = negotiate(call)
     options = list_options(call, call.kind)
     part = await read_slice(call, options)
-    await prepare(call.core, call.kind, part.entries)
+    await prepare(call.context, call.kind, part.entries)
     if binary := _skips_json(call, form):
         await _encode_messages(call.kind, part)
     sizes = accumulate(len(entry.body) for entry in part.entries)
     if any(size > LARGE_BYTES for size in sizes):
-        await call.core.crowd.downloads.wait_room()
+        await call.context.connections.downloads.wait_room()
     if binary:
         return _list_of_messages(call.kind, part)
     body = form.list(
-        call.kind, part.entries, call.core.now(), part.revision, part.continue_, part.remaining
+        call.kind, part.entries, call.context.now(), part.revision, part.continue_, part.remaining
     )
     return form.response(200, body)
 
@@ -141,13 +142,13 @@ def _protobuf(body: bytes) -> Response:
 
 async def read_slice(call: Call, options: ListOptions) -> Slice:
     """The part of the collection that the options select. Raises ApiError."""
-    mirror = call.core.mirror
-    cache = mirror.cache(call.kind)
+    watch_cache = call.context.watch_cache
+    cache = watch_cache.cache(call.kind)
     prefix = _prefix(call)
     version = options.resource_version
     if options.selection.converts is not None:
-        await mirror.wait_fresh()
-        await prepare(call.core, call.kind, cache.select(prefix))
+        await watch_cache.wait_fresh()
+        await prepare(call.context, call.kind, cache.select(prefix))
     if options.continue_:
         if version:
             raise ApiError(
@@ -159,28 +160,28 @@ async def read_slice(call: Call, options: ListOptions) -> Slice:
         if not start.startswith(prefix):
             raise ApiError(400, "BadRequest", "continue key is not valid: it is of another list")
         if pinned == NEWEST:
-            await mirror.wait_fresh()
-            return _mirrored(cache, options, prefix, start, mirror.revision)
-        await mirror.wait_at_least(pinned)
-        if _has_passed(cache, mirror, pinned):
+            await watch_cache.wait_fresh()
+            return _mirrored(cache, options, prefix, start, watch_cache.revision)
+        await watch_cache.wait_at_least(pinned)
+        if _has_passed(cache, watch_cache, pinned):
             return await _stored(call, cache, options, prefix, start, pinned)
         return _mirrored(cache, options, prefix, start, pinned)
     if options.match == EXACT or (version and options.limit and not options.match):
         assert version
-        await mirror.wait_at_least(version)
-        if _has_passed(cache, mirror, version):
+        await watch_cache.wait_at_least(version)
+        if _has_passed(cache, watch_cache, version):
             return await _stored(call, cache, options, prefix, "", version)
         return _mirrored(cache, options, prefix, "", version)
     if version is None:
-        await mirror.wait_fresh()
+        await watch_cache.wait_fresh()
     elif version:
-        await mirror.wait_at_least(version)
-    return _mirrored(cache, options, prefix, "", mirror.revision)
+        await watch_cache.wait_at_least(version)
+    return _mirrored(cache, options, prefix, "", watch_cache.revision)
 
 
-def _has_passed(cache: KindCache, mirror: WatchCache, revision: int) -> bool:
-    """Whether the store must be read, because the mirror has newer state than `revision`."""
-    return max(cache.revision, mirror.compacted) > revision
+def _has_passed(cache: KindCache, watch_cache: WatchCache, revision: int) -> bool:
+    """Whether the store must be read, because the watch cache has newer state than `revision`."""
+    return max(cache.revision, watch_cache.compacted) > revision
 
 
 def _prefix(call: Call) -> str:
@@ -191,7 +192,7 @@ def _prefix(call: Call) -> str:
 def _mirrored(
     cache: KindCache, options: ListOptions, prefix: str, start: str, revision: int
 ) -> Slice:
-    """Read from the mirror. `revision` is the one to report.
+    """Read from the watch cache. `revision` is the one to report.
 
     Raises ApiError 500 if a stored object cannot be decoded.
     """
@@ -241,14 +242,14 @@ async def _stored(
     # With a selector, a small limit could otherwise take a request for every few objects.
     size = limit if limit and options.selection.empty else PAGE_ITEMS
     try:
-        with trio.fail_after(call.core.config.store_seconds):
+        with trio.fail_after(call.context.config.store_seconds):
             while True:
-                page = await call.core.store.page(at, end, size, revision)
+                page = await call.context.store.page(at, end, size, revision)
                 for item in page.items:
                     key = item.key[len(root) :].decode()
                     entry = Entry.of(key, item.revision, item.value)
                     if options.selection.converts is not None:
-                        await prepare(call.core, call.kind, (entry,))
+                        await prepare(call.context, call.kind, (entry,))
                     if options.selection.empty or options.selection.matches(entry):
                         entries.append(entry)
                 if page.remaining <= 0 and not 0 < limit < len(entries):

@@ -16,14 +16,14 @@ from k8slite.api.encoding.protobuf_writer import encode, enveloped, watch_frame
 from k8slite.api.kinds import KIND, Kind
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError, not_acceptable, too_old_resource_version
-from k8slite.apiserver.core import Core
 from k8slite.apiserver.http.message import StreamResponse, Writer, chunk
 from k8slite.apiserver.request.accept import JSON_TYPE, PROTOBUF_TYPE, YAML_TYPE
-from k8slite.apiserver.request.call import Call
+from k8slite.apiserver.request.call import Call, Context
 from k8slite.apiserver.request.negotiation import NegotiatedFormat, message, negotiate
 from k8slite.apiserver.request.options import ListOptions, list_options
 from k8slite.apiserver.versions.custom import prepare, with_current_schema
-from k8slite.apiserver.watching.cache import Entry, KindCache
+from k8slite.apiserver.watching.cache import KindCache
+from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.events import ADDED, DELETED, Event, Filter, Interest, Pair
 from k8slite.apiserver.watching.subscription import Connection, Subscription
 from k8slite.apiserver.watching.watcher_groups import WatcherGroup, pieces
@@ -43,14 +43,14 @@ async def watch(call: Call) -> StreamResponse:
         streams = (JSON_TYPE,) if own else (JSON_TYPE, PROTOBUF_TYPE)
         raise not_acceptable([f"{media};stream=watch" for media in streams])
     options = list_options(call, call.kind, watch=True)
-    mirror, core = call.core.mirror, call.core
-    cache = mirror.cache(call.kind)
+    watch_cache, context = call.context.watch_cache, call.context
+    cache = watch_cache.cache(call.kind)
     version = options.resource_version
     if options.send_initial_events or version is None:
         if version is None:
-            await mirror.wait_fresh()
+            await watch_cache.wait_fresh()
         elif version:
-            await mirror.wait_at_least(version)
+            await watch_cache.wait_at_least(version)
     scope = _scope(call, options)
     cache.check(scope)
     selection = None if options.selection.empty else options.selection
@@ -59,11 +59,11 @@ async def watch(call: Call) -> StreamResponse:
         selection, late_selection = None, selection
     seconds = options.timeout_seconds
     if not seconds:
-        low = core.config.watch_seconds_min
-        seconds = int(low + core.host.rng.random() * low)
+        low = context.config.watch_seconds_min
+        seconds = int(low + context.host.rng.random() * low)
 
     async def run(writer: Writer) -> None:
-        if core.crowd.closing:
+        if context.connections.closing:
             return  # the server is shutting down
         # Subscribe only when the client has got the response's head, so that nothing leaks if it
         # left.
@@ -72,15 +72,17 @@ async def watch(call: Call) -> StreamResponse:
             status = too_old_resource_version(version or 0, cache.floor).to_status()
             await writer.send(_frame(form, "ERROR", orjson.dumps(status)))
             return
-        subscription = Subscription(core.config.watch_queue_events_max, bookmarks=options.bookmarks)
+        subscription = Subscription(
+            context.config.watch_queue_events_max, bookmarks=options.bookmarks
+        )
         subscription.after = version or 0
-        stream = _Stream(core, form, call.kind, writer, subscription, late_selection)
+        stream = _Stream(context, form, call.kind, writer, subscription, late_selection)
         interest = Interest(scope, selection, stream.look)
-        marks_end = mirror.revision if options.send_initial_events and options.bookmarks else 0
-        with cache.audiences.joined(interest, subscription) as audience:
-            await stream.run(audience, interest.select(past), marks_end, seconds)
+        marks_end = watch_cache.revision if options.send_initial_events and options.bookmarks else 0
+        with cache.groups.joined(interest, subscription) as group:
+            await stream.run(group, interest.select(past), marks_end, seconds)
 
-    core.metrics.watches_started.add()
+    context.metrics.watches_started.add()
     return StreamResponse(200, run, _BINARY if form.binary else b"application/json")
 
 
@@ -106,7 +108,7 @@ def _as_added(call: Call, cache: KindCache, scope: str) -> Iterator[Event]:
         found = cache.select(scope)
     elif scope in cache.entries:
         found = (cache.entries[scope],)
-    for entry in with_current_schema(call.core, call.kind, found):
+    for entry in with_current_schema(call.context, call.kind, found):
         event = Event(ADDED, entry, None)
         event.encoded = None  # no other watch gets it
         yield event
@@ -127,15 +129,15 @@ class _Stream:
 
     def __init__(
         self,
-        core: Core,
+        context: Context,
         form: NegotiatedFormat,
         kind: Kind,
         writer: Writer,
         subscription: Subscription,
         late_selection: Filter | None,
     ) -> None:
-        self._core = core
-        self._now = core.now
+        self._context = context
+        self._now = context.now
         self._late_selection = late_selection
         self._form = form
         self._kind = kind
@@ -148,7 +150,7 @@ class _Stream:
         self._sending = False
 
     async def run(
-        self, audience: WatcherGroup, initial: list[Pair], marks_end: int, seconds: float
+        self, group: WatcherGroup, initial: list[Pair], marks_end: int, seconds: float
     ) -> None:
         """Send for so many seconds, or until the subscription is closed.
 
@@ -160,7 +162,7 @@ class _Stream:
             with trio.move_on_at(deadline):
                 await self._begin(initial, marks_end)
                 await self._follow(until=bookmark_at)
-                audience.offer_bookmark(self._core.mirror.revision, (self._subscription,))
+                group.offer_bookmark(self._context.watch_cache.revision, (self._subscription,))
                 await self._follow(until=inf)
         except ApiError as error:  # a conversion webhook failed
             await self._writer.send(_frame(self._form, "ERROR", orjson.dumps(error.to_status())))
@@ -205,7 +207,9 @@ class _Stream:
         Raises ApiError 500.
         """
         pairs = [(event.entry, event.previous) for _, event in events]
-        await prepare(self._core, self._kind, [e for pair in pairs for e in pair if e is not None])
+        await prepare(
+            self._context, self._kind, [e for pair in pairs for e in pair if e is not None]
+        )
         late = self._late_selection
         if late is None:
             return events

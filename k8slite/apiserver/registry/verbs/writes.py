@@ -111,7 +111,7 @@ def answer(call: Call, status: int, obj: Obj) -> Response:
     if written is not None and written.obj is obj and form.style == "json":
         body = object_bytes(body_of(written.value, written.revision), call.kind)
     else:
-        body = form.value(call.kind, obj, call.core.now())
+        body = form.value(call.kind, obj, call.context.now())
     return form.response(status, body)
 
 
@@ -128,7 +128,7 @@ async def create(call: Call) -> Response:
 
 async def create_object(call: Call, obj: Obj, *, applied: bool = False) -> Obj:
     """Store a new object. `applied`: it comes from server-side apply. Raises ApiError."""
-    kind, core = call.kind, call.core
+    kind, context = call.kind, call.context
     metadata = obj["metadata"]
     call.check_namespace(metadata)
     strategy = strategy_of(kind)
@@ -139,7 +139,7 @@ async def create_object(call: Call, obj: Obj, *, applied: bool = False) -> Obj:
     await admit(call, obj, None)
     metadata = obj["metadata"]  # a webhook may have replaced it
     generated = not metadata.get("name") and bool(metadata.get("generateName"))
-    fill_created(kind, obj, call.namespace, core.now(), core.host.rng)
+    fill_created(kind, obj, call.namespace, context.now(), context.host.rng)
     await refuse_escalation(call, obj, None)
     strategy.prepare_create(call, obj)
     problems = relevant_errors(call, strategy.validate_create(call, obj))
@@ -155,13 +155,13 @@ async def create_object(call: Call, obj: Obj, *, applied: bool = False) -> Obj:
     settle(kind, obj)
     for attempt in range(NAME_ATTEMPTS_MAX if generated else 1):
         if attempt:
-            metadata["name"] = new_name(metadata["generateName"], core.host.rng)
+            metadata["name"] = new_name(metadata["generateName"], context.host.rng)
         try:
             return await commit(call, strategy, obj, None)
         except Conflict:
             continue
     exists = already_exists(kind, metadata["name"])
-    found = core.mirror.cache(kind).get(call.namespace, metadata["name"])
+    found = context.watch_cache.cache(kind).get(call.namespace, metadata["name"])
     if found is not None and "deletionTimestamp" in found.peek()["metadata"]:
         raise ApiError(
             409, exists.reason, f"object is being deleted: {exists.message}", exists.details
@@ -277,7 +277,7 @@ async def _require_create(call: Call) -> None:
     """Updates that create an object need the permission to create it. Raises ApiError 403."""
     kind = call.kind
     asked = Attributes("create", kind.group, kind.plural, "", call.namespace, call.info.name)
-    decision = await call.core.authorizer.decide(call.user, asked)
+    decision = await call.context.authorizer.decide(call.user, asked)
     if not decision.allowed:
         raise authorize.refusal(call.user, asked, decision.reason)
 

@@ -7,10 +7,9 @@ import trio
 from k8slite.api.kinds import LEASES
 from k8slite.api.meta import Obj, parse_time
 from k8slite.api.status import ApiError
-from k8slite.apiserver.core import Core
 from k8slite.apiserver.http.message import Response
 from k8slite.apiserver.registry.virtual.computed import answer
-from k8slite.apiserver.request.call import Call
+from k8slite.apiserver.request.call import Call, Context
 from k8slite.apiserver.request.negotiation import negotiate
 from k8slite.apiserver.request.options import list_options
 
@@ -40,28 +39,30 @@ async def list_(call: Call) -> Response:
 
 
 async def _status(call: Call, name: str) -> Obj:
-    problem = await _ask_store(call.core) if name == STORE else _problem(call.core, LEADERS[name])
+    problem = (
+        await _ask_store(call.context) if name == STORE else _problem(call.context, LEADERS[name])
+    )
     condition = {"type": "Healthy", "status": "False" if problem else "True"}
     condition |= {"error": problem} if problem else {"message": "ok"}
     return {"metadata": {"name": name}, "conditions": [condition]}
 
 
-async def _ask_store(core: Core) -> str:
+async def _ask_store(context: Context) -> str:
     with trio.move_on_after(STORE_SECONDS):
         try:
-            await core.mirror.wait_fresh()
+            await context.watch_cache.wait_fresh()
         except ApiError as error:
             return error.message
         return ""
     return "the store does not answer"
 
 
-def _problem(core: Core, lease: str) -> str:
+def _problem(context: Context, lease: str) -> str:
     """Why the component has no leader; "" if it has one."""
-    entry = core.mirror.cache(LEASES).get("kube-system", lease)
+    entry = context.watch_cache.cache(LEASES).get("kube-system", lease)
     spec: Obj = {} if entry is None else entry.parsed().get("spec") or {}
     if not spec.get("holderIdentity") or not spec.get("renewTime"):
         return f"nobody holds the lease {lease}"
-    if parse_time(spec["renewTime"]) + (spec.get("leaseDurationSeconds") or 0) < core.now():
+    if parse_time(spec["renewTime"]) + (spec.get("leaseDurationSeconds") or 0) < context.now():
         return f"the lease {lease} was last renewed at {spec['renewTime']}"
     return ""

@@ -20,7 +20,7 @@ def answer(call: Call, form: NegotiatedFormat, found: Sequence[Obj], *, is_list:
     kind = call.kind
     said: Obj
     if form.style == "table":
-        said = to_table(kind, found, call.core.now(), {}, form.include_object)
+        said = to_table(kind, found, call.context.now(), {}, form.include_object)
         said["apiVersion"] = f"meta.k8s.io/{form.version}"
     else:
         items = [partial_metadata(o) for o in found] if form.style == "metadata" else [*found]

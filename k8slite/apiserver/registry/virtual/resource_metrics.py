@@ -17,7 +17,7 @@ from k8slite.apiserver.registry.virtual.computed import answer
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.request.negotiation import negotiate
 from k8slite.apiserver.request.options import Selection, list_options
-from k8slite.apiserver.watching.cache import Entry
+from k8slite.apiserver.watching.entry import Entry
 
 __all__ = ["get", "list_"]
 
@@ -27,7 +27,7 @@ async def get(call: Call) -> Response:
     form, options = negotiate(call), list_options(call, call.kind)
     del options  # only validated
     stored = PODS if call.kind.namespaced else NODES
-    entry = call.core.mirror.cache(stored).get(call.namespace, call.info.name)
+    entry = call.context.watch_cache.cache(stored).get(call.namespace, call.info.name)
     found = [] if entry is None else await _measure(call, [entry])
     if not found:
         name = f"{call.namespace}/{call.info.name}" if call.kind.namespaced else call.info.name
@@ -43,7 +43,7 @@ async def list_(call: Call) -> Response:
     prefix = f"{call.namespace}/" if call.namespace else ""
     chosen = [
         entry
-        for entry in call.core.mirror.cache(stored).select(prefix)
+        for entry in call.context.watch_cache.cache(stored).select(prefix)
         if selection.empty or selection.matches(entry)
     ]
     return answer(call, form, await _measure(call, chosen), is_list=True)
@@ -52,10 +52,10 @@ async def list_(call: Call) -> Response:
 async def _measure(call: Call, entries: Iterable[Entry]) -> list[Obj]:
     """The metrics of the nodes or pods. Those without metrics are missing."""
     objects = [entry.parsed() for entry in entries]
-    created = format_time(call.core.now())
+    created = format_time(call.context.now())
     if call.kind == NODE_METRICS:
         names = [o["metadata"]["name"] for o in objects]
-        summaries = await call.core.summaries.of(call, names)
+        summaries = await call.context.summaries.of(call, names)
         made = (
             node_metrics(node, summaries[name], created)
             for name, node in zip(names, objects, strict=True)
@@ -63,7 +63,7 @@ async def _measure(call: Call, entries: Iterable[Entry]) -> list[Obj]:
         )
     else:
         running = [o for o in objects if o["spec"].get("nodeName")]
-        summaries = await call.core.summaries.of(call, [o["spec"]["nodeName"] for o in running])
+        summaries = await call.context.summaries.of(call, [o["spec"]["nodeName"] for o in running])
         measured = dict(_pods(summaries.values()))
         made = (
             pod_metrics(pod, measured[key(pod)], created) for pod in running if key(pod) in measured

@@ -22,10 +22,11 @@ from k8slite.api.status import FieldError, bad_request, invalid_kind
 from k8slite.api.validation.reviews import validate_access_review
 from k8slite.apiserver.admission.chain import admit_part
 from k8slite.apiserver.auth.rbac import Attributes, Rule
+from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.http.message import Response, json_response
 from k8slite.apiserver.registry.verbs.managed_fields import track_answer
 from k8slite.apiserver.registry.verbs.writes import read_as
-from k8slite.apiserver.request.call import Call, User
+from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.request.negotiation import negotiate
 
 __all__ = ["REVIEWS"]
@@ -56,7 +57,7 @@ def _user_info(user: User) -> Obj:
 async def who_am_i(call: Call) -> Response:
     """SelfSubjectReview"""
     review = await _read(call)
-    review["metadata"] = {"creationTimestamp": format_time(call.core.now())}
+    review["metadata"] = {"creationTimestamp": format_time(call.context.now())}
     review["status"] = {"userInfo": _user_info(call.user)}
     return json_response(201, review)
 
@@ -68,7 +69,7 @@ async def token_review(call: Call) -> Response:
     token, audiences = spec.get("token", ""), tuple(spec.get("audiences") or ())
     if not token:
         raise bad_request("token is required for TokenReview in authentication")
-    user_for = partial(call.core.authenticator.of_token, token, call.core.now())
+    user_for = partial(call.context.authenticator.of_token, token, call.context.now())
     user = await user_for(audiences)
     if user is not None and len(audiences) > 1:  # the answer names only those that the token has
         audiences = tuple([each for each in audiences if await user_for((each,))])
@@ -78,7 +79,7 @@ async def token_review(call: Call) -> Response:
         review["status"] = {
             "authenticated": True,
             "user": _user_info(user),
-            "audiences": list(audiences) or [call.core.config.service_account_issuer],
+            "audiences": list(audiences) or [call.context.config.service_account_issuer],
         }
     return json_response(201, review)
 
@@ -129,7 +130,7 @@ async def _decide(call: Call, user: User, review: Obj, problems: list[FieldError
     """Raises ApiError 422."""
     if problems:  # kube-apiserver omits the kind here, too
         raise invalid_kind("", call.kind.group, "", problems)
-    decision = await call.core.authorizer.decide(user, _asked(review["spec"]))
+    decision = await call.context.authorizer.decide(user, _asked(review["spec"]))
     status: Obj = {"allowed": decision.allowed}
     if decision.denied:
         status["denied"] = True
@@ -141,7 +142,7 @@ async def _decide(call: Call, user: User, review: Obj, problems: list[FieldError
 
 async def self_access(call: Call) -> Response:
     """SelfSubjectAccessReview"""
-    await call.core.mirror.wait_fresh()
+    await call.context.watch_cache.wait_fresh()
     review = await _read(call)
     problems = validate_access_review(review, about_others=False)
     return await _decide(call, call.user, review, problems)
@@ -149,7 +150,7 @@ async def self_access(call: Call) -> Response:
 
 async def access(call: Call) -> Response:
     """SubjectAccessReview and LocalSubjectAccessReview"""
-    await call.core.mirror.wait_fresh()
+    await call.context.watch_cache.wait_fresh()
     review = await _read(call)
     spec = review.get("spec") or {}
     extra = {key: tuple(values) for key, values in (spec.get("extra") or {}).items()}
@@ -160,12 +161,12 @@ async def access(call: Call) -> Response:
 
 async def self_rules(call: Call) -> Response:
     """SelfSubjectRulesReview"""
-    await call.core.mirror.wait_fresh()
+    await call.context.watch_cache.wait_fresh()
     review = await _read(call)
     namespace = (review.get("spec") or {}).get("namespace", "")
     if not namespace:
         raise bad_request("no namespace on request")
-    rules = call.core.authorizer.rbac.rules(call.user, namespace)
+    rules = call.context.authorizer.rbac.rules(call.user, namespace)
     if "system:masters" in call.user.groups:
         rules = [
             Rule({"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]}),

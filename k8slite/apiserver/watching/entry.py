@@ -1,0 +1,129 @@
+"""An object in the watch cache: its bytes, and what has been decoded from them."""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from typing import Any
+
+import orjson
+
+from k8slite.api.kinds import Kind
+from k8slite.api.selectors import field_value
+from k8slite.api.status import ApiError, internal
+from k8slite.apiserver.objects import body_at, body_of, version_of
+from k8slite.apiserver.store.base import Sealed
+
+__all__ = ["Entry"]
+
+_NOTHING: dict[str, Any] = {}
+"""Shared, because most entries are never converted or selected."""
+
+
+class Entry:
+    """One object at one revision. `version`: the apiVersion stored with it, if any."""
+
+    __slots__ = (
+        "_obj",
+        "_selected",
+        "body",
+        "converted",
+        "key",
+        "message",
+        "name",
+        "namespace",
+        "read_by",
+        "revision",
+        "stored",
+        "version",
+    )
+
+    def __init__(self, key: str, revision: int, body: bytes, version: str = "") -> None:
+        self.key = key
+        self.version = version
+        self.converted: dict[str, tuple[Kind, dict[str, Any]]] = _NOTHING
+        """Conversions by a webhook: version -> (the kind at that time, the object)."""
+        self.read_by: object = None
+        """The schema that was last applied to it, if newer than the object."""
+        self.stored = b""
+        """The stored body, if applying the schema has changed it."""
+        self.namespace, _, self.name = key.rpartition("/")
+        self.revision = revision
+        self.body = body
+        self.message = b""
+        """The same in protobuf, once a client has asked for that."""
+        self._obj: dict[str, Any] | None = None
+        self._selected = _NOTHING
+        """What selectors have looked at, by path."""
+
+    @classmethod
+    def of(cls, key: str, revision: int, value: bytes) -> Entry:
+        """From a stored value. Raises ApiError 500 if it could not be decrypted."""
+        if isinstance(value, Sealed):
+            raise unreadable(value.why)
+        return cls(key, revision, body_of(value, revision), version_of(value))
+
+    def at(self, revision: int) -> Entry:
+        """The same object with another resourceVersion."""
+        moved = Entry(self.key, revision, body_at(self.body, revision), self.version)
+        for version, (kind, obj) in self.converted.items():
+            metadata = {**obj["metadata"], "resourceVersion": str(revision)}
+            moved.converted = {**moved.converted, version: (kind, {**obj, "metadata": metadata})}
+        return moved
+
+    @property
+    def scopes(self) -> tuple[str, str, str]:
+        """What a watch names to see it: its key, its namespace with a slash, or "" for all."""
+        return self.key, f"{self.namespace}/", ""
+
+    @property
+    def reshaped(self) -> bool:
+        """Whether a newer schema has changed the object."""
+        return bool(self.stored)
+
+    def reshape(self, value: bytes) -> None:
+        """Replace the object by this value, keeping the stored one."""
+        self.stored = self.stored or self.body
+        self.body, self._obj, self._selected = body_of(value, self.revision), None, _NOTHING
+
+    def restore(self) -> None:
+        """Return to the stored object."""
+        if self.stored:
+            self.body, self._obj, self._selected, self.stored = self.stored, None, _NOTHING, b""
+
+    def parsed(self) -> dict[str, Any]:
+        """The decoded object without apiVersion and kind. It is shared: never change it."""
+        obj = self._obj
+        if obj is None:
+            obj = self._obj = _decoded(self.body)
+        return obj
+
+    def peek(self) -> dict[str, Any]:
+        """Like `parsed`, but not kept: a decoded pod takes eight times the memory of its bytes."""
+        return self._obj or _decoded(self.body)
+
+    def labels(self) -> dict[str, str]:
+        """The object's labels. They are shared: never change them."""
+        found: dict[str, str] | None = self._selected.get("metadata.labels")
+        if found is None:
+            found = self.peek()["metadata"].get("labels") or _NOTHING
+            self._selected = {**self._selected, "metadata.labels": found}
+        return found
+
+    def field(self, path: str) -> str:
+        """The value of a selectable field; see `field_value`."""
+        found: str | None = self._selected.get(path)
+        if found is None:
+            found = field_value(self.peek(), path)
+            self._selected = {**self._selected, path: found}
+        return found
+
+
+@lru_cache(maxsize=4)
+def _decoded(body: bytes) -> dict[str, Any]:
+    """Cached, as the selectors of all watchers look at an event one after the other."""
+    obj: dict[str, Any] = orjson.loads(b"{" + body)
+    return obj
+
+
+def unreadable(why: str) -> ApiError:
+    return internal(f"unable to transform key {why}")

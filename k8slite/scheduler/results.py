@@ -1,0 +1,84 @@
+"""What plugins and the scheduling cycle return or raise. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection
+from enum import Enum
+from typing import Any, Final, NamedTuple
+
+__all__ = [
+    "Decision",
+    "BindFailed",
+    "InvalidArgs",
+    "PostFilterResult",
+    "PreFilterResult",
+    "Rejection",
+    "SCORE_MAX",
+    "SKIP",
+    "Wait",
+]
+
+SCORE_MAX = 100
+
+
+class Skip(Enum):
+    SKIP = "nothing to say about this pod"
+
+
+SKIP: Final = Skip.SKIP
+
+
+class InvalidArgs(ValueError):
+    """The plugin's arguments (pluginConfig) are wrong; the message names the field."""
+
+
+class BindFailed(Exception):
+    """PreBind or Bind failed; the pod is scheduled again."""
+
+
+class Rejection(NamedTuple):
+    """Why a pod is rejected. `resolvable`: evicting other pods could help."""
+
+    reasons: tuple[str, ...]
+    resolvable: bool = False
+
+
+class PreFilterResult(NamedTuple):
+    """Returned by `pre_filter`: only these nodes are possible. `state` is passed to `filter`."""
+
+    nodes: Collection[str]
+    state: Any
+
+
+class Wait(NamedTuple):
+    """Returned by `permit`: the binding waits until the plugin allows it, at most for `seconds`."""
+
+    seconds: float
+
+
+class PostFilterResult(NamedTuple):
+    """`node`: where there will be room, "" for nowhere, None to keep the current nomination.
+
+    `message` is added to the pod's own. `work` runs in the background (deleting victims); the pod
+    is not tried again until it ends.
+    """
+
+    node: str | None
+    message: str = ""
+    work: Callable[[], Awaitable[None]] | None = None
+
+    @property
+    def made_room(self) -> bool:
+        return bool(self.node)
+
+
+class Decision(NamedTuple):
+    """`node`: "" if none fits. Then `message` says why, `plugins` names the filters that rejected
+    nodes, and `resolvable` lists nodes where evicting pods could help. `looked_at`: how many nodes
+    were searched."""
+
+    node: str
+    message: str = ""
+    plugins: tuple[str, ...] = ()
+    looked_at: int = 0
+    resolvable: tuple[str, ...] = ()
