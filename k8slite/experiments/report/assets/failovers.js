@@ -1,0 +1,59 @@
+// The table of failovers, each split into its phases.
+
+import { byId, count, duration, el, moment, show } from "./basics.js";
+import { leaseTitle } from "./names.js";
+
+const PHASE_COLOURS = {
+  detection: "series-5",
+  election: "series-2",
+  "first commit": "series-1",
+  "recovery of clients": "series-0",
+};
+const LISTED_MAX = 200;
+
+export function phasesOf(failover) {
+  let from = failover.start;
+  return failover.phases.map(({ name, seconds }) => {
+    from += seconds;
+    return { name, seconds, from: from - seconds, colour: PHASE_COLOURS[name] };
+  });
+}
+
+const swatch = (colour, css = {}) => el("span", { class: "swatch", css: { background: `var(--${colour})`, ...css } });
+const number = (content) => el("td", { class: "number" }, content);
+
+function row(failover) {
+  const { start, total, role, old, term, cause } = failover;
+  const phases = phasesOf(failover);
+  const cells = Object.keys(PHASE_COLOURS).map((name) => phases.find((phase) => phase.name === name));
+  const bar = phases.map(({ colour, seconds }) => swatch(colour, { "flex-grow": (1000 * seconds) / total || 0 }));
+  return el(
+    "tr",
+    {},
+    number(el("button", { class: "link", "data-reveal": `${start} ${start + total}` }, moment(start))),
+    el("td", {}, el("strong", {}, role === "raft" ? "store" : leaseTitle(role)), ` ${old || "nobody"} → ${failover.new}`,
+      term ? `, term ${term}` : "", cause && el("div", { class: "muted" }, cause)),
+    el("td", {}, el("div", { class: "split" }, bar)),
+    cells.map((phase) => number(phase ? duration(phase.seconds) : "–")),
+    number(el("strong", {}, duration(total))),
+  );
+}
+
+export function showFailovers({ failovers }) {
+  byId("failovers").hidden = !failovers.length;
+  const slowest = [...failovers].sort((a, b) => b.total - a.total).slice(0, LISTED_MAX);
+  const head = el(
+    "tr",
+    {},
+    el("th", { class: "number" }, "At"),
+    el("th", {}, "Leader"),
+    el("th", {}, "Share of each phase"),
+    Object.entries(PHASE_COLOURS).map(([name, colour]) => el("th", { class: "number" }, swatch(colour), name)),
+    el("th", { class: "number" }, "total"),
+  );
+  show(
+    byId("failover-list"),
+    failovers.length > LISTED_MAX && el("p", { class: "muted" }, `The ${LISTED_MAX} slowest of ${count(failovers.length)}.`),
+    el("table", {}, el("thead", {}, head), el("tbody", {}, slowest.sort((a, b) => a.start - b.start).map(row))),
+  );
+}

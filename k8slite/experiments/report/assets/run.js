@@ -1,0 +1,164 @@
+// A run as the views need it, built from the records of its journal. A report has all of them in
+// one update; the dashboard gets an update a few times a second.
+
+import { byName, SERIES } from "./basics.js";
+import { holderOf, machineOf } from "./names.js";
+import { Load } from "./requests.js";
+import { tell } from "./story.js";
+
+/** What a fault does to the processes that it aims at, which no sample can show in time. */
+const STOPS = { kill: "killed", powerLoss: "killed", pause: "paused" };
+export const SILENT = new Set(["down", "killed", "paused"]);
+
+/** The states of one thing, in order of time. */
+export class Track {
+  states = [];
+
+  constructor(name) {
+    this.name = name;
+  }
+
+  #index(time) {
+    let [low, high] = [0, this.states.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if (this.states[middle].t <= time) low = middle + 1;
+      else high = middle;
+    }
+    return low - 1;
+  }
+
+  at(time) {
+    return this.states[this.#index(time)];
+  }
+
+  /** Yield [state, until] for each state that overlaps an interval. */
+  *between(from, to, end) {
+    const { states } = this;
+    for (let index = Math.max(0, this.#index(from)); states[index]?.t <= to; index++) {
+      yield [states[index], states[index + 1]?.t ?? end];
+    }
+  }
+}
+
+class Tracks extends Map {
+  of(name) {
+    return this.get(name) ?? this.set(name, new Track(name)).get(name);
+  }
+
+  get sorted() {
+    return [...this.values()].sort((a, b) => byName(a.name, b.name));
+  }
+}
+
+export class Run {
+  start = 0;
+  end = 0;
+  violations = [];
+  failovers = [];
+  loads = new Map();
+  #records = [];
+  #colours = new Map();
+
+  constructor() {
+    this.#derive();
+  }
+
+  /** Take an update, as `report/updates.py` writes it. With `fresh`, it replaces all earlier ones. */
+  async add(update) {
+    const loads = update.fresh ? new Map() : this.loads;
+    for (const requests of update.loads) {
+      if (!loads.has(requests.name)) loads.set(requests.name, new Load(requests.name));
+      await loads.get(requests.name).add(requests);
+    }
+    const { start, end, violations, failovers } = update;
+    Object.assign(this, { loads, start, end, violations, failovers });
+    if (!update.fresh && !update.records.length) return;
+    this.#records = (update.fresh ? [] : this.#records).concat(update.records).sort((a, b) => a.t - b.t);
+    this.#derive();
+  }
+
+  #derive() {
+    for (const name of ["roles", "samples", "leases", "nodes", "pods", "components"]) this[name] = new Tracks();
+    this.health = new Track("health");
+    this.steps = [];
+    this.story = [];
+    this.stepsStart = this.start;
+    this.faultById = new Map();
+    this.stopped = new Map();
+    for (const record of this.#records) {
+      const entry = tell(record, this);
+      if (entry) this.story.push({ t: record.t, ...entry });
+      this.#take(record);
+    }
+    this.faults = [...this.faultById.values()];
+  }
+
+  #take(record) {
+    const fault = this.faultById.get(record.id);
+    switch (record.type) {
+      case "faultStarted":
+        return this.#startFault({ targets: [], links: [], ...record, end: Infinity, evidence: [] });
+      case "faultEvidence":
+        return fault?.evidence.push(record);
+      case "faultEnded":
+        return fault && (fault.end = Math.min(fault.end, record.t));
+      case "member":
+        this.samples.of(record.member).states.push(record);
+        return this.#setRole(record);
+      case "roleChanged":
+        return this.#setRole(record);
+      case "leaseHeld":
+        return this.leases.of(record.lease).states.push({ t: record.t, holder: holderOf(record) });
+      case "readiness":
+        return this[`${record.kind}s`].of(record.name).states.push(record);
+      case "health":
+        return this.health.states.push({ problems: [], ...record });
+      case "step":
+        return this.steps.push(record);
+      case "phase":
+        // A moment of the time before shows the state in which the first step found the cluster.
+        if (record.name === "steps") this.stepsStart = Math.max(this.start, record.t - 0.02 * (this.end - record.t));
+    }
+  }
+
+  #startFault(fault) {
+    this.faultById.set(fault.id, fault);
+    if (!Object.hasOwn(STOPS, fault.kind)) return;
+    for (const member of fault.targets) {
+      this.stopped.set(member, fault);
+      if (this.roles.has(member)) this.#setRole({ t: fault.t, member, role: "down" });
+    }
+  }
+
+  #setRole({ t, member, role, term = 0, type }) {
+    const { states } = this.roles.of(member);
+    const last = states.at(-1);
+    const fault = this.stopped.get(member);
+    if (fault?.end > t && type !== "roleChanged") role = STOPS[fault.kind];
+    if (SILENT.has(role)) term = last?.term ?? 0;
+    // A sample may have been answered just before a change that the member has reported since.
+    else if (type === "member" && last?.reported && t - last.t < 0.25) return;
+    if (last?.role !== role || last.term !== term) states.push({ t, role, term, reported: type === "roleChanged" });
+  }
+
+  faultsAt(time) {
+    return this.faults.filter((fault) => fault.t <= time && time < fault.end);
+  }
+
+  /** Return the leader at a time. A former one may not know yet that it was replaced. */
+  leaderAt(time) {
+    const leaders = [...this.roles.values()].filter((track) => track.at(time)?.role === "leader");
+    return leaders.sort((a, b) => b.at(time).term - a.at(time).term)[0]?.name;
+  }
+
+  /** Return the colour of a name. The components of a control plane share theirs. */
+  colourOf(name) {
+    if (!this.#colours.has(name)) {
+      const plane = /^control-plane-(\d+)$/.exec(machineOf(name));
+      const others = [...this.#colours.keys()].filter((key) => machineOf(key) === key).length;
+      this.#colours.set(name, (plane ? Number(plane[1]) + SERIES - 1 : others) % SERIES);
+    }
+    return `series-${this.#colours.get(name)}`;
+  }
+}
