@@ -7,7 +7,7 @@ import { Load } from "./requests.js";
 import { tell } from "./story.js";
 
 /** What a fault does to the processes that it aims at, which no sample can show in time. */
-const STOPS = { kill: "killed", powerLoss: "killed", pause: "paused" };
+const STOPS = { kill: "killed", "power-loss": "killed", "lose-disk": "killed", pause: "paused" };
 export const SILENT = new Set(["down", "killed", "paused"]);
 
 /** The states of one thing, in order of time. */
