@@ -90,6 +90,8 @@ MODULES: Final[dict[str, str]] = {
     "k8slite.apiserver.watching.former": "k8slite.apiserver.watching.crd_invalidation",
     "k8slite.apiserver.watching.mirror": "k8slite.apiserver.watching.watch_cache",
     "k8slite.apiserver.watching.waker": "k8slite.apiserver.watching.dispatcher",
+    "k8slite.cli.up_checks": "k8slite.cluster.options.checks",
+    "k8slite.cli.up_flags": "k8slite.cluster.options.flags",
     "k8slite.client.background": "raftkv.base.nursery",
     "k8slite.client.backoff": "raftkv.base.backoff",
     "k8slite.client.http": "raftkv.base.http.client",

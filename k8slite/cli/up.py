@@ -9,7 +9,6 @@ import signal
 import sys
 import time
 from collections.abc import Iterator
-from pathlib import Path
 from types import FrameType
 from typing import Any, Final
 
@@ -17,10 +16,10 @@ import attrs
 
 from k8slite.cli.common import add_command, add_name, existing
 from k8slite.cli.output import CommandFailed, pluralize
-from k8slite.cli.up_checks import check_configuration
-from k8slite.cli.up_flags import PLUGIN_DIRECTORIES, add_flags, flag_of
 from k8slite.cluster.launcher import start as starting
 from k8slite.cluster.layout import Layout, locate
+from k8slite.cluster.options.flags import add_flags, flag_of
+from k8slite.cluster.options.reading import absolute, check_store, new_spec
 from k8slite.cluster.spec import (
     ADMISSION_PLUGINS,
     APISERVER_FILES,
@@ -73,7 +72,14 @@ def _up(arguments: argparse.Namespace) -> int:
         if moved != spec:
             layout.write(moved, place)
         return _run(name, layout, None, attached=not arguments.detach, started=started)
-    spec = _new_spec(arguments, layout.root)
+    from k8slite.cluster.host.capabilities import UnsupportedOption
+
+    try:
+        spec, notice = new_spec(arguments, layout.root)
+    except UnsupportedOption as error:
+        raise CommandFailed(str(error)) from error
+    if notice:
+        _tell(f"note: {notice}")
     return _run(name, layout, spec, attached=not arguments.detach, started=started)
 
 
@@ -84,72 +90,6 @@ def _start(arguments: argparse.Namespace) -> int:
 
 
 # --- the requested cluster -----------------------------------------------------------------------
-
-
-def _new_spec(arguments: argparse.Namespace, directory: Path) -> ClusterSpec:
-    """Raises InvalidSpec, CommandFailed."""
-    from k8slite.cluster.host.capabilities import UnsupportedOption, choose, why_no_cri, why_no_ipvs
-
-    tokens = arguments.token_auth_file
-    check_configuration(arguments)
-    default = "fake" if arguments.api_only else "auto"  # needs no network
-    runtime, _, endpoint = (arguments.runtime or default).partition("=")
-    try:
-        choice = choose(runtime, arguments.proxy or "auto", directory)
-    except UnsupportedOption as error:
-        raise CommandFailed(str(error)) from error
-    settings = (*APISERVER_FILES, *ETCD_FILES)
-    files: Any = {setting: _absolute(getattr(arguments, setting)) for setting in settings}
-    store, _, etcd_servers = (arguments.store or "raftkv").partition("=")
-    spec = ClusterSpec(
-        name=arguments.name,
-        control_planes=_or(arguments.control_planes, 1 if store == "memory" else 3),
-        nodes=_or(arguments.nodes, 0 if arguments.api_only else 2),
-        api_only=bool(arguments.api_only),
-        zones=_or(arguments.zones, 1),
-        runtime=choice.runtime,
-        runtime_endpoint=endpoint,
-        proxy=choice.proxy,
-        store=store,
-        etcd_servers=etcd_servers,
-        etcd_prefix=arguments.etcd_prefix or "/registry",
-        etcd_compaction_interval=arguments.etcd_compaction_interval or "5m",
-        fast=bool(arguments.fast),
-        port=_or(arguments.port, 0),
-        token_auth_file=_absolute(tokens),
-        user_namespace=choice.user_namespace,
-        **files,
-        cni_conf=_absolute(arguments.cni_conf),
-        cni_bin_dir=(arguments.cni_bin_dir or PLUGIN_DIRECTORIES) if arguments.cni_conf else "",
-        ipvs_scheduler=arguments.ipvs_scheduler or "rr",
-        ip_families=arguments.ip_families or "ipv4",
-        node_cidr=arguments.node_cidr or "",
-        pod_cidr=arguments.pod_cidr or "",
-        service_cidr=arguments.service_cidr or "",
-        scheduler_config=_absolute(arguments.scheduler_config),
-        controllers=arguments.controllers or "",
-        feature_gates=arguments.feature_gates or "",
-        enable_admission_plugins=arguments.enable_admission_plugins or "",
-        disable_admission_plugins=arguments.disable_admission_plugins or "",
-    )
-    _check_etcd(spec)
-    if spec.proxy == "ipvs":
-        missing = why_no_ipvs(spec.ipvs_scheduler)
-        if missing:
-            raise CommandFailed(f"--proxy ipvs is not available here: {missing}")
-    if spec.runtime == "cri" and (missing := why_no_cri(endpoint)):
-        raise CommandFailed(f"--runtime {spec.runtime_flag} is not available here: {missing}")
-    if choice.notice and spec.nodes:
-        _tell(f"note: {choice.notice}")
-    return spec
-
-
-def _or(value: int | None, default: int) -> int:
-    return default if value is None else value
-
-
-def _absolute(path: Path | None) -> str:
-    return "" if path is None else str(path.absolute())
 
 
 def _moved(arguments: argparse.Namespace, spec: ClusterSpec) -> ClusterSpec:
@@ -163,22 +103,15 @@ def _moved(arguments: argparse.Namespace, spec: ClusterSpec) -> ClusterSpec:
     spec = attrs.evolve(
         spec,
         etcd_servers=servers or spec.etcd_servers,
-        etcd_cafile=_absolute(arguments.etcd_cafile) or spec.etcd_cafile,
-        etcd_certfile=_absolute(arguments.etcd_certfile) or spec.etcd_certfile,
-        etcd_keyfile=_absolute(arguments.etcd_keyfile) or spec.etcd_keyfile,
+        etcd_cafile=absolute(arguments.etcd_cafile) or spec.etcd_cafile,
+        etcd_certfile=absolute(arguments.etcd_certfile) or spec.etcd_certfile,
+        etcd_keyfile=absolute(arguments.etcd_keyfile) or spec.etcd_keyfile,
         etcd_compaction_interval=(
             arguments.etcd_compaction_interval or spec.etcd_compaction_interval
         ),
     )
-    _check_etcd(spec)
+    check_store(spec)
     return spec
-
-
-def _check_etcd(spec: ClusterSpec) -> None:
-    if spec.store == "etcd":
-        from k8slite.cluster.etcd import check_etcd
-
-        check_etcd(spec)
 
 
 def _check_same(arguments: argparse.Namespace, spec: ClusterSpec, place: Place) -> None:
@@ -190,7 +123,7 @@ def _check_same(arguments: argparse.Namespace, spec: ClusterSpec, place: Place) 
         "--zones": (arguments.zones, spec.zones),
         "--runtime": (_unless_auto(arguments.runtime), spec.runtime_flag),
         "--proxy": (_unless_auto(arguments.proxy), spec.proxy),
-        "--cni-conf": (_absolute(arguments.cni_conf) or None, spec.cni_conf),
+        "--cni-conf": (absolute(arguments.cni_conf) or None, spec.cni_conf),
         "--cni-bin-dir": (arguments.cni_bin_dir, spec.cni_bin_dir),
         "--ipvs-scheduler": (arguments.ipvs_scheduler, spec.ipvs_scheduler),
         "--ip-families": (arguments.ip_families, spec.ip_families),
@@ -200,16 +133,16 @@ def _check_same(arguments: argparse.Namespace, spec: ClusterSpec, place: Place) 
         "--etcd-prefix": (arguments.etcd_prefix, spec.etcd_prefix),
         "--fast": (arguments.fast, spec.fast),
         "--port": (arguments.port or None, place.port),
-        "--token-auth-file": (_absolute(arguments.token_auth_file) or None, spec.token_auth_file),
+        "--token-auth-file": (absolute(arguments.token_auth_file) or None, spec.token_auth_file),
         "--scheduler-config": (
-            _absolute(arguments.scheduler_config) or None,
+            absolute(arguments.scheduler_config) or None,
             spec.scheduler_config,
         ),
     }
     for setting in ("controllers", "feature_gates", *ADMISSION_PLUGINS):
         wanted[flag_of(setting)] = (getattr(arguments, setting), getattr(spec, setting))
     for setting in (*APISERVER_FILES, *ETCD_FILES):
-        given = _absolute(getattr(arguments, setting)) or None
+        given = absolute(getattr(arguments, setting)) or None
         wanted[flag_of(setting)] = (given, getattr(spec, setting))
     for flag, (given, is_now) in wanted.items():
         if given is not None and given != is_now:

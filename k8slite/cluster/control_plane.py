@@ -18,10 +18,11 @@ from raftkv.base.host import Address
 from raftkv.base.nursery import open_background
 
 if TYPE_CHECKING:
-    from k8slite.apiserver.config import StaticToken
+    from k8slite.apiserver.config import ApiserverConfig, StaticToken
 
 __all__ = [
-    "open_apiserver", "open_controller_manager", "open_raftkv", "open_scheduler", "read_tokens",
+    "apiserver_config", "open_apiserver", "open_controller_manager", "open_raftkv",
+    "open_scheduler", "read_tokens",
 ]  # fmt: skip
 
 
@@ -71,15 +72,12 @@ async def open_raftkv(context: Context) -> AsyncIterator[Running]:
         yield Running(server.status, leave)
 
 
-@asynccontextmanager
-async def open_apiserver(context: Context) -> AsyncIterator[Running]:
+def apiserver_config(context: Context) -> ApiserverConfig:
+    """The configuration of an API server. Raises OSError, ValueError."""
     from k8slite.apiserver.admission.plugins import names_in
     from k8slite.apiserver.config import COMPACT_SECONDS, ApiserverConfig, EtcdConfig, StoreConfig
     from k8slite.apiserver.features import enabled_by
-    from k8slite.apiserver.server import open_apiserver
-    from k8slite.apiserver.watchdog import watchdog
     from k8slite.cluster.etcd import compaction_seconds, etcd_config
-    from k8slite.cluster.health.probe import probe
 
     spec, place, number = context.spec, context.place, context.component.number
     store: StoreConfig | EtcdConfig = StoreConfig()
@@ -118,7 +116,17 @@ async def open_apiserver(context: Context) -> AsyncIterator[Running]:
         shared=tuple(place.shared_addresses()),
         compact_seconds=compact_seconds,
     )
-    async with open_apiserver(tuning.apiserver(config, context.timings), context.host) as server:
+    return tuning.apiserver(config, context.timings)
+
+
+@asynccontextmanager
+async def open_apiserver(context: Context) -> AsyncIterator[Running]:
+    from k8slite.apiserver.server import open_apiserver
+    from k8slite.apiserver.watchdog import watchdog
+    from k8slite.cluster.health.probe import probe
+
+    config = apiserver_config(context)
+    async with open_apiserver(config, context.host) as server:
 
         async def leave() -> None:
             await server.leave(NOTICE_SECONDS, config.request_seconds)
@@ -126,7 +134,7 @@ async def open_apiserver(context: Context) -> AsyncIterator[Running]:
         async def probe_nodes() -> dict[str, Any]:
             with suppress(NoSuchCluster):  # `scale` may have changed the number of nodes
                 return await probe(server, context.layout.read()[0])
-            return await probe(server, spec)
+            return await probe(server, context.spec)
 
         with watchdog():
             seconds = NOTICE_SECONDS + config.request_seconds

@@ -1,22 +1,52 @@
-"""A whole cluster in one process, on simulated time and decided by one seed: for tests.
+"""Clusters for tests: light ones, those of real processes, and simulated ones.
 
-Its names are imported when they are first used, since every run of pytest loads the plugin in this
+Names are imported when they are first used, since every run of pytest loads the plugin in this
 package.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+import importlib
+from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
+    from k8slite.api.status import ApiError
+    from k8slite.testing.base.cluster import Cluster, CommandError
+    from k8slite.testing.base.objects import WaitFailed
+    from k8slite.testing.base.operators import Operator
     from k8slite.testing.cluster import ClusterConfig, SimCluster, open_cluster, run_cluster
+    from k8slite.testing.light.cluster import LightCluster, open_light
+    from k8slite.testing.processes import ProcessCluster, open_processes
 
-__all__ = ["ClusterConfig", "SimCluster", "open_cluster", "run_cluster"]
+__all__ = [
+    "ApiError",
+    "Cluster",
+    "ClusterConfig",
+    "CommandError",
+    "LightCluster",
+    "Operator",
+    "ProcessCluster",
+    "SimCluster",
+    "WaitFailed",
+    "open_cluster",
+    "open_light",
+    "open_processes",
+    "run_cluster",
+]
+
+_MODULES: Final = {
+    "k8slite.api.status": ("ApiError",),
+    "k8slite.testing.base.cluster": ("Cluster", "CommandError"),
+    "k8slite.testing.base.objects": ("WaitFailed",),
+    "k8slite.testing.base.operators": ("Operator",),
+    "k8slite.testing.cluster": ("ClusterConfig", "SimCluster", "open_cluster", "run_cluster"),
+    "k8slite.testing.light.cluster": ("LightCluster", "open_light"),
+    "k8slite.testing.processes": ("ProcessCluster", "open_processes"),
+}
 
 
 def __getattr__(name: str) -> Any:
-    if name not in __all__:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from k8slite.testing import cluster
-
-    return getattr(cluster, name)
+    for module, names in _MODULES.items():
+        if name in names:
+            return getattr(importlib.import_module(module), name)
+    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -9,22 +9,25 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from k8slite.cli.output import CommandFailed, error_message
-from k8slite.cli.up_flags import PLUGIN_DIRECTORIES, flag_of
+from k8slite.cluster.options.flags import PLUGIN_DIRECTORIES, flag_of
 from k8slite.cluster.spec import ADMISSION_PLUGINS, APISERVER_FILES, ETCD_FILES
 from k8slite.text_files import read_config
 
-__all__ = ["check_configuration"]
+__all__ = ["BadConfiguration", "check_configuration"]
 
 log = logging.getLogger(__name__)
 
 
+class BadConfiguration(Exception):
+    """A file or list cannot be used; the message is for the user."""
+
+
 def check_configuration(arguments: argparse.Namespace) -> None:
-    """Refuse at once what the components would refuse later. Raises CommandFailed."""
+    """Refuse at once what the components would refuse later. Raises BadConfiguration."""
     for setting in ("token_auth_file", "scheduler_config", *APISERVER_FILES, *ETCD_FILES):
         path = getattr(arguments, setting)
         if path is not None and (why := _why_unreadable(path)):
-            raise CommandFailed(f"{flag_of(setting)} {path}: the file {why}")
+            raise BadConfiguration(f"{flag_of(setting)} {path}: the file {why}")
     with _warnings_shown():
         _check_contents(arguments)
 
@@ -119,5 +122,8 @@ def _check_contents(arguments: argparse.Namespace) -> None:
             from k8slite.controllers.table import selected
 
             selected(arguments.controllers.split(","))
-    except (ValueError, OSError) as error:
-        raise CommandFailed(f"{flag}: {error_message(error)}") from error
+    except OSError as error:
+        reason = ": ".join(filter(None, (error.filename and str(error.filename), error.strerror)))
+        raise BadConfiguration(f"{flag}: {reason or error}") from error
+    except ValueError as error:
+        raise BadConfiguration(f"{flag}: {error}") from error

@@ -1,0 +1,1 @@
+"""What tests do with a cluster on a real socket: objects, identities, operators, diagnosis."""

@@ -1,0 +1,226 @@
+"""Runs an operator as a process that never outlives its test."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import re
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final, NamedTuple, Self
+
+__all__ = ["Command", "Operator", "Request"]
+
+Command = str | Sequence[str | os.PathLike[str]]
+"""A line for the shell, or a program with its arguments."""
+
+STOP_SECONDS: Final = 10.0
+LOOK_AGAIN_SECONDS: Final = 0.02
+GUARD: Final = 'read _; kill -s KILL -- "-$0"'
+"""Kills the operator's process group when its input ends, also if the test itself is killed."""
+
+
+class Request(NamedTuple):
+    """A request that the API server has answered. `time` is the cluster's, as in RFC 3339."""
+
+    time: str
+    verb: str
+    uri: str
+    code: int
+    resource: str = ""
+    """With the subresource, such as `pods/status`; empty for discovery."""
+    namespace: str = ""
+    name: str = ""
+    message: str = ""
+    """Why it was refused."""
+
+    def __str__(self) -> str:
+        return f"{self.time[11:23]} {self.code} {self.verb} {self.uri} {self.message}".rstrip()
+
+
+class Operator:
+    """A program with a kubeconfig of its own, made by `Cluster.run_operator`.
+
+    Signals go to its whole process group, so `go run` and shell scripts work too.
+    """
+
+    def __init__(
+        self,
+        command: Command,
+        *,
+        user: str,
+        environment: Mapping[str, str],
+        cwd: str | os.PathLike[str] | None,
+        log: Path,
+    ) -> None:
+        self.user = user
+        """The name under which the API server knows it."""
+        self.kubeconfig = Path(environment["KUBECONFIG"])
+        self.log = log
+        """The file with its standard output and error. It is deleted with the cluster."""
+        self.command = command if isinstance(command, str) else shlex.join(map(str, command))
+        self._arguments = _arguments_of(command, environment["PATH"])
+        self._environment = dict(environment)
+        self._cwd = cwd
+        self._process: subprocess.Popen[bytes] | None = None
+        self._guard: subprocess.Popen[bytes] | None = None
+        self._end_is_expected = False
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stop()
+
+    @property
+    def pid(self) -> int:
+        """The id of its latest process, and of its process group."""
+        assert self._process is not None, "run_operator has started it"
+        return self._process.pid
+
+    @property
+    def returncode(self) -> int | None:
+        """None while it runs; negative if a signal has ended it."""
+        return None if self._process is None else self._process.poll()
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether it has ended with an error that the test neither caused nor waited for."""
+        return not self._end_is_expected and (self.returncode or 0) > 0
+
+    def start(self) -> None:
+        """Start it, unless it runs. Raises OSError."""
+        if self._process is not None and self.returncode is None:
+            return
+        self.kill()  # what the last process has left of its group
+        with self.log.open("ab") as output:
+            self._process = subprocess.Popen(
+                self._arguments,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                env=self._environment,
+                cwd=self._cwd,
+                start_new_session=True,
+            )
+        self._guard = subprocess.Popen(
+            ["/bin/sh", "-c", GUARD, str(self.pid)],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            start_new_session=True,
+        )
+        self._end_is_expected = False
+
+    def stop(self, timeout: float = STOP_SECONDS) -> int | None:
+        """Send SIGTERM, and SIGKILL after `timeout` seconds. Returns the exit code."""
+        if self.returncode is None:
+            self._end_is_expected = True
+            self._signal(signal.SIGTERM)
+            self._signal(signal.SIGCONT)
+            with contextlib.suppress(TimeoutError):
+                self.wait(timeout)
+        self.kill()
+        return self.returncode
+
+    def kill(self) -> None:
+        """End it at once, as a crash would (SIGKILL)."""
+        self._signal(signal.SIGKILL)
+        guard, self._guard = self._guard, None
+        if guard is not None:
+            guard.kill()
+            guard.communicate()
+        if self._process is not None:
+            self._process.wait()
+
+    def restart(self) -> None:
+        """Kill it and start it again."""
+        self.kill()
+        self.start()
+
+    def pause(self) -> None:
+        """Freeze it (SIGSTOP)."""
+        self._signal(signal.SIGSTOP)
+
+    def resume(self) -> None:
+        """Let it go on after `pause`."""
+        self._signal(signal.SIGCONT)
+
+    def wait(self, timeout: float = 30.0) -> int:
+        """Wait until it ends by itself; return its exit code. Raises TimeoutError."""
+        assert self._process is not None, "run_operator has started it"
+        self._end_is_expected = True
+        try:
+            return self._process.wait(timeout)
+        except subprocess.TimeoutExpired:
+            raise TimeoutError(f"`{self.command}` still runs after {timeout:g} s") from None
+
+    def _signal(self, number: int) -> None:
+        if self._guard is not None:  # afterwards the group's id may belong to others
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(self.pid, number)
+
+    def output(self) -> str:
+        """What all its processes have written to standard output and error."""
+        return self.log.read_text(errors="replace")
+
+    def wait_for_output(self, text: str, timeout: float = 30.0) -> None:
+        """Wait until its output contains the text. Raises TimeoutError."""
+        deadline = time.monotonic() + timeout
+        while True:
+            is_over = self.returncode is not None or time.monotonic() > deadline
+            if text in self.output():
+                return
+            if is_over:
+                when = f"in {timeout:g} s" if self.returncode is None else "before it ended"
+                raise TimeoutError(f"`{self.command}` has not written {text!r} {when}")
+            time.sleep(LOOK_AGAIN_SECONDS)
+
+    def requests(self) -> list[Request]:
+        """The requests of its identity so far, from the audit logs. A watch counts at its start."""
+        found = []
+        for path in self.log.parent.glob("*-audit.log"):
+            for line in path.read_bytes().split(b"\n")[:-1]:
+                event = json.loads(line)
+                stage = "ResponseStarted" if event["verb"] == "watch" else "ResponseComplete"
+                code = (event.get("responseStatus") or {}).get("code", 0)
+                counts = event["stage"] == stage or (code >= 400 and event["verb"] == "watch")
+                if counts and event["user"].get("username") == self.user:
+                    found.append(_request_of(event))
+        return sorted(found, key=lambda request: request.time)
+
+
+def _request_of(event: dict[str, Any]) -> Request:
+    status, target = event.get("responseStatus") or {}, event.get("objectRef") or {}
+    return Request(
+        event["stageTimestamp"],
+        event["verb"],
+        event["requestURI"],
+        status.get("code", 0),
+        "/".join(filter(None, (target.get("resource"), target.get("subresource")))),
+        target.get("namespace", ""),
+        target.get("name", ""),
+        status.get("message", ""),
+    )
+
+
+def _arguments_of(command: Command, path: str) -> list[str]:
+    """A line goes to the shell only if it needs one, which would hide the program's exit."""
+    if not isinstance(command, str):
+        words = [os.fspath(word) for word in command]
+    elif re.search(r"[|&;<>()$`*?~#\n]|^\s*\w+=", command):
+        return ["/bin/sh", "-c", command]
+    else:
+        words = shlex.split(command)
+    if not words:
+        raise ValueError("the operator's command is empty")
+    if "/" not in words[0] and shutil.which(words[0], path=path) is None:
+        raise FileNotFoundError(f"{words[0]} was not found on PATH or beside {sys.executable}")
+    return words

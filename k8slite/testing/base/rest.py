@@ -1,0 +1,169 @@
+"""A small blocking client of the Kubernetes API, for tests. It can be shared by threads."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import ssl
+import threading
+from collections.abc import Iterator
+from typing import Any, Final
+from urllib.parse import quote
+
+import attrs
+
+from k8slite.api.status import ApiError, from_status
+from k8slite.cluster.layout import Layout
+
+__all__ = ["Resource", "Rest", "UnknownResource"]
+
+REQUEST_SECONDS: Final = 70.0
+"""A little longer than the API server's own limit."""
+JSON: Final = "application/json"
+DISCOVERY: Final = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
+
+
+class UnknownResource(LookupError):
+    """The cluster serves no such kind."""
+
+
+@attrs.frozen
+class Resource:
+    """A kind in one version, as discovery describes it."""
+
+    group: str
+    version: str
+    kind: str
+    plural: str
+    namespaced: bool
+    verbs: tuple[str, ...]
+    aliases: tuple[str, ...]
+    """All names that kubectl accepts for it, in lower case."""
+
+    @property
+    def api_version(self) -> str:
+        return f"{self.group}/{self.version}" if self.group else self.version
+
+    def path(self, namespace: str | None = None, name: str = "") -> str:
+        """The path of an object or a list. Without a namespace: of all namespaces."""
+        parts = ["apis" if self.group else "api", self.api_version]
+        if self.namespaced and namespace:
+            parts += "namespaces", quote(namespace, safe="")
+        parts += self.plural, quote(name, safe=":")
+        return "/" + "/".join(filter(None, parts))
+
+
+class Rest:
+    """The administrator's client of a cluster on this machine."""
+
+    def __init__(self, layout: Layout) -> None:
+        self._layout = layout
+        self._lock = threading.Lock()
+        self._idle: list[http.client.HTTPSConnection] = []
+        self._tls: ssl.SSLContext | None = None
+        self._resources: list[Resource] = []
+
+    def close(self) -> None:
+        """Close the idle connections."""
+        with self._lock:
+            while self._idle:
+                self._idle.pop().close()
+
+    def request(
+        self, method: str, path: str, body: Any = None, content_type: str = JSON, accept: str = JSON
+    ) -> Any:
+        """Return the response: parsed if it is JSON, else text. Raises ApiError, OSError."""
+        data = None if body is None else json.dumps(body).encode()
+        headers = {"Content-Type": content_type, "Accept": accept, "User-Agent": "k8slite-test"}
+        connection = self._connection()
+        try:
+            connection.request(method, path, data, headers)
+            response = connection.getresponse()
+            content = response.read()
+        except BaseException as error:
+            connection.close()
+            if isinstance(error, http.client.HTTPException):
+                raise ConnectionError(f"{method} {path}: {error!r}") from error
+            raise
+        with self._lock:
+            self._idle.append(connection)
+        is_json = response.getheader("Content-Type", "").startswith(JSON)
+        answer = json.loads(content) if is_json else content.decode(errors="replace")
+        if response.status < 400:
+            return answer
+        if isinstance(answer, dict):
+            raise from_status(answer, response.status)
+        raise ApiError(response.status, response.reason, str(answer).strip())
+
+    def _connection(self) -> http.client.HTTPSConnection:
+        with self._lock:
+            while self._idle:
+                if _is_open(connection := self._idle.pop()):
+                    return connection
+                connection.close()
+            if self._tls is None:
+                pki = self._layout.pki
+                self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+                self._tls.load_verify_locations(pki / "ca.crt")
+                self._tls.load_cert_chain(pki / "admin.crt", pki / "admin.key")
+        host, port = self._layout.read()[1].api
+        return http.client.HTTPSConnection(host, port, timeout=REQUEST_SECONDS, context=self._tls)
+
+    def resources(self) -> list[Resource]:
+        """Ask the server for all kinds, each group with its preferred version first."""
+        documents = [self.request("GET", path, accept=DISCOVERY) for path in ("/api", "/apis")]
+        self._resources = [each for document in documents for each in _resources_in(document)]
+        return self._resources
+
+    def resource(self, name: str, api_version: str = "") -> Resource:
+        """The kind with a name such as `deploy`, `Pod` or `widgets.example.com`.
+
+        Raises UnknownResource.
+        """
+        for is_cached in (True, False):
+            for each in self._resources if is_cached else self.resources():
+                if name.lower() in each.aliases and api_version in ("", each.api_version):
+                    return each
+        version = f" in version {api_version}" if api_version else ""
+        raise UnknownResource(
+            f"the cluster has no kind {name!r}{version}: check the spelling, or apply its "
+            "CustomResourceDefinition first"
+        )
+
+
+def _is_open(connection: http.client.HTTPSConnection) -> bool:
+    """Whether the server has left an idle connection open. A write must never be sent twice."""
+    if connection.sock is None:
+        return False
+    connection.sock.setblocking(False)
+    try:
+        connection.sock.recv(1)
+    except ssl.SSLWantReadError:
+        connection.sock.settimeout(REQUEST_SECONDS)
+        return True
+    except OSError:
+        pass
+    return False
+
+
+def _resources_in(document: dict[str, Any]) -> Iterator[Resource]:
+    for item in document.get("items") or ():
+        group = item["metadata"].get("name", "")
+        for version in item.get("versions") or ():
+            for each in version.get("resources") or ():
+                kind = (each.get("responseKind") or {}).get("kind", "")
+                names = each["resource"], each.get("singularResource") or kind, kind
+                suffixes = "", f".{group}", f".{version['version']}.{group}"
+                yield Resource(
+                    group,
+                    version["version"],
+                    kind,
+                    each["resource"],
+                    each["scope"] == "Namespaced",
+                    tuple(each["verbs"]),
+                    tuple(
+                        (name + suffix).lower()
+                        for name in (*names, *each.get("shortNames", ()))
+                        for suffix in suffixes
+                    ),
+                )

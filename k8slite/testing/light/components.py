@@ -1,0 +1,161 @@
+"""Opens the components of a light cluster, with the same configuration as `k8slite up`."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
+from functools import partial
+from typing import Final
+
+import attrs
+import trio
+
+from k8slite.apiserver.config import ApiserverConfig, StaticToken
+from k8slite.apiserver.http.connection import serve_connection
+from k8slite.apiserver.pipeline import Pipeline
+from k8slite.apiserver.server import Apiserver, open_apiserver
+from k8slite.apiserver.store.memory import MemoryStore
+from k8slite.client.client import ClientConfig
+from k8slite.cluster import control_plane, tuning
+from k8slite.cluster.context import Context, Running
+from k8slite.cluster.nodes import kubelet as parts
+from k8slite.cluster.nodes import machines
+from k8slite.cluster.spec import ClusterSpec, Place
+from k8slite.cluster.timings import Timings
+from k8slite.kubelet.config import KubeletConfig, KubeletTimings
+from k8slite.kubelet.fleet import CAPACITY
+from k8slite.kubelet.kubelet import open_kubelet
+from k8slite.kubelet.network import LoopbackNetwork
+from k8slite.kubelet.runtime.fake import open_fake_runtime
+from raftkv.base.host import Address, Listener
+from raftkv.base.nursery import open_background
+
+__all__ = ["OPENERS", "LightContext", "inner_addresses", "open_server", "serve_components"]
+
+INNER_API: Final = Address("apiserver", 80)
+"""Where the components reach the API server, in memory."""
+
+TIMINGS: Final = Timings(
+    election=(900.0, 600.0, 120.0),
+    standbys=False,
+    endpoint=900.0,
+    ping=0.0,
+    store_check=0.0,
+    node_status=60.0,
+)
+"""Kubernetes' timings, except for checks that only matter with several control planes. Each
+periodic task makes `advance` slower."""
+FAST: Final = attrs.evolve(
+    TIMINGS,
+    node_lease_renew=1.0,
+    node_lease=6,
+    node_monitor=0.5,
+    node_grace=6.0,
+    toleration=5,
+)
+
+
+@attrs.frozen
+class LightContext(Context):
+    """Components identify themselves by tokens, which begin with `secret`."""
+
+    secret: str = attrs.field(kw_only=True)
+
+    @property
+    def timings(self) -> Timings:
+        return FAST if self.spec.fast else TIMINGS
+
+    def client(self, file: str) -> ClientConfig:
+        config = ClientConfig(
+            endpoints=(INNER_API,),
+            token=f"{self.secret}-{file}",
+            user_agent=f"{self.component.program}/{self.component.name}",
+        )
+        return tuning.client(config, self.timings)
+
+    def tokens(self) -> tuple[StaticToken, ...]:
+        """The tokens of all components."""
+        users = {
+            "admin": ("system:fake-nodes", ("system:masters",)),
+            "scheduler": ("system:kube-scheduler", ()),
+            "controller-manager": ("system:kube-controller-manager", ()),
+            **{n: (f"system:node:{n}", ("system:nodes",)) for n in machines.node_names(self.spec)},
+        }
+        return tuple(
+            StaticToken(f"{self.secret}-{file}", user, groups=groups)
+            for file, (user, groups) in users.items()
+        )
+
+
+def inner_addresses(spec: ClusterSpec, place: Place) -> set[Address]:
+    """The addresses at which components listen in memory."""
+    return {INNER_API, *(place.kubelet(number + 1) for number in range(spec.nodes))}
+
+
+@asynccontextmanager
+async def open_server(context: LightContext, store: MemoryStore) -> AsyncIterator[Apiserver]:
+    """Open the API server, for clients on TCP and for the components."""
+    config = control_plane.apiserver_config(context)
+    config = attrs.evolve(config, listen=(context.place.api,), shared=(), kubelet_tls=None)
+    async with serve_components(context, config, store) as server:
+        yield server
+
+
+@asynccontextmanager
+async def serve_components(
+    context: LightContext, config: ApiserverConfig, store: MemoryStore
+) -> AsyncIterator[Apiserver]:
+    """Open an API server with this configuration, which also serves the components."""
+    config = attrs.evolve(config, tokens=(*config.tokens, *context.tokens()), drain_seconds=0.0)
+    async with (
+        open_apiserver(config, context.host, store) as server,
+        aclosing(await context.host.net.listen(INNER_API)) as listener,
+        open_background() as nursery,
+    ):
+        nursery.start_soon(_accept, server, listener, nursery)
+        yield server
+
+
+async def _accept(server: Apiserver, listener: Listener, connections: trio.Nursery) -> None:
+    core = server.core
+    serve = partial(
+        serve_connection,
+        handler=Pipeline(core).handle,
+        tls=None,
+        body_bytes_max=core.config.body_bytes_max,
+        crowd=core.connections,
+    )
+    while True:
+        connections.start_soon(serve, await listener.accept())
+
+
+@asynccontextmanager
+async def _open_node(context: Context) -> AsyncIterator[Running]:
+    spec, place, number = context.spec, context.place, context.component.number
+    name, pod_cidr = context.component.node, place.pod_cidr(number)
+    config = KubeletConfig(
+        client=context.client(name),
+        node_name=name,
+        node_ip=place.node_address(number),
+        root_dir=str(context.layout.node(name)),
+        listen=place.kubelet(number),
+        pod_cidr=pod_cidr,
+        labels=machines.labels_of(spec, number),
+        capacity=CAPACITY,
+        provider_id=machines.provider_prefix(spec) + name,
+        timings=tuning.kubelet(KubeletTimings(relist=300.0), context.timings),
+    )
+    async with (
+        open_fake_runtime(context.host) as runtime,
+        open_kubelet(config, context.host, runtime, LoopbackNetwork(pod_cidr)) as kubelet,
+    ):
+        yield Running(lambda: {"pods": len(kubelet.pods()), "runtime": spec.runtime})
+
+
+OPENERS: Final[dict[str, Callable[[Context], AbstractAsyncContextManager[Running]]]] = {
+    "scheduler": control_plane.open_scheduler,
+    "controller-manager": control_plane.open_controller_manager,
+    "kubelet": _open_node,
+    "fleet": parts.open_fake_nodes,
+}
+"""By role. The API server is opened by `open_server`."""
