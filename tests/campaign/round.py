@@ -10,6 +10,10 @@ from pathlib import Path
 import attrs
 import trio
 
+from k8slite.chaos.checkers.history import History, Outcome
+from k8slite.chaos.checkers.leases import check_lease
+from k8slite.chaos.checkers.linearizable import check_linearizable
+from k8slite.chaos.checkers.revisions import Change, check_revisions
 from raftkv.base.host import Address
 from raftkv.base.linux.host import OsHost
 from raftkv.client import KvClient, open_client
@@ -17,10 +21,6 @@ from raftkv.client.router import UNREACHABLE
 from raftkv.errors import Compacted, FutureRevision, NotApplied, UnknownOutcome
 from tests.campaign.faults import inflict
 from tests.campaign.members import RealMembers, open_members
-from tests.checkers.history import History, Outcome
-from tests.checkers.leases import check_lease
-from tests.checkers.linearizable import check_linearizable
-from tests.checkers.revisions import Change, check_revisions
 from tests.sim.workload import ALL_KEYS, Caller, LeaseHolder, Watcher
 
 __all__ = ["play"]

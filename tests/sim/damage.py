@@ -13,10 +13,10 @@ from collections import Counter
 import attrs
 import trio
 
+from k8slite.chaos.checkers.agreement import Agreement
 from netsim.hosts import SimHost
 from netsim.world import World
 from raftkv.errors import Corrupt
-from tests.checkers.agreement import Agreement
 from tests.sim.members import Members
 
 __all__ = ["Vandal"]

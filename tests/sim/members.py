@@ -16,6 +16,8 @@ from typing import Any
 import attrs
 import trio
 
+from k8slite.chaos.checkers.agreement import Agreement
+from k8slite.chaos.checkers.replayed import Replayed
 from netsim.hosts import SimHost
 from netsim.life import CURRENT_LIFE
 from netsim.world import World
@@ -32,8 +34,6 @@ from raftkv.server.integrity import Integrity
 from raftkv.storage.replay import ANYBODY, Identity, Recovered
 from raftkv.storage.wal import Wal
 from raftkv.wire.framing import unpack
-from tests.checkers.agreement import Agreement
-from tests.checkers.replayed import Replayed
 
 __all__ = ["CLIENT_PORT", "PEER_PORT", "Members", "cluster", "observed", "replayed"]
 

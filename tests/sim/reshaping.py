@@ -15,6 +15,10 @@ from contextlib import AsyncExitStack
 import attrs
 import trio
 
+from k8slite.chaos.checkers.agreement import Agreement
+from k8slite.chaos.checkers.history import History
+from k8slite.chaos.checkers.linearizable import check_linearizable
+from k8slite.chaos.checkers.revisions import check_revisions
 from netsim.link import LinkSettings
 from netsim.seeds import stream
 from netsim.swarm import Fault, carry_out, draw_plan
@@ -32,10 +36,6 @@ from raftkv.errors import (
     UnhealthyCluster,
     UnknownOutcome,
 )
-from tests.checkers.agreement import Agreement
-from tests.checkers.history import History
-from tests.checkers.linearizable import check_linearizable
-from tests.checkers.revisions import check_revisions
 from tests.sim.members import CLIENT_PORT, PEER_PORT, Members, observed
 from tests.sim.workload import ALL_KEYS, Caller, Watcher
 

@@ -14,6 +14,13 @@ from functools import partial
 import attrs
 import trio
 
+from k8slite.chaos.checkers.agreement import Agreement
+from k8slite.chaos.checkers.history import History
+from k8slite.chaos.checkers.history import Outcome as Told
+from k8slite.chaos.checkers.leases import check_lease
+from k8slite.chaos.checkers.linearizable import check_linearizable
+from k8slite.chaos.checkers.replayed import Pair
+from k8slite.chaos.checkers.revisions import check_revisions
 from netsim.link import LinkSettings
 from netsim.seeds import stream
 from netsim.swarm import Fault, carry_out, core_only, draw_plan
@@ -23,13 +30,6 @@ from raftkv.client.types import FROM_KEY
 from raftkv.errors import NotApplied, UnknownOutcome
 from raftkv.raft.messages import Entry
 from raftkv.server import Server
-from tests.checkers.agreement import Agreement
-from tests.checkers.history import History
-from tests.checkers.history import Outcome as Told
-from tests.checkers.leases import check_lease
-from tests.checkers.linearizable import check_linearizable
-from tests.checkers.replayed import Pair
-from tests.checkers.revisions import check_revisions
 from tests.sim.damage import Vandal
 from tests.sim.members import Members, observed, replayed
 from tests.sim.workload import ALL_KEYS, Caller, LeaseHolder, Watcher

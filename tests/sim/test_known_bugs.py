@@ -15,6 +15,7 @@ import attrs
 import pytest
 import trio
 
+from k8slite.chaos.checkers.agreement import Agreement
 from netsim.disk import SimDisk
 from netsim.world import World, run
 from raftkv.base.host import Address
@@ -23,7 +24,6 @@ from raftkv.client import KvClient, open_client
 from raftkv.client.lease import open_lease
 from raftkv.errors import Corrupt, FutureRevision, LeaseNotFound, NotApplied, UnknownOutcome
 from raftkv.raft.messages import Entry
-from tests.checkers.agreement import Agreement
 from tests.sim.members import CLIENT_PORT, Members, cluster, observed, replayed
 from tests.sim.test_kv_faults import followers, insist, leader_of
 

@@ -11,6 +11,10 @@ from typing import Any, Protocol
 import attrs
 import trio
 
+from k8slite.chaos.checkers.history import History, Operation
+from k8slite.chaos.checkers.leases import LeaseLife
+from k8slite.chaos.checkers.replayed import Change
+from k8slite.chaos.checkers.watches import WatchViolation, check_watch
 from raftkv.client import KvClient, Watch, compare, put_op
 from raftkv.client.types import FROM_KEY
 from raftkv.errors import (
@@ -22,10 +26,6 @@ from raftkv.errors import (
     UnknownOutcome,
 )
 from raftkv.mvcc.machine import Machine
-from tests.checkers.history import History, Operation
-from tests.checkers.leases import LeaseLife
-from tests.checkers.replayed import Change
-from tests.checkers.watches import WatchViolation, check_watch
 
 __all__ = ["Caller", "LeaseHolder", "Scene", "Watcher"]
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Sequence
 
-from tests.checkers.replayed import Change
+from k8slite.chaos.checkers.replayed import Change
 
 __all__ = ["WatchViolation", "check_watch"]
 
@@ -56,9 +56,9 @@ def check_watch(
         expected = wanted[position] if position < len(wanted) else None
         if expected is None or change[:4] != expected[:4]:
             raise WatchViolation(f"shown {change} where {expected} was next")
-        wanted_before = (expected.previous,) if previous else (None,)
+        wanted_before = [expected.previous if previous else None]
         if previous and change.revision in compactions:
-            wanted_before = (expected.previous, None)
+            wanted_before.append(None)
         if change.previous not in wanted_before:
             raise WatchViolation(f"shown {change} with another value before than {expected}")
     if len(shown) < len(wanted):

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import bisect
 
-from tests.checkers.history import History, Operation, Outcome
-from tests.checkers.replayed import Change
+from k8slite.chaos.checkers.history import History, Operation, Outcome
+from k8slite.chaos.checkers.replayed import Change
 
 __all__ = ["Change", "RevisionViolation", "check_revisions"]
 
@@ -92,9 +92,9 @@ def _check_lists(operations: list[Operation], changes: list[Change]) -> None:
     lists = [o for o in operations if o.kind == "list" and o.outcome is Outcome.OK]
     state: dict[bytes, tuple[bytes, int]] = {}
     position = 0
-    for operation in sorted(lists, key=lambda o: o.argument[2] or o.revision):
+    for operation in sorted(lists, key=lambda o: o.argument[2] or o.revision or 0):
         end, limit, pinned = operation.argument
-        at = pinned or operation.revision
+        at = pinned or operation.revision or 0
         while position < len(changes) and changes[position].revision <= at:
             revision, key, value = changes[position][:3]
             if value is None:

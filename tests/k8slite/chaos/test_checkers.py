@@ -9,12 +9,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.checkers.agreement import Agreement, Disagreement
-from tests.checkers.history import History, Operation, Outcome
-from tests.checkers.leases import LeaseLife, LeaseViolation, check_lease
-from tests.checkers.linearizable import ABSENT, NotLinearizable, check_linearizable, step
-from tests.checkers.revisions import Change, RevisionViolation, check_revisions
-from tests.checkers.watches import WatchViolation, check_watch
+from k8slite.chaos.checkers.agreement import Agreement, Disagreement
+from k8slite.chaos.checkers.history import History, Operation, Outcome
+from k8slite.chaos.checkers.leases import LeaseLife, LeaseViolation, check_lease
+from k8slite.chaos.checkers.linearizable import ABSENT, NotLinearizable, check_linearizable, step
+from k8slite.chaos.checkers.revisions import Change, RevisionViolation, check_revisions
+from k8slite.chaos.checkers.watches import WatchViolation, check_watch
 
 K = b"k"
 

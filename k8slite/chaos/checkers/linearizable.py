@@ -10,9 +10,9 @@ from __future__ import annotations
 
 import math
 
-from tests.checkers.history import History, Operation, Outcome
+from k8slite.chaos.checkers.history import History, Operation, Outcome
 
-__all__ = ["NotLinearizable", "check_linearizable"]
+__all__ = ["NotLinearizable", "SearchTooLong", "check_linearizable"]
 
 Register = tuple[bytes | None, int | None]
 """(value or None for absent, mod revision or None where nobody saw it)."""
@@ -22,11 +22,23 @@ ABSENT: Register = (None, 0)
 class NotLinearizable(AssertionError):
     """No order explains the responses for a key; the message lists the operations."""
 
+    def __init__(self, message: str, stuck: Operation) -> None:
+        super().__init__(message)
+        self.stuck = stuck
+        """The first answered operation that the longest valid order lacks."""
 
-def check_linearizable(history: History, start: dict[bytes, Register] | None = None) -> int:
+
+class SearchTooLong(Exception):
+    """The search gave up, so the history may or may not be linearizable."""
+
+
+def check_linearizable(
+    history: History, start: dict[bytes, Register] | None = None, *, states_max: float = math.inf
+) -> int:
     """Raise NotLinearizable, or return how many operations were ordered.
 
-    `start` gives the keys that existed before the history began.
+    `start` gives the keys that existed before the history began. Raises SearchTooLong if a key
+    needs more than `states_max` states.
     """
     by_key: dict[bytes, list[Operation]] = {}
     for operation in history.operations:
@@ -37,9 +49,10 @@ def check_linearizable(history: History, start: dict[bytes, Register] | None = N
         by_key.setdefault(operation.key, []).append(operation)
     for key, operations in by_key.items():
         first = ABSENT if start is None else start.get(key, ABSENT)
-        if not _explainable(operations, first):
+        stuck = _unexplained(operations, first, states_max)
+        if stuck is not None:
             lines = "\n  ".join(str(operation) for operation in operations)
-            raise NotLinearizable(f"no order explains the answers for {key!r}:\n  {lines}")
+            raise NotLinearizable(f"no order explains the answers for {key!r}:\n  {lines}", stuck)
     return sum(map(len, by_key.values()))
 
 
@@ -71,21 +84,28 @@ def step(state: Register, operation: Operation) -> list[Register]:
     return [state] if revision is None or not matches else []
 
 
-def _explainable(operations: list[Operation], start: Register) -> bool:
+def _unexplained(
+    operations: list[Operation], start: Register, states_max: float
+) -> Operation | None:
     """Search depth-first over the operations that may come next, skipping visited states."""
     ordered = sorted(operations, key=lambda operation: (operation.called, operation.returned))
     must = sum(1 << number for number, o in enumerate(ordered) if o.outcome is Outcome.OK)
     visited: set[tuple[int, Register]] = set()
     stack: list[tuple[int, Register]] = [(0, start)]
+    longest = 0
     while stack:
         done, state = stack.pop()
         if done & must == must:
-            return True
+            return None
         if (done, state) in visited:
             continue
         visited.add((done, state))
+        if len(visited) > states_max:
+            raise SearchTooLong
+        longest = max(longest, done & must, key=int.bit_count)
         stack.extend(reversed(_next(ordered, done, state)))
-    return False
+    left = must & ~longest
+    return ordered[(left & -left).bit_length() - 1]
 
 
 def _next(ordered: list[Operation], done: int, state: Register) -> list[tuple[int, Register]]:

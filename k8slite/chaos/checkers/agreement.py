@@ -7,6 +7,9 @@ from __future__ import annotations
 
 __all__ = ["Agreement", "Disagreement"]
 
+Member = int | str
+"""The id or the name of a member."""
+
 
 class Disagreement(AssertionError):
     """Two members contradict each other, or one contradicts itself."""
@@ -16,19 +19,19 @@ class Agreement:
     """Everything observed so far that must remain true."""
 
     def __init__(self) -> None:
-        self.leaders: dict[int, int] = {}
+        self.leaders: dict[int, Member] = {}
         """Who led which term."""
-        self._entries: dict[int, tuple[int, int, int]] = {}
-        self._terms: dict[int, int] = {}
-        self._commits: dict[tuple[int, int], int] = {}
-        self._states: dict[int, tuple[int, int]] = {}
-        self._lost: dict[int, None] = {}
+        self._entries: dict[int, tuple[int, int, Member]] = {}
+        self._terms: dict[Member, int] = {}
+        self._commits: dict[tuple[Member, int], int] = {}
+        self._states: dict[int, tuple[int, Member]] = {}
+        self._lost: dict[Member, None] = {}
 
-    def lost(self, member: int) -> None:
+    def lost(self, member: Member) -> None:
         """The member's disk was replaced: ignore it from now on."""
         self._lost[member] = None
 
-    def saw_leader(self, member: int, term: int) -> None:
+    def saw_leader(self, member: Member, term: int) -> None:
         """Election safety: at most one leader per term."""
         if member in self._lost:
             return
@@ -36,7 +39,7 @@ class Agreement:
         if other != member:
             raise Disagreement(f"term {term} has two leaders: {other} and {member}")
 
-    def saw_member(self, member: int, life: int, term: int, commit: int) -> None:
+    def saw_member(self, member: Member, life: int, term: int, commit: int) -> None:
         """A member's term never decreases; nor does its commit index, except by a restart."""
         if member in self._lost:
             return
@@ -49,7 +52,7 @@ class Agreement:
             raise Disagreement(f"member {member} went back from commit {index} to {commit}")
         self._commits[member, life] = commit
 
-    def saw_committed(self, member: int, index: int, term: int, digest: int) -> None:
+    def saw_committed(self, member: Member, index: int, term: int, digest: int) -> None:
         """State machine safety: all members have the same entry at a committed index."""
         if member in self._lost:
             return
@@ -60,7 +63,7 @@ class Agreement:
                 f"and {(term, digest)} at member {member}"
             )
 
-    def saw_state(self, member: int, applied: int, digest: int) -> None:
+    def saw_state(self, member: Member, applied: int, digest: int) -> None:
         """Members that applied the same entries hold the same state."""
         other = self._states.setdefault(applied, (digest, member))
         if other[0] != digest:

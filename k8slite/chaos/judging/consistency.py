@@ -1,0 +1,150 @@
+"""The checks of what clients saw: no lost write, linearizability, and watches. Pure."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+
+from k8slite.chaos.checkers.linearizable import SearchTooLong
+from k8slite.chaos.checkers.replayed import Change
+from k8slite.chaos.checkers.watches import WatchViolation, check_watch
+from k8slite.chaos.journal import Journal, Op, WatchEvent, WatchStarted
+from k8slite.chaos.judging.changes import (
+    Changes,
+    Seen,
+    Sighting,
+    changed,
+    describe,
+    register_loads,
+    time_of,
+)
+from k8slite.chaos.judging.linearizability import anomalies
+from k8slite.chaos.judging.outcomes import conclude
+from k8slite.chaos.verdict import Check, Measurement, Violation
+
+__all__ = ["check_consistency"]
+
+
+def check_consistency(journal: Journal) -> list[Check]:
+    loads = [Changes(journal, name) for name in register_loads(journal)]
+    return [_writes(loads), _linearizable(journal, loads), _watches(journal, loads)]
+
+
+def _writes(loads: Sequence[Changes]) -> Check:
+    acknowledged = sum(changed(op) for load in loads for op in load.ops)
+    lost = {op: proof for load in loads for op, proof in _lost(load)}
+    doubt = ""
+    if not acknowledged:
+        doubt = "no write was acknowledged"
+    elif any(load.final is None for load in loads):
+        doubt = "the keys were not read after the recovery"
+    return conclude(
+        "writes",
+        "no acknowledged write is lost",
+        (
+            Violation(op.end, f"an acknowledged write of {op.key} is lost", (describe(op), proof))
+            for op, proof in lost.items()
+        ),
+        [Measurement("acknowledged", acknowledged), Measurement("lost", len(lost), limit=0)],
+        doubt,
+    )
+
+
+def _lost(load: Changes) -> Iterator[tuple[Op, str]]:
+    """The acknowledged writes that are not in the store's history, each with the proof."""
+    for first, second in load.forks:
+        pair = sorted((first, second), key=time_of)
+        if isinstance(pair[0], Op) and changed(pair[0]):
+            yield pair[0], describe(pair[1])
+        elif isinstance(pair[1], Op) and changed(pair[1]):
+            yield pair[1], describe(pair[0])
+    final = load.final
+    state = {item[0]: Seen(final.end, *item) for item in final.items} if final else {}
+    for op in load.ops:
+        if not changed(op) or not op.revision:
+            continue
+        if op.kind == "cas" and op.expected:
+            before = load.newest(op.key, op.revision - 1)
+            if isinstance(before, Op) and changed(before) and before.revision > op.expected:
+                yield before, describe(op)
+        if final is None or op.end >= final.t:
+            continue
+        seen = state.get(op.key)
+        if seen is not None and seen.revision < op.revision:
+            yield op, describe(seen)
+        elif seen is None and op.value is not None:
+            if not load.may_be_deleted(op.key, op.revision, final.end):
+                yield op, f"{final.end:.3f}s: a listing lacks {op.key}"
+
+
+def _linearizable(journal: Journal, loads: Sequence[Changes]) -> Check:
+    answered = sum(op.outcome == "ok" for load in loads for op in load.ops)
+    doubt = "" if answered else "no read or write was answered"
+    found: list[Violation] = []
+    for load in loads:
+        try:
+            found += anomalies(load, complete=journal.complete)
+        except SearchTooLong:
+            doubt = f"the answers of {load.load} have no revisions, and the search gave up"
+    measured = [Measurement("answers", answered), Measurement("anomalies", len(found), limit=0)]
+    return conclude("linearizable", "the history is linearizable", found, measured, doubt)
+
+
+def _watches(journal: Journal, loads: Sequence[Changes]) -> Check:
+    found: list[Violation] = []
+    for load in loads:
+        starts = [each for each in journal.of(WatchStarted) if each.load == load.load]
+        changes = [_change(load.at[revision]) for revision in sorted(load.at)]
+        for start in starts:
+            later = (s.t for s in starts if s.watcher == start.watcher and s.t > start.t)
+            found += _watch(journal, load, changes, start, next(later, math.inf))
+    events = sum(len(load.events) for load in loads)
+    measured = [Measurement("events", events), Measurement("wrong streams", len(found), limit=0)]
+    doubt = "" if events else "no watcher received an event"
+    return conclude("watches", "watches are ordered and complete", found, measured, doubt)
+
+
+def _change(seen: Sighting) -> Change:
+    value = None if seen.value is None else seen.value.encode()
+    return Change(seen.revision, seen.key.encode(), value)
+
+
+def _watch(
+    journal: Journal, load: Changes, changes: list[Change], start: WatchStarted, stop: float
+) -> Iterator[Violation]:
+    """Judge one watcher from its start until it starts again."""
+    events = [e for e in load.events if e.watcher == start.watcher and start.t <= e.t <= stop]
+    events = [e for e in events if e.t > start.t or e.revision > start.revision]
+    complete_to = None
+    if stop == math.inf and load.final is not None and journal.complete:
+        complete_to = max((item[2] for item in load.final.items), default=0)
+    batches = [(_change(event),) for event in events]
+    try:
+        check_watch(batches, changes, start=start.revision + 1, complete_to=complete_to)
+    except WatchViolation:
+        wanted = [load.at[change.revision] for change in changes if change.revision > start.revision]
+        yield _first_difference(start, events, wanted)
+
+
+def _first_difference(
+    start: WatchStarted, events: list[WatchEvent], wanted: list[Sighting]
+) -> Violation:
+    who = f"watcher {start.watcher} of {start.load}"
+    received = {event.revision for event in events}
+    for position, event in enumerate(events):
+        due = wanted[position] if position < len(wanted) else None
+        if due is not None and _change(due) == _change(event):
+            continue
+        lines = [describe(each) for each in events[max(0, position - 1) : position + 1]]
+        if due is None or event.revision < due.revision:
+            return Violation(event.t, f"{who} received revision {event.revision} again", lines)
+        if event.revision == due.revision:
+            text = f"{who} received a wrong change for revision {due.revision}"
+        elif due.revision in received:
+            text = f"{who} received revision {event.revision} before {due.revision}"
+        else:
+            text = f"{who} missed revision {due.revision}"
+        return Violation(event.t, text, [*lines, describe(due)])
+    due = wanted[len(events)]
+    text = f"{who} never received revision {due.revision} or any later one"
+    return Violation(time_of(due), text, [describe(each) for each in (*events[-1:], due)])

@@ -1,1 +1,0 @@
-"""Checkers of recorded behaviour, written independently of the systems they check."""
