@@ -6,6 +6,7 @@ and each look is recorded. docs/checks.md describes them for users.
 
 from __future__ import annotations
 
+import textwrap
 from collections.abc import Mapping
 from typing import Any, ClassVar, Final
 
@@ -23,13 +24,13 @@ from k8slite.chaos.fields import (
     Type,
     choice,
     integer,
-    list_of,
     matching,
     one_of,
     option,
     record,
     shown,
 )
+from k8slite.chaos.scenario.commands import COMMAND, Command, command_text
 
 __all__ = [
     "CONDITIONS", "EXPECTATION", "EXPECTATIONS", "CommandProbe", "Condition", "Errors",
@@ -71,12 +72,6 @@ def _read_scalar(value: Any) -> str:
 
 
 _SCALAR: Final = Type(_read_scalar, {"type": ["string", "number", "boolean"]})
-_WORDS_OF_COMMAND: Final = list_of(_SCALAR, at_least=1)
-_COMMAND: Final = Type(
-    lambda value: (TEXT if isinstance(value, str) else _WORDS_OF_COMMAND).read(value),
-    {"anyOf": [TEXT.schema, _WORDS_OF_COMMAND.schema]},
-    lambda command: command if isinstance(command, str) else list(command),
-)
 
 
 @frozen(kw_only=True)
@@ -175,6 +170,11 @@ class Condition(Expectation):
     timeout: float = option(POSITIVE_DURATION, "the longest time of one look", 10.0)
     within: float = option(DURATION, "in the window after: how long to wait until it holds", 30.0)
 
+    @property
+    def subject(self) -> str:
+        """What is looked at, for messages."""
+        raise NotImplementedError
+
 
 @frozen(kw_only=True)
 class ObjectState(Condition):
@@ -208,6 +208,10 @@ class ObjectState(Condition):
         if self.absent and (self.condition or self.path or self.count is not None):
             raise Invalid("an absent object has no condition, field or count", "absent")
 
+    @property
+    def subject(self) -> str:
+        return f"{self.ref} -l {self.selector}" if self.selector else self.ref
+
 
 @frozen(kw_only=True)
 class HttpProbe(Condition):
@@ -230,16 +234,24 @@ class HttpProbe(Condition):
         if self.url and self.path != "/":
             raise Invalid("write the path into the url", "path")
 
+    @property
+    def subject(self) -> str:
+        return f"GET {self.url or self.service + self.path}"
+
 
 @frozen(kw_only=True)
 class CommandProbe(Condition):
     """A command succeeds. It runs beside the scenario's file, with the cluster's KUBECONFIG."""
 
     kind: ClassVar[str] = "command"
-    run: str | tuple[str, ...] = option(_COMMAND, "a line for the shell, or a list of words")
+    run: Command = option(COMMAND, "a line for the shell, or a list of words")
     exit_code: int = option(integer(0, 255), "its exit code", 0)
     contains: str = option(TEXT, "text that its output must contain", "")
     every: float = option(POSITIVE_DURATION, "the time between two looks", 2.0)
+
+    @property
+    def subject(self) -> str:
+        return f"`{textwrap.shorten(command_text(self.run), 60, placeholder=' ...')}`"
 
 
 CONDITIONS: Final[Mapping[str, Type]] = {

@@ -78,9 +78,7 @@ def _campaign_start(roles: Sequence[RoleChanged], won: RoleChanged) -> float:
     return began
 
 
-def _cause(
-    journal: Journal, old: str, since: float, won: float, active: float
-) -> FaultSpan | None:
+def _cause(journal: Journal, old: str, since: float, won: float, active: float) -> FaultSpan | None:
     """The fault that most likely ended the time of a leader: the last one, if possible on it."""
     near = [f for f in journal.faults if f.start <= won and f.end >= active]
     aimed = [

@@ -108,10 +108,10 @@ class Failover:
     """The new leader's term; 0 for a Lease."""
     cause: str
     detection: float
-    """Until a member began an election. For a Lease: until another holder took it."""
+    """Until a member began an election. For a Lease: until a candidate found it vacant."""
     election: float
     first_commit: float | None
-    """Until the new leader's first commit or write. None: there was none."""
+    """Until the new leader's first commit. None: there was none, or this is a Lease."""
     recovery: float | None
     """Until a client's write was acknowledged again. None: no load shows it."""
 

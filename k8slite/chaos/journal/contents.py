@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from functools import cached_property
 from operator import itemgetter
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from k8slite.chaos.journal.records import (
     End,
@@ -20,6 +20,7 @@ from k8slite.chaos.journal.records import (
 
 __all__ = ["Damage", "FaultSpan", "Journal"]
 
+MOMENT_SECONDS: Final = 0.25
 R = TypeVar("R", bound=Record)
 
 
@@ -28,6 +29,8 @@ class Damage(NamedTuple):
 
     line: int
     problem: str
+    cut: bool = False
+    """Whether the file ends within this line, as it may if its writer was killed."""
 
 
 class FaultSpan(NamedTuple):
@@ -41,6 +44,11 @@ class FaultSpan(NamedTuple):
     @property
     def start(self) -> float:
         return self.fault.t
+
+    @property
+    def once(self) -> bool:
+        """Whether it acted in one moment, such as the deletion of a pod."""
+        return self.healed and self.end - self.start < MOMENT_SECONDS
 
     @property
     def text(self) -> str:
@@ -75,6 +83,21 @@ class Journal:
     def end(self) -> End | None:
         """None if the journal was cut short."""
         return next(iter(self.of(End)), None)
+
+    @property
+    def holes(self) -> Sequence[Damage]:
+        """The damaged lines, except for a last one that is merely cut short."""
+        return [each for each in self.damage if not each.cut]
+
+    @property
+    def completed(self) -> bool:
+        """Whether the run came to its regular end."""
+        return self.end is not None and self.end.reason == "completed"
+
+    @property
+    def complete(self) -> bool:
+        """Whether all records of a completed run are here, so that a missing one is a finding."""
+        return self.completed and not self.holes
 
     @cached_property
     def duration(self) -> float:

@@ -70,7 +70,7 @@ def read_records(lines: Iterable[bytes]) -> Iterator[Record | Damage]:
         try:
             record = decode(line)
         except ValueError as error:
-            yield Damage(number, str(error))
+            yield Damage(number, str(error), cut=not line.endswith(b"\n"))
             continue
         if type(record) is Run:
             raise JournalError(f"a second run begins in line {number}; give each a file of its own")

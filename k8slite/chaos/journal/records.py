@@ -165,6 +165,15 @@ class Op(NamedTuple):
     there was no key to delete."""
     error: str = ""
 
+    @property
+    def is_write(self) -> bool:
+        return self.kind != "get" and self.kind != "request"
+
+    @property
+    def acknowledged(self) -> bool:
+        """Whether it is a write that certainly took effect."""
+        return self.outcome == "ok" and not self.rejected and self.is_write
+
 
 class Listing(NamedTuple):
     """A linearizable read of all keys of a load. One must follow the recovery."""
@@ -233,6 +242,7 @@ class Checksum(NamedTuple):
     t: float
     member: str
     applied: int
+    revision: int
     digest: int
 
 
@@ -246,6 +256,21 @@ class LeaseHeld(NamedTuple):
     revision: int
     component: str = ""
     """The component or pod that the holder's identity stands for, if that is known."""
+    transitions: int = 0
+    """The Lease's `leaseTransitions`, which numbers the terms of its holders."""
+    silence: float = 0.0
+    """The time since the Lease was last seen to change."""
+    early: float = 0.0
+    """How long before the end of the former holder's time it was taken, by the Lease's fields."""
+
+
+class LeaseSought(NamedTuple):
+    """A candidate found a Lease vacant, and tries to take it."""
+
+    t: float
+    lease: str
+    candidate: str
+    reason: str = ""
 
 
 class LeaseWrite(NamedTuple):
@@ -255,6 +280,7 @@ class LeaseWrite(NamedTuple):
     lease: str
     holder: str
     revision: int
+    transitions: int = 0
 
 
 # What observers see
@@ -349,6 +375,7 @@ Record = (
     | FirstCommit
     | Checksum
     | LeaseHeld
+    | LeaseSought
     | LeaseWrite
     | Member
     | Readiness

@@ -40,9 +40,10 @@ def sample_records(rounds: int = 1, rate: float = 50.0, seed: int = 0) -> Iterat
     yield from _api(rng, rate, end)
     yield from _http(rng, rate, end)
     yield r.Phase(end, "recovery")
+    yield r.Health(end + 0.1)
     yield r.Probe(end + 0.1, 3, True, "deployment/web is Available")
     for member in MEMBERS:
-        yield r.Checksum(end + 0.3, member, int(end * rate), 0x5EED)
+        yield r.Checksum(end + 0.3, member, int(end * rate), int(end * rate), 0x5EED)
     yield r.End(end + 0.5)
 
 

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from k8slite.chaos.journal import Journal, Listing, LoadStarted, Op, WatchEvent
 
 __all__ = [
-    "Changes", "Seen", "Sighting", "changed", "describe", "is_write", "register_loads", "time_of",
+    "Changes", "Seen", "Sighting", "describe", "register_loads", "time_of",
 ]  # fmt: skip
 
 REGISTER_KINDS: Final = ("api", "store")
@@ -33,15 +33,6 @@ Sighting = Op | WatchEvent | Seen
 """A record that says that its `key` got its `value` at its `revision`."""
 
 
-def is_write(op: Op) -> bool:
-    return op.kind != "get" and op.kind != "request"
-
-
-def changed(op: Op) -> bool:
-    """Whether it is a write that was acknowledged."""
-    return op.outcome == "ok" and not op.rejected and op.kind != "get" and op.kind != "request"
-
-
 def register_loads(journal: Journal) -> list[str]:
     """The names of the loads that write and read keys."""
     named = [each.load for each in journal.of(LoadStarted) if each.kind in REGISTER_KINDS]
@@ -57,7 +48,9 @@ def time_of(sighting: Sighting) -> float:
 def describe(sighting: Sighting) -> str:
     """A line of evidence."""
     state = "absent" if sighting.value is None else f"= {sighting.value[:40]!r}"
-    fact = f"{sighting.key} {state}" + (f" at revision {sighting.revision}" * bool(sighting.revision))
+    fact = f"{sighting.key} {state}" + (
+        f" at revision {sighting.revision}" * bool(sighting.revision)
+    )
     if isinstance(sighting, Seen):
         return f"{sighting.t:.3f}s: a listing has {fact}"
     if isinstance(sighting, WatchEvent):
@@ -82,7 +75,7 @@ class Changes:
         """The listing after the recovery. What follows it, such as cleaning up, is not judged."""
         limit = self.final.revision if self.final and self.final.revision else math.inf
         self.events = [e for e in journal.of(WatchEvent) if e.load == load and e.revision <= limit]
-        self.writers = {op.value: op for op in self.ops if op.value is not None and is_write(op)}
+        self.writers = {op.value: op for op in self.ops if op.value is not None and op.is_write}
         self.at: dict[int, Sighting] = {}
         """One sighting for each revision; the acknowledged write itself if there is one."""
         self.forks: list[tuple[Sighting, Sighting]] = []
@@ -97,12 +90,11 @@ class Changes:
             self.by_key.setdefault(self.at[revision].key, []).append(revision)
         self._deletes: dict[str, float] = {}
         for op in self.ops:
-            if op.kind == "delete" and op.outcome != "fail" and not op.rejected:
-                if not op.revision:
-                    self._deletes.setdefault(op.key, op.sent)
+            if op.kind == "delete" and op.outcome != "fail" and not (op.rejected or op.revision):
+                self._deletes.setdefault(op.key, op.sent)
 
     def _sightings(self) -> Iterator[Sighting]:
-        yield from (op for op in self.ops if op.revision and changed(op))
+        yield from (op for op in self.ops if op.revision and op.acknowledged)
         yield from self.events
         yield from (o for o in self.ops if o.kind == "get" and o.outcome == "ok" and o.revision)
         for listing in self.listings:

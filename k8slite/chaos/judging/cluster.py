@@ -16,7 +16,7 @@ from k8slite.chaos.journal import (
     Member,
     RoleChanged,
 )
-from k8slite.chaos.judging.changes import changed, is_write, register_loads
+from k8slite.chaos.judging.changes import register_loads
 from k8slite.chaos.judging.outcomes import conclude
 from k8slite.chaos.verdict import Check, Measurement, Result, Violation, seconds
 
@@ -38,7 +38,8 @@ def _leaders(journal: Journal) -> Check:
         return Check("leaders", Result.SKIPPED, NO_MEMBERS)
     claims = [(c.t, c.term, c.member) for c in journal.of(RoleChanged) if c.role == "leader"]
     claims += [(m.t, m.term, m.member) for m in journal.of(Member) if m.role == "leader"]
-    agreement, found = Agreement(), {}
+    agreement = Agreement()
+    found: dict[int, Violation] = {}
     for t, term, member in sorted(claims):
         try:
             agreement.saw_leader(member, term)
@@ -54,7 +55,9 @@ def _checksums(journal: Journal) -> Check:
     sums = journal.of(Checksum)
     members = {each.member for each in sums} | {each.member for each in journal.of(Member)}
     if len(members) < 2:
-        return Check("checksums", Result.SKIPPED, "the store has one member" if members else NO_MEMBERS)
+        return Check(
+            "checksums", Result.SKIPPED, "the store has one member" if members else NO_MEMBERS
+        )
     found: list[Violation] = []
     by_revision: dict[int, Checksum] = {}
     by_index: dict[int, Checksum] = {}
@@ -71,7 +74,10 @@ def _checksums(journal: Journal) -> Check:
     recovery = journal.phase("recovery")
     late = recovery is not None and any(s.t >= recovery and s.revision in compared for s in sums)
     doubt = "" if late else "no checksums of the same revision were seen after the recovery"
-    measured = [Measurement("compared", len(compared)), Measurement("different", len(found), limit=0)]
+    measured = [
+        Measurement("compared", len(compared)),
+        Measurement("different", len(found), limit=0),
+    ]
     return conclude("checksums", "the members have equal checksums", found, measured, doubt)
 
 
@@ -104,7 +110,7 @@ def _late_writes(journal: Journal, holders: dict[str, list[LeaseHeld]]) -> Itera
         if (held.holder, held.transitions) != (write.holder, write.transitions):
             since = f"{held.holder} had taken it" if held.holder else "it had been released"
             lines = (
-                f"{held.t:.3f}s: the holder is {held.holder or 'nobody'} from revision {held.revision}",
+                f"{held.t:.3f}s: {held.holder or 'nobody'} holds it from revision {held.revision}",
                 f"{write.t:.3f}s: {write.holder} writes revision {write.revision}",
             )
             text = f"{write.holder} wrote as the holder of {write.lease} after {since}"
@@ -113,8 +119,7 @@ def _late_writes(journal: Journal, holders: dict[str, list[LeaseHeld]]) -> Itera
 
 def _early_takeovers(journal: Journal) -> Iterator[Violation]:
     """Leases that were taken while they were valid. With a wrong clock, their times say nothing."""
-    skewed = [span.start for span in journal.faults if "clock" in span.fault.kind.lower()]
-    skewed += [span.start for span in journal.faults if "skew" in span.fault.kind.lower()]
+    skewed = [span.start for span in journal.faults if span.fault.kind == "skew"]
     for held in journal.of(LeaseHeld):
         if held.early > EARLY_SECONDS and not any(start <= held.t for start in skewed):
             text = f"{held.holder} took {held.lease} {seconds(held.early)} before it expired"
@@ -133,8 +138,8 @@ def _healthy(journal: Journal) -> Check:
         return conclude("healthy", claim, [Violation(seen[-1].t, text, seen[-1].problems)])
     found = []
     for load in register_loads(journal) if journal.completed else ():
-        writes = [op for op in journal.ops.get(load, ()) if op.t >= recovery and is_write(op)]
-        if len(writes) >= WRITES_MIN and not any(map(changed, writes)):
+        writes = [op for op in journal.ops.get(load, ()) if op.t >= recovery and op.is_write]
+        if len(writes) >= WRITES_MIN and not any(op.acknowledged for op in writes):
             text = f"none of the {len(writes)} writes of {load} succeeded after healing"
             found.append(Violation(writes[0].end, text, (writes[-1].error,)))
     return conclude("healthy", claim, found, [Measurement("after", well.t - recovery, "seconds")])

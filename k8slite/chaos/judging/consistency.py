@@ -13,7 +13,6 @@ from k8slite.chaos.judging.changes import (
     Changes,
     Seen,
     Sighting,
-    changed,
     describe,
     register_loads,
     time_of,
@@ -31,7 +30,7 @@ def check_consistency(journal: Journal) -> list[Check]:
 
 
 def _writes(loads: Sequence[Changes]) -> Check:
-    acknowledged = sum(changed(op) for load in loads for op in load.ops)
+    acknowledged = sum(op.acknowledged for load in loads for op in load.ops)
     lost = {op: proof for load in loads for op, proof in _lost(load)}
     doubt = ""
     if not acknowledged:
@@ -54,27 +53,27 @@ def _lost(load: Changes) -> Iterator[tuple[Op, str]]:
     """The acknowledged writes that are not in the store's history, each with the proof."""
     for first, second in load.forks:
         pair = sorted((first, second), key=time_of)
-        if isinstance(pair[0], Op) and changed(pair[0]):
+        if isinstance(pair[0], Op) and pair[0].acknowledged:
             yield pair[0], describe(pair[1])
-        elif isinstance(pair[1], Op) and changed(pair[1]):
+        elif isinstance(pair[1], Op) and pair[1].acknowledged:
             yield pair[1], describe(pair[0])
     final = load.final
     state = {item[0]: Seen(final.end, *item) for item in final.items} if final else {}
     for op in load.ops:
-        if not changed(op) or not op.revision:
+        if not op.acknowledged or not op.revision:
             continue
         if op.kind == "cas" and op.expected:
             before = load.newest(op.key, op.revision - 1)
-            if isinstance(before, Op) and changed(before) and before.revision > op.expected:
+            if isinstance(before, Op) and before.acknowledged and before.revision > op.expected:
                 yield before, describe(op)
         if final is None or op.end >= final.t:
             continue
         seen = state.get(op.key)
         if seen is not None and seen.revision < op.revision:
             yield op, describe(seen)
-        elif seen is None and op.value is not None:
-            if not load.may_be_deleted(op.key, op.revision, final.end):
-                yield op, f"{final.end:.3f}s: a listing lacks {op.key}"
+        absent = seen is None and op.value is not None
+        if absent and not load.may_be_deleted(op.key, op.revision, final.end):
+            yield op, f"{final.end:.3f}s: a listing lacks {op.key}"
 
 
 def _linearizable(journal: Journal, loads: Sequence[Changes]) -> Check:
@@ -122,7 +121,9 @@ def _watch(
     try:
         check_watch(batches, changes, start=start.revision + 1, complete_to=complete_to)
     except WatchViolation:
-        wanted = [load.at[change.revision] for change in changes if change.revision > start.revision]
+        wanted = [
+            load.at[change.revision] for change in changes if change.revision > start.revision
+        ]
         yield _first_difference(start, events, wanted)
 
 

@@ -35,12 +35,12 @@ def check_references(
 
     `loads` and `faults` have both the names and the kinds. The path begins with the entry's index.
     """
+    roles = ("raft", *LEASES)
     for index, each in enumerate(expect):
         if isinstance(each, Limit) and each.load and each.load not in loads:
             raise Invalid(unknown("load", each.load, loads), index, each.kind, "load")
-        if isinstance(each, FailoverTime) and "/" not in each.of:
-            if each.of not in (roles := ("raft", *LEASES)):
-                raise Invalid(unknown("leader", each.of, roles), index, each.kind, "of")
+        if isinstance(each, FailoverTime) and "/" not in each.of and each.of not in roles:
+            raise Invalid(unknown("leader", each.of, roles), index, each.kind, "of")
         fault = each.window.fault if isinstance(each.window, Span) else ""
         if fault and fault not in faults:
             raise Invalid(unknown("fault", fault, faults), index, each.kind, "window", "fault")
@@ -107,7 +107,9 @@ def _condition(journal: Journal, index: int, condition: Condition, outages: list
         measured = [Measurement("looks", len(looks)), Measurement("bad", len(bad), limit=0)]
         wrong = bad[:1]
     if not wrong:
-        return conclude("", f"{what}: {next(p.seen for p in reversed(looks) if p.ok)}", (), measured)
+        return conclude(
+            "", f"{what}: {next(p.seen for p in reversed(looks) if p.ok)}", (), measured
+        )
     first, *details = wrong[0].seen.splitlines() or [""]
     could_change = condition.sometimes or window == "after"
     if could_change and not journal.completed:

@@ -11,7 +11,6 @@ from typing import Any, Final, NamedTuple
 
 from k8slite.chaos.expectations import Errors, FailoverTime, Latency, Outage, Recovery, WriteGap
 from k8slite.chaos.journal import Health, Journal, LoadEnded, LoadStarted, Op
-from k8slite.chaos.judging.changes import changed, is_write
 from k8slite.chaos.judging.outcomes import conclude
 from k8slite.chaos.judging.windows import Interval, due_in, intervals, merged, window_text
 from k8slite.chaos.verdict import Check, Failover, Measurement, Violation, seconds
@@ -40,7 +39,7 @@ class Scope(NamedTuple):
 
 def loads_named(journal: Journal, word: str) -> list[str]:
     """The loads with this name, or else of this kind; all for the empty word."""
-    kinds = {name: "" for name in journal.ops}
+    kinds = dict.fromkeys(journal.ops, "")
     kinds.update((each.load, each.kind) for each in journal.of(LoadStarted))
     return [word] if word in kinds else [n for n, kind in kinds.items() if word in ("", kind)]
 
@@ -66,8 +65,8 @@ def _gaps(scope: Scope, counts: Callable[[Op], bool]) -> Iterator[Interval]:
 
 def _write_gap(limit: WriteGap, scope: Scope) -> Check:
     where = f"{scope.load}{window_text(limit.window)}"
-    writes = [op for op in scope.ops if is_write(op)]
-    gaps = list(_gaps(scope, changed)) if writes else []
+    writes = [op for op in scope.ops if op.is_write]
+    gaps = list(_gaps(scope, lambda op: op.acknowledged)) if writes else []
     if not gaps:
         return conclude("", "", doubt=f"no write of {where} was due")
     longest = max(gap.stop - gap.start for gap in gaps)
@@ -120,7 +119,9 @@ def _latency(limit: Latency, scope: Scope) -> Check:
     if ops and all(op.outcome != "ok" for op in ops):
         text = f"no request of {where} succeeded"
         found.append(Violation(ops[0].end, text, [_op_text(ops[0])]))
-    return conclude("", f"requests of {where} were fast enough", found, measured, _too_few(ops, where))
+    return conclude(
+        "", f"requests of {where} were fast enough", found, measured, _too_few(ops, where)
+    )
 
 
 def _errors(limit: Errors, scope: Scope) -> Check:
@@ -137,8 +138,8 @@ def _outage(outage: Outage, scope: Scope) -> Check:
     where, ops = f"{scope.load}{window_text(outage.window)}", due_in(scope.ops, scope.parts)
     if not ops:
         return conclude("", "", doubt=f"no request of {where} was due")
-    writes = any(map(is_write, ops))
-    gaps = _gaps(scope, changed if writes else lambda op: op.outcome == "ok")
+    writes = any(op.is_write for op in ops)
+    gaps = _gaps(scope, lambda op: op.acknowledged if writes else op.outcome == "ok")
     measured = [
         Measurement("longest gap", max((g.stop - g.start for g in gaps), default=0.0), "seconds"),
         Measurement("errors", sum(op.outcome != "ok" for op in ops) / len(ops), "share"),

@@ -14,9 +14,14 @@ from operator import attrgetter
 from typing import Final
 
 from k8slite.chaos.checkers.history import History
-from k8slite.chaos.checkers.linearizable import NotLinearizable, check_linearizable
+from k8slite.chaos.checkers.linearizable import (
+    ABSENT,
+    NotLinearizable,
+    Register,
+    check_linearizable,
+)
 from k8slite.chaos.journal import Op
-from k8slite.chaos.judging.changes import Changes, Sighting, changed, describe, is_write, time_of
+from k8slite.chaos.judging.changes import Changes, Sighting, describe, time_of
 from k8slite.chaos.verdict import Violation
 
 __all__ = ["anomalies"]
@@ -33,7 +38,9 @@ def anomalies(changes: Changes, *, complete: bool) -> Iterator[Violation]:
     """
     for first, second in changes.forks:
         text = f"revision {first.revision} has two different changes"
-        yield Violation(max(map(time_of, (first, second))), text, (describe(first), describe(second)))
+        yield Violation(
+            max(map(time_of, (first, second))), text, (describe(first), describe(second))
+        )
     took_effect: dict[str, int] = {}
     yield from _origins(changes, took_effect, complete=complete)
     plain = {op.key: None for op in changes.ops if _lacks_revision(op)}
@@ -80,7 +87,7 @@ class _RealTime:
         """By key, when the first write was sent that may have changed it without a trace."""
         for op in changes.ops:
             traced = op.revision or op.value in took_effect
-            if is_write(op) and op.outcome != "fail" and not op.rejected and not traced:
+            if op.is_write and op.outcome != "fail" and not op.rejected and not traced:
                 self._unseen[op.key] = min(op.sent, self._unseen.get(op.key, math.inf))
 
     def violations(self) -> Iterator[Violation]:
@@ -118,7 +125,7 @@ class _RealTime:
         return f"a read of {op.key} returned a stale value", newest
 
     def _write(self, op: Op, floor: int) -> _Found | None:
-        revision = op.revision if changed(op) else self._took_effect.get(op.value or "", 0)
+        revision = op.revision if op.acknowledged else self._took_effect.get(op.value or "", 0)
         if not revision:
             return None
         if revision <= floor:
@@ -163,15 +170,11 @@ def _searched(changes: Changes, keys: dict[str, None]) -> Iterator[Violation]:
     for op in changes.ops if keys else ():
         if op.key in by_key:
             by_key[op.key].append(op)
+    initial = {i[0]: i[1] for each in changes.listings if each.initial for i in each.items}
     for key, ops in by_key.items():
-        start = {
-            b"": (value.encode(), None)
-            for listing in changes.listings
-            for name, value, _ in listing.items
-            if listing.initial and name == key
-        }
+        start: Register = (initial[key].encode(), None) if key in initial else ABSENT
         try:
-            check_linearizable(_history(ops), dict(start), states_max=SEARCH_STATES_MAX)
+            check_linearizable(_history(ops), {b"": start}, states_max=SEARCH_STATES_MAX)
         except NotLinearizable as error:
             stuck = ops[error.stuck.client]
             near = [describe(op) for op in ops if op.end >= stuck.sent and op.sent <= stuck.end]

@@ -1,4 +1,4 @@
-"""The conditions for trusting a verdict: a whole run, health before, real faults, enough load. Pure."""
+"""What a verdict needs to be trusted: a whole run, health before, real faults, and load. Pure."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from operator import itemgetter
 from typing import Final
 
 from k8slite.chaos.journal import Health, Journal, LoadEnded, LoadStarted, Step
-from k8slite.chaos.judging.changes import changed, register_loads
+from k8slite.chaos.judging.changes import register_loads
 from k8slite.chaos.judging.outcomes import conclude
 from k8slite.chaos.verdict import Check, Measurement, Result, Violation
 
@@ -25,7 +25,9 @@ def check_run(journal: Journal) -> Check:
     """The steps succeeded, the run came to its end, and its journal is whole."""
     end, begin = journal.end, journal.phase("steps")
     failed = [
-        Violation(step.end, f"the step `{step.text}` failed: {_first_line(step.error)}", _rest(step))
+        Violation(
+            step.end, f"the step `{step.text}` failed: {_first_line(step.error)}", _rest(step)
+        )
         for step in journal.of(Step)
         if step.error and begin is not None and step.t >= begin
     ]
@@ -69,8 +71,8 @@ def _troubles_before(journal: Journal) -> Iterator[str]:
         yield "the steps did not begin"
     elif not seen:
         yield "the health of the cluster was not seen before the steps"
-    first = journal.faults[0].start if journal.faults else None
-    for load, ops in journal.ops.items() if first is not None else ():
+    first = journal.faults[0].start if journal.faults else 0.0
+    for load, ops in journal.ops.items():
         before = [op for op in ops[: bisect_left(ops, first, key=itemgetter(0))] if op.end < first]
         failed = [op for op in before if op.outcome != "ok"]
         if len(before) >= BASELINE_OPS_MIN and 2 * len(failed) > len(before):
@@ -94,7 +96,9 @@ def check_faults(journal: Journal) -> Check:
 
 def check_load(journal: Journal) -> Check:
     """There were enough writes, each load kept its rate, and every fault met requests."""
-    writes = sum(changed(op) for load in register_loads(journal) for op in journal.ops.get(load, ()))
+    writes = sum(
+        op.acknowledged for load in register_loads(journal) for op in journal.ops.get(load, ())
+    )
     measured = [
         Measurement("requests", sum(map(len, journal.ops.values()))),
         Measurement("acknowledged writes", writes, limit=WRITES_MIN, at_least=True),
@@ -114,6 +118,8 @@ def _gaps_in_load(journal: Journal) -> Iterator[str]:
             yield f"too little load: {load.load} sent {sent} of the {due} requests that were due"
     for span in journal.faults:
         bounds = (span.start - NEAR_SECONDS, span.end + NEAR_SECONDS)
-        found = ([bisect_left(ops, t, key=itemgetter(0)) for t in bounds] for ops in journal.ops.values())
+        found = (
+            [bisect_left(ops, t, key=itemgetter(0)) for t in bounds] for ops in journal.ops.values()
+        )
         if all(first == last for first, last in found):
             yield f"too little load: no request was due during `{span.text}`; raise the rate"

@@ -57,13 +57,17 @@ def judge(journal: Journal) -> Verdict:
 def _doubted(check: Check, why: str) -> Check:
     if check.result is not Result.FAIL:
         return check
-    return evolve(check, result=Result.INCONCLUSIVE, text=f"{check.text}; but {why}", violation=None)
+    return evolve(
+        check, result=Result.INCONCLUSIVE, text=f"{check.text}; but {why}", violation=None
+    )
 
 
 def _found(finding: Finding) -> Check:
     violation = Violation(finding.t, finding.text, finding.details, repeat=finding.repeat)
     failed = finding.result == "fail"
-    return Check(finding.check, Result(finding.result), finding.text, (), violation if failed else None)
+    return Check(
+        finding.check, Result(finding.result), finding.text, (), violation if failed else None
+    )
 
 
 def _named_apart(checks: Sequence[Check]) -> list[Check]:
