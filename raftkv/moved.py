@@ -6,6 +6,9 @@ __all__ = ["MODULES", "NAMES"]
 
 MODULES: Final[dict[str, str]] = {
     "raftkv.base.http_server": "raftkv.base.http.server",
+    "raftkv.bench.progress": "raftkv.base.cli.progress",
+    "raftkv.etcd.rpc": "raftkv.base.grpc.service",
+    "raftkv.etcd.schema": "raftkv.base.grpc.etcd_messages",
     "raftkv.host": "raftkv.base.host",
     "raftkv.os_file": "raftkv.base.linux.file",
     "raftkv.os_host": "raftkv.base.linux.host",
@@ -22,6 +25,14 @@ MODULES: Final[dict[str, str]] = {
 
 NAMES: Final[dict[str, dict[str, str]]] = {
     "raftkv.base.grpc.protocol": {"Gathered": "MessageBuffer", "Unreached": "NotSent"},
+    "raftkv.base.grpc.service": {
+        "Headers": "raftkv.base.grpc.protocol:Headers",
+        "MESSAGE_BYTES_MAX": "raftkv.base.grpc.protocol:MESSAGE_BYTES_MAX",
+        "RpcError": "raftkv.base.grpc.protocol:GrpcError",
+        "frame": "raftkv.base.grpc.protocol:frame_bytes",
+        "outcome_headers": "raftkv.base.grpc.protocol:outcome_headers",
+        "split_messages": "raftkv.base.grpc.protocol:split_messages",
+    },
     "raftkv.base.linux.timeslice": {"step_back": "set_low_priority"},
     "raftkv.base.streams": {
         "CROWDED_BYTES": "raftkv.outbox:CROWDED_BYTES",

@@ -20,10 +20,10 @@ from k8slite.bench.clusters import Cluster
 from k8slite.bench.connections import PROTOBUF
 from k8slite.bench.rounds import K8SLITE, KUBERNETES, medians
 from k8slite.bench.servers import find_program, open_apiserver, open_kubernetes
+from raftkv.base.cli.progress import open_progress
 from raftkv.bench.children import Child, open_child
 from raftkv.bench.command import conclude, names_among, numbers, table
 from raftkv.bench.processes import resident_bytes
-from raftkv.bench.progress import open_progress
 
 __all__ = ["add_arguments", "run", "run_api"]
 

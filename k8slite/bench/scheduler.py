@@ -24,10 +24,10 @@ import trio
 from k8slite.bench.clusters import Api, Arrivals, Cluster, open_cluster, output_of
 from k8slite.bench.rounds import K8SLITE, KUBERNETES, medians
 from k8slite.bench.servers import find_program, open_kubernetes
+from raftkv.base.cli.progress import open_progress
 from raftkv.base.python import module_command
 from raftkv.bench.command import conclude, names_among, numbers, table
 from raftkv.bench.processes import BenchFailed
-from raftkv.bench.progress import open_progress
 
 __all__ = ["bind_pods", "add_arguments", "node_body", "run", "run_scheduler"]
 

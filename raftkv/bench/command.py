@@ -18,6 +18,7 @@ from typing import Any
 
 import trio
 
+from raftkv.base.cli.table import format_table
 from raftkv.base.streams import only_error
 from raftkv.bench.processes import BenchFailed
 from raftkv.bench.stores import etcd
@@ -107,11 +108,8 @@ def machine() -> dict[str, Any]:
 
 def table(columns: Mapping[str, str], results: Sequence[Mapping[str, Any]]) -> str:
     """Format results as a table. `columns`: heading -> field."""
-    lines = [list(columns)]
-    lines += [[_cell(result.get(field)) for field in columns.values()] for result in results]
-    widths = [max(len(line[column]) for line in lines) for column in range(len(columns))]
-    shown = ["  ".join(c.rjust(w) for c, w in zip(line, widths, strict=True)) for line in lines]
-    return "\n".join(shown) + "\n"
+    rows = ([_cell(result.get(field)) for field in columns.values()] for result in results)
+    return format_table(list(columns), rows, gap=2, right=True)
 
 
 def _cell(value: Any) -> str:

@@ -8,8 +8,9 @@ import re
 import ssl
 import zlib
 from collections.abc import Callable
-from typing import Any, NoReturn
+from typing import Any
 
+from raftkv.base.cli.parser import Parser as BaseParser
 from raftkv.base.host import Address, Tls, parse_address
 from raftkv.base.linux.host import load_tls
 from raftkv.base.tls import explain
@@ -18,11 +19,10 @@ from raftkv.cli.output import UsageError
 __all__ = ["Parser", "add_tls", "address_of", "at_least", "member_id", "peers_of", "tls_of"]
 
 
-class Parser(argparse.ArgumentParser):
-    """Prints only the error, without the usage."""
+class Parser(BaseParser):
+    """Begins its errors like all others of this command."""
 
-    def error(self, message: str) -> NoReturn:
-        self.exit(2, f"raftkv: {message}\nSee `{self.prog} --help`.\n")
+    error_prefix = "raftkv"
 
 
 def at_least(low: float, kind: type[int] | type[float] = int) -> Callable[[str], Any]:

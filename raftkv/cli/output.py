@@ -8,11 +8,10 @@ import sys
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from raftkv.base.cli.parser import UsageError
+from raftkv.base.cli.table import format_table
+
 __all__ = ["UsageError", "json_bytes", "text", "write", "write_json", "write_table"]
-
-
-class UsageError(Exception):
-    """Wrong arguments. The message says what to do."""
 
 
 def text(data: bytes) -> str:
@@ -39,8 +38,4 @@ def write_json(value: Any) -> None:
 
 def write_table(headings: Sequence[str], rows: Iterable[Sequence[Any]]) -> None:
     """Columns as wide as their contents, two spaces apart."""
-    lines = [list(headings), *([str(cell) for cell in row] for row in rows)]
-    widths = [max(len(line[column]) for line in lines) for column in range(len(headings))]
-    for line in lines:
-        cells = [cell.ljust(width) for cell, width in zip(line, widths, strict=True)]
-        write("  ".join(cells).rstrip())
+    sys.stdout.write(format_table(headings, rows, gap=2))

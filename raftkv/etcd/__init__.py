@@ -1,8 +1,6 @@
 """etcd's v3 API over gRPC, for etcdctl, kube-apiserver and etcd's client libraries.
 
-schema.py       the messages, as a table
-rpc.py          gRPC without HTTP/2
-connection.py   an HTTP/2 connection with its calls
+connection.py   a client's connection, by the gRPC server of raftkv.base
 outcomes.py     errors with etcd's codes and texts
 translate.py    requests and results, in both directions
 ranges.py       filters and sort orders that the store does not have

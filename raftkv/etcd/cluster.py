@@ -16,14 +16,15 @@ from urllib.parse import urlsplit
 
 import trio
 
+from raftkv.base.grpc.etcd_messages import MESSAGES
+from raftkv.base.grpc.protocol import GrpcError, Status
+from raftkv.base.grpc.server import Call
+from raftkv.base.grpc.service import Method
 from raftkv.base.host import parse_address
 from raftkv.client.connection import ConnectionLost
 from raftkv.errors import MemberExists, MemberNotFound
-from raftkv.etcd.connection import Call
 from raftkv.etcd.member import Member
 from raftkv.etcd.outcomes import bad_urls, not_learner, peer_url_exists
-from raftkv.etcd.rpc import Method, RpcError, Status
-from raftkv.etcd.schema import MESSAGES
 
 __all__ = ["cluster_methods"]
 
@@ -96,7 +97,7 @@ class Cluster:
         return await self._response("Promote", await self._rows())
 
     async def update(self, call: Call, request: Any) -> Any:
-        raise RpcError(
+        raise GrpcError(
             Status.UNIMPLEMENTED,
             "etcdserver: a member tells its peer address itself: start it again with "
             "--peer-advertise",
@@ -149,7 +150,7 @@ class Cluster:
 
 
 def _peer_address(urls: list[str]) -> str:
-    """Convert the only URL, `http://HOST:PORT`, to `HOST:PORT`. Raises RpcError."""
+    """Convert the only URL, `http://HOST:PORT`, to `HOST:PORT`. Raises GrpcError."""
     if len(urls) != 1:
         raise bad_urls()
     try:

@@ -13,6 +13,7 @@ from typing import Final
 
 import trio
 
+from raftkv.base.grpc.service import Method
 from raftkv.base.host import Address, Host, Listener, Tls
 from raftkv.base.streams import secured
 from raftkv.client import open_client
@@ -23,7 +24,6 @@ from raftkv.etcd.kv import kv_methods
 from raftkv.etcd.lease import lease_methods
 from raftkv.etcd.maintenance import maintenance_methods
 from raftkv.etcd.member import LOCAL, LocalMember, Member, MemberNet
-from raftkv.etcd.rpc import Method
 from raftkv.etcd.watch import watch_methods
 
 __all__ = ["open_front"]

@@ -6,10 +6,11 @@ from typing import Any, Final
 
 import trio
 
-from raftkv.etcd.connection import Call
+from raftkv.base.grpc.etcd_messages import MESSAGES
+from raftkv.base.grpc.protocol import GrpcError, Status
+from raftkv.base.grpc.server import Call
+from raftkv.base.grpc.service import Method
 from raftkv.etcd.member import Member
-from raftkv.etcd.rpc import Method, RpcError, Status
-from raftkv.etcd.schema import MESSAGES
 
 __all__ = ["health_methods"]
 
@@ -32,7 +33,7 @@ def health_methods(member: Member, services: frozenset[str]) -> dict[str, Method
     async def check(call: Call, request: Any) -> Any:
         found = state(request.service)
         if found == SERVICE_UNKNOWN:
-            raise RpcError(Status.NOT_FOUND, "unknown service")
+            raise GrpcError(Status.NOT_FOUND, "unknown service")
         return HealthCheckResponse(status=found)
 
     async def watch(call: Call) -> None:

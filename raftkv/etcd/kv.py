@@ -6,12 +6,12 @@ from typing import Any, Final
 
 import trio
 
+from raftkv.base.grpc.etcd_messages import MESSAGES
+from raftkv.base.grpc.server import Call
+from raftkv.base.grpc.service import Method
 from raftkv.errors import Compacted, RequestTooLarge
 from raftkv.etcd import translate
-from raftkv.etcd.connection import Call
 from raftkv.etcd.member import Member
-from raftkv.etcd.rpc import Method
-from raftkv.etcd.schema import MESSAGES
 from raftkv.wire.protocol import MAX_REQUEST_BYTES
 
 __all__ = ["kv_methods"]

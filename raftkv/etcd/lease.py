@@ -5,11 +5,11 @@ from __future__ import annotations
 import math
 from typing import Any, Final
 
+from raftkv.base.grpc.etcd_messages import MESSAGES
+from raftkv.base.grpc.server import Call
+from raftkv.base.grpc.service import Handler, Method
 from raftkv.errors import LeaseNotFound
-from raftkv.etcd.connection import Call
 from raftkv.etcd.member import Member
-from raftkv.etcd.rpc import Handler, Method
-from raftkv.etcd.schema import MESSAGES
 
 __all__ = ["lease_methods"]
 

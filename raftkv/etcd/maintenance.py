@@ -16,13 +16,14 @@ from typing import Any, Final
 
 import trio
 
+from raftkv.base.grpc.etcd_messages import MESSAGES
+from raftkv.base.grpc.protocol import GrpcError, Status
+from raftkv.base.grpc.server import Call
+from raftkv.base.grpc.service import Handler, Method
 from raftkv.base.python import module_command
 from raftkv.errors import FutureRevision, InvalidRequest, NotLeader, Unavailable
-from raftkv.etcd.connection import Call
 from raftkv.etcd.member import Member
 from raftkv.etcd.outcomes import bad_leader_transferee
-from raftkv.etcd.rpc import Handler, Method, RpcError, Status
-from raftkv.etcd.schema import MESSAGES
 from raftkv.wire.protocol import error_of, is_error
 
 __all__ = ["maintenance_methods"]
@@ -131,7 +132,7 @@ class Maintenance:
 
     async def alarm(self, call: Call, request: Any) -> Any:
         if request.action == ACTIVATE:
-            raise RpcError(
+            raise GrpcError(
                 Status.UNIMPLEMENTED,
                 "etcdserver: alarms can't be set: NOSPACE is on while the store is above its quota",
             )
@@ -162,7 +163,7 @@ class Maintenance:
         return MoveLeaderResponse(header=member.header())
 
     async def downgrade(self, call: Call, request: Any) -> Any:
-        raise RpcError(Status.UNIMPLEMENTED, "etcdserver: there is no older version to go down to")
+        raise GrpcError(Status.UNIMPLEMENTED, "etcdserver: there is no older version to go down to")
 
     async def auth_status(self, call: Call, request: Any) -> Any:
         """There are no users and roles; clients are authenticated by certificates."""

@@ -15,14 +15,14 @@ from typing import Any, Final, Protocol, TypeVar
 
 import trio
 
+from raftkv.base.grpc.etcd_messages import MESSAGES
+from raftkv.base.grpc.service import Handler
 from raftkv.base.host import Address, Listener, Net, Tls
 from raftkv.base.streams import GONE, only_error, secured
 from raftkv.client import KvClient
 from raftkv.client.connection import Connection, ConnectionLost
 from raftkv.errors import Unavailable
 from raftkv.etcd.outcomes import no_leader, timed_out
-from raftkv.etcd.rpc import Handler
-from raftkv.etcd.schema import MESSAGES
 from raftkv.wire.framing import encode
 from raftkv.wire.protocol import COUNT_ONLY, KEYS_ONLY, SERIALIZABLE, VERSION
 
@@ -75,7 +75,7 @@ class MemberNet:
 
 
 class Member:
-    """Used by all handlers. Raises KvError, and RpcError after a timeout."""
+    """Used by all handlers. Raises KvError, and GrpcError after a timeout."""
 
     def __init__(
         self,
@@ -166,7 +166,7 @@ class Member:
         return found
 
     async def wait_leader(self, leader: int) -> None:
-        """Wait until `leader` leads. Raises RpcError after a timeout."""
+        """Wait until `leader` leads. Raises GrpcError after a timeout."""
         with trio.move_on_after(self._seconds):
             while self.local.leader != leader:
                 await trio.sleep(POLL_SECONDS)

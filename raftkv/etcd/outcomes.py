@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from raftkv import errors
+from raftkv.base.grpc.protocol import GrpcError, Status
 from raftkv.errors import KvError
-from raftkv.etcd.rpc import RpcError, Status
 
 __all__ = [
     "bad_leader_transferee",
@@ -47,48 +47,48 @@ EXACT: Final[tuple[tuple[type[KvError], Status], ...]] = (
 """Errors that etcd has with the same text, by which clients identify them."""
 
 
-def rpc_error(error: KvError) -> RpcError:
+def rpc_error(error: KvError) -> GrpcError:
     """The status and text for an error."""
     for kind, status in EXACT:
         if isinstance(error, kind):
-            return RpcError(status, kind.text)
+            return GrpcError(status, kind.text)
     if isinstance(error, errors.UnknownOutcome):
-        return RpcError(
+        return GrpcError(
             Status.UNAVAILABLE,
             "etcdserver: request timed out, possibly due to previous leader failure",
         )
     if isinstance(error, errors.InvalidRequest):
-        return RpcError(Status.INVALID_ARGUMENT, str(error))
-    return RpcError(Status.UNAVAILABLE, str(error))
+        return GrpcError(Status.INVALID_ARGUMENT, str(error))
+    return GrpcError(Status.UNAVAILABLE, str(error))
 
 
-def timed_out() -> RpcError:
-    return RpcError(Status.UNAVAILABLE, errors.Timeout.text)
+def timed_out() -> GrpcError:
+    return GrpcError(Status.UNAVAILABLE, errors.Timeout.text)
 
 
-def no_leader() -> RpcError:
-    return RpcError(Status.UNAVAILABLE, errors.NoLeader.text)
+def no_leader() -> GrpcError:
+    return GrpcError(Status.UNAVAILABLE, errors.NoLeader.text)
 
 
-def value_provided() -> RpcError:
-    return RpcError(Status.INVALID_ARGUMENT, "etcdserver: value is provided")
+def value_provided() -> GrpcError:
+    return GrpcError(Status.INVALID_ARGUMENT, "etcdserver: value is provided")
 
 
-def lease_provided() -> RpcError:
-    return RpcError(Status.INVALID_ARGUMENT, "etcdserver: lease is provided")
+def lease_provided() -> GrpcError:
+    return GrpcError(Status.INVALID_ARGUMENT, "etcdserver: lease is provided")
 
 
-def bad_urls() -> RpcError:
-    return RpcError(Status.INVALID_ARGUMENT, "etcdserver: given member URLs are invalid")
+def bad_urls() -> GrpcError:
+    return GrpcError(Status.INVALID_ARGUMENT, "etcdserver: given member URLs are invalid")
 
 
-def peer_url_exists() -> RpcError:
-    return RpcError(Status.FAILED_PRECONDITION, "etcdserver: Peer URLs already exists")
+def peer_url_exists() -> GrpcError:
+    return GrpcError(Status.FAILED_PRECONDITION, "etcdserver: Peer URLs already exists")
 
 
-def not_learner() -> RpcError:
-    return RpcError(Status.FAILED_PRECONDITION, "etcdserver: can only promote a learner member")
+def not_learner() -> GrpcError:
+    return GrpcError(Status.FAILED_PRECONDITION, "etcdserver: can only promote a learner member")
 
 
-def bad_leader_transferee() -> RpcError:
-    return RpcError(Status.FAILED_PRECONDITION, "etcdserver: bad leader transferee")
+def bad_leader_transferee() -> GrpcError:
+    return GrpcError(Status.FAILED_PRECONDITION, "etcdserver: bad leader transferee")

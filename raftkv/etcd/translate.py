@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
+from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.errors import EmptyKey, InvalidRequest, KeyNotFound, LeaseNotFound, TooManyOps
 from raftkv.etcd.outcomes import lease_provided, value_provided
 from raftkv.etcd.ranges import arranged, needs_all
-from raftkv.etcd.schema import MESSAGES
 
 __all__ = [
     "delete_command",
@@ -119,7 +119,7 @@ def range_parts(request: Any, result: Sequence[Any], header: Any) -> Iterator[An
 
 
 def put_command(request: Any) -> list[Any]:
-    """`["put", key, value, lease, want_prev]`. Raises KvError, RpcError."""
+    """`["put", key, value, lease, want_prev]`. Raises KvError, GrpcError."""
     if not request.key:
         raise EmptyKey
     if request.ignore_value and request.value:
@@ -162,7 +162,7 @@ def delete_response(result: Sequence[Any], header: Any) -> Any:
 
 
 def txn_command(request: Any) -> list[Any]:
-    """`["txn", compares, success, failure]`. Raises KvError, RpcError."""
+    """`["txn", compares, success, failure]`. Raises KvError, GrpcError."""
     if max(len(request.compare), len(request.success), len(request.failure)) > OPS_MAX:
         raise TooManyOps
     return [

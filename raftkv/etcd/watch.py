@@ -17,13 +17,13 @@ from typing import Any, Final
 import attrs
 import trio
 
+from raftkv.base.grpc.etcd_messages import MESSAGES
+from raftkv.base.grpc.server import Call
+from raftkv.base.grpc.service import Method
 from raftkv.base.streams import GONE, only_error, receive
 from raftkv.errors import Compacted, KvError, NoLeader, Unavailable
-from raftkv.etcd.connection import Call
 from raftkv.etcd.member import Member
 from raftkv.etcd.outcomes import rpc_error
-from raftkv.etcd.rpc import Method
-from raftkv.etcd.schema import MESSAGES
 from raftkv.etcd.translate import event
 from raftkv.wire.framing import FrameReader, encode
 from raftkv.wire.protocol import (
@@ -86,7 +86,7 @@ class WatchCall:
         self._revision = member.local.revision
 
     async def run(self) -> None:
-        """Run until the client ends the call or the member stops. Raises RpcError."""
+        """Run until the client ends the call or the member stops. Raises GrpcError."""
         stream = await self._member.open_stream()
         try:
             async with trio.open_nursery() as nursery:
@@ -197,7 +197,7 @@ class WatchCall:
             await self._send(watch_id=self._watches[numbers].id)
 
     async def _end(self, number: int, error: KvError) -> None:
-        """The member has ended a watch. Raises RpcError if this ends the whole call."""
+        """The member has ended a watch. Raises GrpcError if this ends the whole call."""
         if isinstance(error, NoLeader):
             raise rpc_error(error)
         watching = self._watches[number]

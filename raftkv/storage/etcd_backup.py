@@ -13,6 +13,7 @@ from hashlib import sha256
 from typing import Final
 from zlib import crc32
 
+from raftkv.base.varint import ProtobufError, read_varint, varint
 from raftkv.errors import SnapshotDamaged
 from raftkv.mvcc.commands import Kv
 from raftkv.mvcc.leases import Lease, LeaseTable
@@ -186,22 +187,12 @@ def _leases(rows: Iterable[tuple[bytes, bytes]], store: Store) -> LeaseTable:
 # --- the parts of protobuf that these messages need ---------------------------------------------
 
 
-def _varint(value: int) -> bytes:
-    value &= 0xFFFFFFFFFFFFFFFF
-    found = bytearray()
-    while value > 0x7F:
-        found.append(value & 0x7F | 0x80)
-        value >>= 7
-    found.append(value)
-    return bytes(found)
-
-
 def _number(number: int, value: int) -> bytes:
-    return _varint(number << 3) + _varint(value) if value else b""
+    return varint(number << 3) + varint(value) if value else b""
 
 
 def _field(number: int, value: bytes) -> bytes:
-    return _varint(number << 3 | 2) + _varint(len(value)) + value if value else b""
+    return varint(number << 3 | 2) + varint(len(value)) + value if value else b""
 
 
 def _fields(message: bytes) -> dict[int, int | bytes]:
@@ -209,8 +200,11 @@ def _fields(message: bytes) -> dict[int, int | bytes]:
     found: dict[int, int | bytes] = {}
     at = 0
     while at < len(message):
-        tag, at = _read_varint(message, at)
-        value, at = _read_varint(message, at)
+        try:
+            tag, at = read_varint(message, at)
+            value, at = read_varint(message, at)
+        except ProtobufError:
+            raise SnapshotDamaged("the database has an incomplete message") from None
         if tag & 7 == 2:
             found[tag >> 3] = message[at : at + value]
             at += value
@@ -219,18 +213,6 @@ def _fields(message: bytes) -> dict[int, int | bytes]:
         else:
             raise SnapshotDamaged("the database has an invalid message")
     return found
-
-
-def _read_varint(message: bytes, at: int) -> tuple[int, int]:
-    value = shift = 0
-    while at < len(message) and shift < 70:
-        byte = message[at]
-        at += 1
-        value |= (byte & 0x7F) << shift
-        if byte < 0x80:
-            return value, at
-        shift += 7
-    raise SnapshotDamaged("the database has an incomplete message")
 
 
 def _integer(fields: dict[int, int | bytes], number: int) -> int:

@@ -17,14 +17,13 @@ import orjson
 
 from k8slite.api.meta import Obj, format_micro_time, format_time
 from k8slite.api.schema import Field, Type
+from raftkv.base.varint import ProtobufError, read_varint
+
+__all__ = ["MAGIC", "ProtobufError", "read_envelope", "read_object"]
 
 MAGIC = b"k8s\x00"
 _VARINT, _FIXED64, _BYTES, _FIXED32 = 0, 1, 2, 5
 _ZERO_TIME_SECONDS = -62135596800
-
-
-class ProtobufError(ValueError):
-    """The data is not a valid message."""
 
 
 class Unknown(NamedTuple):
@@ -142,7 +141,7 @@ def _packed(field: Field, data: bytes) -> list[Any]:
     items: list[Any] = []
     at = 0
     while at < len(data):
-        number, at = _varint(data, at)
+        number, at = read_varint(data, at)
         items.append(_value(field, _VARINT, number))
     return items
 
@@ -269,30 +268,17 @@ _READERS = {
 }
 
 
-def _varint(data: bytes, at: int) -> tuple[int, int]:
-    number = shift = 0
-    while True:
-        if at >= len(data) or shift > 63:
-            raise ProtobufError("unexpected EOF")
-        byte = data[at]
-        at += 1
-        number |= (byte & 0x7F) << shift
-        if byte < 0x80:
-            return number & 0xFFFFFFFFFFFFFFFF, at
-        shift += 7
-
-
 def _fields(data: bytes, at: int, end: int) -> list[tuple[int, int, Any]]:
     """(field number, wire type, int or bytes) for each field of a message, in order."""
     found: list[tuple[int, int, Any]] = []
     while at < end:
-        key, at = _varint(data, at)
+        key, at = read_varint(data, at)
         wire = key & 7
         value: Any
         if wire == _VARINT:
-            value, at = _varint(data, at)
+            value, at = read_varint(data, at)
         elif wire == _BYTES:
-            size, at = _varint(data, at)
+            size, at = read_varint(data, at)
             value, at = data[at : at + size], at + size
         elif wire == _FIXED64:
             value, at = data[at : at + 8], at + 8

@@ -13,6 +13,7 @@ import orjson
 from k8slite.api.encoding.protobuf_reader import MAGIC, schema_parts
 from k8slite.api.meta import Obj, parse_time
 from k8slite.api.schema import Field, Type, get_type, type_of_gvk
+from raftkv.base.varint import varint
 
 __all__ = ["encode", "enveloped", "message_type", "watch_frame", "write_list", "write_message"]
 
@@ -31,7 +32,7 @@ def encode(obj: Obj) -> bytes | None:
 
 def enveloped(api_version: str, kind: str, message: bytes) -> bytes:
     """A message in its envelope."""
-    return b"".join((_opening(api_version, kind), _varint(len(message)), message, _CLOSING))
+    return b"".join((_opening(api_version, kind), varint(len(message)), message, _CLOSING))
 
 
 @cache
@@ -43,7 +44,7 @@ def write_list(metadata: Obj, items: Iterable[bytes]) -> bytes:
     """The message of a list, from those of its items."""
     out, tag = [_metadata({"metadata": metadata}, "ListMeta", 1)], _tag(2)
     for item in items:
-        out += tag, _varint(len(item)), item
+        out += tag, varint(len(item)), item
     return b"".join(out)
 
 
@@ -141,7 +142,7 @@ def _one(field: Field, number: int) -> _Write:
 
         def text(value: str | None) -> bytes:
             data = (value or "").encode()
-            return tag + _varint(len(data)) + data
+            return tag + varint(len(data)) + data
 
         return text
     if code == "@":
@@ -149,14 +150,14 @@ def _one(field: Field, number: int) -> _Write:
 
         def message(value: Obj | None) -> bytes:
             data = write_message(type_, value) if value else b""
-            return tag + _varint(len(data)) + data
+            return tag + varint(len(data)) + data
 
         return message
     if code in "ilb":
-        whole = _varint(number << 3 | _VARINT)
-        return lambda value: whole + _varint(int(value or 0))
+        whole = varint(number << 3 | _VARINT)
+        return lambda value: whole + varint(int(value or 0))
     if code == "n":
-        fixed = _varint(number << 3 | _FIXED64)
+        fixed = varint(number << 3 | _FIXED64)
         return lambda value: fixed + struct.pack("<d", value or 0)
     if code == "a":
         return lambda value: _bytes(number, b"" if value is None else _any(field, value))
@@ -201,26 +202,16 @@ _ENCODERS: dict[str, Callable[[Any], bytes]] = {
 
 
 @lru_cache(maxsize=4096)
-def _varint(number: int) -> bytes:
-    number &= 0xFFFFFFFFFFFFFFFF
-    out = bytearray()
-    while number >= 0x80:
-        out.append(number & 0x7F | 0x80)
-        number >>= 7
-    out.append(number)
-    return bytes(out)
-
-
 def _tag(field: int) -> bytes:
-    return _varint(field << 3 | _BYTES)
+    return varint(field << 3 | _BYTES)
 
 
 def _number(field: int, value: int) -> bytes:
-    return _varint(field << 3 | _VARINT) + _varint(value)
+    return varint(field << 3 | _VARINT) + varint(value)
 
 
 def _bytes(field: int, value: bytes) -> bytes:
-    return _varint(field << 3 | _BYTES) + _varint(len(value)) + value
+    return varint(field << 3 | _BYTES) + varint(len(value)) + value
 
 
 def _text(field: int, value: str) -> bytes:

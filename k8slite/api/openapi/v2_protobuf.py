@@ -16,6 +16,7 @@ import orjson
 
 from k8slite.api.meta import Obj
 from k8slite.api.openapi.v2 import DOCUMENTS_MAX, HEAD, Part, part
+from raftkv.base.varint import varint
 
 __all__ = ["ASKED_FOR", "MEDIA_TYPE", "encode", "is_readable"]
 
@@ -70,18 +71,8 @@ def _encode_part(document: bytes) -> Part:
     )
 
 
-def _varint(value: int) -> bytes:
-    value &= (1 << 64) - 1
-    out = bytearray()
-    while value > 127:
-        out.append(value & 127 | 128)
-        value >>= 7
-    out.append(value)
-    return bytes(out)
-
-
 def _bytes(number: int, value: bytes) -> bytes:
-    return _varint(number << 3 | _BYTES) + _varint(len(value)) + value
+    return varint(number << 3 | _BYTES) + varint(len(value)) + value
 
 
 def _string(number: int, value: Any) -> bytes:
@@ -93,11 +84,11 @@ def _strings(number: int, value: Any) -> bytes:
 
 
 def _integer(number: int, value: Any) -> bytes:
-    return _varint(number << 3 | _VARINT) + _varint(int(value))
+    return varint(number << 3 | _VARINT) + varint(int(value))
 
 
 def _double(number: int, value: Any) -> bytes:
-    return _varint(number << 3 | _FIXED64) + struct.pack("<d", value)
+    return varint(number << 3 | _FIXED64) + struct.pack("<d", value)
 
 
 def _any(number: int, value: Any) -> bytes:

@@ -7,7 +7,8 @@ from typing import Any
 
 from k8slite.api.meta import Obj, parse_time
 from k8slite.api.selectors import from_object
-from k8slite.api.tables.durations import UNKNOWN, age, human_duration
+from k8slite.api.tables.durations import UNKNOWN, age
+from k8slite.api.values.duration import human_duration
 
 NONE = "<none>"
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from k8slite.api.meta import Obj, get_condition
 from k8slite.api.tables.core import NONE, balancer_addresses, created, selector_text
-from k8slite.api.tables.durations import human_duration
+from k8slite.api.values.duration import human_duration
 
 _UNSET = "<unset>"
 

@@ -13,7 +13,7 @@ from k8slite.api.tables.core import (
     join_labels,
     selector_text,
 )
-from k8slite.api.tables.durations import human_duration
+from k8slite.api.values.duration import human_duration
 
 
 def _template_columns(spec: Obj) -> list[str]:

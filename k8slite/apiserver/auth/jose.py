@@ -1,4 +1,7 @@
-"""Verifies tokens of other issuers by JSON Web Keys: RS, PS, ES with 256, 384, 512. Pure."""
+"""Verifies JSON Web Tokens by public keys: RS, PS and ES with 256, 384 and 512 bits. Pure.
+
+PyJWT reads keys and checks signatures. It is imported when the first token arrives.
+"""
 
 from __future__ import annotations
 
@@ -8,22 +11,13 @@ from typing import Any
 
 import orjson
 from attrs import frozen
-from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa, utils
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 __all__ = ["InvalidToken", "Token", "read_keys", "read_token", "verifies"]
 
 PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey
-_HASHES: dict[str, hashes.HashAlgorithm] = {
-    "256": hashes.SHA256(), "384": hashes.SHA384(), "512": hashes.SHA512(),
-}  # fmt: skip
-_CURVES: dict[str, tuple[ec.EllipticCurve, str]] = {
-    "P-256": (ec.SECP256R1(), "ES256"),
-    "P-384": (ec.SECP384R1(), "ES384"),
-    "P-521": (ec.SECP521R1(), "ES512"),
-}
-_ALGORITHM = {curve.name: algorithm for curve, algorithm in _CURVES.values()}
+_RSA = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512")
+_BY_CURVE = {"secp256r1": ("ES256",), "secp384r1": ("ES384",), "secp521r1": ("ES512",)}
 
 
 class InvalidToken(Exception):
@@ -70,46 +64,31 @@ def read_keys(document: Any) -> dict[str, PublicKey]:
 
 
 def _public_key(jwk: dict[str, Any]) -> PublicKey | None:
+    import jwt
+
+    public: dict[str, Any] = {
+        name: jwk[name] for name in ("kty", "n", "e", "crv", "x", "y") if name in jwk
+    }
     try:
-        if jwk.get("kty") == "RSA":
-            return rsa.RSAPublicNumbers(_number(jwk["e"]), _number(jwk["n"])).public_key()
-        if jwk.get("kty") == "EC" and jwk.get("crv") in _CURVES:
-            curve, _ = _CURVES[jwk["crv"]]
-            x, y = _number(jwk["x"]), _number(jwk["y"])
-            return ec.EllipticCurvePublicNumbers(x, y, curve).public_key()
-    except (KeyError, TypeError, ValueError, binascii.Error):
+        key = jwt.PyJWK(public).key
+    except (jwt.PyJWTError, KeyError, TypeError, ValueError):
         return None
-    return None
+    return key if isinstance(key, PublicKey) and _algorithms(key) else None
+
+
+def _algorithms(key: PublicKey) -> tuple[str, ...]:
+    """The algorithms that fit a key. A token must not choose another, such as HS256 or none."""
+    return _RSA if isinstance(key, rsa.RSAPublicKey) else _BY_CURVE.get(key.curve.name, ())
 
 
 def verifies(key: PublicKey, token: Token) -> bool:
     """Whether the key signed the token, with an algorithm that fits the key."""
-    family, digest = token.algorithm[:2], _HASHES.get(token.algorithm[2:])
-    if digest is None:
+    import jwt
+
+    if token.algorithm not in _algorithms(key):
         return False
-    try:
-        if isinstance(key, rsa.RSAPublicKey):
-            if family == "RS":
-                key.verify(token.signature, token.signed, padding.PKCS1v15(), digest)
-            elif family == "PS":
-                pss = padding.PSS(padding.MGF1(digest), digest.digest_size)
-                key.verify(token.signature, token.signed, pss, digest)
-            else:
-                return False
-            return True
-        size = (key.curve.key_size + 7) // 8
-        if _ALGORITHM.get(key.curve.name) != token.algorithm or len(token.signature) != 2 * size:
-            return False
-        r, s = (int.from_bytes(token.signature[i : i + size], "big") for i in (0, size))
-        key.verify(utils.encode_dss_signature(r, s), token.signed, ec.ECDSA(digest))
-    except InvalidSignature:
-        return False
-    return True
+    return jwt.get_algorithm_by_name(token.algorithm).verify(token.signed, key, token.signature)
 
 
 def _decode(text: str) -> bytes:
     return base64.b64decode(text + "=" * (-len(text) % 4), b"-_", validate=True)
-
-
-def _number(text: str) -> int:
-    return int.from_bytes(_decode(text), "big")

@@ -15,6 +15,8 @@ from urllib.parse import quote, unquote
 from google.protobuf.message import DecodeError
 
 __all__ = [
+    "MESSAGE_BYTES_MAX",
+    "Headers",
     "MessageBuffer",
     "GrpcError",
     "Metadata",
@@ -23,15 +25,20 @@ __all__ = [
     "NotSent",
     "decode",
     "frame",
+    "frame_bytes",
+    "split_messages",
     "metadata_headers",
     "outcome",
     "outcome_headers",
     "timeout_header",
 ]
 
+Headers = list[tuple[bytes, bytes]]
 Metadata = Sequence[tuple[str, str | bytes]]
 """Lower-case names; values of names that end in `-bin` are bytes."""
 
+MESSAGE_BYTES_MAX: Final = 2 * 1024 * 1024
+"""The largest request that a server accepts: etcd's largest, plus overhead."""
 PREFIX: Final = struct.Struct(">BI")
 MESSAGE_TEXT: Final = " !#$&'()*+,/:;=?@[]\"<>\\^`{|}"
 """Characters that are not escaped in grpc-message, besides letters and digits."""
@@ -98,7 +105,11 @@ class Method(NamedTuple):
 
 def frame(message: Any) -> bytes:
     """Encode a message with its prefix, uncompressed."""
-    data: bytes = message.SerializeToString()
+    return frame_bytes(message.SerializeToString())
+
+
+def frame_bytes(data: bytes) -> bytes:
+    """An encoded message with its prefix."""
     return PREFIX.pack(0, len(data)) + data
 
 
@@ -124,25 +135,32 @@ class MessageBuffer:
 
     def add(self, data: bytes) -> list[bytes]:
         """Add data; return the messages that are now complete. Raises GrpcError."""
-        buffer = self._buffer
-        buffer += data
-        found = []
-        start = 0
-        while len(buffer) >= start + PREFIX.size:
-            packed, size = PREFIX.unpack_from(buffer, start)
-            if packed:
-                raise GrpcError(Status.UNIMPLEMENTED, "compressed messages are not supported")
-            if size > self._bytes_max:
-                text = f"received message larger than max ({size} vs. {self._bytes_max})"
-                raise GrpcError(Status.RESOURCE_EXHAUSTED, text)
-            end = start + PREFIX.size + size
-            if len(buffer) < end:
-                break
-            found.append(bytes(memoryview(buffer)[start + PREFIX.size : end]))
-            start = end
-        if start:
-            del buffer[:start]
-        return found
+        self._buffer += data
+        return split_messages(self._buffer, self._bytes_max)
+
+
+def split_messages(buffer: bytearray, bytes_max: int = MESSAGE_BYTES_MAX) -> list[bytes]:
+    """Remove all complete messages from the buffer and return them.
+
+    Raises GrpcError if one is compressed or too large.
+    """
+    found = []
+    start = 0
+    while len(buffer) >= start + PREFIX.size:
+        compressed, size = PREFIX.unpack_from(buffer, start)
+        if compressed:
+            raise GrpcError(Status.UNIMPLEMENTED, "grpc: compressed messages are not supported")
+        if size > bytes_max:
+            text = f"grpc: received message larger than max ({size} vs. {bytes_max})"
+            raise GrpcError(Status.RESOURCE_EXHAUSTED, text)
+        end = start + PREFIX.size + size
+        if len(buffer) < end:
+            break
+        found.append(bytes(memoryview(buffer)[start + PREFIX.size : end]))
+        start = end
+    if start:
+        del buffer[:start]
+    return found
 
 
 def timeout_header(seconds: float) -> bytes:
@@ -153,18 +171,18 @@ def timeout_header(seconds: float) -> bytes:
     return b"%dS" % min(int(seconds), 10**8 - 1)
 
 
-def metadata_headers(metadata: Metadata) -> list[tuple[bytes, bytes]]:
+def metadata_headers(metadata: Metadata) -> Headers:
     return [
         (name.encode(), b64encode(value) if isinstance(value, bytes) else value.encode())
         for name, value in metadata
     ]
 
 
-def outcome_headers(status: Status, message: str = "") -> list[tuple[str, str]]:
-    """The trailers of a call."""
-    headers = [("grpc-status", str(int(status)))]
+def outcome_headers(status: Status, message: str = "") -> Headers:
+    """The trailers that end a call; the message is percent-encoded."""
+    headers = [(b"grpc-status", b"%d" % status)]
     if message:
-        headers.append(("grpc-message", quote(message, safe=MESSAGE_TEXT)))
+        headers.append((b"grpc-message", quote(message, safe=MESSAGE_TEXT).encode()))
     return headers
 
 

@@ -2,18 +2,9 @@
 
 from __future__ import annotations
 
+from raftkv.base.varint import varint
+
 __all__ = ["field", "varint"]
-
-
-def varint(number: int) -> bytes:
-    if number < 128:
-        return bytes((number,))
-    parts = bytearray()
-    while number >= 128:
-        parts.append(number & 127 | 128)
-        number >>= 7
-    parts.append(number)
-    return bytes(parts)
 
 
 def field(number: int, value: bytes) -> bytes:

@@ -20,6 +20,7 @@ from typing import Any
 import attrs
 import trio
 
+from raftkv.base.cli.progress import Progress, open_progress
 from raftkv.base.linux.host import OsHost
 from raftkv.bench.cells import POSITIVE, run_queue
 from raftkv.bench.children import Child, open_child
@@ -27,7 +28,6 @@ from raftkv.bench.command import add_output, conclude, table
 from raftkv.bench.latency import percentile
 from raftkv.bench.load.filling import fill
 from raftkv.bench.processes import BenchFailed, Running
-from raftkv.bench.progress import Progress, open_progress
 from raftkv.bench.stores.table import leader_of, open_store
 from raftkv.client import KvClient, open_client
 from raftkv.client.router import UNREACHABLE

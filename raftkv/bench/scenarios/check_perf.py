@@ -22,10 +22,10 @@ from typing import Any
 import attrs
 import trio
 
+from raftkv.base.cli.progress import open_progress
 from raftkv.bench.cells import POSITIVE, LoadOptions, figures, load
 from raftkv.bench.command import add_output, conclude, table
 from raftkv.bench.processes import BenchFailed, Running
-from raftkv.bench.progress import open_progress
 from raftkv.bench.stores.table import leader_of, open_store
 
 __all__ = ["Check", "add_arguments", "measure", "run", "throughput"]

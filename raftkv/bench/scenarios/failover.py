@@ -17,13 +17,13 @@ from typing import Any
 
 import trio
 
+from raftkv.base.cli.progress import open_progress
 from raftkv.base.host import parse_address
 from raftkv.base.linux.host import OsHost
 from raftkv.bench.cells import run_queue
 from raftkv.bench.command import add_output, conclude
 from raftkv.bench.latency import percentile
 from raftkv.bench.processes import Running
-from raftkv.bench.progress import open_progress
 from raftkv.bench.stores.table import open_store
 from raftkv.client import KvClient, open_client
 from raftkv.client.router import UNREACHABLE

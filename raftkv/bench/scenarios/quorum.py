@@ -19,10 +19,10 @@ from typing import Any
 import attrs
 import trio
 
+from raftkv.base.cli.progress import open_progress
 from raftkv.bench.cells import POSITIVE, Cell, LoadOptions, figures, load
 from raftkv.bench.command import add_output, conclude, numbers, table
 from raftkv.bench.load.closed_loop import WARM_UP_SECONDS
-from raftkv.bench.progress import open_progress
 from raftkv.bench.report.comparison import add_ratios
 from raftkv.bench.report.quorum_plot import conditions, draw
 from raftkv.bench.stores.links import NO_WIRES, PRESETS, Wires, parse_latency

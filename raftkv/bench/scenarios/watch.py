@@ -19,13 +19,13 @@ from typing import Any
 import attrs
 import trio
 
+from raftkv.base.cli.progress import Progress, open_progress
 from raftkv.base.linux.host import OsHost
 from raftkv.bench.cells import run_queue
 from raftkv.bench.children import Child, open_child
 from raftkv.bench.command import add_output, conclude, table
 from raftkv.bench.latency import merged, quantiles_ms
 from raftkv.bench.processes import BenchFailed, Running
-from raftkv.bench.progress import Progress, open_progress
 from raftkv.bench.stores.table import leader_of, open_store
 from raftkv.client import open_client
 

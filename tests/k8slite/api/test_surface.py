@@ -12,8 +12,8 @@ from k8slite.api.custom import kinds as custom
 from k8slite.api.kinds import CONFIG_MAPS, DEPLOYMENTS, KIND, PODS, SECRETS, SERVICES
 from k8slite.api.meta import Obj, copy
 from k8slite.api.openapi import v3 as openapi
-from k8slite.api.tables.durations import human_duration
 from k8slite.api.tables.json_path import find
+from k8slite.api.values.duration import human_duration
 
 NOW = 1_767_225_600.0  # 2026-01-01T00:00:00Z
 

@@ -8,7 +8,7 @@ import pytest
 import trio
 import trio.testing
 
-from raftkv.bench.progress import bar, open_progress
+from raftkv.base.cli.progress import bar, open_progress
 
 
 class Terminal(io.StringIO):

@@ -12,7 +12,7 @@ os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 
 import grpc
 
-from raftkv.etcd.schema import MESSAGES
+from raftkv.base.grpc.etcd_messages import MESSAGES
 
 __all__ = ["EtcdClient", "Refused", "Stream"]
 

@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from raftkv.etcd.schema import MESSAGES
+from raftkv.base.grpc.etcd_messages import MESSAGES
 from tests.raftkv.etcd.client import EtcdClient, Refused, Stream
 
 __all__ = ["Request", "WatchLog", "answer_of", "masked", "random_request", "random_watch"]

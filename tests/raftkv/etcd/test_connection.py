@@ -19,9 +19,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from trio.testing import MockClock
 
-from raftkv.etcd.connection import Call, GrpcConnection
-from raftkv.etcd.rpc import Method, frame
-from raftkv.etcd.schema import MESSAGES
+from raftkv.base.grpc.etcd_messages import MESSAGES
+from raftkv.base.grpc.protocol import frame_bytes
+from raftkv.base.grpc.server import Call
+from raftkv.base.grpc.service import Method
+from raftkv.etcd.connection import GrpcConnection
 from tests.raftkv.etcd.client import Refused
 from tests.raftkv.etcd.support import Fronts, in_thread, open_fronts
 
@@ -228,20 +230,20 @@ async def test_calls_that_make_no_sense(tmp_path: Path) -> None:
     kind = {"content_type": "application/grpc"}
     path = "/etcdserverpb.KV/Range"
     async with open_fronts(tmp_path) as fronts:
-        told = await raw(fronts, path, frame(b""), content_type="text/plain")
+        told = await raw(fronts, path, frame_bytes(b""), content_type="text/plain")
         assert told[":status"] == "415"
         for body, text in (
             (b"", "a unary call has one request"),
-            (frame(b"\x0a\x01k")[:-1], "a unary call has one request"),
-            (frame(b"\x0a\x01k") * 2, "a unary call has one request"),
-            (frame(b"\xff\xff"), "error unmarshalling request"),
+            (frame_bytes(b"\x0a\x01k")[:-1], "a unary call has one request"),
+            (frame_bytes(b"\x0a\x01k") * 2, "a unary call has one request"),
+            (frame_bytes(b"\xff\xff"), "error unmarshalling request"),
         ):
             told = await raw(fronts, path, body, **kind)
             assert told["grpc-status"] == "13"
             assert text in told["grpc-message"]
-        told = await raw(fronts, path, frame(b"\x0a\x01k"), grpc_timeout="soon", **kind)
+        told = await raw(fronts, path, frame_bytes(b"\x0a\x01k"), grpc_timeout="soon", **kind)
         assert told["grpc-status"] == "13"
-        told = await raw(fronts, path, frame(b"\x0a\x01k"), grpc_timeout="5S", **kind)
+        told = await raw(fronts, path, frame_bytes(b"\x0a\x01k"), grpc_timeout="5S", **kind)
         assert told["grpc-status"] == "0"
 
 
@@ -252,7 +254,7 @@ async def test_deadline_of_the_client_is_kept_by_the_server(tmp_path: Path) -> N
         told = await raw(
             fronts,
             "/etcdserverpb.KV/Range",
-            frame(b"\x0a\x01k"),
+            frame_bytes(b"\x0a\x01k"),
             content_type="application/grpc",
             grpc_timeout="100m",
         )
@@ -285,7 +287,7 @@ def request_headers() -> bytes:
 PAYLOADS = st.one_of(
     st.binary(max_size=40),
     st.just(request_headers()),
-    st.binary(max_size=10).map(frame),
+    st.binary(max_size=10).map(frame_bytes),
 )
 FRAMES = st.builds(
     h2_frame,

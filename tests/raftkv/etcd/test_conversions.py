@@ -11,27 +11,27 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftkv import errors
+from raftkv.base.grpc.etcd_messages import MESSAGES
+from raftkv.base.grpc.protocol import (
+    MESSAGE_BYTES_MAX,
+    GrpcError,
+    Status,
+    frame_bytes,
+    outcome_headers,
+    split_messages,
+)
+from raftkv.base.grpc.service import timeout_of
 from raftkv.cli.command import build_parser
 from raftkv.cli.member import config_of
 from raftkv.cli.output import UsageError
 from raftkv.etcd.outcomes import rpc_error
 from raftkv.etcd.ranges import arranged, needs_all
-from raftkv.etcd.rpc import (
-    MESSAGE_BYTES_MAX,
-    RpcError,
-    Status,
-    frame,
-    outcome_headers,
-    split_messages,
-    timeout_of,
-)
-from raftkv.etcd.schema import MESSAGES
 from raftkv.etcd.translate import range_operation, txn_command
 
 
 @given(st.lists(st.binary(max_size=40)), st.integers(1, 7))
 def test_messages_come_out_however_the_bytes_are_cut(messages: list[bytes], size: int) -> None:
-    data = b"".join(map(frame, messages))
+    data = b"".join(map(frame_bytes, messages))
     buffer, found = bytearray(), []
     for start in range(0, len(data), size):
         buffer += data[start : start + size]
@@ -48,7 +48,7 @@ def test_messages_come_out_however_the_bytes_are_cut(messages: list[bytes], size
     ],
 )
 def test_messages_that_are_refused(head: bytes, status: Status) -> None:
-    with pytest.raises(RpcError) as refused:
+    with pytest.raises(GrpcError) as refused:
         split_messages(bytearray(head))
     assert refused.value.status is status
 
@@ -58,7 +58,7 @@ def test_timeouts() -> None:
     assert timeout_of(b"250m") == 0.25
     assert timeout_of(b"1H") == 3600
     for wrong in (b"", b"5", b"S", b"-1S", b"1x", b"123456789S"):
-        with pytest.raises(RpcError):
+        with pytest.raises(GrpcError):
             timeout_of(wrong)
 
 

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from raftkv.etcd.schema import MESSAGES
+from raftkv.base.grpc.etcd_messages import MESSAGES
 from tests.raftkv.etcd.client import EtcdClient
 from tests.raftkv.etcd.processes import etcd, raftkv
 from tests.raftkv.etcd.programs import Request, WatchLog, answer_of, random_request, random_watch

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from raftkv.etcd.schema import MESSAGES as M
+from raftkv.base.grpc.etcd_messages import MESSAGES as M
 from tests.raftkv.etcd.client import EtcdClient
 from tests.raftkv.etcd.processes import etcd, raftkv
 from tests.raftkv.etcd.programs import Request, answer_of

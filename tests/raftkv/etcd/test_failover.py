@@ -8,7 +8,7 @@ from typing import Any
 
 import trio
 
-from raftkv.etcd.schema import MESSAGES as M
+from raftkv.base.grpc.etcd_messages import MESSAGES as M
 from tests.raftkv.etcd.client import EtcdClient, Refused
 from tests.raftkv.etcd.support import in_thread, open_fronts
 

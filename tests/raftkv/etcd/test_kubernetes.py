@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import trio
 
-from raftkv.etcd.schema import MESSAGES
+from raftkv.base.grpc.etcd_messages import MESSAGES
 from tests.raftkv.etcd.client import EtcdClient, Refused, Stream
 from tests.raftkv.etcd.support import Fronts, in_thread, open_fronts
 

@@ -1,4 +1,4 @@
-"""Our small gRPC server against grpcio's client, and with invalid input."""
+"""Our gRPC server against grpcio's client, and with invalid input."""
 
 from __future__ import annotations
 
@@ -40,9 +40,9 @@ def call(path: str, method: str, request: bytes) -> tuple[str, Any]:
     [
         ("/a.B/C", Text(data=b"x" * 1000), ("OK", Text(data=b"x" * 1000).SerializeToString())),
         ("/a.B/C", Text(text="nö\n"), ("INVALID_ARGUMENT", "nö\n")),
-        ("/a.B/D", Text(), ("UNIMPLEMENTED", "unknown method /a.B/D")),
+        ("/a.B/D", Text(), ("UNIMPLEMENTED", "unknown method D for service a.B")),
         ("/a.B/C", Text(data=bytes(5_000_000)), ("RESOURCE_EXHAUSTED", None)),
-        ("/a.B/C", Text(data=bytes(100_000)), ("RESOURCE_EXHAUSTED", "an answer of 100009 bytes")),
+        ("/a.B/C", Text(data=bytes(100_000)), ("OK", None)),
         ("/a.B/C", b"\x0a\x05x", ("INTERNAL", None)),
     ],
 )

@@ -1,24 +1,14 @@
-"""The messages of etcd's v3 API, as a table. Pure.
+"""The messages of etcd's v3 API and of gRPC's health service, as a table for `schema.py`. Pure.
 
-Each line is a message: `name=number type`, with `*` after the type of a repeated field and `|union`
-for a member of a oneof. Numbers are from etcd's public documentation of its API. Enumerations are
-`int32`, which has the same encoding; their values are constants where they are used. The classes
-are created from this table: `MESSAGES["RangeRequest"](key=b"a")`.
-
-Also contains the two messages of the gRPC health service.
+Field numbers are from etcd's public documentation of its API. The values of enumerations are
+constants where they are used.
 """
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
-from google.protobuf.descriptor_pb2 import (
-    DescriptorProto,
-    FieldDescriptorProto,
-    FileDescriptorProto,
-)
-from google.protobuf.descriptor_pool import DescriptorPool
-from google.protobuf.message_factory import GetMessageClass
+from raftkv.base.grpc.schema import load_messages
 
 __all__ = ["MESSAGES"]
 
@@ -117,57 +107,5 @@ HealthCheckRequest: service=1 string
 HealthCheckResponse: status=1 int32
 """
 
-SCALARS: Final = {
-    "bool": FieldDescriptorProto.TYPE_BOOL,
-    "bytes": FieldDescriptorProto.TYPE_BYTES,
-    "int32": FieldDescriptorProto.TYPE_INT32,
-    "int64": FieldDescriptorProto.TYPE_INT64,
-    "string": FieldDescriptorProto.TYPE_STRING,
-    "uint32": FieldDescriptorProto.TYPE_UINT32,
-    "uint64": FieldDescriptorProto.TYPE_UINT64,
-}
-
-
-def _add_field(message: Any, unions: list[str], text: str) -> None:
-    """Add a field to the message from its text in the table."""
-    place, kind = text.split()
-    name, number = place.split("=")
-    kind, _, union = kind.partition("|")
-    field = message.field.add(name=name, number=int(number))
-    repeated = kind.endswith("*")
-    field.label = FieldDescriptorProto.LABEL_REPEATED if repeated else 1
-    kind = kind.rstrip("*")
-    if kind in SCALARS:
-        field.type = SCALARS[kind]
-    else:
-        field.type = FieldDescriptorProto.TYPE_MESSAGE
-        field.type_name = f".{PACKAGE}.{kind}"
-    if union:
-        if union not in unions:
-            unions.append(union)
-            message.oneof_decl.add(name=union)
-        field.oneof_index = unions.index(union)
-
-
-def _message(line: str) -> Any:
-    name, _, fields = line.partition(":")
-    message = DescriptorProto(name=name)
-    unions: list[str] = []
-    for text in filter(str.strip, fields.split(",")):
-        _add_field(message, unions, text)
-    return message
-
-
-def _build() -> dict[str, Any]:
-    file = FileDescriptorProto(name="etcd.proto", package=PACKAGE, syntax="proto3")
-    file.message_type.extend(_message(line) for line in TABLE.splitlines() if line)
-    pool = DescriptorPool()
-    pool.Add(file)
-    return {
-        message.name: GetMessageClass(pool.FindMessageTypeByName(f"{PACKAGE}.{message.name}"))
-        for message in file.message_type
-    }
-
-
-MESSAGES: Final[dict[str, Any]] = _build()
+MESSAGES: Final = load_messages(PACKAGE, TABLE)
 """Message classes by name."""
