@@ -52,6 +52,7 @@ class SimHost:
     ) -> None:
         self._world = world
         self._fabric = fabric
+        self._parent = parent
         self._machine: Machine = Machine(name, None if parent is None else parent._machine)
         self.processes: list[SimHost] = []
         """The further processes on this machine: see `World.process`."""
@@ -84,6 +85,8 @@ class SimHost:
         return self.platter(directory).opened_by(life)
 
     def now(self) -> float:
+        if self._parent is not None:
+            return self._parent.now() + self.clock_offset
         elapsed = self._world.time()
         return self._world.epoch + elapsed * self.clock_rate + self.clock_offset
 

@@ -170,10 +170,11 @@ class World(Faults):
         assert self._nursery is not None, "hosts are made inside open_world"
         self._nursery.start_soon(host.live, host.life, name=f"life of {host.life}")
 
-    def pause(self, host: str | SimHost) -> None:
-        """Stop all tasks of the host, as SIGSTOP does. Its kernel keeps running."""
+    def pause(self, host: str | SimHost, *, alone: bool = False) -> None:
+        """Stop all tasks of the host, as SIGSTOP does. Its kernel keeps running. With `alone`, so
+        do its further processes."""
         host = self.find(host)
-        for process in host.processes:
+        for process in () if alone else host.processes:
             self.pause(process)
         if not host.paused and host.alive:
             self.note(f"pause {host.life}")
@@ -183,10 +184,10 @@ class World(Faults):
                 trio.lowlevel.add_instrument(self._freezer)
             host.freeze_runnable()
 
-    def resume(self, host: str | SimHost) -> None:
+    def resume(self, host: str | SimHost, *, alone: bool = False) -> None:
         """Continue a paused host. Deadlines that passed meanwhile expire at once."""
         host = self.find(host)
-        for process in host.processes:
+        for process in () if alone else host.processes:
             self.resume(process)
         if host.paused:
             self.note(f"resume {host.life}")

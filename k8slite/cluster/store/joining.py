@@ -24,7 +24,7 @@ ATTEMPT_SECONDS: Final = 5.0
 RETRY_SECONDS: Final = 0.2
 
 
-async def join(server: Server, others: list[Address], host: Host, tls: Tls) -> None:
+async def join(server: Server, others: list[Address], host: Host, tls: Tls | None) -> None:
     """Ask the leader to add this member, until it is one. `others`: their client addresses.
 
     It begins as a learner, and the leader promotes it when it has caught up.

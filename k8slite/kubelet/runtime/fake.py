@@ -92,6 +92,8 @@ def life_of(sandbox: SandboxConfig, container: ContainerConfig) -> Life:
     start = float(notes.get(START_SECONDS, 0))
     words = container.command + container.args
     text = " ".join(words[2:] if words[1:2] == ("-c",) else words)
+    # These exits happen only on a signal or after an error, as in the script of a server.
+    text = re.sub(r"""\btrap\s+('[^']*'|"[^"]*")|\|\|\s*exit\s+\d+""", "", text)
     slept = sum(float(seconds) for seconds in re.findall(r"\bsleep\s+(\d+(?:\.\d+)?)", text))
     ended = re.search(r"\bexit\s+(\d+)", text)
     if ended:

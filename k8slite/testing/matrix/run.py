@@ -18,8 +18,6 @@ import trio
 from k8slite.api.kinds import CONFIG_MAPS, DEPLOYMENTS, LEASES
 from k8slite.api.meta import Obj
 from k8slite.testing.cluster import (
-    BALANCER_HOST,
-    USER_HOST,
     ClusterConfig,
     Role,
     SimCluster,
@@ -28,6 +26,7 @@ from k8slite.testing.cluster import (
 from k8slite.testing.matrix.branches import Branches
 from k8slite.testing.matrix.cases import TARGETS, Case, Result
 from k8slite.testing.matrix.checks import open_checks
+from k8slite.testing.simulated.config import BALANCER_HOST, USER_HOST
 
 __all__ = ["run_case", "run_row"]
 

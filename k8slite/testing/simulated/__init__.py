@@ -1,0 +1,11 @@
+"""The parts of `SimCluster`.
+
+config.py      the size and timings of a cluster, its names and ports
+components.py  the configuration of each component, and what runs where
+process.py     keeps one component or program running
+nodes.py       fake containers, and pods that answer HTTP
+routes.py      the addresses of Services and of the API, and the load balancer
+status.py      the cluster's health, and the snapshot in which targets are found
+injector.py    begins and ends faults, with effects.py and links.py
+explanation.py what a failing test shows
+"""
