@@ -8,6 +8,7 @@ __all__ = ["MODULES", "NAMES"]
 MODULES: Final[dict[str, str]] = {
     "k8slite.api.claims": "k8slite.api.fencing",
     "k8slite.api.codec": "k8slite.api.encoding.codec",
+    "k8slite.api.defaults.others": "k8slite.api.defaults.control_plane",
     "k8slite.api.duration": "k8slite.api.values.duration",
     "k8slite.api.generate": "k8slite.codegen",
     "k8slite.api.generate.pointers": "k8slite.codegen.pointers",
@@ -30,6 +31,7 @@ MODULES: Final[dict[str, str]] = {
     "k8slite.api.recent": "k8slite.api.caches",
     "k8slite.api.resource_metrics": "k8slite.api.helpers.resource_metrics",
     "k8slite.api.restarts": "k8slite.api.helpers.restarts",
+    "k8slite.api.tables.others": "k8slite.api.tables.control_plane",
     "k8slite.api.taints": "k8slite.api.helpers.taints",
     "k8slite.api.validation.others": "k8slite.api.validation.classes",
     "k8slite.api.validation.pods.parts": "k8slite.api.validation.pods.subresources",
@@ -193,6 +195,18 @@ MODULES: Final[dict[str, str]] = {
 """The present module for each former one."""
 
 NAMES: Final[dict[str, dict[str, str]]] = {
+    "k8slite.api.defaults.control_plane": {
+        "CPU_UTILIZATION": "k8slite.api.defaults.autoscaling:CPU_UTILIZATION",
+        "METRICS_OF_V2": "k8slite.api.defaults.autoscaling:METRICS_OF_V2",
+        "default_autoscaler_v1": "k8slite.api.defaults.autoscaling:default_autoscaler_v1",
+        "default_autoscaler_v2": "k8slite.api.defaults.autoscaling:default_autoscaler_v2",
+        "default_csi_driver": "k8slite.api.defaults.storage:default_csi_driver",
+        "default_ingress_class": "k8slite.api.defaults.networking:default_ingress_class",
+        "default_network_policy": "k8slite.api.defaults.networking:default_network_policy",
+        "default_resource_claim": "k8slite.api.defaults.storage:default_resource_claim",
+        "default_resource_claim_template": "k8slite.api.defaults.storage:default_resource_claim_template",
+        "default_storage_class": "k8slite.api.defaults.storage:default_storage_class",
+    },
     "k8slite.apiserver.admission.chain": {"review": "validate_admission"},
     "k8slite.apiserver.aggregation.remotes": {"Heard": "DiscoveryDocuments"},
     "k8slite.apiserver.auth.authenticate": {"Ways": "Authenticators"},

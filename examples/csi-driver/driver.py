@@ -22,9 +22,7 @@ from typing import Any
 
 import grpc
 
-from k8slite.kubelet.plugins.messages import MESSAGES as REGISTRATION
-from k8slite.kubelet.volumes.csi.messages import MESSAGES
-from k8slite.kubelet.volumes.volume_files import mount_points
+from k8slite.kubelet.driver_api import CSI, REGISTRATION, mount_points
 
 DISK_BYTES = 16 << 20
 STAGE_UNSTAGE_VOLUME, EXPAND_VOLUME = 1, 3
@@ -64,17 +62,17 @@ class Driver(grpc.GenericRpcHandler):
         return b""
 
     def node_info(self, request: bytes, context: Any) -> bytes:
-        info = MESSAGES["NodeGetInfoResponse"](node_id=os.uname().nodename, max_volumes_per_node=10)
+        info = CSI["NodeGetInfoResponse"](node_id=os.uname().nodename, max_volumes_per_node=10)
         return bytes(info.SerializeToString())
 
     def capabilities(self, request: bytes, context: Any) -> bytes:
-        answer = MESSAGES["NodeGetCapabilitiesResponse"]()
+        answer = CSI["NodeGetCapabilitiesResponse"]()
         for each in (STAGE_UNSTAGE_VOLUME, EXPAND_VOLUME):
             answer.capabilities.add().rpc.type = each
         return bytes(answer.SerializeToString())
 
     def stage(self, request: bytes, context: Any) -> bytes:
-        asked = MESSAGES["NodeStageVolumeRequest"].FromString(request)
+        asked = CSI["NodeStageVolumeRequest"].FromString(request)
         if asked.volume_capability.HasField("block"):
             print("stage", flush=True)
             return b""  # a device is made for each who has it
@@ -84,7 +82,7 @@ class Driver(grpc.GenericRpcHandler):
         return b""
 
     def publish(self, request: bytes, context: Any) -> bytes:
-        asked = MESSAGES["NodePublishVolumeRequest"].FromString(request)
+        asked = CSI["NodePublishVolumeRequest"].FromString(request)
         if asked.volume_capability.HasField("block"):
             self.publish_device(Path(self.arguments.data, f"{asked.volume_id}.disk"), asked)
             return b""
@@ -115,17 +113,17 @@ class Driver(grpc.GenericRpcHandler):
 
     def expand(self, request: bytes, context: Any) -> bytes:
         """A directory has room as it is."""
-        asked = MESSAGES["NodeExpandVolumeRequest"].FromString(request)
+        asked = CSI["NodeExpandVolumeRequest"].FromString(request)
         print(f"expand:{asked.capacity_range.required_bytes}", flush=True)
         return b""
 
     def unstage(self, request: bytes, context: Any) -> bytes:
-        asked = MESSAGES["NodeUnstageVolumeRequest"].FromString(request)
+        asked = CSI["NodeUnstageVolumeRequest"].FromString(request)
         self.unmount("unstage", asked.staging_target_path)
         return b""
 
     def unpublish(self, request: bytes, context: Any) -> bytes:
-        asked = MESSAGES["NodeUnpublishVolumeRequest"].FromString(request)
+        asked = CSI["NodeUnpublishVolumeRequest"].FromString(request)
         target = Path(asked.target_path)
         if target.is_block_device():
             subprocess.run(["losetup", "--detach", str(target)], check=True)

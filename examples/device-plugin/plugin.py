@@ -21,7 +21,7 @@ from typing import Any
 
 import grpc
 
-from k8slite.kubelet.devices.messages import MESSAGES, REGISTER, VERSION
+from k8slite.kubelet.driver_api import DEVICE_PLUGIN, DEVICE_PLUGIN_REGISTER, DEVICE_PLUGIN_VERSION
 
 POLL_SECONDS = 0.5
 
@@ -47,7 +47,7 @@ class Plugin(grpc.GenericRpcHandler):
     def list_and_watch(self, request: bytes, context: Any) -> Iterator[bytes]:
         told: bytes | None = None
         while context.is_active():
-            answer = MESSAGES["ListAndWatchResponse"]()
+            answer = DEVICE_PLUGIN["ListAndWatchResponse"]()
             broken = self.broken()
             for name in self.names:
                 answer.devices.add(ID=name, health="Unhealthy" if name in broken else "Healthy")
@@ -64,15 +64,17 @@ class Plugin(grpc.GenericRpcHandler):
 
     def prefer(self, request: bytes, context: Any) -> bytes:
         """The last ones; a real plugin would say which are near each other."""
-        answer = MESSAGES["PreferredAllocationResponse"]()
-        for each in MESSAGES["PreferredAllocationRequest"].FromString(request).container_requests:
+        answer = DEVICE_PLUGIN["PreferredAllocationResponse"]()
+        for each in (
+            DEVICE_PLUGIN["PreferredAllocationRequest"].FromString(request).container_requests
+        ):
             last = sorted(each.available_deviceIDs)[-each.allocation_size :]
             answer.container_responses.add(deviceIDs=last)
         return bytes(answer.SerializeToString())
 
     def allocate(self, request: bytes, context: Any) -> bytes:
-        answer = MESSAGES["AllocateResponse"]()
-        for each in MESSAGES["AllocateRequest"].FromString(request).container_requests:
+        answer = DEVICE_PLUGIN["AllocateResponse"]()
+        for each in DEVICE_PLUGIN["AllocateRequest"].FromString(request).container_requests:
             granted = answer.container_responses.add()
             granted.envs["TOY_DEVICES"] = ",".join(each.devicesIDs)
             if self.arguments.device:
@@ -83,12 +85,12 @@ class Plugin(grpc.GenericRpcHandler):
 
 
 def register(directory: str, endpoint: str, resource: str, prefers: bool) -> None:
-    request = MESSAGES["RegisterRequest"](
-        version=VERSION, endpoint=endpoint, resource_name=resource
+    request = DEVICE_PLUGIN["RegisterRequest"](
+        version=DEVICE_PLUGIN_VERSION, endpoint=endpoint, resource_name=resource
     )
     request.options.get_preferred_allocation_available = prefers
     with grpc.insecure_channel(f"unix:{directory}/kubelet.sock") as channel:
-        channel.unary_unary(REGISTER.path)(request.SerializeToString(), timeout=10)
+        channel.unary_unary(DEVICE_PLUGIN_REGISTER)(request.SerializeToString(), timeout=10)
 
 
 def main() -> None:

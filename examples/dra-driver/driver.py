@@ -22,8 +22,7 @@ from typing import Any
 
 import grpc
 
-from k8slite.kubelet.devices.claim_messages import MESSAGES
-from k8slite.kubelet.plugins.messages import MESSAGES as REGISTRATION
+from k8slite.kubelet.driver_api import DRA, REGISTRATION
 
 HEALTHY, UNHEALTHY = 1, 2
 HEALTH_SECONDS = 0.5
@@ -63,7 +62,7 @@ class Driver(grpc.GenericRpcHandler):
     def health(self, request: bytes, context: Any) -> Iterator[bytes]:
         """Of all devices, again and again: what is old does not count."""
         while context.is_active():
-            answer = MESSAGES["DeviceHealths"]()
+            answer = DRA["DeviceHealths"]()
             is_broken = self.arguments.broken and Path(self.arguments.broken).exists()
             each = answer.devices.add(health=UNHEALTHY if is_broken else HEALTHY)
             each.device.pool_name, each.device.device_name = "toys", "toy-0"
@@ -71,8 +70,8 @@ class Driver(grpc.GenericRpcHandler):
             time.sleep(HEALTH_SECONDS)
 
     def prepare(self, request: bytes, context: Any) -> bytes:
-        answer = MESSAGES["PreparedClaims"]()
-        for claim in MESSAGES["Claims"].FromString(request).claims:
+        answer = DRA["PreparedClaims"]()
+        for claim in DRA["Claims"].FromString(request).claims:
             print("prepare", claim.name, flush=True)
             node = {"path": "/dev/toy", "hostPath": self.arguments.device, "permissions": "rw"}
             edits = {
@@ -95,8 +94,8 @@ class Driver(grpc.GenericRpcHandler):
         return bytes(answer.SerializeToString())
 
     def unprepare(self, request: bytes, context: Any) -> bytes:
-        answer = MESSAGES["UnpreparedClaims"]()
-        for claim in MESSAGES["Claims"].FromString(request).claims:
+        answer = DRA["UnpreparedClaims"]()
+        for claim in DRA["Claims"].FromString(request).claims:
             print("unprepare", claim.name, flush=True)
             self.file(claim.uid).unlink(missing_ok=True)
             answer.claims.add(key=claim.uid).value.SetInParent()

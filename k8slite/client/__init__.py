@@ -1,1 +1,54 @@
-"""Client for the Kubernetes API: requests, informers, work queues, leader election, events."""
+"""Client for the Kubernetes API: requests, informers, work queues, leader election, events.
+
+Names are imported when they are first used, so that a component loads only what it needs.
+"""
+
+from typing import TYPE_CHECKING
+
+from raftkv.base.exports import lazily
+
+if TYPE_CHECKING:
+    from k8slite.api.kinds import KIND, Kind
+    from k8slite.api.meta import Obj
+    from k8slite.api.status import ApiError
+    from k8slite.client.api import Api, ObjList
+    from k8slite.client.client import Client, ClientConfig, open_client
+    from k8slite.client.controller import run_workers
+    from k8slite.client.errors import REQUEST_ERRORS, ClientError, UnknownOutcome, Unreachable
+    from k8slite.client.events import EventRecorder, open_event_recorder
+    from k8slite.client.informer import Informer, SharedInformers, open_informer, open_informers
+    from k8slite.client.kubeconfig import connect, read_kubeconfig
+    from k8slite.client.leader import LeaderElectionConfig, LeaderState, run_leader_elected
+    from k8slite.client.watch import Watch
+    from k8slite.client.workqueue import WorkQueue
+    from raftkv.base.host import Host
+    from raftkv.base.linux.host import OsHost
+else:
+    __getattr__ = lazily(
+        __name__,
+        {
+            "k8slite.api.kinds": "KIND Kind",
+            "k8slite.api.meta": "Obj",
+            "k8slite.api.status": "ApiError",
+            "k8slite.client.api": "Api ObjList",
+            "k8slite.client.client": "Client ClientConfig open_client",
+            "k8slite.client.controller": "run_workers",
+            "k8slite.client.errors": "REQUEST_ERRORS ClientError UnknownOutcome Unreachable",
+            "k8slite.client.events": "EventRecorder open_event_recorder",
+            "k8slite.client.informer": "Informer SharedInformers open_informer open_informers",
+            "k8slite.client.kubeconfig": "connect read_kubeconfig",
+            "k8slite.client.leader": "LeaderElectionConfig LeaderState run_leader_elected",
+            "k8slite.client.watch": "Watch",
+            "k8slite.client.workqueue": "WorkQueue",
+            "raftkv.base.host": "Host",
+            "raftkv.base.linux.host": "OsHost",
+        },
+    )
+
+__all__ = [
+    "Api", "ApiError", "Client", "ClientConfig", "ClientError", "EventRecorder", "Host", "Informer",
+    "KIND", "Kind", "LeaderElectionConfig", "LeaderState", "Obj", "ObjList", "OsHost",
+    "REQUEST_ERRORS", "SharedInformers", "UnknownOutcome", "Unreachable", "Watch", "WorkQueue",
+    "connect", "open_client", "open_event_recorder", "open_informer", "open_informers",
+    "read_kubeconfig", "run_leader_elected", "run_workers",
+]  # fmt: skip

@@ -7,27 +7,18 @@ scheduler, set another `--leader-elect-name`.
 from __future__ import annotations
 
 import argparse
-import base64
 import logging
 import socket
-import ssl
 import sys
-import tempfile
-from pathlib import Path
-from typing import Any
-from urllib.parse import urlsplit
 
 import trio
 
-from k8slite.api.encoding.yaml_codec import load
-from k8slite.client.client import ClientConfig
+from k8slite.client.kubeconfig import read_kubeconfig
 from k8slite.scheduler.config import DEFAULT_CONFIGURATION
 from k8slite.scheduler.loader import check_configuration, load_configuration
 from k8slite.scheduler.scheduler import SchedulerConfig, open_scheduler
-from k8slite.text_files import read_config
-from raftkv.base.host import Address, parse_address
+from raftkv.base.host import parse_address
 from raftkv.base.linux.host import OsHost
-from raftkv.base.tls import verifying_context
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -43,43 +34,6 @@ def _parser() -> argparse.ArgumentParser:
     )
     add("--metrics", default="", metavar="HOST:PORT", help="serve metrics at this address")
     return parser
-
-
-def read_kubeconfig(path: str) -> ClientConfig:
-    """The current context. Raises ValueError, OSError."""
-    body: Any = load(read_config(path))
-    try:
-        contexts = {each["name"]: each["context"] for each in body["contexts"]}
-        context = contexts[body["current-context"]]
-        clusters = {each["name"]: each["cluster"] for each in body["clusters"]}
-        users = {each["name"]: each["user"] for each in body["users"]}
-        cluster, user = clusters[context["cluster"]], users[context["user"]]
-        server = urlsplit(cluster["server"])
-    except (KeyError, TypeError) as error:
-        raise ValueError(
-            f"{path} is not a kubeconfig with a valid current context: {error}"
-        ) from None
-    tls = _tls(cluster, user) if server.scheme == "https" else None
-    address = Address(server.hostname or "", server.port or 443)
-    return ClientConfig(
-        endpoints=(address,), tls=tls, token=user.get("token"), user_agent="kube-scheduler"
-    )
-
-
-def _tls(cluster: Any, user: Any) -> ssl.SSLContext:
-    context = verifying_context(cadata=_pem(cluster, "certificate-authority").decode())
-    if user.get("client-certificate-data") or user.get("client-certificate"):
-        pem = _pem(user, "client-certificate") + b"\n" + _pem(user, "client-key")
-        with tempfile.NamedTemporaryFile(prefix="k8slite-") as file:
-            file.write(pem)
-            file.flush()
-            context.load_cert_chain(file.name)
-    return context
-
-
-def _pem(body: Any, field: str) -> bytes:
-    data = body.get(f"{field}-data")
-    return base64.b64decode(data) if data else Path(body[field]).read_bytes()
 
 
 async def _run(config: SchedulerConfig) -> None:
@@ -98,7 +52,7 @@ def main() -> int:
         if arguments.config:
             check_configuration(arguments.config)
         config = SchedulerConfig(
-            client=read_kubeconfig(arguments.kubeconfig),
+            client=read_kubeconfig(arguments.kubeconfig, "kube-scheduler"),
             identity=f"{socket.gethostname()}-{arguments.leader_elect_name}",
             configuration=(
                 load_configuration(arguments.config) if arguments.config else DEFAULT_CONFIGURATION

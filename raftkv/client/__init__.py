@@ -1,7 +1,18 @@
-"""The client of the store: requests, watches, leases, elections. Imports nothing of the server."""
+"""The client of the store: requests, watches, leases, locks and elections.
 
+    async with connect("127.0.0.1:2379") as kv:
+        await kv.put(b"greeting", b"hello")
+
+It imports nothing of the server.
+"""
+
+from raftkv.base.host import Address, Tls
 from raftkv.client.client import KvClient, open_client
+from raftkv.client.connecting import connect, load_tls
+from raftkv.client.election import Leadership, current_leader, open_candidacy, open_lock
+from raftkv.client.lease import KeptLease, open_lease
 from raftkv.client.types import (
+    FROM_KEY,
     Event,
     KeyValue,
     RangeResult,
@@ -14,19 +25,29 @@ from raftkv.client.types import (
     put_op,
 )
 from raftkv.client.watch import Watch
+from raftkv.errors import (
+    Compacted,
+    DuplicateKey,
+    EmptyKey,
+    FutureRevision,
+    InvalidRequest,
+    KeyNotFound,
+    KvError,
+    LeaseExists,
+    LeaseNotFound,
+    LeaseTtlTooLarge,
+    NoSpace,
+    RequestTooLarge,
+    TooManyOps,
+    Unavailable,
+    UnknownOutcome,
+)
 
 __all__ = [
-    "Event",
-    "KeyValue",
-    "KvClient",
-    "RangeResult",
-    "TxnResult",
-    "Watch",
-    "WatchBatch",
-    "compare",
-    "delete_op",
-    "get_op",
-    "open_client",
-    "prefix_end",
-    "put_op",
-]
+    "Address", "Compacted", "DuplicateKey", "EmptyKey", "Event", "FROM_KEY", "FutureRevision",
+    "InvalidRequest", "KeptLease", "KeyNotFound", "KeyValue", "KvClient", "KvError", "Leadership",
+    "LeaseExists", "LeaseNotFound", "LeaseTtlTooLarge", "NoSpace", "RangeResult", "RequestTooLarge",
+    "Tls", "TooManyOps", "TxnResult", "Unavailable", "UnknownOutcome", "Watch", "WatchBatch",
+    "compare", "connect", "current_leader", "delete_op", "get_op", "load_tls", "open_candidacy",
+    "open_client", "open_lease", "open_lock", "prefix_end", "put_op",
+]  # fmt: skip

@@ -23,7 +23,7 @@ from raftkv.client.lease import KeptLease, open_lease
 from raftkv.client.types import KeyValue, compare, get_op, prefix_end, put_op
 from raftkv.errors import LeaseNotFound
 
-__all__ = ["Leadership", "current_leader", "open_candidacy"]
+__all__ = ["Leadership", "current_leader", "open_candidacy", "open_lock"]
 
 LOST: Final = "the lease ended before the election was won"
 
@@ -61,6 +61,16 @@ async def open_candidacy(
             await _wait_first(kv, prefix, revision)
             nursery.cancel_scope.cancel()
         yield Leadership(key, revision, lease)
+
+
+def open_lock(
+    kv: KvClient, name: bytes, *, ttl: int = 10
+) -> contextlib.AbstractAsyncContextManager[Leadership]:
+    """Hold a lock during a block. Those who wait get it in the order in which they asked.
+
+    A lock is an election without a value; see `open_candidacy`.
+    """
+    return open_candidacy(kv, name, b"", ttl=ttl)
 
 
 async def current_leader(kv: KvClient, prefix: bytes) -> KeyValue | None:

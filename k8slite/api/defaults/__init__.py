@@ -7,10 +7,19 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from k8slite.api.defaults import core, others, pods, workloads
+from k8slite.api.defaults import (
+    autoscaling,
+    control_plane,
+    core,
+    networking,
+    pods,
+    storage,
+    workloads,
+)
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 
+_ADMISSION = "admissionregistration.k8s.io"
 DEFAULTS: dict[str, Callable[[Obj], None]] = {
     "pods": pods.default_pod,
     "services": core.default_service,
@@ -31,30 +40,32 @@ DEFAULTS: dict[str, Callable[[Obj], None]] = {
     "cronjobs.batch": workloads.default_cron_job,
     "poddisruptionbudgets.policy": workloads.default_disruption_budget,
     "endpointslices.discovery.k8s.io": core.default_endpoint_slice,
-    "leases.coordination.k8s.io": others.default_lease,
-    "rolebindings.rbac.authorization.k8s.io": others.default_role_binding,
-    "clusterrolebindings.rbac.authorization.k8s.io": others.default_role_binding,
-    "networkpolicies.networking.k8s.io": others.default_network_policy,
-    "ingressclasses.networking.k8s.io": others.default_ingress_class,
-    "storageclasses.storage.k8s.io": others.default_storage_class,
-    "csidrivers.storage.k8s.io": others.default_csi_driver,
-    "priorityclasses.scheduling.k8s.io": others.default_priority_class,
-    "customresourcedefinitions.apiextensions.k8s.io": others.default_custom_resource_definition,
-    "apiservices.apiregistration.k8s.io": others.default_api_service,
-    "flowschemas.flowcontrol.apiserver.k8s.io": others.default_flow_schema,
-    "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io": others.default_priority_level,
-    "resourceclaims.resource.k8s.io": others.default_resource_claim,
-    "resourceclaimtemplates.resource.k8s.io": others.default_resource_claim_template,
-    "validatingwebhookconfigurations.admissionregistration.k8s.io": others.default_webhooks,
-    "mutatingwebhookconfigurations.admissionregistration.k8s.io": others.default_webhooks,
-    "validatingadmissionpolicies.admissionregistration.k8s.io": others.default_admission_policy,
-    "mutatingadmissionpolicies.admissionregistration.k8s.io": others.default_admission_policy,
-    "validatingadmissionpolicybindings.admissionregistration.k8s.io": (
-        others.default_admission_policy_binding
+    "leases.coordination.k8s.io": control_plane.default_lease,
+    "rolebindings.rbac.authorization.k8s.io": control_plane.default_role_binding,
+    "clusterrolebindings.rbac.authorization.k8s.io": control_plane.default_role_binding,
+    "networkpolicies.networking.k8s.io": networking.default_network_policy,
+    "ingressclasses.networking.k8s.io": networking.default_ingress_class,
+    "storageclasses.storage.k8s.io": storage.default_storage_class,
+    "csidrivers.storage.k8s.io": storage.default_csi_driver,
+    "priorityclasses.scheduling.k8s.io": control_plane.default_priority_class,
+    "customresourcedefinitions.apiextensions.k8s.io": (
+        control_plane.default_custom_resource_definition
     ),
-    "mutatingadmissionpolicybindings.admissionregistration.k8s.io": (
-        others.default_admission_policy_binding
+    "apiservices.apiregistration.k8s.io": control_plane.default_api_service,
+    "flowschemas.flowcontrol.apiserver.k8s.io": control_plane.default_flow_schema,
+    "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io": (
+        control_plane.default_priority_level
     ),
+    "resourceclaims.resource.k8s.io": storage.default_resource_claim,
+    "resourceclaimtemplates.resource.k8s.io": storage.default_resource_claim_template,
+    f"validatingwebhookconfigurations.{_ADMISSION}": control_plane.default_webhooks,
+    f"mutatingwebhookconfigurations.{_ADMISSION}": control_plane.default_webhooks,
+    f"validatingadmissionpolicies.{_ADMISSION}": control_plane.default_admission_policy,
+    f"mutatingadmissionpolicies.{_ADMISSION}": control_plane.default_admission_policy,
+    f"validatingadmissionpolicybindings.{_ADMISSION}": (
+        control_plane.default_admission_policy_binding
+    ),
+    f"mutatingadmissionpolicybindings.{_ADMISSION}": control_plane.default_admission_policy_binding,
 }
 
 
@@ -62,9 +73,9 @@ def apply_defaults(kind: Kind, obj: Obj) -> None:
     """Set defaults of a normalised object of this built-in kind, in place."""
     if kind.resource == "horizontalpodautoscalers.autoscaling":
         if kind.version == "v1":
-            others.default_autoscaler_v1(obj)
+            autoscaling.default_autoscaler_v1(obj)
         else:
-            others.default_autoscaler_v2(obj)
+            autoscaling.default_autoscaler_v2(obj)
         return
     fill = DEFAULTS.get(kind.resource)
     if fill is not None:

@@ -1,6 +1,6 @@
 """Tables for `kubectl get`.
 
-`core`, `workloads` and `others` have one function per kind, which returns the cells of a row. The
+The modules here have one function per kind, which returns the cells of a row. The
 columns are in `kinds.Kind.columns`. Kinds without a function show name and age; custom resources
 show the printer columns of their definition.
 """
@@ -15,7 +15,7 @@ import orjson
 from k8slite.api.helpers import resource_metrics
 from k8slite.api.kinds import Column, Kind
 from k8slite.api.meta import Obj
-from k8slite.api.tables import core, others, workloads
+from k8slite.api.tables import control_plane, core, networking, storage, workloads
 from k8slite.api.tables.durations import UNKNOWN, age
 from k8slite.api.tables.json_path import find
 
@@ -23,7 +23,9 @@ Cells = Callable[[Obj, float], list[Any]]
 CELLS: dict[str, Cells] = {
     **core.CELLS,
     **workloads.CELLS,
-    **others.CELLS,
+    **storage.CELLS,
+    **networking.CELLS,
+    **control_plane.CELLS,
     **{kind.resource: resource_metrics.cells for kind in resource_metrics.RESOURCE_METRICS},
 }
 

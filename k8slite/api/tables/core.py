@@ -11,6 +11,7 @@ from k8slite.api.tables.durations import UNKNOWN, age
 from k8slite.api.values.duration import human_duration
 
 NONE = "<none>"
+UNSET = "<unset>"
 
 
 def created(o: Obj, now: float) -> str:

@@ -11,7 +11,7 @@ from typing import Any
 
 import orjson
 
-from k8slite.api.defaults.others import METRICS_OF_V2
+from k8slite.api.defaults.autoscaling import METRICS_OF_V2
 from k8slite.api.meta import Obj
 
 __all__ = ["from_v2", "to_v2"]

@@ -153,86 +153,101 @@ def plan_reservations(pod: Obj, claim_named: Lookup) -> list[Action]:
 
 async def run_resource_claim_controller(context: Context) -> None:
     """Run until cancelled."""
-    queue: WorkQueue[tuple[str, str]] = WorkQueue()
-    recorder = context.recorder("resource_claim")
-    pods, claims = context.informer(PODS, claimed=_named_claims), context.informer(CLAIMS)
-    templates = context.informer(TEMPLATES)
+    await _Controller(context).run()
 
-    def on_pod(old: Obj | None, new: Obj | None) -> None:
+
+class _Controller:
+    """The queue contains ("pod", key) and ("claim", key)."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._queue: WorkQueue[tuple[str, str]] = WorkQueue()
+        self._recorder = context.recorder("resource_claim")
+        self._pods, self._claims = (
+            context.informer(PODS, claimed=_named_claims),
+            context.informer(CLAIMS),
+        )
+        self._templates = context.informer(TEMPLATES)
+
+    async def run(self) -> None:
+        self._templates.add_handler(self._on_template)
+        self._claims.add_handler(self._on_claim)
+        self._pods.add_handler(self._on_pod)
+        for informer in (self._pods, self._claims, self._templates):
+            await informer.wait_synced()
+        await self._context.run_workers("resource_claim", self._queue, self._reconcile)
+
+    def _on_pod(self, old: Obj | None, new: Obj | None) -> None:
         for pod in (old, new):
             if pod is None or not pod["spec"].get("resourceClaims"):
                 continue
-            queue.add(("pod", key(pod)))
+            self._queue.add(("pod", key(pod)))
             if new is None or is_done(new):
                 for wanted in pod["spec"]["resourceClaims"]:
                     own = wanted.get("resourceClaimName") or claim_name(pod, wanted["name"])
-                    queue.add(("claim", make_key(namespace(pod), own)))
+                    self._queue.add(("claim", make_key(namespace(pod), own)))
 
-    def on_claim(old: Obj | None, new: Obj | None) -> None:
+    def _on_claim(self, old: Obj | None, new: Obj | None) -> None:
         claim = new or old
         assert claim is not None
-        queue.add(("claim", key(claim)))
+        self._queue.add(("claim", key(claim)))
         owner = controller_key(claim, PODS)
         if owner is not None:
-            queue.add(("pod", owner))
+            self._queue.add(("pod", owner))
         if new is not None and not _is_allocated(old) and _is_allocated(new):
-            for pod in pods.by_index("claimed", key(claim)):
-                queue.add(("pod", key(pod)))
+            for pod in self._pods.by_index("claimed", key(claim)):
+                self._queue.add(("pod", key(pod)))
 
-    def on_template(old: Obj | None, new: Obj | None) -> None:
+    def _on_template(self, old: Obj | None, new: Obj | None) -> None:
         """Pods may be waiting for this template."""
         if old is None and new is not None:
-            for pod in pods.list():
+            for pod in self._pods.list():
                 same = namespace(pod) == namespace(new)
                 if same and pod["spec"].get("resourceClaims"):
-                    queue.add(("pod", key(pod)))
+                    self._queue.add(("pod", key(pod)))
 
-    async def live_pod(where: str, wanted_uid: str) -> Obj | None:
+    async def _live_pod(self, where: str, wanted_uid: str) -> Obj | None:
         """The pod with this uid, from the API server if it is not in the cache; None if deleted."""
-        pod = pods.get(where)
+        pod = self._pods.get(where)
         if pod is None or uid(pod) != wanted_uid:
-            pod = await find(context.api, PODS, *split_key(where))
+            pod = await find(self._context.api, PODS, *split_key(where))
         return pod if pod is not None and uid(pod) == wanted_uid else None
 
-    async def reconcile(item: tuple[str, str]) -> None:
+    async def _reconcile(self, item: tuple[str, str]) -> None:
         what, where = item
         if what == "pod":
-            pod = pods.get(where)
+            pod = self._pods.get(where)
             if pod is not None:
-                await make_claims(pod)
-            return
-        claim = claims.get(where)
-        if claim is None:
-            return
-        there: dict[str, Obj | None] = {}
+                await self._make_claims(pod)
+        elif (claim := self._claims.get(where)) is not None:
+            await self._release(claim)
+
+    async def _release(self, claim: Obj) -> None:
+        """Take the claim from pods that are done with it."""
+        users: dict[str, Obj | None] = {}
         for user in (claim.get("status") or {}).get("reservedFor") or ():
             if user.get("resource") == "pods":
                 at = make_key(namespace(claim), user["name"])
-                there[user["uid"]] = await live_pod(at, user["uid"])
+                users[user["uid"]] = await self._live_pod(at, user["uid"])
 
         def is_using(user: Obj) -> bool:
-            pod = there.get(user["uid"])
+            pod = users.get(user["uid"])
             return user.get("resource") != "pods" or (pod is not None and not is_done(pod))
 
         owner = controller_key(claim, PODS)
-        actions = plan_claim(claim, is_using, pods.get(owner) if owner else None)
-        await carry_out(context.api, recorder, actions)
+        actions = plan_claim(claim, is_using, self._pods.get(owner) if owner else None)
+        await carry_out(self._context.api, self._recorder, actions)
 
-    async def make_claims(pod: Obj) -> None:
-        wanted = plan_pod(pod, claims.get, templates.get) + plan_reservations(pod, claims.get)
+    async def _make_claims(self, pod: Obj) -> None:
+        wanted = plan_pod(pod, self._claims.get, self._templates.get) + plan_reservations(
+            pod, self._claims.get
+        )
         for action in wanted:
             try:
-                await carry_out(context.api, recorder, [action])
+                await carry_out(self._context.api, self._recorder, [action])
             except ApiError as error:
                 if not isinstance(action, Create) or error.reason != "AlreadyExists":
                     raise
-
-    templates.add_handler(on_template)
-    claims.add_handler(on_claim)
-    pods.add_handler(on_pod)
-    for informer in (pods, claims, templates):
-        await informer.wait_synced()
-    await context.run_workers("resource_claim", queue, reconcile)
 
 
 def _named_claims(pod: Obj) -> list[str]:

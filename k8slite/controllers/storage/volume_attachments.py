@@ -12,6 +12,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Callable, Iterable, Sequence
+from itertools import chain
 
 from k8slite.api.kinds import (
     KIND,
@@ -77,12 +78,27 @@ def wanted_volumes(pods: Iterable[Obj], claim: Lookup, volume: Lookup) -> list[O
     for pod in pods:
         if is_terminal(pod):
             continue
-        for own in claims_of(pod):
-            bound = (claim(make_key(namespace(pod), own)) or {"spec": {}})["spec"]
-            there = volume(bound["volumeName"]) if bound.get("volumeName") else None
-            if there is not None and there["spec"].get("csi"):
-                found[name(there)] = there
+        for claim_name in claims_of(pod):
+            bound = (claim(make_key(namespace(pod), claim_name)) or {"spec": {}})["spec"]
+            persistent = volume(bound["volumeName"]) if bound.get("volumeName") else None
+            if persistent is not None and persistent["spec"].get("csi"):
+                found[name(persistent)] = persistent
     return [*found.values()]
+
+
+def missing_volumes(
+    node: Obj | None,
+    wanted: Sequence[Obj],
+    attachments: Sequence[Obj],
+    attachable: Callable[[str], bool],
+) -> list[Obj]:
+    """The wanted volumes that need an attachment to the node and have none."""
+    have = {attachment["spec"]["source"].get("persistentVolumeName") for attachment in attachments}
+    return [
+        volume
+        for volume in (wanted if node is not None else ())
+        if name(volume) not in have and attachable(volume["spec"]["csi"]["driver"])
+    ]
 
 
 def plan_node(
@@ -100,38 +116,37 @@ def plan_node(
     `attachments`: our own ones for the node. `attachable`: whether a driver needs attachments.
     `is_elsewhere`: whether another node has exclusive use of a volume.
     """
-    actions: list[Action] = []
-    have = {attachment["spec"]["source"].get("persistentVolumeName") for attachment in attachments}
-    for each in wanted if node is not None else ():
-        lacks = name(each) not in have and attachable(each["spec"]["csi"]["driver"])
-        if lacks and not is_elsewhere(each):
-            actions.append(Create(ATTACHMENTS, new_attachment(each, node_name)))
+    actions: list[Action] = [
+        Create(ATTACHMENTS, new_attachment(each, node_name))
+        for each in missing_volumes(node, wanted, attachments, attachable)
+        if not is_elsewhere(each)
+    ]
     needed = {name(each) for each in wanted} if node is not None else set()
     in_use = ((node or {}).get("status") or {}).get("volumesInUse") or ()
     lost_in = 0.0 if node is None else seconds_until_lost(node, now)
     again: float | None = None
     attached = []
     for attachment in attachments:
-        own = attachment["spec"]["source"].get("persistentVolumeName") or ""
-        there = volume(own)
-        if there is not None and not there["spec"].get("csi"):
-            there = None  # a newer volume with the same name
+        volume_name = attachment["spec"]["source"].get("persistentVolumeName") or ""
+        found = volume(volume_name)
+        if found is not None and not found["spec"].get("csi"):
+            found = None  # a newer volume with the same name
         done = bool((attachment.get("status") or {}).get("attached"))
-        if done and there is not None and own in needed:
-            attached.append({"name": unique_name(there), "devicePath": ""})
-        if own in needed or deleting(attachment) or not own:
+        if done and found is not None and volume_name in needed:
+            attached.append({"name": unique_name(found), "devicePath": ""})
+        if volume_name in needed or deleting(attachment) or not volume_name:
             continue
-        mounted = there is not None and unique_name(there) in in_use
+        mounted = found is not None and unique_name(found) in in_use
         if mounted and lost_in > 0:
             again = None if lost_in == float("inf") else lost_in
-            if there is not None and done:
-                attached.append({"name": unique_name(there), "devicePath": ""})
+            if found is not None and done:
+                attached.append({"name": unique_name(found), "devicePath": ""})
             continue
         actions.append(delete(ATTACHMENTS, attachment))
     if node is not None:
         attached.sort(key=lambda each: each["name"])
-        said = (node.get("status") or {}).get("volumesAttached") or []
-        if sorted(said, key=lambda each: str(each.get("name"))) != attached:
+        reported = (node.get("status") or {}).get("volumesAttached") or []
+        if sorted(reported, key=lambda each: str(each.get("name"))) != attached:
             patch = {"status": {"volumesAttached": attached or None}}
             actions.insert(0, Patch(NODES, "", node_name, patch, "status"))
     return actions, again
@@ -163,106 +178,127 @@ def seconds_until_lost(node: Obj, now: float) -> float:
 
 async def run_attach_detach_controller(context: Context) -> None:
     """Run until cancelled."""
-    queue: WorkQueue[str] = WorkQueue(spacing_seconds=context.timings.coalesce)
-    recorder = context.recorder("attachdetach-controller")
-    nodes = context.informer(NODES)
-    pods = context.informer(PODS, node=node_index, claims=claim_index)
-    claims = context.informer(PERSISTENT_VOLUME_CLAIMS)
-    volumes = context.informer(PERSISTENT_VOLUMES)
-    drivers = context.informer(DRIVERS)
-    attachments = context.informer(
-        ATTACHMENTS, attached_to=_node_of_attachment, volume=_volume_of_attachment
-    )
-    exclusive, expectations = OneNodeVolumes(), Expectations()
+    await _Controller(context).run()
 
-    def users_of(volume: Obj) -> list[Obj]:
+
+class _Controller:
+    """The queue contains the names of nodes."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._queue: WorkQueue[str] = WorkQueue(spacing_seconds=context.timings.coalesce)
+        self._recorder = context.recorder("attachdetach-controller")
+        self._nodes = context.informer(NODES)
+        self._pods = context.informer(PODS, node=node_index, claims=claim_index)
+        self._claims = context.informer(PERSISTENT_VOLUME_CLAIMS)
+        self._volumes = context.informer(PERSISTENT_VOLUMES)
+        self._drivers = context.informer(DRIVERS)
+        self._attachments = context.informer(
+            ATTACHMENTS, attached_to=_node_of_attachment, volume=_volume_of_attachment
+        )
+        self._exclusive, self._expectations = OneNodeVolumes(), Expectations()
+
+    async def run(self) -> None:
+        self._nodes.add_handler(enqueue_to(self._queue))
+        self._pods.add_handler(self._on_pod)
+        self._claims.add_handler(self._on_claim)
+        self._attachments.add_handler(self._on_attachment)
+        for informer in (
+            self._nodes,
+            self._pods,
+            self._claims,
+            self._volumes,
+            self._drivers,
+            self._attachments,
+        ):
+            await informer.wait_synced()
+        await self._context.run_workers("attachdetach", self._queue, self._reconcile)
+
+    def _users_of(self, volume: Obj) -> list[Obj]:
         claim = volume["spec"].get("claimRef")
         if not claim:
             return []
-        return [*pods.by_index("claims", make_key(claim.get("namespace"), claim["name"]))]
+        return [*self._pods.by_index("claims", make_key(claim.get("namespace"), claim["name"]))]
 
-    def on_pod(old: Obj | None, new: Obj | None) -> None:
+    def _on_pod(self, old: Obj | None, new: Obj | None) -> None:
         for pod in (old, new):
             if pod is not None and pod["spec"].get("nodeName") and claims_of(pod):
-                queue.add(pod["spec"]["nodeName"])
+                self._queue.add(pod["spec"]["nodeName"])
 
-    def on_attachment(old: Obj | None, new: Obj | None) -> None:
+    def _on_attachment(self, old: Obj | None, new: Obj | None) -> None:
         changed = new or old
         assert changed is not None
-        queue.add(changed["spec"]["nodeName"])
-        own = changed["spec"]["source"].get("persistentVolumeName") or ""
-        for node in exclusive.release(own) if new is None and is_own(changed) else ():
-            queue.add(node)
-        volume, told = volumes.get(own), _news(old, new)
-        if volume is None or told is None:
+        self._queue.add(changed["spec"]["nodeName"])
+        volume_name = changed["spec"]["source"].get("persistentVolumeName") or ""
+        for node in self._exclusive.release(volume_name) if new is None and is_own(changed) else ():
+            self._queue.add(node)
+        volume, event = self._volumes.get(volume_name), _news(old, new)
+        if volume is None or event is None:
             return
-        for pod in users_of(volume):
+        for pod in self._users_of(volume):
             if pod["spec"].get("nodeName") == changed["spec"]["nodeName"]:
-                recorder.event(pod, *told)
+                self._recorder.event(pod, *event)
 
-    def on_claim(old: Obj | None, new: Obj | None) -> None:
+    def _on_claim(self, old: Obj | None, new: Obj | None) -> None:
         """The claim may have been bound after its pod was scheduled."""
         if new is None or not new["spec"].get("volumeName"):
             return
-        for pod in pods.list():
+        for pod in self._pods.list():
             if namespace(pod) == namespace(new) and name(new) in claims_of(pod):
-                on_pod(None, pod)
+                self._on_pod(None, pod)
 
-    def attachable(driver: str) -> bool:
-        known = drivers.get(driver)
+    def _attachable(self, driver: str) -> bool:
+        known = self._drivers.get(driver)
         return known is None or known["spec"].get("attachRequired") is not False
 
-    def is_elsewhere(volume: Obj, node: str) -> bool:
+    def _reserve(self, volume: Obj, node: str) -> bool:
+        """Reserve a volume for a node. If another node has it, tell the pods and return False."""
         if is_shared(volume):
-            return False
-        ours = filter(is_own, attachments.by_index("volume", name(volume)))
-        at = [each["spec"]["nodeName"] for each in ours]
-        told = exclusive.is_waiting(name(volume), node)
-        holders = exclusive.ask(name(volume), node, at)
-        if holders and not told:
-            users = users_of(volume)
-            there = [pod for pod in users if pod["spec"].get("nodeName") in holders]
+            return True
+        ours = filter(is_own, self._attachments.by_index("volume", name(volume)))
+        attached_to = [attachment["spec"]["nodeName"] for attachment in ours]
+        was_waiting = self._exclusive.is_waiting(name(volume), node)
+        holders = self._exclusive.ask(name(volume), node, attached_to)
+        if holders and not was_waiting:
+            users = self._users_of(volume)
+            blocking = [pod for pod in users if pod["spec"].get("nodeName") in holders]
             for pod in users:
                 if pod["spec"].get("nodeName") == node:
-                    message = why_blocked(volume, pod, there)
-                    recorder.event(pod, "Warning", "FailedAttachVolume", message)
-        return bool(holders)
+                    message = why_blocked(volume, pod, blocking)
+                    self._recorder.event(pod, "Warning", "FailedAttachVolume", message)
+        return not holders
 
-    async def reconcile(own: str) -> float | None:
+    def _release_unused(self, node: str, wanted: Sequence[Obj], attached: Sequence[Obj]) -> None:
+        needed = {*map(name, wanted), *chain.from_iterable(map(_volume_of_attachment, attached))}
+        for volume in self._exclusive.of(node):
+            if volume not in needed:
+                for waiting in self._exclusive.release(volume):
+                    self._queue.add(waiting)
+
+    async def _reconcile(self, node_name: str) -> float | None:
         def done(action: Action, answer: Obj | None) -> None:
             if isinstance(action, Create) and answer is not None:
-                expectations.created(own, answer)
+                self._expectations.created(node_name, answer)
 
-        wanted = wanted_volumes(pods.by_index("node", own), claims.get, volumes.get)
-        shown = filter(is_own, attachments.by_index("attached_to", own))
-        here = expectations.overlay(own, shown, attachments.seen)
-        needed = {
-            *map(name, wanted),
-            *(each for one in here for each in _volume_of_attachment(one)),
-        }
-        for given_up in [volume for volume in exclusive.of(own) if volume not in needed]:
-            for node in exclusive.release(given_up):
-                queue.add(node)
+        node, volume = self._nodes.get(node_name), self._volumes.get
+        wanted = wanted_volumes(self._pods.by_index("node", node_name), self._claims.get, volume)
+        cached = filter(is_own, self._attachments.by_index("attached_to", node_name))
+        attachments = self._expectations.overlay(node_name, cached, self._attachments.seen)
+        self._release_unused(node_name, wanted, attachments)
+        missing = missing_volumes(node, wanted, attachments, self._attachable)
+        elsewhere = {name(each) for each in missing if not self._reserve(each, node_name)}
         actions, again = plan_node(
-            nodes.get(own),
-            own,
+            node,
+            node_name,
             wanted,
-            here,
-            volumes.get,
-            attachable,
-            lambda volume: is_elsewhere(volume, own),
-            context.host.now(),
+            attachments,
+            volume,
+            self._attachable,
+            lambda each: name(each) in elsewhere,
+            self._context.host.now(),
         )
-        await carry_out(context.api, recorder, actions, done)
+        await carry_out(self._context.api, self._recorder, actions, done)
         return again
-
-    nodes.add_handler(enqueue_to(queue))
-    pods.add_handler(on_pod)
-    claims.add_handler(on_claim)
-    attachments.add_handler(on_attachment)
-    for informer in (nodes, pods, claims, volumes, drivers, attachments):
-        await informer.wait_synced()
-    await context.run_workers("attachdetach", queue, reconcile)
 
 
 def _node_of_attachment(attachment: Obj) -> list[str]:

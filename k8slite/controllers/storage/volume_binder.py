@@ -254,83 +254,94 @@ def free_index(volume: Obj) -> list[str]:
 
 
 async def run_volume_binder(context: Context) -> None:
-    """Run until cancelled. The queue contains (plural, key)."""
-    queue: WorkQueue[tuple[str, str]] = WorkQueue()
-    recorder = context.recorder("persistentvolume-controller")
-    claims = context.informer(PERSISTENT_VOLUME_CLAIMS)
-    volumes = context.informer(PERSISTENT_VOLUMES, binding=free_index)
-    classes = context.informer(STORAGE_CLASSES)
-    pods = context.informer(PODS, claims=claim_index)
+    """Run until cancelled."""
+    await _Binder(context).run()
 
-    def on_pod(old: Obj | None, new: Obj | None) -> None:
+
+class _Binder:
+    """The queue contains ("claim", key) and ("volume", name)."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._queue: WorkQueue[tuple[str, str]] = WorkQueue()
+        self._recorder = context.recorder("persistentvolume-controller")
+        self._claims = context.informer(PERSISTENT_VOLUME_CLAIMS)
+        self._volumes = context.informer(PERSISTENT_VOLUMES, binding=free_index)
+        self._classes = context.informer(STORAGE_CLASSES)
+        self._pods = context.informer(PODS, claims=claim_index)
+
+    async def run(self) -> None:
+        for informer in (self._claims, self._volumes, self._classes, self._pods):
+            await informer.wait_synced()
+        self._pods.add_handler(self._on_pod)
+        self._claims.add_handler(self._on_claim)
+        self._volumes.add_handler(self._on_volume)
+        self._classes.add_handler(self._on_class)
+        await self._context.run_workers("persistentvolume-binder", self._queue, self._reconcile)
+
+    def _on_pod(self, old: Obj | None, new: Obj | None) -> None:
         if old is None and new is not None and not new["spec"].get("nodeName"):
             for where in claim_index(new):
-                queue.add_after(("claim", where), CONSUMER_SECONDS)
+                self._queue.add_after(("claim", where), CONSUMER_SECONDS)
 
-    def on_claim(old: Obj | None, new: Obj | None) -> None:
+    def _on_claim(self, old: Obj | None, new: Obj | None) -> None:
         claim = new or old
         assert claim is not None
-        queue.add(("claim", meta.key(claim)))
+        self._queue.add(("claim", meta.key(claim)))
         if claim["spec"].get("volumeName"):
-            queue.add(("volume", claim["spec"]["volumeName"]))
-        for volume in volumes.by_index("binding", meta.key(claim)):
-            queue.add(("volume", name(volume)))
+            self._queue.add(("volume", claim["spec"]["volumeName"]))
+        for volume in self._volumes.by_index("binding", meta.key(claim)):
+            self._queue.add(("volume", name(volume)))
 
-    def on_volume(old: Obj | None, new: Obj | None) -> None:
+    def _on_volume(self, old: Obj | None, new: Obj | None) -> None:
         volume = new or old
         assert volume is not None
-        queue.add(("volume", name(volume)))
+        self._queue.add(("volume", name(volume)))
         reference = volume["spec"].get("claimRef")
         if reference:
-            queue.add(("claim", make_key(reference.get("namespace"), reference.get("name", ""))))
+            self._queue.add(
+                ("claim", make_key(reference.get("namespace"), reference.get("name", "")))
+            )
         elif new is not None:
-            wake_pending(class_of(volume))
-        for claim in claims.list() if new is None else ():
+            self._wake_pending(class_of(volume))
+        for claim in self._claims.list() if new is None else ():
             if claim["spec"].get("volumeName") == name(volume):
-                queue.add(("claim", meta.key(claim)))
+                self._queue.add(("claim", meta.key(claim)))
 
-    def wake_pending(wanted: str) -> None:
-        for claim in claims.list():
+    def _wake_pending(self, wanted: str) -> None:
+        for claim in self._claims.list():
             pending = (claim.get("status") or {}).get("phase") in (None, "Pending")
             if pending and class_of(claim) == wanted:
-                queue.add(("claim", meta.key(claim)))
+                self._queue.add(("claim", meta.key(claim)))
 
-    def on_class(old: Obj | None, new: Obj | None) -> None:
+    def _on_class(self, old: Obj | None, new: Obj | None) -> None:
         if new is not None:
-            wake_pending(name(new))
+            self._wake_pending(name(new))
             if default_class([new]):
-                wake_pending("")
+                self._wake_pending("")
 
-    async def reconcile(item: tuple[str, str]) -> None:
+    async def _reconcile(self, item: tuple[str, str]) -> None:
         which, where = item
+        actions: Sequence[Action] = ()
         if which == "claim":
-            claim = claims.get(where)
-            if claim is None:
-                return
-            near = [*volumes.by_index("binding", where)]
-            near += volumes.by_index("binding", f"class/{class_of(claim)}")
-            named = claim["spec"].get("volumeName")
-            chosen = volumes.get(named) if named else None
-            if chosen is not None and chosen not in near:
-                near.append(chosen)
-            users = pods.by_index("claims", where)
-            waiting = [name(pod) for pod in users if not pod["spec"].get("nodeName")]
-            own, default = classes.get(class_of(claim)), default_class(classes.list())
-            actions = plan_claim(claim, near, own, default, waiting)
-        else:
-            volume = volumes.get(where)
-            if volume is None:
-                return
-            actions = plan_volume(volume, await _claim_of(context, volume, claims))
-        await carry_out(context.api, recorder, actions)
+            if (claim := self._claims.get(where)) is not None:
+                actions = self._plan_claim(where, claim)
+        elif (volume := self._volumes.get(where)) is not None:
+            actions = plan_volume(volume, await _claim_of(self._context, volume, self._claims))
+        await carry_out(self._context.api, self._recorder, actions)
 
-    for informer in (claims, volumes, classes, pods):
-        await informer.wait_synced()
-    pods.add_handler(on_pod)
-    claims.add_handler(on_claim)
-    volumes.add_handler(on_volume)
-    classes.add_handler(on_class)
-    await context.run_workers("persistentvolume-binder", queue, reconcile)
+    def _plan_claim(self, where: str, claim: Obj) -> Sequence[Action]:
+        candidates = [*self._volumes.by_index("binding", where)]
+        candidates += self._volumes.by_index("binding", f"class/{class_of(claim)}")
+        named = claim["spec"].get("volumeName")
+        chosen = self._volumes.get(named) if named else None
+        if chosen is not None and chosen not in candidates:
+            candidates.append(chosen)
+        users = self._pods.by_index("claims", where)
+        waiting = [name(pod) for pod in users if not pod["spec"].get("nodeName")]
+        storage_class = self._classes.get(class_of(claim))
+        default = default_class(self._classes.list())
+        return plan_claim(claim, candidates, storage_class, default, waiting)
 
 
 async def _claim_of(context: Context, volume: Obj, claims: Informer) -> Obj | None:

@@ -186,28 +186,49 @@ def _resolve(value: int | str, total: int) -> int:
 
 async def run_disruption_controller(context: Context) -> None:
     """Run until cancelled."""
-    queue: WorkQueue[str] = WorkQueue(spacing_seconds=context.timings.coalesce)
-    recorder = context.recorder("controllermanager")
-    budgets = context.informer(POD_DISRUPTION_BUDGETS)
-    pods = context.informer(PODS, namespace=lambda o: [namespace(o)])
-    sized = {kind: context.informer(kind) for kind in SIZED}
-    kinds = CustomKinds(context)
+    await _Controller(context).run()
 
-    def known(pod: Obj) -> Obj | None:
+
+class _Controller:
+    """Keeps the status of each PodDisruptionBudget."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._queue: WorkQueue[str] = WorkQueue(spacing_seconds=context.timings.coalesce)
+        self._recorder = context.recorder("controllermanager")
+        self._budgets = context.informer(POD_DISRUPTION_BUDGETS)
+        self._pods = context.informer(PODS, namespace=lambda o: [namespace(o)])
+        self._sized = {kind: context.informer(kind) for kind in SIZED}
+        self._kinds = CustomKinds(context)
+
+    async def run(self) -> None:
+        self._budgets.add_handler(enqueue_to(self._queue))
+        self._pods.add_handler(self._on_pod)
+        for informer in self._sized.values():
+            informer.add_handler(self._on_workload)
+        for informer in (self._budgets, self._pods, *self._sized.values(), self._kinds.definitions):
+            await informer.wait_synced()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(run_stale_disruptions, self._context)
+            nursery.start_soon(
+                self._context.run_workers, "disruption", self._queue, self._reconcile
+            )
+
+    def _cached_workload(self, pod: Obj) -> Obj | None:
         """The topmost workload that controls the pod, if its kind has an informer."""
         for kind in SIZED[1:]:
             own = controller_key(pod, kind)
-            obj = sized[kind].get(own) if own is not None else None
+            obj = self._sized[kind].get(own) if own is not None else None
             if obj is not None:
                 above = controller_key(obj, DEPLOYMENTS)
-                return (sized[DEPLOYMENTS].get(above) if above else None) or obj
+                return (self._sized[DEPLOYMENTS].get(above) if above else None) or obj
         return None
 
-    async def asked(pod: Obj) -> tuple[str, int] | str:
+    async def _scale_from_api(self, pod: Obj) -> tuple[str, int] | str:
         """The size of another kind of workload, or the reason why it is unknown."""
         reference = controller_of(pod)
         assert reference is not None
-        kind = kinds.find(reference["apiVersion"], reference["kind"])
+        kind = self._kinds.find(reference["apiVersion"], reference["kind"])
         if kind is None:
             own, version = reference["kind"], reference["apiVersion"]
             return f'no matches for kind "{own}" in version "{version}"'
@@ -215,7 +236,7 @@ async def run_disruption_controller(context: Context) -> None:
             return f"{kind.resource} does not implement the scale subresource"
         space = namespace(pod)
         try:
-            scale = await context.api.get(kind, reference["name"], space, subresource="scale")
+            scale = await self._context.api.get(kind, reference["name"], space, subresource="scale")
         except ApiError as error:
             if error.code != NOT_FOUND:
                 raise
@@ -224,14 +245,16 @@ async def run_disruption_controller(context: Context) -> None:
                 return uid(scale), scale["spec"].get("replicas", 0)
         return f'found no controllers for pod "{name(pod)}"'
 
-    async def scales(pods: Sequence[Obj]) -> Scale:
+    async def _scales(self, pods: Sequence[Obj]) -> Scale:
         sizes: dict[str, tuple[str, int] | str] = {}
         for pod in pods:
             reference = controller_of(pod)
             if reference is not None and reference["uid"] not in sizes:
-                top = known(pod)
+                top = self._cached_workload(pod)
                 sizes[reference["uid"]] = (
-                    await asked(pod) if top is None else (uid(top), top["spec"].get("replicas", 1))
+                    await self._scale_from_api(pod)
+                    if top is None
+                    else (uid(top), top["spec"].get("replicas", 1))
                 )
 
         def scale_of(pod: Obj) -> tuple[str, int]:
@@ -242,41 +265,31 @@ async def run_disruption_controller(context: Context) -> None:
 
         return scale_of
 
-    def on_pod(old: Obj | None, new: Obj | None) -> None:
+    def _on_pod(self, old: Obj | None, new: Obj | None) -> None:
         for pod in (old, new):
             if pod is not None:
-                for budget in budgets.list():
+                for budget in self._budgets.list():
                     selector = from_object(budget["spec"].get("selector"))
                     if namespace(budget) == namespace(pod) and selector.matches(labels(pod)):
-                        queue.add(key(budget))
+                        self._queue.add(key(budget))
 
-    def on_workload(old: Obj | None, new: Obj | None) -> None:
+    def _on_workload(self, old: Obj | None, new: Obj | None) -> None:
         before = (old or {}).get("spec", {}).get("replicas")
         after = (new or {}).get("spec", {}).get("replicas")
         obj = new or old
         if before != after and obj is not None:
-            for budget in budgets.list():
+            for budget in self._budgets.list():
                 if namespace(budget) == namespace(obj):
-                    queue.add(key(budget))
+                    self._queue.add(key(budget))
 
-    async def reconcile(where: str) -> float | None:
-        budget = budgets.get(where)
+    async def _reconcile(self, where: str) -> float | None:
+        budget = self._budgets.get(where)
         if budget is None:
             return None
         selector = from_object(budget["spec"].get("selector"))
-        near = pods.by_index("namespace", namespace(budget))
+        near = self._pods.by_index("namespace", namespace(budget))
         chosen = [pod for pod in near if selector.matches(labels(pod))]
-        scale_of = await scales(chosen if needs_sizes(budget) else ())
-        actions, again = plan(budget, chosen, scale_of, context.host.now())
-        await carry_out(context.api, recorder, actions)
+        scale_of = await self._scales(chosen if needs_sizes(budget) else ())
+        actions, again = plan(budget, chosen, scale_of, self._context.host.now())
+        await carry_out(self._context.api, self._recorder, actions)
         return again
-
-    budgets.add_handler(enqueue_to(queue))
-    pods.add_handler(on_pod)
-    for informer in sized.values():
-        informer.add_handler(on_workload)
-    for informer in (budgets, pods, *sized.values(), kinds.definitions):
-        await informer.wait_synced()
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(run_stale_disruptions, context)
-        nursery.start_soon(context.run_workers, "disruption", queue, reconcile)

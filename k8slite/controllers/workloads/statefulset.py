@@ -22,46 +22,61 @@ __all__ = ["run_statefulset_controller"]
 
 async def run_statefulset_controller(context: Context) -> None:
     """Run until cancelled."""
-    recorder = context.recorder("statefulset-controller")
-    fleet = PodFleet(
-        context,
-        STATEFUL_SETS,
-        recorder,
-        created="create Pod {pod} in StatefulSet {owner} successful",
-        deleted="delete Pod {pod} in StatefulSet {owner} successful",
-        failed="{do} Pod {pod} in StatefulSet {owner} failed error: {error}",
-    )
-    revisions = context.informer(CONTROLLER_REVISIONS, controller=controller_uid_index)
-    claims = context.informer(PERSISTENT_VOLUME_CLAIMS)
+    await _Controller(context).run()
 
-    async def create_claims(stateful_set: Obj, actions: Sequence[Action]) -> None:
+
+class _Controller:
+    """Keeps the pods, claims, revisions and status of each StatefulSet."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._recorder = context.recorder("statefulset-controller")
+        self._fleet = PodFleet(
+            context,
+            STATEFUL_SETS,
+            self._recorder,
+            created="create Pod {pod} in StatefulSet {owner} successful",
+            deleted="delete Pod {pod} in StatefulSet {owner} successful",
+            failed="{do} Pod {pod} in StatefulSet {owner} failed error: {error}",
+        )
+        self._revisions = context.informer(CONTROLLER_REVISIONS, controller=controller_uid_index)
+        self._claims = context.informer(PERSISTENT_VOLUME_CLAIMS)
+
+    async def run(self) -> None:
+        self._claims.add_handler(self._on_claim)
+        await self._fleet.wait_synced()
+        await self._revisions.wait_synced()
+        await self._claims.wait_synced()
+        await self._context.run_workers("statefulset", self._fleet.queue, self._reconcile)
+
+    async def _create_claims(self, stateful_set: Obj, actions: Sequence[Action]) -> None:
         owner = name(stateful_set)
         for action in actions:
             assert isinstance(action, Create)
-            if claims.get(key(action.obj)) is not None:
+            if self._claims.get(key(action.obj)) is not None:
                 continue
             claim = name(action.obj)
             pod = f"{owner}-{claim.rpartition('-')[2]}"
             try:
-                await carry_out(context.api, recorder, [action])
+                await carry_out(self._context.api, self._recorder, [action])
             except ApiError as error:
                 if error.reason != "AlreadyExists":  # it is from an earlier pod with this ordinal
                     message = (
                         f"create Claim {claim} for Pod {pod} in StatefulSet {owner} "
                         f"failed error: {error}"
                     )
-                    recorder.event(stateful_set, "Warning", "FailedCreate", message)
+                    self._recorder.event(stateful_set, "Warning", "FailedCreate", message)
                     raise
             else:
                 message = f"create Claim {claim} Pod {pod} in StatefulSet {owner} success"
-                recorder.event(stateful_set, "Normal", "SuccessfulCreate", message)
+                self._recorder.event(stateful_set, "Normal", "SuccessfulCreate", message)
 
-    def creatable(stateful_set: Obj, actions: Sequence[Action]) -> list[Action]:
+    def _creatable(self, stateful_set: Obj, actions: Sequence[Action]) -> list[Action]:
         """Creations of pods whose claims are not being deleted. The others wait for that."""
         left: list[Action] = []
         for action in actions:
             assert isinstance(action, Create)
-            claim = hindered(action.obj, claims.get)
+            claim = hindered(action.obj, self._claims.get)
             if not claim:
                 left.append(action)
                 continue
@@ -69,54 +84,52 @@ async def run_statefulset_controller(context: Context) -> None:
                 f"create Pod {name(action.obj)} in StatefulSet {name(stateful_set)} "
                 f"failed error: pvc {claim} is being deleted"
             )
-            recorder.event(stateful_set, "Warning", "FailedCreate", message)
+            self._recorder.event(stateful_set, "Warning", "FailedCreate", message)
         return left
 
-    def on_claim(old: Obj | None, new: Obj | None) -> None:
+    def _on_claim(self, old: Obj | None, new: Obj | None) -> None:
         if old is not None and (new is None or _owners(new) != _owners(old)):
-            for stateful_set in fleet.owners.list():
+            for stateful_set in self._fleet.owners.list():
                 if is_claim_of(stateful_set, old):
-                    fleet.queue.add(key(stateful_set))
+                    self._fleet.queue.add(key(stateful_set))
 
-    async def reconcile(where: str) -> float | None:
-        stateful_set = fleet.owners.get(where)
+    async def _reconcile(self, where: str) -> float | None:
+        stateful_set = self._fleet.owners.get(where)
         if stateful_set is None:
-            fleet.forget(where)
+            self._fleet.forget(where)
             return None
-        pods = await fleet.claimed(where, stateful_set, finished=True)
-        history = revisions.by_index("controller", uid(stateful_set))
+        pods = await self._fleet.claimed(where, stateful_set, finished=True)
+        history = self._revisions.by_index("controller", uid(stateful_set))
         if not deleting(stateful_set):
             live = _live_hashes(stateful_set, pods)
             actions = plan_history(STATEFUL_SETS, stateful_set, history, live)
-            await carry_out(context.api, recorder, actions)
+            await carry_out(self._context.api, self._recorder, actions)
         templates = {name(r): r["data"]["spec"]["template"] for r in history}
-        planned = plan(stateful_set, pods, templates, context.host.now())
+        planned = plan(stateful_set, pods, templates, self._context.host.now())
         error: ApiError | ClientError | None = None
-        await carry_out(context.api, recorder, planned.notes)
+        await carry_out(self._context.api, self._recorder, planned.notes)
         try:
-            await create_claims(stateful_set, planned.claims)
+            await self._create_claims(stateful_set, planned.claims)
             if stateful_set["spec"].get("volumeClaimTemplates") and not deleting(stateful_set):
                 numbered = [(n, p) for p in pods if (n := ordinal_of(stateful_set, p)) is not None]
-                owners = plan_owners(stateful_set, numbered, numbers_of(stateful_set), claims.get)
-                await carry_out(context.api, recorder, owners)
-            for changes in (planned.deletions, creatable(stateful_set, planned.creations)):
+                owners = plan_owners(
+                    stateful_set, numbered, numbers_of(stateful_set), self._claims.get
+                )
+                await carry_out(self._context.api, self._recorder, owners)
+            for changes in (planned.deletions, self._creatable(stateful_set, planned.creations)):
                 if changes:
-                    await fleet.change(where, stateful_set, changes)
+                    await self._fleet.change(where, stateful_set, changes)
         except (ApiError, ClientError) as caught:
             error = caught
-        status = status_of(stateful_set, fleet.refreshed(where, pods), context.host.now())
+        status = status_of(
+            stateful_set, self._fleet.refreshed(where, pods), self._context.host.now()
+        )
         if status != stateful_set.get("status"):
             update = Update(STATEFUL_SETS, {**stateful_set, "status": status}, "status")
-            await carry_out(context.api, recorder, [update])
+            await carry_out(self._context.api, self._recorder, [update])
         if error is not None:
             raise error
         return planned.again
-
-    claims.add_handler(on_claim)
-    await fleet.wait_synced()
-    await revisions.wait_synced()
-    await claims.wait_synced()
-    await context.run_workers("statefulset", fleet.queue, reconcile)
 
 
 def _owners(claim: Obj) -> object:

@@ -115,7 +115,7 @@ async def test_who_may_not_register(fields: dict[str, str], words: str, director
             async with open_channel(unix(str(directory / "kubelet.sock"))) as channel:
                 with pytest.raises(GrpcError, match=words):
                     await channel.unary(REGISTER, request)
-                with pytest.raises(GrpcError, match="unknown method"):
+                with pytest.raises(GrpcError, match="unknown service"):
                     await channel.unary(Method("/x.Y/Z", MESSAGES["Empty"]), request)
         assert manager.counts() == {}
 

@@ -79,7 +79,7 @@ def test_every_error_has_a_status(kind: str) -> None:
 
 def test_texts_that_clients_compare_have_nothing_added() -> None:
     error = errors.NoSpace(f"{errors.NoSpace.text}: the quota is 7 bytes")
-    assert str(rpc_error(error)) == "etcdserver: mvcc: database space exceeded"
+    assert rpc_error(error).message == "etcdserver: mvcc: database space exceeded"
     assert rpc_error(errors.UnknownOutcome()).status is Status.UNAVAILABLE
 
 

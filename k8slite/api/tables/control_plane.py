@@ -1,4 +1,4 @@
-"""Table rows for the kinds of the smaller API groups."""
+"""Table rows for what configures the control plane: RBAC, admission, fairness, priorities."""
 
 from __future__ import annotations
 
@@ -6,10 +6,8 @@ from collections.abc import Callable
 from typing import Any
 
 from k8slite.api.meta import Obj, get_condition
-from k8slite.api.tables.core import NONE, balancer_addresses, created, selector_text
+from k8slite.api.tables.core import NONE, UNSET, created
 from k8slite.api.values.duration import human_duration
-
-_UNSET = "<unset>"
 
 
 def _binding(o: Obj, now: float) -> list[Any]:
@@ -35,99 +33,6 @@ def _binding(o: Obj, now: float) -> list[Any]:
     ]
 
 
-def _ingress(o: Obj, now: float) -> list[Any]:
-    spec = o.get("spec") or {}
-    return [
-        o["metadata"]["name"],
-        spec.get("ingressClassName") or NONE,
-        _hosts(spec.get("rules") or []),
-        ",".join(balancer_addresses(o)),
-        "80, 443" if spec.get("tls") else "80",
-        created(o, now),
-    ]
-
-
-def _hosts(rules: list[Obj]) -> str:
-    """The hosts of the first three rules, and the number of further rules."""
-    hosts: list[str] = []
-    for rule in rules:
-        if len(hosts) == 3:
-            return f"{','.join(hosts)} + {len(rules) - 3} more..."
-        hosts += [rule["host"]] if rule.get("host") else []
-    return ",".join(hosts) or "*"
-
-
-def _ingress_class(o: Obj, now: float) -> list[Any]:
-    spec = o.get("spec") or {}
-    parameters = spec.get("parameters")
-    shown = NONE
-    if parameters:
-        shown = parameters.get("kind", "")
-        if parameters.get("apiGroup"):
-            shown += f".{parameters['apiGroup']}"
-        shown += f"/{parameters.get('name', '')}"
-    return [o["metadata"]["name"], spec.get("controller", ""), shown, created(o, now)]
-
-
-def _network_policy(o: Obj, now: float) -> list[Any]:
-    selector = (o.get("spec") or {}).get("podSelector")
-    return [o["metadata"]["name"], selector_text(selector), created(o, now)]
-
-
-def _name_of_class(o: Obj, *domains: str) -> str:
-    notes, name = o["metadata"].get("annotations") or {}, str(o["metadata"]["name"])
-    default = any(notes.get(f"{domain}/is-default-class") == "true" for domain in domains)
-    return f"{name} (default)" if default else name
-
-
-def _storage_class(o: Obj, now: float) -> list[Any]:
-    return [
-        _name_of_class(o, "storageclass.kubernetes.io", "storageclass.beta.kubernetes.io"),
-        o.get("provisioner", ""),
-        o.get("reclaimPolicy", "Delete"),
-        o.get("volumeBindingMode", "Immediate"),
-        o.get("allowVolumeExpansion", False),
-        created(o, now),
-    ]
-
-
-def _csi_driver(o: Obj, now: float) -> list[Any]:
-    spec = o.get("spec") or {}
-    tokens = [t.get("audience", "") for t in spec.get("tokenRequests") or ()]
-    return [
-        o["metadata"]["name"],
-        spec.get("attachRequired", True),
-        spec.get("podInfoOnMount", False),
-        spec.get("storageCapacity", False),
-        ",".join(tokens) or _UNSET,
-        spec.get("requiresRepublish", False),
-        ",".join(spec.get("volumeLifecycleModes") or ()) or NONE,
-        created(o, now),
-    ]
-
-
-def _csi_node(o: Obj, now: float) -> list[Any]:
-    drivers = (o.get("spec") or {}).get("drivers") or ()
-    return [o["metadata"]["name"], len(drivers), created(o, now)]
-
-
-def _volume_attachment(o: Obj, now: float) -> list[Any]:
-    spec = o.get("spec") or {}
-    return [
-        o["metadata"]["name"],
-        spec.get("attacher", ""),
-        (spec.get("source") or {}).get("persistentVolumeName") or "",
-        spec.get("nodeName", ""),
-        (o.get("status") or {}).get("attached", False),
-        created(o, now),
-    ]
-
-
-def _attributes_class(o: Obj, now: float) -> list[Any]:
-    name = _name_of_class(o, "volumeattributesclass.alpha.kubernetes.io")
-    return [name, o.get("driverName", ""), created(o, now)]
-
-
 def _priority_class(o: Obj, now: float) -> list[Any]:
     return [
         o["metadata"]["name"],
@@ -149,7 +54,7 @@ def _webhooks(o: Obj, now: float) -> list[Any]:
 def _admission_policy(o: Obj, now: float) -> list[Any]:
     spec = o.get("spec") or {}
     parameters = spec.get("paramKind")
-    shown = f"{parameters['apiVersion']}/{parameters['kind']}" if parameters else _UNSET
+    shown = f"{parameters['apiVersion']}/{parameters['kind']}" if parameters else UNSET
     rules = spec.get("validations") or spec.get("mutations") or ()
     return [o["metadata"]["name"], len(rules), shown, created(o, now)]
 
@@ -157,7 +62,7 @@ def _admission_policy(o: Obj, now: float) -> list[Any]:
 def _admission_binding(o: Obj, now: float) -> list[Any]:
     spec = o.get("spec") or {}
     reference = spec.get("paramRef") or {}
-    shown = _UNSET
+    shown = UNSET
     if reference.get("name"):
         shown = f"{reference.get('namespace') or '*'}/{reference['name']}"
     elif reference.get("selector") is not None:
@@ -236,55 +141,10 @@ def _priority_level(o: Obj, now: float) -> list[Any]:
     ]
 
 
-def _ip_address(o: Obj, now: float) -> list[Any]:
-    reference = (o.get("spec") or {}).get("parentRef") or {}
-    parts = [reference.get("resource", ""), reference.get("namespace"), reference.get("name", "")]
-    shown = "/".join(p for p in parts if p)
-    if reference.get("group"):
-        shown = shown.replace("/", f".{reference['group']}/", 1)
-    return [o["metadata"]["name"], shown]
-
-
-def _service_cidr(o: Obj, now: float) -> list[Any]:
-    cidrs = (o.get("spec") or {}).get("cidrs") or ()
-    return [o["metadata"]["name"], ",".join(cidrs), created(o, now)]
-
-
-def _resource_claim(o: Obj, now: float) -> list[Any]:
-    status = o.get("status") or {}
-    states: list[str] = []
-    if o["metadata"].get("deletionTimestamp"):
-        states.append("deleted")
-    if not status.get("allocation"):
-        states = states or ["pending"]
-    else:
-        states.append("allocated")
-        if status.get("reservedFor"):
-            states.append("reserved")
-    return [o["metadata"]["name"], ",".join(states), created(o, now)]
-
-
-def _resource_slice(o: Obj, now: float) -> list[Any]:
-    spec = o.get("spec") or {}
-    pool = (spec.get("pool") or {}).get("name", "")
-    node, driver = spec.get("nodeName") or "", spec.get("driver", "")
-    return [o["metadata"]["name"], node, driver, pool, created(o, now)]
-
-
 _ADMISSION = "admissionregistration.k8s.io"
 CELLS: dict[str, Callable[[Obj, float], list[Any]]] = {
     "rolebindings.rbac.authorization.k8s.io": _binding,
     "clusterrolebindings.rbac.authorization.k8s.io": _binding,
-    "ingresses.networking.k8s.io": _ingress,
-    "ingressclasses.networking.k8s.io": _ingress_class,
-    "networkpolicies.networking.k8s.io": _network_policy,
-    "ipaddresses.networking.k8s.io": _ip_address,
-    "servicecidrs.networking.k8s.io": _service_cidr,
-    "storageclasses.storage.k8s.io": _storage_class,
-    "csidrivers.storage.k8s.io": _csi_driver,
-    "csinodes.storage.k8s.io": _csi_node,
-    "volumeattachments.storage.k8s.io": _volume_attachment,
-    "volumeattributesclasses.storage.k8s.io": _attributes_class,
     "priorityclasses.scheduling.k8s.io": _priority_class,
     "runtimeclasses.node.k8s.io": _runtime_class,
     f"validatingwebhookconfigurations.{_ADMISSION}": _webhooks,
@@ -297,6 +157,4 @@ CELLS: dict[str, Callable[[Obj, float], list[Any]]] = {
     "certificatesigningrequests.certificates.k8s.io": _certificate_request,
     "flowschemas.flowcontrol.apiserver.k8s.io": _flow_schema,
     "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io": _priority_level,
-    "resourceclaims.resource.k8s.io": _resource_claim,
-    "resourceslices.resource.k8s.io": _resource_slice,
 }
