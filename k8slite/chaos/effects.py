@@ -27,7 +27,9 @@ from k8slite.chaos.faults import (
     Skew,
     SlowDisk,
 )
+from k8slite.chaos.mesh import ChaosMesh
 from k8slite.chaos.resolution import Resolved
+from k8slite.chaos.targets import Pods, parts_of
 
 __all__ = [
     "DiskState", "LinkState", "clock_offset", "combine", "disk_state", "duration_of", "link_state",
@@ -99,8 +101,12 @@ def clock_offset(active: Iterable[Resolved], component: str) -> float:
 
 def duration_of(fault: Fault, takeover_seconds: float) -> float:
     """How long a fault lasts. `takeover_seconds` is long enough for any standby to take over."""
+    if isinstance(fault, ChaosMesh) and not fault.manifest.fault.lasts:
+        return 0.0
     if fault.seconds is not None:
         return fault.seconds
+    if isinstance(fault, Kill) and all(isinstance(part, Pods) for part in parts_of(fault.target)):
+        return 0.0
     if isinstance(fault, Kill | PowerLoss):
         return takeover_seconds
     return 0.0 if isinstance(fault, Restart | Reset | LoseDisk) else math.inf

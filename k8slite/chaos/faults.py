@@ -58,7 +58,8 @@ class TargetedFault(Fault):
 class Kill(TargetedFault):
     """Kill it with SIGKILL, and restart it after a while, so that others take over.
 
-    By default a component stays dead for long enough that a standby takes over.
+    By default a component stays dead for long enough that a standby takes over. The
+    containers of pods restart at once; with a duration, none of them starts until its end.
     """
 
     kind = "kill"
@@ -150,7 +151,10 @@ class Drop(NetworkFault):
 
 @attrs.frozen(kw_only=True)
 class Delay(NetworkFault):
-    """Delay what it sends and receives."""
+    """Delay what it sends and receives.
+
+    For pods the default direction is `to`, so that a round trip gains the delay once.
+    """
 
     kind = "delay"
 
@@ -198,6 +202,9 @@ class FailDns(TargetedFault):
 
     names: tuple[str, ...] = option(
         list_of(TEXT), "only these names; * is a wildcard (default: all)", ()
+    )
+    answer: str = option(
+        choice("error", "timeout", "random"), "SERVFAIL, no answer, or a random address", "error"
     )
 
 

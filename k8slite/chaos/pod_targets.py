@@ -10,13 +10,19 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.api.selectors import parse_labels
+from k8slite.api import kinds
+from k8slite.api.meta import Obj
+from k8slite.api.selectors import check_fields, parse_fields, parse_labels
+from k8slite.api.status import ApiError
 from k8slite.api.values.names import check_dns_label, check_dns_subdomain
-from k8slite.chaos.fields import BOOLEAN, TEXT, Invalid, integer, list_of, option, record
+from k8slite.chaos.fields import BOOLEAN, TEXT, Invalid, choice, integer, list_of, option, record
 from k8slite.chaos.options import PERCENTAGE
 
-__all__ = ["PODS", "PodInfo", "Pods", "parse_pods", "select_pods"]
+__all__ = ["PHASES", "PODS", "PodInfo", "Pods", "parse_pods", "select_pods"]
 
+_PHASES: Final = ("Pending", "Running", "Succeeded", "Failed", "Unknown")
+PHASES: Final = list_of(choice(*_PHASES, *(f"!{phase}" for phase in _PHASES)))
+"""Conditions for a pod's phase. A leading "!" excludes the phase."""
 _TEXTS: Final = list_of(TEXT)
 
 
@@ -32,31 +38,54 @@ class Pods:
     labels: str = option(TEXT, "a label selector", "")
     names: tuple[str, ...] = option(_TEXTS, "pods as NAMESPACE/NAME", ())
     nodes: tuple[str, ...] = option(_TEXTS, "the nodes on which they run", ())
+    node_labels: str = option(TEXT, "a label selector for further nodes", "")
+    annotations: str = option(TEXT, "a selector for their annotations", "")
+    fields: str = option(TEXT, "a field selector", "")
+    phases: tuple[str, ...] = option(PHASES, "their phases; a leading ! excludes one", ())
     count: int | None = option(integer(1, 1_000_000), "draw this many of them", None)
     percent: float | None = option(PERCENTAGE, "draw this share of them, rounded up", None)
+    max_percent: float | None = option(PERCENTAGE, "draw a random share up to this", None)
     follow: bool = option(BOOLEAN, "include pods that start later", True)
 
     def __attrs_post_init__(self) -> None:
+        for selector in (self.labels, self.node_labels, self.annotations):
+            try:
+                parse_labels(selector)
+            except ValueError as error:
+                raise Invalid(f"{selector!r} is not a label selector: {error}") from None
         try:
-            parse_labels(self.labels)
-        except ValueError as error:
-            raise Invalid(f"{self.labels!r} is not a label selector: {error}") from None
-        if self.count is not None and self.percent is not None:
+            check_fields(kinds.PODS, parse_fields(self.fields))
+        except (ValueError, ApiError) as error:
+            raise Invalid(f"{self.fields!r} is not a field selector: {error}") from None
+        if (self.count, self.percent, self.max_percent).count(None) < 2:
             raise Invalid("give either a count or a percentage of pods, not both")
 
     @property
     def follows(self) -> bool:
         """Whether pods that start later are affected too. A drawn sample stays as it is."""
-        return self.follow and self.count is None and self.percent is None
+        return self.follow and not (self.count or self.percent or self.max_percent)
 
     def matches(self, pod: PodInfo) -> bool:
         """Whether a pod meets the conditions."""
+        annotations = pod.obj.get("metadata", {}).get("annotations")
         return (
             (not self.namespaces or pod.namespace in self.namespaces)
             and (not self.names or pod.key in self.names)
-            and (not self.nodes or pod.node in self.nodes)
+            and self._allows_node(pod)
             and parse_labels(self.labels).matches(pod.labels)
+            and parse_labels(self.annotations).matches(annotations)
+            and parse_fields(self.fields).matches(pod.obj)
+            and self._allows_phase(pod.obj.get("status", {}).get("phase", ""))
         )
+
+    def _allows_node(self, pod: PodInfo) -> bool:
+        if self.node_labels and parse_labels(self.node_labels).matches(pod.node_labels):
+            return True
+        return pod.node in self.nodes or not (self.nodes or self.node_labels)
+
+    def _allows_phase(self, phase: str) -> bool:
+        wanted = [each for each in self.phases if not each.startswith("!")]
+        return f"!{phase}" not in self.phases and (not wanted or phase in wanted)
 
     def written(self) -> str | dict[str, Any]:
         """The form in a scenario: text where that says everything, or else a mapping."""
@@ -81,27 +110,45 @@ PODS: Final = record(Pods)
 
 @attrs.frozen
 class PodInfo:
-    """What selection needs to know of a pod that has a node and has not ended."""
+    """What selection needs to know of a pod."""
 
     namespace: str
     name: str
     node: str = ""
     labels: Mapping[str, str] = attrs.field(factory=dict, hash=False)
+    node_labels: Mapping[str, str] = attrs.field(factory=dict, eq=False)
+    obj: Obj = attrs.field(factory=dict, eq=False, repr=False)
+    """The Pod object, for the conditions on annotations, fields and phases."""
 
     @property
     def key(self) -> str:
         return f"{self.namespace}/{self.name}"
 
+    @property
+    def has_ended(self) -> bool:
+        return self.obj.get("status", {}).get("phase") in ("Succeeded", "Failed")
+
+    @property
+    def is_active(self) -> bool:
+        """Whether it has a node, and has neither ended nor been deleted."""
+        is_deleted = self.obj.get("metadata", {}).get("deletionTimestamp")
+        return bool(self.node) and not self.has_ended and not is_deleted
+
     @classmethod
-    def all_of(cls, pods: Iterable[Mapping[str, Any]]) -> tuple[PodInfo, ...]:
+    def of(cls, pods: Iterable[Obj], nodes: Iterable[Obj] = ()) -> list[PodInfo]:
+        """The information about Pod objects. Only selectors for node labels need the nodes."""
+        labels = {node["metadata"]["name"]: node["metadata"].get("labels") for node in nodes}
+        found = []
+        for pod in pods:
+            meta, node = pod["metadata"], pod.get("spec", {}).get("nodeName", "")
+            own, of_node = meta.get("labels") or {}, labels.get(node) or {}
+            found.append(cls(meta["namespace"], meta["name"], node, own, of_node, pod))
+        return found
+
+    @classmethod
+    def all_of(cls, pods: Iterable[Obj], nodes: Iterable[Obj] = ()) -> tuple[PodInfo, ...]:
         """The Pod objects among `pods` that a fault can hit."""
-        return tuple(
-            cls(meta["namespace"], meta["name"], node, meta.get("labels") or {})
-            for pod in pods
-            if (node := pod.get("spec", {}).get("nodeName"))
-            and pod.get("status", {}).get("phase") not in ("Succeeded", "Failed")
-            and not (meta := pod["metadata"]).get("deletionTimestamp")
-        )
+        return tuple(pod for pod in cls.of(pods, nodes) if pod.is_active)
 
 
 def parse_pods(text: str) -> Pods:
@@ -132,7 +179,8 @@ def parse_pods(text: str) -> Pods:
 def select_pods(target: Pods, pods: Iterable[PodInfo], rng: random.Random) -> list[PodInfo]:
     """The pods that a target stands for now, in the order of their names."""
     found = sorted((pod for pod in pods if target.matches(pod)), key=lambda pod: pod.key)
-    if target.count is None and target.percent is None:
+    if not (target.count or target.percent or target.max_percent):
         return found
-    count = target.count or math.ceil(len(found) * (target.percent or 0) / 100)
+    percent = rng.randint(0, int(target.max_percent)) if target.max_percent else target.percent
+    count = target.count or math.ceil(len(found) * (percent or 0) / 100)
     return sorted(rng.sample(found, min(count, len(found))), key=lambda pod: pod.key)

@@ -13,9 +13,12 @@ import shlex
 from collections.abc import Mapping
 from typing import Any, Final
 
+import attrs
+
 from k8slite.chaos import faults
-from k8slite.chaos.faults import FailDns, Fault, TargetedFault
+from k8slite.chaos.faults import Delay, FailDns, Fault, TargetedFault
 from k8slite.chaos.fields import Invalid, Type, at, record, unknown
+from k8slite.chaos.mesh import MESH, ChaosMesh
 from k8slite.chaos.options import Option, loosely, options_of
 from k8slite.chaos.targets import TARGET, LeaseHolder, Pods, Target, parts_of
 
@@ -25,7 +28,7 @@ __all__ = [
     "type_of", "write_step",
 ]  # fmt: skip
 
-FAULTS: Final[dict[str, type[Fault]]] = {cls.kind: cls for cls in faults.ALL}
+FAULTS: Final[dict[str, type[Fault]]] = {cls.kind: cls for cls in (*faults.ALL, ChaosMesh)}
 """Every fault by its word. A class that is listed here is a step, a command and in the schema."""
 
 POSITIONAL: Final = ("target", "peers")
@@ -94,7 +97,10 @@ def type_of(cls: type[Fault]) -> Type:
     fields = record(cls, short="target" if issubclass(cls, TargetedFault) else "")
 
     def read(body: Any) -> Fault:
-        fault: Fault = fields.read(body)
+        is_manifest = cls is ChaosMesh and not (isinstance(body, Mapping) and "manifest" in body)
+        fault: Fault = (MESH if is_manifest else fields).read(body)
+        if isinstance(fault, Delay) and not (isinstance(body, Mapping) and "direction" in body):
+            fault = attrs.evolve(fault, direction=_default_direction(fault))
         ends = {"target", "groups", "shape"}
         if (
             cls is faults.Partition
@@ -108,7 +114,13 @@ def type_of(cls: type[Fault]) -> Type:
     def write(fault: Fault) -> dict[str, Any]:
         return {each.key: each.type.write(value) for each, value in _given(fault)}
 
-    return Type(read, {"description": help_of(cls), **fields.schema}, write)
+    schema = {"anyOf": [MESH.schema, fields.schema]} if cls is ChaosMesh else fields.schema
+    return Type(read, {"description": help_of(cls), **schema}, write)
+
+
+def _default_direction(delay: Delay) -> str:
+    """As with netem, only what pods send is delayed."""
+    return "to" if all(isinstance(part, Pods) for part in parts_of(delay.target)) else "both"
 
 
 def _check_pods(fault: Fault) -> None:
@@ -126,10 +138,12 @@ def _given(fault: Fault) -> list[tuple[Option, Any]]:
     """The options of a fault that must be written down, with their values."""
     values = [(each, getattr(fault, each.attribute)) for each in options_of(type(fault))]
     is_divided = getattr(fault, "groups", None) or getattr(fault, "shape", None)
+    defaults = {"direction": _default_direction(fault)} if isinstance(fault, Delay) else {}
     return [
         (each, value)
         for each, value in sorted(values, key=lambda pair: pair[0].key != "target")
-        if value != each.default or (each.key == "target" and value and not is_divided)
+        if value != defaults.get(each.key, each.default)
+        or (each.key == "target" and value and not is_divided)
     ]
 
 
@@ -187,6 +201,8 @@ def describe(fault: Fault) -> str:
             words.append(" | ".join(map(str, value)))
         elif each.key == "target":
             words.append(str(value))
+        elif each.key == "manifest":
+            words = [value.name]
         elif each.key == "peers":
             words.append(f"{'from' if fault.kind == 'partition' else 'with'} {value}")
         else:
