@@ -3,13 +3,19 @@
 PACKAGES := raftkv netsim k8slite bench
 WITH_VENV := PATH="$(CURDIR)/.venv/bin:$$PATH:/usr/sbin:/sbin"
 
-.PHONY: setup test lint demo soak lock clean
+.PHONY: setup test quick lint docs demo soak lock clean
 
 setup:
 	@.ci/setup
 
 test: lint
 	$(WITH_VENV) python -m pytest -q -n auto --durations=15
+
+quick: lint
+	$(WITH_VENV) python -m pytest -q -n auto --quick
+
+docs: setup
+	.venv/bin/python -m k8slite.codegen.pages
 
 lint: setup
 	.venv/bin/ruff check $(PACKAGES) tests

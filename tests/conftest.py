@@ -42,6 +42,17 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="write the golden files anew (tests/*/golden)",
     )
+    parser.addoption(
+        "--quick", action="store_true", help="only tests that are fast and need no process or root"
+    )
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    if config.getoption("--quick") and collection_path.is_file():
+        from tests.sharing import is_quick
+
+        return None if is_quick(str(collection_path.relative_to(config.rootpath))) else True
+    return None
 
 
 @pytest.fixture
@@ -96,7 +107,10 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Any:
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Start the slowest tests first in workers of `-n`."""
+    """Leave out what `--quick` does not run, and start the slowest tests first in workers."""
+    if config.getoption("--quick"):
+        heavy = {"slow", "root", "tool"}
+        items[:] = [item for item in items if heavy.isdisjoint(m.name for m in item.iter_markers())]
     if hasattr(config, "workerinput"):
         from tests.sharing import turn_of
 

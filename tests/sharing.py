@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from xdist.scheduler import LoadScopeScheduling
 
-__all__ = ["Lanes", "lane_of", "turn_of"]
+__all__ = ["Lanes", "is_quick", "lane_of", "turn_of"]
 
 MACHINE: Final = (
     "tests/campaign/",
@@ -29,6 +29,18 @@ MACHINE: Final = (
     "tests/k8slite/testing/test_processes.py",
 )
 """Namespaces, mounts, rules, control groups, processes that are looked for by name."""
+
+
+NOT_QUICK: Final = (
+    "tests/differential/",
+    "tests/hostile/",
+    "tests/sim/",
+)
+"""Beside MACHINE: files that start processes or compute for long, which `make quick` leaves out."""
+
+
+def is_quick(file: str) -> bool:
+    return not file.startswith(MACHINE + NOT_QUICK)
 
 
 def lane_of(test: str) -> str:

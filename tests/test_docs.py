@@ -11,10 +11,18 @@ from pathlib import Path
 import pytest
 
 from k8slite.cli.command import parser as k8slite_parser
+from k8slite.codegen.pages import generated
 from raftkv.cli.command import build_parser as raftkv_parser
 
 ROOT = Path(__file__).parents[1]
-PAGES = ("README.md", "ARCHITECTURE.md", "CHANGELOG.md", "bench/README.md", "docs/*.md")
+PAGES = (
+    "README.md",
+    "ARCHITECTURE.md",
+    "CHANGELOG.md",
+    "CONTRIBUTING.md",
+    "bench/README.md",
+    "docs/*.md",
+)
 CODE = re.compile(r"`([^`\n]+)`")
 FILE = re.compile(r"[\w./*-]+\.(?:py|yaml|txt|gz|md)")
 TEST = re.compile(r"\btest_\w+(?!\*|\.\w|\w)")
@@ -79,3 +87,14 @@ def test_commands_have_such_flags(command: str) -> None:
     program, *words = shlex.split(command)
     parser = k8slite_parser(words[0]) if program == "k8slite" else raftkv_parser()
     assert hasattr(parser.parse_args(words), "run")
+
+
+def test_generated_parts_are_up_to_date():
+    outdated = [str(page) for page, text in generated(ROOT).items() if page.read_text() != text]
+    assert outdated == [], "run `make docs`"
+
+
+def test_every_argument_is_explained():
+    assert (
+        re.findall(r"^\| (.*) \|  \|$", generated(ROOT)[ROOT / "docs/cli.md"], re.MULTILINE) == []
+    )

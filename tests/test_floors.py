@@ -7,8 +7,10 @@ import re
 import subprocess
 import sys
 from collections.abc import Iterator
+from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
+import grimp
 import pytest
 
 ROOT = Path(__file__).parents[1]
@@ -75,3 +77,29 @@ def test_every_file_can_be_read_in_one_sitting() -> None:
 def test_impurities_are_found() -> None:
     source = "import os.path\nfrom trio import sleep\nrandom.random()\nrandom.Random(1)"
     assert list(impurities(source)) == ["line 1: os.path", "line 2: trio", "line 3: random.random"]
+
+
+def cycles(imports):
+    """The groups of modules that import each other, directly or through others."""
+    left, found = {module: set(targets) for module, targets in imports.items()}, []
+    while True:
+        try:
+            TopologicalSorter(left).prepare()
+        except CycleError as error:
+            found.append(sorted(set(error.args[1])))
+            left[error.args[1][1]].discard(error.args[1][0])
+        else:
+            return found
+
+
+def test_there_is_no_import_cycle():
+    """Imports within functions and under TYPE_CHECKING count as well."""
+    graph = grimp.build_graph("raftkv", "netsim", "k8slite", cache_dir=None)
+    assert (
+        cycles({name: graph.find_modules_directly_imported_by(name) for name in graph.modules})
+        == []
+    )
+
+
+def test_cycles_are_found():
+    assert cycles({"a": "b", "b": "cd", "c": "a", "d": ""}) == [["a", "b", "c"]]

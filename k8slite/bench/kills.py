@@ -36,7 +36,9 @@ class Written(NamedTuple):
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--kills", type=int, default=30, help="kills of the leader (default: 30)")
     parser.add_argument("--rate", type=float, default=200, help="writes a second (default: 200)")
-    parser.add_argument("-o", "--output", choices=("table", "json"), default="table")
+    parser.add_argument(
+        "-o", "--output", choices=("table", "json"), default="table", help="default: table"
+    )
 
 
 def run(arguments: argparse.Namespace) -> int:

@@ -32,7 +32,7 @@ def add_commands(commands: Any) -> None:
         ("restore", "restore a deleted machine; its node joins again"),
     ):
         each = actions.add_parser(action, help=words, description=f"{words[0].upper()}{words[1:]}.")
-        each.add_argument("node", metavar="NODE")
+        each.add_argument("node", metavar="NODE", help="the name of its node, such as node-1")
         add_name(each).set_defaults(run=_change, action=action)
 
 

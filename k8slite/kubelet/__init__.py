@@ -1,0 +1,1 @@
+"""The kubelet: runs the pods of one node, and reports their status."""

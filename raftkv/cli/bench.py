@@ -18,7 +18,9 @@ def add_command(commands: Any) -> None:
         prefix_chars=NOTHING_IS_A_FLAG,
         add_help=False,
     )
-    parser.add_argument("words", nargs="*")
+    parser.add_argument(
+        "words", nargs="*", metavar="BENCH", help="a benchmark of the store, and its flags"
+    )
     parser.set_defaults(run=run)
 
 

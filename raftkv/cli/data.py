@@ -29,7 +29,7 @@ def add_commands(commands: Any) -> None:
         "--serializable", action="store_true", help="ask any member; the answer may be out of date"
     )
     put = add_request(commands, "put", "write a key", _put)
-    put.add_argument("key", metavar="KEY")
+    put.add_argument("key", metavar="KEY", help="the key")
     put.add_argument("value", type=_value, metavar="VALUE", help="- reads it from standard input")
     put.add_argument(
         "--lease", type=lease_id, default=0, metavar="ID", help="delete the key when the lease ends"
@@ -43,7 +43,9 @@ def add_commands(commands: Any) -> None:
     _add_revision(watch, "start with the changes of that revision")
     watch.add_argument("--prev", action="store_true", help="print the previous value too")
     compact = add_request(commands, "compact", "discard the history before a revision", _compact)
-    compact.add_argument("revision", type=at_least(1), metavar="REVISION")
+    compact.add_argument(
+        "revision", type=at_least(1), metavar="REVISION", help="the oldest revision to keep"
+    )
     _add_leases(commands)
 
 
@@ -56,7 +58,7 @@ def _add_leases(commands: Any) -> None:
         title="commands", metavar="COMMAND", required=True
     )
     grant = add_request(lease, "grant", "create a lease and print its id", _lease_grant)
-    grant.add_argument("ttl", type=at_least(1), metavar="SECONDS")
+    grant.add_argument("ttl", type=at_least(1), metavar="SECONDS", help="its time to live")
     add_request(lease, "list", "list the leases", _lease_list)
     for name, what, function in (
         ("revoke", "end a lease and delete its keys", _lease_revoke),

@@ -54,7 +54,12 @@ def add_commands(commands: Any) -> None:
     )
     lock.description = LOCK
     lock.add_argument("name", metavar="NAME", help="the lock's name, a prefix of keys")
-    lock.add_argument("command", nargs=argparse.REMAINDER, metavar="-- COMMAND ...")
+    lock.add_argument(
+        "command",
+        nargs=argparse.REMAINDER,
+        metavar="-- COMMAND ...",
+        help="run this while holding the lock",
+    )
     elect = add_request(
         commands, "elect", "stand for election, or show who leads", _elect, endless=True
     )

@@ -51,7 +51,7 @@ def add_command(commands: Any) -> None:
         metavar="N",
         help="how many revisions to skip (default: up to the time in microseconds)",
     )
-    add("-o", "--output", choices=("table", "json"), default="table")
+    add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
 
 
 def _run(arguments: argparse.Namespace) -> int:

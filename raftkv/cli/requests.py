@@ -59,7 +59,7 @@ def add_request(
 
 
 def add_range(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("key", metavar="KEY")
+    parser.add_argument("key", metavar="KEY", help="the key, or the first one of a range")
     group = parser.add_mutually_exclusive_group()
     group.add_argument("--prefix", action="store_true", help="all keys that start with KEY")
     group.add_argument("--from-key", action="store_true", help="KEY and all keys after it")

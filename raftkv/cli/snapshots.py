@@ -53,11 +53,13 @@ def add_commands(commands: Any) -> None:
     save = add_request(
         snapshot, "save", "save a backup of the running store to a file", _save, endless=True
     )
-    save.add_argument("file", metavar="FILE")
+    save.add_argument("file", metavar="FILE", help="where to write the backup")
     status = snapshot.add_parser("status", help="check a backup and show what it contains")
     status.set_defaults(run=_status)
-    status.add_argument("file", metavar="FILE")
-    status.add_argument("-o", "--output", choices=("table", "json"), default="table")
+    status.add_argument("file", metavar="FILE", help="a backup")
+    status.add_argument(
+        "-o", "--output", choices=("table", "json"), default="table", help="default: table"
+    )
     _add_restore(snapshot)
     export = snapshot.add_parser(
         "export", help="convert a backup to etcd's format, for `etcdctl snapshot restore`"
@@ -70,7 +72,9 @@ def add_commands(commands: Any) -> None:
     )
     verify = wal.add_parser("verify", help="check every record in the log of a stopped member")
     verify.set_defaults(run=_verify)
-    verify.add_argument("--data-dir", required=True, metavar="DIR")
+    verify.add_argument(
+        "--data-dir", required=True, metavar="DIR", help="the directory of a stopped member"
+    )
 
 
 def _add_restore(snapshot: Any) -> None:
@@ -82,7 +86,7 @@ def _add_restore(snapshot: Any) -> None:
     )
     restore.set_defaults(run=_restore)
     add = restore.add_argument
-    add("file", metavar="FILE")
+    add("file", metavar="FILE", help="a backup of raftkv or etcd")
     add("--data-dir", required=True, metavar="DIR", help="a new or empty directory")
     add("--name", default="member-1", metavar="NAME", help="name of the member (default: member-1)")
     add("--peers", default="", metavar="NAME=HOST:PORT,...", help="all members of the new cluster")

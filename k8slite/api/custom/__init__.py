@@ -1,0 +1,1 @@
+"""Custom resources: their kinds, schemas, pruning and validation."""

@@ -1,0 +1,1 @@
+"""Converts objects between the versions of their kind."""

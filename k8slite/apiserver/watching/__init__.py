@@ -1,0 +1,1 @@
+"""The watch cache: a copy of all objects, from which reads and watches are answered."""

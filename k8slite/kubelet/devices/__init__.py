@@ -1,0 +1,1 @@
+"""Device plugins, and drivers for dynamic resource allocation."""

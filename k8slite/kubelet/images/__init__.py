@@ -1,0 +1,1 @@
+"""Images: references, registries, archives, layers and their store."""

@@ -1,0 +1,1 @@
+"""The registration of CSI and DRA drivers."""

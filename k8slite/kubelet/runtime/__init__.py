@@ -1,0 +1,1 @@
+"""Container runtimes behind one interface: oci, process, cri and fake."""

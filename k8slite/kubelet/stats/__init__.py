@@ -1,0 +1,1 @@
+"""The resource usage of a node and its pods."""

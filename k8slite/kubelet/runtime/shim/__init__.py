@@ -1,0 +1,1 @@
+"""The shim: a small process for each container, which outlives the kubelet."""
