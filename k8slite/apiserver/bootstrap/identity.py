@@ -42,6 +42,8 @@ SELECTED = "kube-apiserver"
 ADVERTISED = "kubernetes.io/peer-advertise-address"
 SERVICE_NAME = "kubernetes"
 CHECK_SECONDS = 1.0
+CHECKS = 15
+"""The most checks in the time after which a silent server leaves the endpoints."""
 
 
 class Membership:
@@ -64,7 +66,7 @@ class Membership:
         while True:
             with recover("membership"):
                 await self.step()
-            await trio.sleep(CHECK_SECONDS)
+            await trio.sleep(max(CHECK_SECONDS, self._core.config.endpoint_seconds / CHECKS))
 
     async def step(self) -> None:
         """One round. Store failures are logged and retried in the next round."""

@@ -113,8 +113,8 @@ async def serve_connection(
     try:
         if tls is not None:
             stream = secure = TlsStream(transport, tls)
-            with trio.move_on_after(HANDSHAKE_SECONDS) as scope:
-                number = crowd.quiet(scope)
+            with trio.CancelScope() as scope:
+                number = crowd.quiet(scope, HANDSHAKE_SECONDS)
                 try:
                     await secure.do_handshake()
                 finally:

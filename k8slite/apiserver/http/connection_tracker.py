@@ -34,6 +34,8 @@ class ConnectionTracker:
         """Whether the server is waiting for its last connections to end."""
         self.keep_alive = True
         """Whether a connection stays open after a response."""
+        self.has_timeouts = True
+        """False where the clock can jump, since clients would seem to be silent for that long."""
         self._connections_max = connections_max
         self._leaving = 0
         self._quiet: dict[int, tuple[trio.CancelScope, float]] = {}
@@ -88,7 +90,7 @@ class ConnectionTracker:
             self._wait(number, self._quiet[number][0], seconds)
 
     def _wait(self, number: int, scope: trio.CancelScope, seconds: float) -> None:
-        ends_at = min(trio.current_time() + seconds, self._closes_at)
+        ends_at = min(trio.current_time() + seconds if self.has_timeouts else inf, self._closes_at)
         self._quiet[number] = scope, ends_at
         if ends_at < self._look_at:
             self._look_at = ends_at

@@ -46,6 +46,7 @@ __all__ = ["plan_pod_not_ready", "run_node_lifecycle_controller"]
 log = logging.getLogger(__name__)
 
 LEASE_NAMESPACE = "kube-node-lease"
+CATCH_UP_SECONDS = 0.5
 
 
 def plan_pod_not_ready(pod: Obj, now: str) -> list[Action]:
@@ -119,7 +120,11 @@ class _Controller:
     async def monitor(self) -> None:
         while True:
             await self._look_at_all()
-            await trio.sleep(self._timings.node_monitor_period)
+            due = trio.current_time() + self._timings.node_monitor_period
+            await trio.sleep_until(due)
+            if trio.current_time() > due + self._timings.node_monitor_period:
+                # The machine was suspended, or a test has moved the clock. Nodes were held up too.
+                await trio.sleep(CATCH_UP_SECONDS)
 
     async def _look_at_all(self) -> None:
         nodes = self.nodes.list()

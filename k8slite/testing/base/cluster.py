@@ -21,6 +21,7 @@ from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec
 from k8slite.testing.base.awaitable import AwaitableCluster
 from k8slite.testing.base.credentials import certificate_of, write_kubeconfig
+from k8slite.testing.base.diagnosis import diagnose
 from k8slite.testing.base.durations import Duration, seconds_of
 from k8slite.testing.base.objects import Objects
 from k8slite.testing.base.operators import Command, Operator
@@ -201,6 +202,10 @@ class Cluster(Objects):
             lines = path.read_text(errors="replace").splitlines()[-LOG_LINES:]
             words += f"--- {path.name}\n" + "".join(f"{line}\n" for line in lines)
         return words
+
+    def diagnose(self) -> dict[str, str]:
+        """What helps to understand a failure, by title: events, operators, components' warnings."""
+        return diagnose(self.layout, self._rest, self.operators)
 
     def keep(self) -> None:
         """Let the cluster outlive its `with` block or test. `k8slite down` deletes it."""

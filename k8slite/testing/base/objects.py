@@ -29,6 +29,8 @@ Target = str | Mapping[str, Any]
 WAIT_SECONDS: Final = 30.0
 LOOK_AGAIN_SECONDS: Final = (0.005, 0.1)
 """The first and the longest pause between two looks."""
+ANSWER_SECONDS: Final = 5.0
+"""How long a wait lets the API server take, even after its own timeout."""
 APPLY: Final = {"fieldManager": "k8slite-test", "fieldValidation": "Strict"}
 PATCH_TYPES: Final = {
     "merge": "application/merge-patch+json",
@@ -229,7 +231,8 @@ class Objects:
         while True:
             hopeless, found = self._why_hopeless(), None
             try:
-                problem, found = look()
+                with self._rest.limited(max(deadline - time.monotonic(), ANSWER_SECONDS)):
+                    problem, found = look()
                 if not problem:
                     return found
             except (ApiError, OSError) as error:

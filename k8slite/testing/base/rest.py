@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import http.client
 import json
 import ssl
@@ -62,6 +63,17 @@ class Rest:
         self._idle: list[http.client.HTTPSConnection] = []
         self._tls: ssl.SSLContext | None = None
         self._resources: list[Resource] = []
+        self._limit = threading.local()
+
+    @contextlib.contextmanager
+    def limited(self, seconds: float) -> Iterator[None]:
+        """Let this thread's requests in the block fail if the server is silent for so long."""
+        before = getattr(self._limit, "seconds", REQUEST_SECONDS)
+        self._limit.seconds = seconds
+        try:
+            yield
+        finally:
+            self._limit.seconds = before
 
     def close(self) -> None:
         """Close the idle connections."""
@@ -76,6 +88,9 @@ class Rest:
         data = None if body is None else json.dumps(body).encode()
         headers = {"Content-Type": content_type, "Accept": accept, "User-Agent": "k8slite-test"}
         connection = self._connection()
+        connection.timeout = getattr(self._limit, "seconds", REQUEST_SECONDS)
+        if connection.sock is not None:
+            connection.sock.settimeout(connection.timeout)
         try:
             connection.request(method, path, data, headers)
             response = connection.getresponse()
@@ -107,7 +122,7 @@ class Rest:
                 self._tls.load_verify_locations(pki / "ca.crt")
                 self._tls.load_cert_chain(pki / "admin.crt", pki / "admin.key")
         host, port = self._layout.read()[1].api
-        return http.client.HTTPSConnection(host, port, timeout=REQUEST_SECONDS, context=self._tls)
+        return http.client.HTTPSConnection(host, port, context=self._tls)
 
     def resources(self) -> list[Resource]:
         """Ask the server for all kinds, each group with its preferred version first."""
@@ -139,7 +154,6 @@ def _is_open(connection: http.client.HTTPSConnection) -> bool:
     try:
         connection.sock.recv(1)
     except ssl.SSLWantReadError:
-        connection.sock.settimeout(REQUEST_SECONDS)
         return True
     except OSError:
         pass

@@ -9,10 +9,15 @@ from typing import Final
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-__all__ = ["MovableClock"]
+__all__ = ["MovableClock", "default_step", "jump_of"]
 
 BUSY_SECONDS: Final = 0.001
 """How long time runs at its normal speed before `advance` asks again whether it may jump."""
+EXACT_SECONDS_MAX: Final = 3600.0
+STEPS: Final = 100
+SETTLE_SECONDS: Final = 2.0
+"""After each step no timer is late for this long, so that what became due can finish."""
+EXACT_END_SECONDS: Final = 60.0
 
 
 class MovableClock(trio.abc.Clock):
@@ -35,25 +40,42 @@ class MovableClock(trio.abc.Clock):
         """The wall clock, in seconds since 1970."""
         return time.time() + self.offset
 
-    async def advance(self, seconds: float, waits_for_others: Callable[[], bool]) -> None:
+    async def advance(
+        self, seconds: float, waits_for_others: Callable[[], bool], step: float | None = None
+    ) -> None:
         """Move time forward from timer to timer, and let all tasks finish their work at each.
 
-        No timer is skipped or late, so heartbeats keep their order with the timeouts that watch
-        them. Time does not jump while a thread works or `waits_for_others` (a webhook, say): those
-        run in real time, and would seem to time out.
+        Timers may be late by `step`, which saves most heartbeats of a long advance; see `jump_of`.
+        Time does not jump while a thread works or `waits_for_others` (a webhook, say): those run in
+        real time, and would seem to time out.
         """
         threads = trio.to_thread.current_default_thread_limiter()
+        step = default_step(seconds) if step is None else step
         async with self._advancing:
+            exact_until = self.current_time() + SETTLE_SECONDS
             end = self.current_time() + seconds
             while True:
                 await wait_all_tasks_blocked()
-                left = end - self.current_time()
+                now = self.current_time()
                 if threads.borrowed_tokens or waits_for_others():
-                    if left <= 0:
+                    if now >= end:
                         return
                     await trio.sleep(BUSY_SECONDS)
                     continue
                 to_timer = trio.lowlevel.current_statistics().seconds_to_next_deadline
-                self.offset += max(0.0, min(to_timer, left))
-                if to_timer > left:
+                jump = jump_of(to_timer, end - now, step if now >= exact_until else 0.0)
+                self.offset += jump
+                if jump > max(to_timer, 0.0):
+                    exact_until = now + jump + SETTLE_SECONDS
+                elif to_timer > end - now:
                     return
+
+
+def default_step(seconds: float) -> float:
+    """How late timers may be: not at all in an advance of up to an hour (pure)."""
+    return 0.0 if seconds <= EXACT_SECONDS_MAX else seconds / STEPS
+
+
+def jump_of(to_timer: float, left: float, step: float) -> float:
+    """How far to jump: to the next timer or by a step, but not by steps near the end (pure)."""
+    return max(0.0, min(max(to_timer, min(step, left - EXACT_END_SECONDS)), left))

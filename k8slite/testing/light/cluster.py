@@ -11,20 +11,20 @@ import socket
 import subprocess
 import threading
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import attrs
 
 from k8slite.cluster import control
 from k8slite.cluster.launcher.start import CannotStart
 from k8slite.cluster.layout import MARK, Layout
-from k8slite.cluster.spec import ClusterSpec, InvalidSpec
+from k8slite.cluster.spec import APISERVER_FILES, ClusterSpec, InvalidSpec
 from k8slite.testing.base.durations import Duration, seconds_of
 from k8slite.testing.base.options import plan_cluster
 from k8slite.testing.processes import ProcessCluster
 from raftkv.base.python import module_command
 
-__all__ = ["LightCluster", "is_light", "open_light"]
+__all__ = ["LightCluster", "Spare", "is_light", "open_light"]
 
 START_SECONDS: Final = 300.0
 """The limit for the first start, which imports everything, on a very busy machine."""
@@ -32,6 +32,8 @@ END_SECONDS: Final = 10.0
 ADVANCE_SECONDS: Final = 3600.0
 FIXED: Final = {"control_planes": 1, "store": "memory", "runtime": "fake", "proxy": "none"}
 """The options that make a cluster light."""
+FILES: Final = ("token_auth_file", "scheduler_config", *APISERVER_FILES)
+"""Options whose contents a test may have changed since the spare cluster has read them."""
 
 
 @attrs.frozen
@@ -41,13 +43,16 @@ class LightCluster(ProcessCluster):
     Of the faults of components it has only `kill`, whose `seconds` count in the cluster's time.
     """
 
-    def advance(self, duration: Duration) -> None:
+    def advance(self, duration: Duration, *, step: Duration | None = None) -> None:
         """Move the cluster's time forward, by "10m", "1h30m", seconds or a timedelta.
 
         Everything that is due happens in order, and has happened when this returns. The clocks of
-        other processes, such as an operator's, do not move.
+        other processes, such as an operator's, do not move. Timers may be late by `step`: by
+        default not at all up to an hour, and by a hundredth of a longer duration.
         """
         request = {"op": "advance", "seconds": seconds_of(duration)}
+        if step is not None:
+            request["step"] = seconds_of(step)
         control.ask(self.layout.socket, request, seconds=ADVANCE_SECONDS)
 
     def now(self) -> datetime.datetime:
@@ -115,24 +120,76 @@ def open_light(*, name: str = "", **options: Any) -> Iterator[LightCluster]:
     The options are those of `k8slite up`, as for `open_processes`. Only the first call in a process
     takes seconds. Raises InvalidSpec, CannotStart.
     """
+    with _opened(_fork(*_plan(name, options))) as cluster:
+        yield cluster
+
+
+class Spare:
+    """Opens light clusters one after another, and starts the next while the last is in use."""
+
+    def __init__(self) -> None:
+        self._next: _Forked | None = None
+
+    @contextlib.contextmanager
+    def open(self, options: Mapping[str, Any]) -> Iterator[LightCluster]:
+        """Like `open_light`."""
+        options = dict(options)
+        name = options.pop("name", "")
+        layout, spec = _plan(name, options)
+        is_plain = not (name or any(map(options.get, ("dir", "port", *FILES))))
+        spare, self._next = self._next, None
+        if spare is not None and not (is_plain and _is_like(spare.cluster, layout, spec)):
+            _end(spare)
+            spare = None
+        with _opened(spare or _fork(layout, spec)) as cluster:
+            if is_plain:
+                self._next = _fork(*_plan("", options))
+            yield cluster
+
+    def close(self) -> None:
+        """Delete the cluster that was started in advance."""
+        if self._next is not None:
+            _end(self._next)
+            self._next = None
+
+
+class _Forked(NamedTuple):
+    """A cluster that is starting or running, and the channel to its process."""
+
+    cluster: LightCluster
+    channel: socket.socket
+
+
+def _is_like(cluster: LightCluster, layout: Layout, spec: ClusterSpec) -> bool:
+    is_in_same_home = cluster.layout.root.parent == layout.root.parent
+    return is_in_same_home and attrs.evolve(cluster.spec, name=spec.name) == spec
+
+
+def _plan(name: str, options: Mapping[str, Any]) -> tuple[Layout, ClusterSpec]:
     if not is_light(options):
         fixed = ", ".join(f"{option}={value!r}" for option, value in FIXED.items())
         raise InvalidSpec(f"a light cluster always has {fixed}: for others use open_processes")
     if options.get("nodes") is None and not options.get("api_only"):
-        options["nodes"] = 1
-    layout, spec = plan_cluster(name, {**options, **FIXED})
-    cluster = LightCluster(spec.name, spec, layout)
-    with _template.fork(layout, spec) as channel:
-        try:
-            _wait_ready(spec.name, channel)
-            yield cluster
-        finally:
-            cluster.close()
-            if cluster.is_kept:
-                with contextlib.suppress(OSError):
-                    channel.sendall(b"detach")
-            else:
-                _end(layout, channel)
+        options = {**options, "nodes": 1}
+    return plan_cluster(name, {**options, **FIXED})
+
+
+def _fork(layout: Layout, spec: ClusterSpec) -> _Forked:
+    return _Forked(LightCluster(spec.name, spec, layout), _template.fork(layout, spec))
+
+
+@contextlib.contextmanager
+def _opened(forked: _Forked) -> Iterator[LightCluster]:
+    try:
+        _wait_ready(forked.cluster.name, forked.channel)
+        yield forked.cluster
+    finally:
+        forked.cluster.close()
+        if forked.cluster.is_kept:
+            with forked.channel, contextlib.suppress(OSError):
+                forked.channel.sendall(b"detach")
+        else:
+            _end(forked)
 
 
 def _wait_ready(name: str, channel: socket.socket) -> None:
@@ -147,9 +204,10 @@ def _wait_ready(name: str, channel: socket.socket) -> None:
         raise CannotStart(f"cluster {name!r} could not be started: {message['error']}")
 
 
-def _end(layout: Layout, channel: socket.socket) -> None:
+def _end(forked: _Forked) -> None:
     """The process deletes its directory when the channel ends, unless it is dead or hangs."""
-    with contextlib.suppress(OSError):
+    layout, channel = forked.cluster.layout, forked.channel
+    with channel, contextlib.suppress(OSError):
         channel.settimeout(END_SECONDS)
         channel.shutdown(socket.SHUT_WR)
         while channel.recv(4096):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
 from functools import partial
@@ -12,6 +13,7 @@ import trio
 
 from k8slite.apiserver.config import ApiserverConfig, StaticToken
 from k8slite.apiserver.http.connection import serve_connection
+from k8slite.apiserver.http.message import Request, Response, StreamResponse, UpgradeResponse
 from k8slite.apiserver.pipeline import Pipeline
 from k8slite.apiserver.server import Apiserver, open_apiserver
 from k8slite.apiserver.store.memory import MemoryStore
@@ -35,13 +37,19 @@ __all__ = ["OPENERS", "LightContext", "inner_addresses", "open_server", "serve_c
 INNER_API: Final = Address("apiserver", 80)
 """Where the components reach the API server, in memory."""
 
+LONG_SECONDS: Final = 10**9
+"""Longer than any jump of the clock."""
+
 TIMINGS: Final = Timings(
-    election=(900.0, 600.0, 120.0),
+    election=(2 * LONG_SECONDS, LONG_SECONDS, 300.0),
+    watch_silence=math.inf,
     standbys=False,
     endpoint=900.0,
     ping=0.0,
     store_check=0.0,
     node_status=60.0,
+    node_lease_renew=20.0,
+    node_stats=15.0,
 )
 """Kubernetes' timings, except for checks that only matter with several control planes. Each
 periodic task makes `advance` slower."""
@@ -112,15 +120,23 @@ async def serve_components(
         aclosing(await context.host.net.listen(INNER_API)) as listener,
         open_background() as nursery,
     ):
+        server.core.connections.has_timeouts = False
         nursery.start_soon(_accept, server, listener, nursery)
         yield server
 
 
 async def _accept(server: Apiserver, listener: Listener, connections: trio.Nursery) -> None:
     core = server.core
+    pipeline = Pipeline(core)
+
+    async def handle(request: Request) -> Response | StreamResponse | UpgradeResponse:
+        if request.param("watch"):  # renewing all watches would be most of the cost of `advance`
+            request.query.update(timeoutSeconds=[str(LONG_SECONDS)], allowWatchBookmarks=["false"])
+        return await pipeline.handle(request)
+
     serve = partial(
         serve_connection,
-        handler=Pipeline(core).handle,
+        handler=handle,
         tls=None,
         body_bytes_max=core.config.body_bytes_max,
         crowd=core.connections,

@@ -51,7 +51,7 @@ async def _status(members: Members, request: Request) -> dict[str, Any]:
 
 
 async def _advance(members: Members, request: Request) -> dict[str, Any]:
-    await members.advance(request["seconds"])
+    await members.advance(request["seconds"], request.get("step"))
     return {"now": members.clock.now()}
 
 
@@ -63,7 +63,7 @@ async def _kill(members: Members, request: Request) -> dict[str, Any]:
     found = _find(members, str(request.get("target")))
     seconds = request.get("seconds", DEAD_SECONDS)
     for member in found:
-        member.kill(math.inf if seconds is None else seconds)
+        await member.kill(math.inf if seconds is None else seconds)
     return _done(found)
 
 

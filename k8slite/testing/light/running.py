@@ -52,10 +52,13 @@ class Member:
     def is_killed(self) -> bool:
         return self.dead_until > trio.current_time()
 
-    def kill(self, seconds: float) -> None:
+    async def kill(self, seconds: float) -> None:
         """End the component, and start it again after `seconds` of the cluster's time."""
         self.dead_until = self.death.deadline = trio.current_time() + seconds
-        self.life.cancel()
+        life = self.life
+        life.cancel()
+        while self.running is not None and self.life is life:
+            await trio.sleep(LOOK_AGAIN_SECONDS)
 
     def resume(self) -> None:
         """Start the component now, if it is killed."""
@@ -89,9 +92,9 @@ class Members:
         self._host = FullableHost(spec.name, clock=clock.now)
         self._host.net = self._net
 
-    async def advance(self, seconds: float) -> None:
+    async def advance(self, seconds: float, step: float | None = None) -> None:
         """Move the cluster's time forward."""
-        await self.clock.advance(seconds, self._net.waits_for_others)
+        await self.clock.advance(seconds, self._net.waits_for_others, step)
 
     async def wait_started(self) -> None:
         """Wait until all components that are not killed run."""
