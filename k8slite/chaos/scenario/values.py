@@ -7,7 +7,17 @@ from typing import Final
 import attrs
 
 from k8slite.chaos.expectations import EXPECTATION, Expectation
-from k8slite.chaos.fields import BOOLEAN, TEXT, Invalid, choice, integer, list_of, option, record
+from k8slite.chaos.fields import (
+    BOOLEAN,
+    POSITIVE_DURATION,
+    TEXT,
+    Invalid,
+    choice,
+    integer,
+    list_of,
+    option,
+    record,
+)
 from k8slite.chaos.scenario.loads import LOAD, ApiLoad, Load, StoreLoad
 from k8slite.chaos.scenario.steps import STEPS_MAX, Manifests, Step, size
 
@@ -49,6 +59,12 @@ class Scenario:
     steps: tuple[Step, ...] = option(None, "faults, waits, manifests and commands")
     expect: tuple[Expectation, ...] = option(
         list_of(EXPECTATION), "what must hold, besides what is always checked", ()
+    )
+    setup_timeout: float = option(
+        POSITIVE_DURATION, "how long `setup` may take to get ready (default: 2m)", 120.0
+    )
+    recovery_timeout: float = option(
+        POSITIVE_DURATION, "how long the cluster may take to be healthy again (default: 2m)", 120.0
     )
     directory: str = attrs.field(default=".", eq=False)
     """Where its commands run: the directory of its file."""
