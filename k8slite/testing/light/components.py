@@ -111,7 +111,7 @@ async def open_server(context: LightContext, store: MemoryStore) -> AsyncIterato
 
 @asynccontextmanager
 async def serve_components(
-    context: LightContext, config: ApiserverConfig, store: MemoryStore
+    context: LightContext, config: ApiserverConfig, store: MemoryStore | None = None
 ) -> AsyncIterator[Apiserver]:
     """Open an API server with this configuration, which also serves the components."""
     config = attrs.evolve(config, tokens=(*config.tokens, *context.tokens()), drain_seconds=0.0)

@@ -33,7 +33,7 @@ class LightNet(TcpNet):
     That socket stays open while the API server is killed, so the port cannot be lost.
     """
 
-    def __init__(self, inner: Collection[Address], api: socket.socket) -> None:
+    def __init__(self, inner: Collection[Address], api: socket.socket | None = None) -> None:
         self._inner = inner
         self._api = api
         self._listeners: dict[Address, _MemoryListener] = {}
@@ -52,7 +52,7 @@ class LightNet(TcpNet):
             self._waiting_since.remove(since)
 
     async def listen(self, address: Address) -> Listener:
-        if address == self._api.getsockname()[:2]:
+        if self._api is not None and address == self._api.getsockname()[:2]:
             return TcpListener(trio.socket.from_stdlib_socket(self._api.dup()))
         if address not in self._inner:
             return await super().listen(address)

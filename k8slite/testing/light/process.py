@@ -55,9 +55,8 @@ def listen(port: int) -> socket.socket:
     return socket.create_server(("127.0.0.1", port), backlog=BACKLOG)
 
 
-def place_of(spec: ClusterSpec, api: socket.socket) -> Place:
+def place_of(spec: ClusterSpec, port: int) -> Place:
     """The addresses of a light cluster. Only the API's is real, so all can have the same slot."""
-    port = api.getsockname()[1]
     return Place(
         port=port, slot=SLOTS, first_port=FIRST_PORT, relayed=False, services=spec.service_cidr
     )
@@ -88,7 +87,7 @@ def run(layout: Layout, spec: ClusterSpec, seed: Seed, channel: socket.socket) -
     gc.set_threshold(*GC_THRESHOLDS)
     with reporting(channel):
         api = listen(spec.port)
-        place = place_of(spec, api)
+        place = place_of(spec, api.getsockname()[1])
         layout.claim(spec.name)
         lock.take(layout.lock)  # held until this process ends
         register(spec.name, layout)
@@ -116,7 +115,7 @@ def _write_files(layout: Layout, spec: ClusterSpec, place: Place, seed: Seed) ->
 async def _live(
     layout: Layout, seed: Seed, api: socket.socket, channel: socket.socket, clock: MovableClock
 ) -> None:
-    place = place_of(seed.spec, api)
+    place = place_of(seed.spec, api.getsockname()[1])
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_follow_owner, layout, channel)
         async with open_members(layout, seed.spec, place, api, seed.store, clock) as members:

@@ -8,8 +8,8 @@ import os
 import secrets
 import socket
 import time
-from collections.abc import AsyncIterator, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Any, Final
 
 import attrs
@@ -30,8 +30,6 @@ from raftkv.base.nursery import open_background
 __all__ = ["Member", "Members", "open_members"]
 
 log = logging.getLogger(__name__)
-
-OpenServer = Callable[[LightContext, MemoryStore], AbstractAsyncContextManager[Apiserver]]
 
 LOOK_AGAIN_SECONDS: Final = 0.01
 
@@ -77,7 +75,6 @@ class Members:
         api: socket.socket,
         store: MemoryStore,
         clock: MovableClock,
-        opener: OpenServer,
     ) -> None:
         self.layout, self.spec, self.place, self.clock = layout, spec, place, clock
         self.by_name = {each.name: Member(each) for each in components(spec)}
@@ -86,7 +83,6 @@ class Members:
         self.served = trio.Event()
         self.started_at = time.time()
         self._store = store
-        self._open_server = opener
         self._secret = secrets.token_hex(16)
         self._net = LightNet(inner_addresses(spec, place), api)
         self._host = FullableHost(spec.name, clock=clock.now)
@@ -123,7 +119,7 @@ class Members:
 
     @asynccontextmanager
     async def _server(self, context: LightContext) -> AsyncIterator[Running]:
-        async with self._open_server(context, self._store) as server:
+        async with open_server(context, self._store) as server:
             self.server = server
             self.served.set()
             try:
@@ -166,10 +162,9 @@ async def open_members(
     api: socket.socket,
     store: MemoryStore,
     clock: MovableClock,
-    opener: OpenServer = open_server,
 ) -> AsyncIterator[Members]:
     """Run a cluster on the listening socket `api`. On entry, the API server answers."""
-    members = Members(layout, spec, place, api, store, clock, opener)
+    members = Members(layout, spec, place, api, store, clock)
     async with open_background() as nursery:
         for name, member in members.by_name.items():
             nursery.start_soon(members.keep, member, name=name)
