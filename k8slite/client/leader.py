@@ -35,6 +35,7 @@ from k8slite.client.api import Api
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.fence import Fenced
 from raftkv.base.host import Host
+from raftkv.base.reports import report
 
 __all__ = ["LeaderElectionConfig", "LeaderState", "run_leader_elected"]
 
@@ -281,6 +282,8 @@ class _Elector:
         if decision is not Decision.RENEW:
             reason = why_vacant(state, config.identity, lease, now)
             log.info("election began lease=%s reason=%s", config.name, reason)
+            where = f"{config.namespace}/{config.name}"
+            report("leaseSought", lease=where, candidate=config.identity, reason=reason)
         await self._write(decision, lease, now)
         return True
 

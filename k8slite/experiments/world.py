@@ -7,8 +7,8 @@ only from trio. So the same code runs on real processes and on virtual time.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import AbstractAsyncContextManager
-from typing import Any, Protocol, TypeAlias
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from typing import Any, NamedTuple, Protocol, TypeAlias
 
 import attrs
 import trio
@@ -20,7 +20,7 @@ from k8slite.client.client import Client
 from raftkv.base.host import Host
 from raftkv.client import KvClient
 
-__all__ = ["CannotInject", "CommandResult", "Connect", "World", "WorldError"]
+__all__ = ["CannotInject", "CommandResult", "Connect", "Report", "World", "WorldError"]
 
 Connect: TypeAlias = Callable[[], Awaitable[trio.abc.Stream]]
 """Opens a new connection. Raises OSError."""
@@ -40,6 +40,15 @@ class CommandResult:
 
     code: int
     output: str
+
+
+class Report(NamedTuple):
+    """What a component reported at a time of trio's clock. The event `log` is a line of its log."""
+
+    time: float
+    source: str
+    event: str
+    fields: Mapping[str, Any]
 
 
 class World(Protocol):
@@ -66,6 +75,10 @@ class World(Protocol):
     async def status(self) -> Mapping[str, Any]:
         """The state of the cluster, as `k8slite status -o json` has it: at least `health`,
         `reasons` and `components`. Raises WorldError."""
+        ...
+
+    def reports(self) -> AbstractContextManager[Callable[[], list[Report]]]:
+        """A function that returns what the components have reported since it was last called."""
         ...
 
     async def inject(self, fault: Fault, seed: int) -> Injection:

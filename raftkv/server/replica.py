@@ -54,6 +54,7 @@ from raftkv.server.inbox import Inbox, Proposal, Read, ReplyTo
 from raftkv.server.leases import LeaseManager
 from raftkv.server.pending import Batch, Pending, fail
 from raftkv.server.reading import answer_reads
+from raftkv.server.reporting import Reporter
 from raftkv.server.roster import Roster, change_of, context_of, refusal_of
 from raftkv.server.session_expiry import SessionExpiry
 from raftkv.server.snapshots import Snapshots
@@ -116,7 +117,7 @@ class Replica(ReplyTo):
         self._read_numbers = 0
         self._role = Role.FOLLOWER
         self._leader = 0
-        self._election_logged = (0, "")
+        self._reporter = Reporter(node)
         self._leaderless_since: float | None = trio.current_time()
         self._sync_since: float | None = None
         self.committed_entries = 0
@@ -319,6 +320,7 @@ class Replica(ReplyTo):
                 for command in commands:
                     self._apply_command(command, news, now)
                 self.committed_commands += len(commands)
+            self._reporter.applied(entry, self.machine)
         self.committed_entries += len(entries)
         if news:
             self.watches.notify(news)
@@ -407,8 +409,7 @@ class Replica(ReplyTo):
 
     def _look_at_leadership(self) -> None:
         node = self.node
-        if node.role is Role.PRE_CANDIDATE or node.role is Role.CANDIDATE:
-            self._log_election()
+        self._reporter.look()
         if node.role is self._role and node.leader == self._leader:
             return
         now = trio.current_time()
@@ -425,14 +426,6 @@ class Replica(ReplyTo):
             log.info("leader=%d term=%d", node.leader, node.term)
             self._leaderless_since = None if node.leader else now
         self._role, self._leader = node.role, node.leader
-
-    def _log_election(self) -> None:
-        """Log why an election began: once, however often the member asks for votes."""
-        node = self.node
-        election = (node.term + (node.role is Role.PRE_CANDIDATE), node.election_reason)
-        if election != self._election_logged:
-            self._election_logged = election
-            log.info("election term=%d reason=%s", *election)
 
     # --- time -----------------------------------------------------------------------------------
 

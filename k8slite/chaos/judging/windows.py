@@ -33,10 +33,10 @@ def intervals(journal: Journal, window: Window) -> list[Interval]:
     last = max((span.stop for span in spans), default=recovery)
     if isinstance(window, str):
         bounds = {
-            "before": (begin, first),
+            "before": (0.0, first),
             "during": (first if spans else begin, last),
             "after": (last, math.inf),
-            "always": (begin, math.inf),
+            "always": (0.0, math.inf),
         }
         return merged([Interval(*bounds[window])])
     if window.fault:

@@ -9,6 +9,9 @@ import time
 from pathlib import Path
 from typing import Any, Final
 
+from k8slite.cluster.processes.reports import SUFFIX, ReportFile
+from raftkv.base.reports import LISTENERS
+
 __all__ = ["JsonLines", "end_of", "last_error", "open_log"]
 
 LOG_BYTES: Final = 16 * 1024 * 1024
@@ -37,7 +40,10 @@ class JsonLines(logging.Formatter):
 
 
 def open_log(component: str, path: Path) -> None:
-    """Send all log records of this process to the file. Raises OSError."""
+    """Send all log records of this process to the file, and its reports to one beside it.
+
+    Raises OSError.
+    """
     handler = logging.handlers.RotatingFileHandler(
         path, maxBytes=LOG_BYTES, backupCount=1, encoding="utf-8", errors="replace"
     )
@@ -45,6 +51,7 @@ def open_log(component: str, path: Path) -> None:
     root = logging.getLogger()
     root.handlers[:] = [handler]
     root.setLevel(logging.INFO)
+    LISTENERS[:] = [ReportFile(path.with_suffix(SUFFIX))]
 
 
 def end_of(path: Path) -> int:

@@ -15,7 +15,7 @@ from k8slite.apiserver.admission.chain import validate_admission
 from k8slite.apiserver.admission.quota import charges, quota_turn
 from k8slite.apiserver.objects import storage_key, storage_kind
 from k8slite.apiserver.registry.kinds.strategy import Strategy
-from k8slite.apiserver.registry.verbs.fencing import claimed
+from k8slite.apiserver.registry.verbs.fencing import claimed, report_write
 from k8slite.apiserver.request.call import Call, Written
 from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.request.options import is_dry_run
@@ -89,6 +89,7 @@ async def _store(call: Call, operation: str, writes: list[Write]) -> int:
     """Returns the revision. Raises Changed."""
     context, kind, begun = call.context, call.kind, trio.current_time()
     revision = await context.store.commit(writes, await claimed(call))
+    report_write(call, revision)
     context.metrics.commit_seconds.observe(
         trio.current_time() - begun, kind.group, operation, kind.plural
     )

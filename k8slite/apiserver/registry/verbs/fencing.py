@@ -14,8 +14,9 @@ from k8slite.api.status import ApiError, bad_request
 from k8slite.apiserver.objects import storage_key
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.store.base import Unchanged
+from raftkv.base.reports import report
 
-__all__ = ["claimed"]
+__all__ = ["claimed", "report_write"]
 
 HEADER = CLAIM_HEADER.lower().encode()
 
@@ -41,6 +42,15 @@ async def claimed(call: Call) -> tuple[Unchanged, ...]:
         text = f"{claim.holder} does not hold the lease {where} any more, so this is not written"
         raise ApiError(409, LEADERSHIP_LOST, text)
     return (found,)
+
+
+def report_write(call: Call, revision: int) -> None:
+    """Report a committed write if it claimed a Lease, so that experiments can check its order."""
+    text = call.request.header(HEADER)
+    if text:
+        claim = Claim.decode(text)
+        lease, term = f"{claim.namespace}/{claim.name}", claim.transitions
+        report("leaseWrite", lease=lease, holder=claim.holder, revision=revision, transitions=term)
 
 
 def _look(call: Call, claim: Claim) -> Unchanged | None:

@@ -1,0 +1,21 @@
+"""Lets components report what they do as structured records, such as elections and checksums.
+
+Experiments judge these records, so that nobody has to parse logs. Without a listener a report costs
+one call. docs/journal.md lists the events.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+__all__ = ["LISTENERS", "report"]
+
+LISTENERS: Final[list[Callable[[str, dict[str, Any]], None]]] = []
+"""Each is called with the event and its fields, in the reporting task. It must not raise."""
+
+
+def report(event: str, **fields: object) -> None:
+    """Tell the listeners of this process. The fields are numbers and texts."""
+    for listener in LISTENERS:
+        listener(event, fields)

@@ -1,0 +1,61 @@
+"""Reports a member's part in elections, its first commit as a leader, and its checksums."""
+
+from __future__ import annotations
+
+import logging
+from typing import Final
+
+from raftkv.base.reports import report
+from raftkv.mvcc.machine import Machine
+from raftkv.raft.effects import Role
+from raftkv.raft.messages import Entry
+from raftkv.raft.node import RaftNode
+
+__all__ = ["Reporter"]
+
+log = logging.getLogger("raftkv.server.replica")
+
+CHECKSUM_ENTRIES: Final = 64
+"""All members report at the multiples of this index, so that their checksums can be compared."""
+
+
+class Reporter:
+    """Reports each change of a member's role once."""
+
+    def __init__(self, node: RaftNode) -> None:
+        self._node = node
+        self._reported: tuple[Role, int, int] | None = None
+        self._election_logged = (0, "")
+        self._first_commit_due = 0
+        """The term that this member leads without having committed in it, or 0."""
+
+    def look(self) -> None:
+        """Called after the core may have changed its role."""
+        node = self._node
+        role, term = node.role, node.term
+        campaigns = role is Role.PRE_CANDIDATE or role is Role.CANDIDATE
+        if campaigns:
+            self._log_election()
+        if (role, term, node.leader) != self._reported:
+            self._reported = (role, term, node.leader)
+            self._first_commit_due = term if role is Role.LEADER else 0
+            reason = node.election_reason if campaigns else ""
+            report("role", role=role.value, term=term, leader=node.leader, reason=reason)
+
+    def applied(self, entry: Entry, machine: Machine) -> None:
+        """Called after each entry was applied."""
+        if entry.term == self._first_commit_due:
+            self._first_commit_due = 0
+            report("firstCommit", term=entry.term, entry=entry.index)
+        if not entry.index % CHECKSUM_ENTRIES:
+            report(
+                "checksum", applied=entry.index, revision=machine.revision, digest=machine.digest
+            )
+
+    def _log_election(self) -> None:
+        """Log why an election began: once, however often the member asks for votes."""
+        node = self._node
+        election = (node.term + (node.role is Role.PRE_CANDIDATE), node.election_reason)
+        if election != self._election_logged:
+            self._election_logged = election
+            log.info("election term=%d reason=%s", *election)
