@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.chaos.fields import Invalid
+from k8slite.chaos.fields import Invalid, choice
 from k8slite.chaos.scenario.documents import BadFile, Document, read_documents
 from k8slite.chaos.scenario.format import scenario_from
 from k8slite.chaos.scenario.values import Scenario
@@ -19,6 +19,8 @@ from k8slite.chaos.scenario.values import Scenario
 __all__ = ["SHIPPED", "find_file", "include_from", "read_scenario", "read_scenarios", "shipped"]
 
 SHIPPED: Final = Path(__file__).resolve().parent / "shipped"
+SHIPPED_PREFIX: Final = "shipped:"
+"""Names the manifests of shipped scenarios, so that a copy of one runs in any directory."""
 SUFFIXES: Final = (".yaml", ".yml", ".json")
 
 
@@ -59,6 +61,9 @@ def find_file(name: str | Path) -> Path:
 def include_from(directory: Path, name: str, read: Callable[[Any], Any]) -> list[Any]:
     """What `read` makes of each manifest in a file or directory. Raises Invalid, BadFile."""
     path = directory / os.path.expanduser(name)
+    if name.startswith(SHIPPED_PREFIX):
+        paths = {SHIPPED_PREFIX + each.stem: each for each in _files_in(SHIPPED / "manifests")}
+        path = paths[choice(*paths).read(name)]
     found = []
     try:
         for file in _files_in(path) if path.is_dir() else [path]:

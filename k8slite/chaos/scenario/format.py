@@ -41,6 +41,7 @@ ANCHORS: Final = "x-"
 Include = Callable[[str, Callable[[Any], Any]], list[Any]]
 """Given a file's name and a reader, returns what the reader makes of each document of the file."""
 
+_RUN: Final = record(s.Run, short="command")
 _MANIFEST: Final = {"type": "object", "required": ["apiVersion", "kind"]}
 _FILES: Final = {
     "anyOf": [
@@ -205,7 +206,7 @@ def _step(include: Include) -> tuple[Type, Mapping[str, Any]]:
         "heal": _holding(s.Heal, which),
         "apply": _applying(include, "apply"),
         "delete": _holding(s.Delete, _manifests(include)),
-        "run": record(s.Run, short="command"),
+        "run": _RUN,
         "sequence": _holding(s.Sequence, steps),
         "parallel": _holding(s.Parallel, steps),
         "repeat": record(s.Repeat, steps=steps),
@@ -218,8 +219,26 @@ def _step(include: Include) -> tuple[Type, Mapping[str, Any]]:
 # The document
 
 
+def _setup(include: Include) -> Type:
+    """The type of an entry of `setup`: manifests, or a command."""
+    manifests = _manifests(include)
+    keyed = one_of("entry", {"run": _RUN, "apply": manifests}, lambda _: "run")
+
+    def read(value: Any) -> Any:
+        is_keyed = isinstance(value, Mapping) and len(value) == 1
+        entry = (keyed if is_keyed else manifests).read(value)
+        if isinstance(entry, s.Run) and entry.background:
+            raise Invalid("a command in the background must be a step", "run", "background")
+        return entry
+
+    def write(entry: s.Manifests | s.Run) -> Any:
+        return (keyed if isinstance(entry, s.Run) else manifests).write(entry)
+
+    return Type(read, {"anyOf": [manifests.schema, keyed.schema]}, write)
+
+
 def _spec(include: Include) -> Type:
-    return record(Scenario, setup=list_of(_manifests(include)), steps=list_of(_step(include)[0]))
+    return record(Scenario, setup=list_of(_setup(include)), steps=list_of(_step(include)[0]))
 
 
 def _without_anchors(value: Any) -> dict[str, Any]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from k8slite.api import schema
 from k8slite.api.kinds import KINDS, by_gvk
 from k8slite.api.meta import Obj
 from k8slite.chaos.fields import TEXT, Invalid, at, mapping, shown, unknown
@@ -42,7 +43,26 @@ def objects_of(manifest: Any) -> list[Obj]:
                 TEXT.read(metadata.get(key) or "")
         if not metadata.get("name") and not metadata.get("generateName"):
             raise Invalid("'name' is missing")
+    if kind := by_gvk(manifest["apiVersion"], manifest["kind"]):
+        _check_fields(schema.type_of(kind), manifest)
     return [dict(manifest)]
+
+
+def _check_fields(struct: schema.Type | None, value: Any) -> None:
+    """Refuse misspelt fields of a built-in kind. All else is left to the API server."""
+    if struct is None or not isinstance(value, Mapping):
+        return
+    for key, inner in value.items():
+        field = struct.fields.get(key)
+        if field is None:
+            raise Invalid(unknown("field", key, struct.fields), key)
+        if field.code == "@" and field.shape == "":
+            with at(key):
+                _check_fields(field.type, inner)
+        elif field.code == "@" and field.shape == "[" and isinstance(inner, list):
+            for index, item in enumerate(inner):
+                with at(key, index):
+                    _check_fields(field.type, item)
 
 
 def _check_kind(api_version: str, kind: str) -> None:

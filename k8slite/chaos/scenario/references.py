@@ -5,8 +5,9 @@ from __future__ import annotations
 import contextlib
 import random
 
+from k8slite.chaos import judging
 from k8slite.chaos.faults import TargetedFault
-from k8slite.chaos.fields import Invalid, unknown
+from k8slite.chaos.fields import Invalid, at, unknown
 from k8slite.chaos.resolution import NoTarget, NotNow, Snapshot, resolve
 from k8slite.chaos.scenario.steps import Heal, Inject, walk
 from k8slite.chaos.scenario.values import Scenario
@@ -19,6 +20,10 @@ def check_references(scenario: Scenario) -> None:
     """Raise Invalid, with a path below `spec`, for a name that stands for nothing."""
     steps = list(walk(scenario.steps, "steps"))
     faults = [step for _, step in steps if isinstance(step, Inject)]
+    loads = [word for load in scenario.loads for word in (load.name, load.kind)]
+    names = [word for step in faults for word in (step.name, step.fault.kind) if word]
+    with at("expect"):
+        judging.check_references(scenario.expect, dict.fromkeys(loads), dict.fromkeys(names))
     for path, step in steps:
         if isinstance(step, Heal) and step.which != "all" and not any(map(step.ends, faults)):
             words = ["all"]

@@ -19,7 +19,7 @@ from k8slite.chaos.fields import (
     record,
 )
 from k8slite.chaos.scenario.loads import LOAD, ApiLoad, Load, StoreLoad
-from k8slite.chaos.scenario.steps import STEPS_MAX, Manifests, Step, size
+from k8slite.chaos.scenario.steps import STEPS_MAX, Manifests, Run, Step, size
 
 __all__ = ["SEED", "Cluster", "Scenario"]
 
@@ -52,8 +52,8 @@ class Scenario:
     description: str = option(TEXT, "what the experiment shows, for the report", "")
     seed: int | None = option(SEED, "decides all random choices; --seed overrides it", None)
     cluster: Cluster = option(record(Cluster), "not used with --name", Cluster())
-    setup: tuple[Manifests, ...] = option(
-        None, "files of manifests, relative to this one; the run waits until they are ready", ()
+    setup: tuple[Manifests | Run, ...] = option(
+        None, "files of manifests, or `run: COMMAND`; the steps wait until all is ready", ()
     )
     load: tuple[Load, ...] | None = option(list_of(LOAD), "requests during the steps", None)
     steps: tuple[Step, ...] = option(None, "faults, waits, manifests and commands")
