@@ -6,9 +6,12 @@ and each look is recorded. docs/checks.md describes them for users.
 
 from __future__ import annotations
 
+import contextlib
+import re
 import textwrap
 from collections.abc import Mapping
 from typing import Any, ClassVar, Final
+from urllib.parse import urlsplit
 
 from attrs import frozen
 
@@ -71,6 +74,17 @@ def _read_scalar(value: Any) -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
+def _read_url(value: Any) -> str:
+    text: str = TEXT.read(value)
+    with contextlib.suppress(ValueError):
+        url = urlsplit(text)
+        plain = re.fullmatch("https?://[!-~]+", text) and "@" not in url.netloc
+        if plain and url.hostname and url.port != 0:
+            return text
+    raise Invalid(f"must be a URL such as http://localhost:8080/healthz, not {shown(value)}")
+
+
+_URL: Final = Type(_read_url, {"type": "string", "pattern": "^https?://"})
 _SCALAR: Final = Type(_read_scalar, {"type": ["string", "number", "boolean"]})
 
 
@@ -224,7 +238,7 @@ class HttpProbe(Condition):
         "",
     )
     path: str = option(matching(r"/[!-~]*", "a path such as /healthz"), "a path of it", "/")
-    url: str = option(matching(r"https?://[!-~]+", "a URL"), "a URL, instead of a Service", "")
+    url: str = option(_URL, "a URL, instead of a Service", "")
     status: int | None = option(integer(100, 599), "the status; by default 200 to 399", None)
     contains: str = option(TEXT, "text that the body must contain", "")
 

@@ -11,11 +11,11 @@ from typing import Final
 
 from k8slite.chaos.journal import records as r
 
-__all__ = ["sample_records"]
+__all__ = ["ROUND_SECONDS", "sample_records"]
 
 MEMBERS: Final = ("raft-1", "raft-2", "raft-3")
 LEASE: Final = "kube-system/kube-scheduler"
-ROUND: Final = 20.0
+ROUND_SECONDS: Final = 20.0
 KILL: Final = 2.0
 DELAY: Final = 10.0
 FAULT_SECONDS: Final = 5.0
@@ -29,16 +29,20 @@ EXPECT: Final = (
 )
 
 
-def sample_records(rounds: int = 1, rate: float = 50.0, seed: int = 0) -> Iterator[r.Record]:
-    """The records of `rounds` times 20 seconds, with two loads of `rate` operations a second."""
-    rng, end = random.Random(seed), rounds * ROUND
+def sample_records(
+    rounds: int = 1, rate: float = 50.0, seed: int = 0, *, http: bool = True
+) -> Iterator[r.Record]:
+    """The records of `rounds` times 20 seconds, with `rate` operations a second in each load."""
+    rng, end = random.Random(seed), rounds * ROUND_SECONDS
     command = f"k8slite chaos run leader-kill --simulate --seed {seed}"
-    yield r.Run(name="sample", world="simulation", seed=seed, command=command, expect=EXPECT)
+    expect = EXPECT if http else (EXPECT[0], {"latency": {"p99": "1s"}}, *EXPECT[2:])
+    yield r.Run(name="sample", world="simulation", seed=seed, command=command, expect=expect)
     yield from _start()
     for number in range(rounds):
         yield from _round(number)
     yield from _api(rng, rate, end)
-    yield from _http(rng, rate, end)
+    if http:
+        yield from _http(rng, rate, end)
     yield r.Phase(end, "recovery")
     yield r.Health(end + 0.1)
     yield r.Probe(end + 0.1, 3, True, "deployment/web is Available")
@@ -66,7 +70,7 @@ def _start() -> Iterator[r.Record]:
 
 def _round(number: int) -> Iterator[r.Record]:
     old, new, other = (MEMBERS[(number + step) % 3] for step in range(3))
-    t, term, id_ = number * ROUND + KILL, number + 2, 2 * number
+    t, term, id_ = number * ROUND_SECONDS + KILL, number + 2, 2 * number
     step = {"kill": {"target": "raft-leader", "for": "5s"}}
     yield r.FaultStarted(t, id_, "kill", "kill raft-leader", (old,), step=step)
     yield r.FaultEvidence(t + 0.002, id_, f"{old} ended by SIGKILL")
@@ -82,15 +86,15 @@ def _round(number: int) -> Iterator[r.Record]:
     yield r.RoleChanged(t + FAULT_SECONDS + 0.6, old, "follower", term, new)
     yield r.Readiness(t + FAULT_SECONDS + 0.7, "component", old, "ready")
     yield r.Health(t + FAULT_SECONDS + 0.7)
-    for second in range(int(ROUND)):
-        at = number * ROUND + second
+    for second in range(int(ROUND_SECONDS)):
+        at = number * ROUND_SECONDS + second
         leader, now = (old, term - 1) if at <= t else (new, term)
         for member in MEMBERS:
             role = "leader" if member == leader else "follower"
             down = member == old and t < at <= t + FAULT_SECONDS
             index = 0 if down else int(at * 30)
             yield r.Member(at, member, "down" if down else role, 0 if down else now, index, index)
-    t, pods = number * ROUND + DELAY, ("default/web-1", "default/web-2")
+    t, pods = number * ROUND_SECONDS + DELAY, ("default/web-1", "default/web-2")
     step = {"delay": {"target": "pods:default/app=web", "by": "200ms", "for": "5s"}}
     yield r.FaultStarted(t, id_ + 1, "delay", "delay pods:default/app=web by 200ms", pods, "", step)
     yield r.Readiness(t + 2, "pod", pods[1], "unready", "ContainersNotReady", "node-2")
@@ -108,7 +112,7 @@ def _api(rng: random.Random, rate: float, end: float) -> Iterator[r.Record]:
     revision, effect = 1, 0.0
     for number in range(int(end * rate)):
         t, key = number / rate, f"key-{rng.randrange(KEYS)}"
-        stall = KILL + OUTAGE - t % ROUND if 0 <= t % ROUND - KILL < OUTAGE else 0.0
+        stall = KILL + OUTAGE - t % ROUND_SECONDS if 0 <= t % ROUND_SECONDS - KILL < OUTAGE else 0.0
         effect = max(effect + 1e-5, t + stall + 0.001)
         done = effect + rng.lognormvariate(-6, 0.6)
         value, modified = state.get(key, (None, 0))
@@ -132,7 +136,7 @@ def _http(rng: random.Random, rate: float, end: float) -> Iterator[r.Record]:
     yield r.LoadStarted(0.0, "http", "http", rate)
     for number in range(int(end * rate)):
         t = number / rate
-        delayed = 0 <= t % ROUND - DELAY < FAULT_SECONDS
+        delayed = 0 <= t % ROUND_SECONDS - DELAY < FAULT_SECONDS
         done = t + rng.lognormvariate(-6.5, 0.5) + (0.2 if delayed else 0.0)
         if delayed and rng.random() < 0.02:
             yield r.Op(t, t, done, "http", "request", "fail", error="connection reset")

@@ -106,13 +106,16 @@ class Changes:
         position = bisect_right(line, revision)
         return self.at[line[position - 1]] if position else None
 
-    def may_be_deleted(self, key: str, after: int, before: float) -> bool:
-        """Whether a deletion may have followed the revision `after`, by the time `before`."""
-        if self._deletes.get(key, math.inf) <= before:
-            return True
+    def deletion_after(self, key: str, revision: int, by: float) -> int | None:
+        """The first deletion after a revision that can have happened by this time, or None.
+
+        Returns its revision, or 0 if that is unknown.
+        """
+        if self._deletes.get(key, math.inf) <= by:
+            return 0
         line = self.by_key.get(key, [])
-        later = (self.at[line[n]] for n in range(bisect_right(line, after), len(line)))
-        return any(
-            each.value is None and (not isinstance(each, Op) or each.sent <= before)
-            for each in later
-        )
+        for position in range(bisect_right(line, revision), len(line)):
+            change = self.at[line[position]]
+            if change.value is None and (not isinstance(change, Op) or change.sent <= by):
+                return change.revision
+        return None

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator, Sequence
 
 from k8slite.chaos.checkers.linearizable import SearchTooLong
@@ -72,7 +71,7 @@ def _lost(load: Changes) -> Iterator[tuple[Op, str]]:
         if seen is not None and seen.revision < op.revision:
             yield op, describe(seen)
         absent = seen is None and op.value is not None
-        if absent and not load.may_be_deleted(op.key, op.revision, final.end):
+        if absent and load.deletion_after(op.key, op.revision, final.end) is None:
             yield op, f"{final.end:.3f}s: a listing lacks {op.key}"
 
 
@@ -94,9 +93,9 @@ def _watches(journal: Journal, loads: Sequence[Changes]) -> Check:
     for load in loads:
         starts = [each for each in journal.of(WatchStarted) if each.load == load.load]
         changes = [_change(load.at[revision]) for revision in sorted(load.at)]
-        for start in starts:
-            later = (s.t for s in starts if s.watcher == start.watcher and s.t > start.t)
-            found += _watch(journal, load, changes, start, next(later, math.inf))
+        for number, start in enumerate(starts):
+            later = (each for each in starts[number + 1 :] if each.watcher == start.watcher)
+            found += _watch(journal, load, changes, start, next(later, None))
     events = sum(len(load.events) for load in loads)
     measured = [Measurement("events", events), Measurement("wrong streams", len(found), limit=0)]
     doubt = "" if events else "no watcher received an event"
@@ -109,13 +108,18 @@ def _change(seen: Sighting) -> Change:
 
 
 def _watch(
-    journal: Journal, load: Changes, changes: list[Change], start: WatchStarted, stop: float
+    journal: Journal,
+    load: Changes,
+    changes: list[Change],
+    start: WatchStarted,
+    again: WatchStarted | None,
 ) -> Iterator[Violation]:
     """Judge one watcher from its start until it starts again."""
-    events = [e for e in load.events if e.watcher == start.watcher and start.t <= e.t <= stop]
-    events = [e for e in events if e.t > start.t or e.revision > start.revision]
+    events = [e for e in load.events if e.watcher == start.watcher and _follows(e, start)]
     complete_to = None
-    if stop == math.inf and load.final is not None and journal.complete:
+    if again is not None:
+        events = [event for event in events if not _follows(event, again)]
+    elif load.final is not None and journal.complete:
         complete_to = max((item[2] for item in load.final.items), default=0)
     batches = [(_change(event),) for event in events]
     try:
@@ -125,6 +129,11 @@ def _watch(
             load.at[change.revision] for change in changes if change.revision > start.revision
         ]
         yield _first_difference(start, events, wanted)
+
+
+def _follows(event: WatchEvent, start: WatchStarted) -> bool:
+    """On virtual time, events can arrive in the instant in which a watcher starts again."""
+    return (event.t, event.revision) > (start.t, start.revision)
 
 
 def _first_difference(

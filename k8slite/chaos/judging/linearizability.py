@@ -83,6 +83,8 @@ class _RealTime:
         self._took_effect = took_effect
         self._skip = skip
         self._complete = complete
+        self._absent_since: dict[Op, int] = {}
+        """The least revision that explains each read of an absent key."""
         self._unseen: dict[str, float] = {}
         """By key, when the first write was sent that may have changed it without a trace."""
         for op in changes.ops:
@@ -100,8 +102,9 @@ class _RealTime:
         for op in ops:
             while position < len(answers) and answers[position].end < op.sent:
                 answer = answers[position]
-                if answer.revision > floor and not answer.rejected:
-                    floor, witness = answer.revision, answer
+                seen = answer.revision or self._absent_since.get(answer, 0)
+                if seen > floor and not answer.rejected:
+                    floor, witness = seen, answer
                 position += 1
             if op.kind == "get":
                 found = self._read(op, floor) if op.outcome == "ok" else None
@@ -120,8 +123,11 @@ class _RealTime:
         newest = changes.newest(op.key, floor)
         if newest is None or newest.revision <= op.revision:
             return None
-        if op.value is None and (newest.value is None or self._deleted(op, newest.revision)):
-            return None
+        if op.value is None:
+            deletion = changes.deletion_after(op.key, newest.revision - 1, op.end)
+            if deletion is not None:
+                self._absent_since[op] = deletion
+                return None
         return f"a read of {op.key} returned a stale value", newest
 
     def _write(self, op: Op, floor: int) -> _Found | None:
@@ -160,9 +166,6 @@ class _RealTime:
     def _unsure(self, key: str, by: float) -> bool:
         """Whether the key may have had a change by then that nobody saw."""
         return not self._complete or (key in self._unseen and self._unseen[key] <= by)
-
-    def _deleted(self, op: Op, after: int) -> bool:
-        return self._changes.may_be_deleted(op.key, after, op.end)
 
 
 def _searched(changes: Changes, keys: dict[str, None]) -> Iterator[Violation]:

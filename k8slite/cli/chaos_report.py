@@ -1,0 +1,76 @@
+"""`k8slite chaos report`: judge and draw a journal again."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from pathlib import Path
+from typing import Any, Final
+
+from k8slite.cli.common import add_command
+from k8slite.cli.output import UsageError, error_message, print_json
+
+__all__ = ["add_commands"]
+
+DESCRIPTION: Final = """\
+Judge the journal of an experiment again, and write its report.html, junit.xml and trace.json.
+No cluster is needed. A journal that is cut short or damaged is judged as far as it can be read:
+it can fail, but it cannot pass.
+"""
+EPILOG: Final = """\
+examples:
+  k8slite chaos report out/journal.jsonl
+  k8slite chaos report journal.jsonl.gz --report again -o json
+
+exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 error of the tool
+"""
+LARGE_BYTES: Final = 20 * 1024 * 1024
+
+
+def add_commands(actions: Any) -> None:
+    words = "judge and draw the journal of an experiment again"
+    parser = add_command(actions, "report", words, _run, DESCRIPTION)
+    parser.epilog = EPILOG
+    add = parser.add_argument
+    add("journal", metavar="JOURNAL", type=Path, help="a journal.jsonl, or the directory with it")
+    add("--report", metavar="DIR", type=Path, help="write there (default: beside the journal)")
+    add("-o", "--output", choices=("text", "json"), default="text", help="default: text")
+
+
+def _run(arguments: argparse.Namespace) -> int:
+    from k8slite.chaos.journal import JournalError, read_journal
+    from k8slite.chaos.judging import judge
+    from k8slite.chaos.verdict import Result
+    from k8slite.experiments.results import show_verdict, write_results
+
+    path: Path = arguments.journal
+    try:
+        path = path / "journal.jsonl" if path.is_dir() else path
+        if not arguments.report and path.exists() and not path.is_file():
+            raise UsageError(f"{path} is no regular file: say with --report DIR where to write")
+        large = path.stat().st_size > LARGE_BYTES
+        _progress(large, f"reading {path}")
+        journal = read_journal(path)
+    except JournalError as error:
+        raise UsageError(f"{path}: {error}") from None
+    except OSError as error:
+        raise UsageError(error_message(error)) from None
+    _progress(large, f"judging {sum(map(len, journal.ops.values())):,} operations")
+    verdict, page, problem = judge(journal), None, ""
+    _progress(large, "drawing")
+    try:
+        page = write_results(journal, verdict, arguments.report or path.parent).absolute()
+    except OSError as error:
+        problem = f"cannot write the report: {error_message(error)}. Choose a place with --report"
+    if arguments.output == "json":
+        print_json({**verdict.to_json(), "report": page and str(page)})
+    else:
+        print(show_verdict(verdict) + (f"\nReport: {page}" if page else ""))
+    if problem:
+        print(f"error: {problem}", file=sys.stderr)
+    return Result.ERROR.exit_code if problem else verdict.exit_code
+
+
+def _progress(wanted: bool, text: str) -> None:
+    if wanted:
+        print(f"{text} ...", file=sys.stderr, flush=True)
