@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 
 import attrs
@@ -109,6 +109,8 @@ class KubeletConfig:
     image_policy: Policy = attrs.field(factory=Policy)
     """When to remove unused images."""
     timings: KubeletTimings = KubeletTimings()
+    before_start: Callable[[Obj, Sequence[str]], Awaitable[None]] | None = None
+    """Awaited with a pod and its addresses before each of its containers starts, for faults."""
 
     @property
     def node_ips(self) -> tuple[str, ...]:

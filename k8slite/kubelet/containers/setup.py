@@ -11,6 +11,7 @@ from contextlib import AbstractContextManager
 from typing import Final
 
 from k8slite.api.meta import Obj
+from k8slite.api.values.cidrs import addresses_of
 from k8slite.kubelet.containers.problem import StartProblem, step
 from k8slite.kubelet.containers.sandbox import sandbox_config
 from k8slite.kubelet.containers.starter import Starter
@@ -94,6 +95,10 @@ class PodSetup:
         """Start a container in the pod's sandbox."""
         name, sandbox = container["name"], observed.sandbox
         assert sandbox is not None, "nothing starts without a sandbox"
+        config = self._context.config
+        if config.before_start is not None:
+            ips = addresses_of(sandbox.ip, config.pod_cidr) if sandbox.ip else []
+            await config.before_start(pod, ips)
         context, last, now = self._context, observed.latest(name), self._context.host.now()
         self._images[name] = container["image"]
         try:
