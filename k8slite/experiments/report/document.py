@@ -91,7 +91,7 @@ def _banner(journal: Journal, verdict: Verdict) -> Html:
 def _time(start: float, end: float | None = None) -> Html:
     """Show a time as a button that zooms the timeline to it."""
     reveal = f"{start} {start if end is None else end}"
-    return tag("button", f"{start:.3f} s", class_="link", data_reveal=reveal)
+    return tag("button", f"{start:.3f}s", class_="link", data_reveal=reveal)
 
 
 def _violation(check: Check, violation: Violation, *, is_first: bool) -> Html:

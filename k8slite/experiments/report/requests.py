@@ -10,6 +10,7 @@ import sys
 import zlib
 from array import array
 from collections.abc import Iterable
+from itertools import compress
 from typing import Any, Final
 
 from k8slite.chaos.journal import Op
@@ -45,6 +46,12 @@ class Requests:
         self._kind.append(self._kinds.setdefault(kind, len(self._kinds)))
         self._due.append(round(op.t * TICKS_PER_SECOND))
         self._latency.append(min(max(round((op.end - op.t) * TICKS_PER_SECOND), 0), TICKS_MAX))
+
+    def forget(self, before: float) -> None:
+        """Drop the requests that were due before a time."""
+        kept = [due >= before * TICKS_PER_SECOND for due in self._due]
+        for column in (self._due, self._latency, self._kind):
+            column[:] = array(column.typecode, compress(column, kept))
 
     def to_json(self, first: int = 0) -> dict[str, Any]:
         """Encode the requests from position `first` on.

@@ -78,15 +78,15 @@ export function some(names, limit = 6) {
 
 export function duration(seconds) {
   const round = (value) => Number(value.toPrecision(3));
-  if (seconds === 0) return "0 ms";
-  if (seconds < 0.9995) return `${round(seconds * 1000)} ms`;
-  if (seconds < 120) return `${round(seconds)} s`;
+  if (seconds === 0) return "0s";
+  if (seconds < 0.9995) return `${round(seconds * 1000)}ms`;
+  if (seconds < 120) return `${round(seconds)}s`;
   const whole = Math.round(seconds);
-  return `${Math.floor(whole / 60)} min${whole % 60 ? ` ${whole % 60} s` : ""}`;
+  return `${Math.floor(whole / 60)}m${whole % 60 ? `${whole % 60}s` : ""}`;
 }
 
 /** Format a time since the start of the run. It is in seconds, as in the journal. */
-export const moment = (seconds, digits = 3) => `${seconds.toFixed(digits)} s`;
+export const moment = (seconds, digits = 3) => `${seconds.toFixed(digits)}s`;
 
 /** Return the smallest of 1, 2, 5, 10, 20 and so on that is at least `value`. */
 export function roundUp(value) {

@@ -10,6 +10,14 @@ const CARD = { width: 196, height: 92 };
 const PARTS = { apiserver: "API", scheduler: "scheduler", "controller-manager": "controllers" };
 const [NODES_MAX, PODS_MAX, LINKS_MAX] = [24, 24, 8];
 
+/** Return the links of a fault, where "*" is each of the `hosts` that the fault does not aim at. */
+function linksOf({ links }, hosts) {
+  const near = new Set(links.filter((link) => link.includes("*")).flat());
+  const expand = (end, other) =>
+    end !== "*" ? [end] : other.includes("/") ? ["all others"] : hosts.filter((host) => !near.has(host));
+  return links.flatMap(([from, to]) => expand(from, to).flatMap((a) => expand(to, from).map((b) => [a, b])));
+}
+
 /** Say how many more members may fail. A member counts if it answers and the leader reaches it. */
 export function quorumAt(run, time) {
   const voters = run.roles.sorted.filter(
@@ -18,7 +26,7 @@ export function quorumAt(run, time) {
   if (!voters.length) return null;
   const up = voters.filter((track) => !SILENT.has(track.at(time).role)).map((track) => track.name);
   const partitions = run.faultsAt(time).filter((fault) => fault.kind === "partition");
-  const cut = new Set(partitions.flatMap((fault) => fault.links.map((link) => link.join(" "))));
+  const cut = new Set(partitions.flatMap((fault) => linksOf(fault, up).map((link) => link.join(" "))));
   const reach = (from) => up.filter((to) => !cut.has(`${from} ${to}`) && !cut.has(`${to} ${from}`)).length;
   const [needed, leader] = [Math.floor(voters.length / 2) + 1, run.leaderAt(time)];
   const isLed = leader && reach(leader) >= needed;
@@ -57,8 +65,10 @@ class Snapshot {
   /** Group the links of all faults by pair of machines. */
   links() {
     const pairs = new Map();
+    const names = [...this.run.roles.keys(), ...this.run.components.keys()];
+    const hosts = [...names.filter((name) => machineOf(name).startsWith("control-plane-")), ...this.run.nodes.keys()];
     for (const fault of this.faults) {
-      for (const link of fault.links) {
+      for (const link of linksOf(fault, hosts)) {
         const [from, to] = link.map(machineOf);
         const ends = [from, to].sort(byName);
         const key = ends.join(" ");
@@ -81,7 +91,11 @@ class Snapshot {
       const angle = (2 * Math.PI * index) / planes.length - (planes.length === 2 ? Math.PI / 2 : 0);
       return [Math.round(rx * Math.sin(angle)), Math.round(-ry * Math.cos(angle))];
     });
-    const lines = planes.flatMap((a, i) => planes.slice(i + 1).map((b, j) => line(places[i], places[i + 1 + j], links.get(`${a} ${b}`))));
+    const lines = planes.flatMap((a, i) => planes.slice(i + 1).map((b, j) => {
+      const attributes = this.aim(`${a} ${b}`, [], `The link between ${a} and ${b}`);
+      if (this.controls) Object.assign(attributes, { "data-target": a, "data-peers": b });
+      return svg("g", attributes, line(places[i], places[i + 1 + j], links.get(`${a} ${b}`)));
+    }));
     const cards = planes.map((plane, index) => this.card(plane, places[index], names));
     const bottom = Math.max(...places.map(([, y]) => y));
     const half = Math.max(280, ...places.map(([x]) => x + CARD.width / 2 + 4));
@@ -188,7 +202,8 @@ const group = (title, ...children) => el("div", { class: "group" }, el("h3", {},
 
 /** Draw the link between two control planes. An arrow shows a fault that goes one way. */
 function line([x1, y1], [x2, y2], link) {
-  if (!link) return svg("line", { x1, y1, x2, y2, class: "link" });
+  const strokes = ["grip", "link"].map((name) => svg("line", { x1, y1, x2, y2, class: name }));
+  if (!link) return strokes;
   const angle = Math.atan2(y2 - y1, x2 - x1) + (link.sources.has(link.ends[0]) ? 0 : Math.PI);
   const arrow = link.sources.size > 1 ? "" : ` ${"→↘↓↙←↖↑↗"[(Math.round(angle / (Math.PI / 4)) + 8) % 8]}`;
   const text = some([...link.kinds], 2) + arrow;
@@ -197,7 +212,7 @@ function line([x1, y1], [x2, y2], link) {
     "g",
     { class: `broken ${link.kinds.has("cut") ? "fail" : "inconclusive"}${link.isStore ? "" : " partly"}` },
     svg("title", {}, `${link.ends.join(" and ")}: ${text}${link.isStore ? "" : ", but not between the members of the store"}`),
-    svg("line", { x1, y1, x2, y2, class: "link" }),
+    strokes,
     svg("rect", { x: x - width / 2, y: y - 9, width, height: 18, rx: 9 }),
     svg("text", { x, y: y + 4 }, text),
   );

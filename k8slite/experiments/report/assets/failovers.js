@@ -31,7 +31,7 @@ function row(failover) {
     "tr",
     {},
     number(el("button", { class: "link", "data-reveal": `${start} ${start + total}` }, moment(start))),
-    el("td", {}, el("strong", {}, role === "raft" ? "store" : leaseTitle(role)), ` ${old || "nobody"} → ${failover.new}`,
+    el("td", {}, el("strong", {}, leaseTitle(role)), ` ${old || "nobody"} → ${failover.new}`,
       term ? `, term ${term}` : "", cause && el("div", { class: "muted" }, cause)),
     el("td", {}, el("div", { class: "split" }, bar)),
     cells.map((phase) => number(phase ? duration(phase.seconds) : "–")),
@@ -48,8 +48,8 @@ export function showFailovers({ failovers }) {
     el("th", { class: "number" }, "At"),
     el("th", {}, "Leader"),
     el("th", {}, "Share of each phase"),
-    Object.entries(PHASE_COLOURS).map(([name, colour]) => el("th", { class: "number" }, swatch(colour), name)),
-    el("th", { class: "number" }, "total"),
+    Object.entries(PHASE_COLOURS).map(([name, colour]) => el("th", { class: "number" }, swatch(colour), name[0].toUpperCase() + name.slice(1))),
+    el("th", { class: "number" }, "Total"),
   );
   show(
     byId("failover-list"),

@@ -1,6 +1,7 @@
 // The names that the views show for Leases, their holders, and machines.
 
 const LEASE_TITLES = {
+  raft: "store",
   "kube-system/kube-scheduler": "scheduler",
   "kube-system/kube-controller-manager": "controller-manager",
 };
