@@ -46,10 +46,10 @@ def report_page(journal: Journal, verdict: Verdict) -> str:
             _violation(check, violation, is_first=not n)
             for n, (violation, check) in enumerate(failed)
         ),
-        _checks(verdict.checks),
         views.timeline("Reset"),
         views.failovers(),
         views.cluster(),
+        _checks(verdict.checks),
         _faults(journal.faults),
         views.events(),
         _repeat(journal, verdict),
@@ -85,7 +85,30 @@ def _banner(journal: Journal, verdict: Verdict) -> Html:
         verdict.name or "Chaos run",
         [tag("strong", reason), about if description else None],
         facts((name, value) for name, value in known.items() if value),
+        _overview(verdict.checks),
     )
+
+
+def _overview(checks: Sequence[Check]) -> Html:
+    """Sum up the checks in one row: first those that did not pass, then the user's own."""
+
+    def label(check: Check) -> str:
+        limited = [each for each in check.measurements if each.limit is not None]
+        shown = [each for each in limited if check.group == "expect" or not each.holds]
+        return f"{check.name}: {', '.join(map(str, shown))}" if shown else check.name
+
+    telling = [
+        check
+        for check in checks
+        if check.result is not Result.SKIPPED
+        and (check.group != "run" or check.result is not Result.PASS)
+    ]
+    telling.sort(key=lambda check: (check.result is Result.PASS, check.group != "expect"))
+    links = (
+        tag("a", badge(check.result.value, label(check)), href="#checks", title=check.text)
+        for check in telling
+    )
+    return tag("nav", links, class_="overview", aria_label="Checks")
 
 
 def _time(start: float, end: float | None = None) -> Html:
@@ -133,7 +156,7 @@ def _checks(checks: Sequence[Check]) -> Html:
 
     columns = [[group("always")], [group("expect"), group("run")]]
     filled = (tag("div", column, class_="details") for column in columns if any(column))
-    return tag("section", tag("div", filled, class_="two"), class_="card", id="checks")
+    return section("Checks", tag("div", filled, class_="two"), anchor="checks")
 
 
 def _check(check: Check) -> Html:

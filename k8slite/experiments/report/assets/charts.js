@@ -131,7 +131,7 @@ export class RateRow extends Row {
   drawLabel(paint) {
     // An interval holds a few requests at least, or the bars would show only the schedule.
     const usual = (this.run.end - this.run.stepsStart) / Math.max(this.load.size, 1);
-    this.width = roundUp(Math.max(((paint.end - paint.start) * 4) / paint.width, 2 * usual, 1e-4));
+    this.width = roundUp(Math.max(((paint.end - paint.start) * 4) / paint.width, 3.5 * usual, 1e-4));
     this.first = Math.floor(paint.start / this.width) * this.width;
     this.buckets = Math.ceil((paint.end - this.first) / this.width);
     this.counts = this.load.ended(this.first, this.width, this.buckets);

@@ -86,7 +86,8 @@ class Snapshot {
     const names = [...this.present(this.run.roles), ...this.present(this.run.components)].map((each) => each.name);
     const planes = [...new Set(names.map(machineOf))].filter((name) => name.startsWith("control-plane-")).sort(byName);
     if (!planes.length) return null;
-    const [rx, ry] = [Math.max(190, 50 * planes.length), planes.length > 2 ? 36 * planes.length : 0];
+    const isNarrow = innerWidth < 640 && planes.length <= 3;
+    const [rx, ry] = [isNarrow ? 138 : Math.max(190, 50 * planes.length), planes.length > 2 ? 36 * planes.length : 0];
     const places = planes.map((_, index) => {
       const angle = (2 * Math.PI * index) / planes.length - (planes.length === 2 ? Math.PI / 2 : 0);
       return [Math.round(rx * Math.sin(angle)), Math.round(-ry * Math.cos(angle))];
@@ -98,7 +99,7 @@ class Snapshot {
     }));
     const cards = planes.map((plane, index) => this.card(plane, places[index], names));
     const bottom = Math.max(...places.map(([, y]) => y));
-    const half = Math.max(280, ...places.map(([x]) => x + CARD.width / 2 + 4));
+    const half = Math.max(isNarrow ? 200 : 280, ...places.map(([x]) => x + CARD.width / 2 + 4));
     const viewBox = `${-half} ${-ry - CARD.height / 2 - 4} ${2 * half} ${ry + bottom + CARD.height + 8}`;
     return svg("svg", { viewBox, class: "diagram", role: "group", "aria-label": "Control planes" }, svg("g", {}, lines), cards);
   }

@@ -190,7 +190,7 @@ function failoverRows(run) {
     const phases = phasesOf(failover);
     const lines = [title, ...phases.map(({ name, seconds }) => `${name}: ${duration(seconds)}`)];
     const parts = phases.map(({ from, seconds, colour, name }) => (
-      { from, to: from + seconds, style: "solid", colour, labels: [`${name} ${duration(seconds)}`, name], lines }
+      { from, to: from + seconds, style: "solid", colour, labels: [`${name} ${duration(seconds)}`, name, duration(seconds)], lines }
     ));
     const end = failover.start + failover.total;
     const labels = [`${leaseTitle(failover.role)} ${duration(failover.total)}`, duration(failover.total)];
