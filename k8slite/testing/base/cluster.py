@@ -51,8 +51,8 @@ class Cluster(Objects):
     """A running cluster. All methods block, and may be called from several threads."""
 
     name: str
-    spec: ClusterSpec
-    layout: Layout
+    spec: ClusterSpec = attrs.field(repr=False)
+    layout: Layout = attrs.field(repr=False)
     operators: list[Operator] = attrs.field(init=False, factory=list, eq=False, repr=False)
     """Those that `run_operator` has started."""
     _kept: threading.Event = attrs.field(init=False, factory=threading.Event, eq=False, repr=False)
@@ -190,6 +190,13 @@ class Cluster(Objects):
             raise RuntimeError(
                 f"{what} needs pods that run, and this cluster has fake nodes: use runtime='auto'"
             )
+
+    def advance(self, duration: Duration, *, step: Duration | None = None) -> None:
+        """Move the cluster's time forward. Only a LightCluster can."""
+        raise RuntimeError(
+            "advance needs a light cluster (the fixture k8slite, or open_light): fake nodes, one "
+            "control plane and the store in memory"
+        )
 
     def status(self) -> dict[str, Any]:
         """The output of `k8slite status -o json`: `components` by name, and more."""

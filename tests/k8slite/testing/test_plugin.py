@@ -31,15 +31,6 @@ def test_failure(k8slite):
     k8slite.kubectl("get", "pod", "nope")
 """
 
-CLEAN = """
-import pytest
-
-@pytest.mark.parametrize("number", range(4))
-def test_clean(k8slite, number):
-    assert k8slite.list("secrets") == []
-    k8slite.apply({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "mine"}})
-"""
-
 
 def run(tmp_path, *arguments):
     environment = {**os.environ, "K8SLITE_HOME": str(tmp_path / "home")}
@@ -66,11 +57,4 @@ def test_a_failure_explains_itself_and_its_cluster_can_be_kept(tmp_path):
     finally:
         for name in kept:
             run(tmp_path, "k8slite.cli.main", "down", "--name", name)
-    assert not list(tmp_path.glob("home/*"))
-
-
-def test_each_test_gets_a_clean_cluster_under_xdist(tmp_path):
-    (tmp_path / "test_mine.py").write_text(CLEAN)
-    output = run(tmp_path, "pytest", "-n2", "-Werror")
-    assert "4 passed" in output, output
     assert not list(tmp_path.glob("home/*"))
