@@ -1,0 +1,6 @@
+"""Stands in for the programs of envtest, the test environment of Go's controller-runtime.
+
+envtest runs `etcd`, then `kube-apiserver --help` to see whether there is an --insecure-port, then
+`kube-apiserver`. It passes flags as --name=value, waits for 200 from etcd's /health and from the
+API server's /healthz, and ends both with SIGTERM. The certificates are its own.
+"""

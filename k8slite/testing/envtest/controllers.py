@@ -1,0 +1,85 @@
+"""Runs controllers, a scheduler and fake nodes in the process of envtest's API server."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import attrs
+
+from k8slite.apiserver.config import ApiserverConfig
+from k8slite.apiserver.server import Apiserver
+from k8slite.cloud.volumes import LocalVolumes
+from k8slite.cluster.chaos.full_disk import FullableHost
+from k8slite.cluster.layout import Layout
+from k8slite.cluster.spec import ClusterSpec, Component, components
+from k8slite.controllers.manager import ControllerManagerConfig, open_controller_manager
+from k8slite.controllers.table import selected
+from k8slite.testing.light.components import (
+    OPENERS,
+    LightContext,
+    inner_addresses,
+    serve_components,
+)
+from k8slite.testing.light.network import LightNet
+from k8slite.testing.light.process import place_of
+
+__all__ = ["Choice", "open_with_controllers", "read_choice"]
+
+ALL: Final = ("all", "1", "true")
+
+
+class Choice(NamedTuple):
+    """`controllers`: as in `k8slite up --controllers`. With nodes there is a scheduler."""
+
+    controllers: tuple[str, ...]
+    nodes: int
+
+
+def read_choice(controllers: str, nodes: str) -> Choice:
+    """Read the two variables. Only all controllers come with a node. Raises ValueError."""
+    is_all = controllers.lower() in ALL
+    names = ("*",) if is_all else tuple(name.strip() for name in controllers.split(","))
+    try:
+        selected(names)
+    except ValueError as error:
+        raise ValueError(f"K8SLITE_ENVTEST_CONTROLLERS must be `all` or a list: {error}") from None
+    if nodes and not nodes.isdecimal():
+        raise ValueError(f"K8SLITE_ENVTEST_NODES must be a number, not {nodes!r}")
+    return Choice(names, int(nodes) if nodes else int("*" in names))
+
+
+@asynccontextmanager
+async def open_with_controllers(
+    config: ApiserverConfig, choice: Choice, root_ca: str, directory: Path
+) -> AsyncIterator[Apiserver]:
+    """Open an API server and the chosen components. Their files are below `directory`."""
+    spec = ClusterSpec(
+        name="envtest", control_planes=1, nodes=choice.nodes, runtime="fake", proxy="none"
+    )
+    layout, place = Layout(directory / "k8slite"), place_of(spec, config.listen[0].port)
+    host = FullableHost()
+    host.net = LightNet(inner_addresses(spec, place))
+    manager = Component("controller-manager", 1)
+    context = LightContext(manager, spec, place, layout, host, secret=secrets.token_hex(16))
+    controllers = ControllerManagerConfig(
+        client=context.client(manager.role),
+        identity=manager.name,
+        leader_elect=False,
+        controllers=choice.controllers,
+        root_ca=root_ca,
+        volumes=LocalVolumes(layout.volumes),
+    )
+    layout.volumes.mkdir(parents=True, exist_ok=True)
+    config = attrs.evolve(config, allow_loopback_endpoints=True)  # where fake pods are
+    async with AsyncExitStack() as stack:
+        server = await stack.enter_async_context(serve_components(context, config))
+        await stack.enter_async_context(open_controller_manager(controllers, host))
+        for each in components(spec) if choice.nodes else ():
+            if each.role in ("scheduler", "kubelet", "fleet"):
+                opening = OPENERS[each.role](attrs.evolve(context, component=each))
+                await stack.enter_async_context(opening)
+        yield server
