@@ -161,6 +161,10 @@ class SimCluster(FaultMethods):
     def end_fault(self, id: int) -> Injection:  # noqa: A002
         return self._injector.end(id)
 
+    def active_faults(self) -> list[Injection]:
+        """The faults that have not ended."""
+        return self._injector.active
+
     def heal(self, target: TargetLike | None = None) -> None:
         """End all faults, or those that have hit the target. A role stands for all its members."""
         self._end_faults(faults.Fault, target)

@@ -56,6 +56,7 @@ class Components:
         self.config = config
         self.processes: dict[str, SimProcess] = {}
         self.nodes: dict[str, SimNode] = {}
+        self.unfinished = 0
         self._others: dict[str, SimProcess] = {}
         self._running = running
         self._founders = tuple(range(1, config.raft_members + 1))
@@ -75,6 +76,16 @@ class Components:
         """The hosts that are neither a component, a program, a node nor a pod."""
         known = {*self.nodes, *(process.host.name for process in self.processes.values())}
         return [n for n in self.world.hosts if n not in known and not n.startswith("pod/")]
+
+    def in_background(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Start work of a fault that takes time. `unfinished` counts it until it is done."""
+
+        async def run() -> None:
+            await work()
+            self.unfinished -= 1
+
+        self.unfinished += 1
+        self.world.host(BALANCER_HOST).start(run)
 
     def start(self) -> None:
         """Start every component."""
@@ -223,7 +234,7 @@ class Components:
             timings=cluster.tuned(tuning.kubelet, cluster.kubelet),
         )
         async with open_kubelet(config, host, *await node.runtime()) as kubelet:
-            node.pod_objects = kubelet.pods
+            node.kubelet = kubelet
             yield kubelet
 
     def _proxy(self, number: int, host: SimHost) -> Opened:

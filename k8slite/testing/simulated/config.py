@@ -27,7 +27,7 @@ USER_HOST: Final = "user"
 BALANCER_HOST: Final = "balancer"
 """The host of the load balancer, and of everything else that a supervisor does."""
 CLIENTS_HOST: Final = "clients"
-"""The host of an experiment's load, which reaches the API through the load balancer."""
+"""The host of an experiment's load and observers."""
 OUTSIDE: Final = (USER_HOST, BALANCER_HOST, CLIENTS_HOST)
 
 

@@ -29,6 +29,9 @@ __all__ = ["EFFECTS", "Effect", "Observe", "counted", "named", "shape"]
 Observe = Callable[[], Evidence]
 Effect = AbstractContextManager[Observe]
 
+STOPPED_SECONDS: Final = 0.05
+DOWN: Final = Evidence(False, "it was down")
+
 
 def named(verb: str, names: Sequence[str], otherwise: str) -> Evidence:
     """Evidence such as "killed raftkv-1"."""
@@ -95,6 +98,11 @@ def _restart(components: Components, resolved: Resolved) -> Iterator[Observe]:
         ended = [p.name for p, starts in running.items() if not p.is_up or p.starts > starts]
         return named("stopped", ended, "it has not stopped yet" if running else "it was down")
 
+    async def wait_stopped() -> None:
+        while any(p.is_up and p.starts == starts for p, starts in running.items()):
+            await trio.sleep(STOPPED_SECONDS)
+
+    components.in_background(wait_stopped)
     yield observe
     for process in processes:
         process.release()
@@ -118,9 +126,6 @@ def _skew(components: Components, resolved: Resolved) -> Iterator[Observe]:
         process.host.clock_offset -= by
 
 
-DOWN: Final = Evidence(False, "it was down")
-
-
 # The network
 
 
@@ -140,8 +145,6 @@ def shape(components: Components, carries: Carries, state: LinkState) -> Iterato
 
 
 def _network(components: Components, resolved: Resolved) -> Effect:
-    if resolved.on_pods and not components.config.complete:
-        raise NoTarget("pods have no network in this cluster: use ClusterConfig.like_up()")
     return shape(components, carries_of(resolved), combine([resolved.fault]))
 
 

@@ -14,9 +14,11 @@ from k8slite.chaos import faults
 from k8slite.chaos.effects import duration_of
 from k8slite.chaos.faults import Fault, TargetedFault
 from k8slite.chaos.injection import Evidence, Injection
+from k8slite.chaos.mesh import ChaosMesh
 from k8slite.chaos.resolution import NoTarget, Resolved, Snapshot, resolve
 from k8slite.chaos.vocabulary import describe
 from k8slite.cluster.timings import DEFAULT
+from k8slite.testing.simulated import mesh
 from k8slite.testing.simulated.components import Components
 from k8slite.testing.simulated.config import BALANCER_HOST
 from k8slite.testing.simulated.effects import EFFECTS, Effect, Observe
@@ -30,6 +32,9 @@ def why_not(fault: Any) -> str:
     """Why no simulation can do this fault; "" if one can."""
     if isinstance(fault, faults.FailDns):
         return "simulated pods run no programs, so they send no DNS queries"
+    if isinstance(fault, ChaosMesh):
+        lack = mesh.lacking(fault.manifest.fault)
+        return lack and f"the simulation has no {lack}"
     if type(fault) not in EFFECTS:
         return f"the simulation has no fault {fault.kind}"
     return ""
@@ -59,28 +64,52 @@ class Injector:
         """Begin a fault, which ends by itself after its duration. Raises NoTarget and NotNow."""
         if reason := why_not(fault):
             raise NoTarget(reason)
-        assert isinstance(fault, TargetedFault)
-        resolved = resolve(fault, snapshot, rng)
-        takeover = (self._components.config.timings or DEFAULT).chaos_dead
-        seconds = duration_of(fault, takeover if resolved.hit.processes else 0.0)
-        injection = Injection.of(len(self._entries) + 1, resolved, seconds)
+        number = len(self._entries) + 1
+        if isinstance(fault, ChaosMesh):
+            injection, effects = self._plan_mesh(number, fault, snapshot, rng)
+        else:
+            assert isinstance(fault, TargetedFault)
+            injection, effects = self._plan(number, resolve(fault, snapshot, rng))
         self._world.note(f"{describe(fault)} begins on {', '.join(injection.targets)}")
-        effects = ExitStack()
-        observers = [effects.enter_context(each) for each in self._effects(resolved)]
-        entry = self._entries[injection.id] = _Entry(injection, effects, observers)
-        if seconds < math.inf:
+        stack = ExitStack()
+        observers = [stack.enter_context(each) for each in effects]
+        entry = self._entries[number] = _Entry(injection, stack, observers)
+        if injection.seconds < math.inf:
             self._world.host(BALANCER_HOST).start(self._expire, entry)
         return injection
 
-    def _effects(self, resolved: Resolved) -> list[Effect]:
+    def _plan(self, number: int, resolved: Resolved) -> tuple[Injection, list[Effect]]:
         components, fault, hit = self._components, resolved.fault, resolved.hit
         effects = []
+        if isinstance(fault, faults.NetworkFault) and resolved.on_pods:
+            self._require_pod_network()
         if hit.processes or isinstance(fault, faults.NetworkFault):
             effects.append(EFFECTS[type(fault)](components, resolved))
         if hit.pods and isinstance(fault, faults.Kill | faults.Pause):
             act = kill_pods if isinstance(fault, faults.Kill) else pause_pods
             effects.append(act(components, pods_of(fault.target, hit.pods)))
-        return effects
+        takeover = (components.config.timings or DEFAULT).chaos_dead
+        return Injection.of(number, resolved, duration_of(fault, takeover)), effects
+
+    def _plan_mesh(
+        self, number: int, fault: ChaosMesh, snapshot: Snapshot, rng: random.Random
+    ) -> tuple[Injection, list[Effect]]:
+        action = fault.manifest.fault
+        if action.action == "network":
+            self._require_pod_network()
+        pods, peers = (mesh.choose(end, snapshot.pods, rng) for end in (action.pods, action.peers))
+        injection = Injection(
+            id=number,
+            fault=fault,
+            targets=tuple(pod.key for pod in pods),
+            seconds=duration_of(fault, 0.0),
+            notes=(mesh.BURST_NOTE,) if any(each.burst for each in action.shaping.buckets) else (),
+        )
+        return injection, [mesh.effect_of(self._components, action, pods, peers)]
+
+    def _require_pod_network(self) -> None:
+        if not self._components.config.complete:
+            raise NoTarget("pods have no network in this cluster: use ClusterConfig.like_up()")
 
     async def _expire(self, entry: _Entry) -> None:
         with entry.timer:
@@ -97,11 +126,10 @@ class Injector:
         """The record of a fault, with its evidence until now."""
         entry = self._entries[number]
         injection = entry.injection
-        # A graceful stop goes on after its fault has ended.
-        if injection.active or isinstance(injection.fault, faults.Restart):
+        # A graceful stop and a deletion go on after their fault has ended.
+        if injection.active or isinstance(injection.fault, faults.Restart) or not injection.seconds:
             evidence = _joined([observe() for observe in entry.observers])
-            if injection.active or evidence.took_effect:
-                entry.injection = attrs.evolve(injection, evidence=evidence)
+            entry.injection = attrs.evolve(injection, evidence=evidence)
         return entry.injection
 
     def end(self, number: int) -> Injection:

@@ -16,6 +16,7 @@ import trio
 
 from k8slite.api.meta import Obj
 from k8slite.chaos.pod_targets import PodInfo
+from k8slite.kubelet.kubelet import Kubelet
 from k8slite.kubelet.network import LoopbackNetwork
 from k8slite.kubelet.runtime.fake import FakeRuntime, life_of
 from k8slite.kubelet.runtime.interface import (
@@ -71,8 +72,7 @@ class SimNode:
         self.held_pods: list[Callable[[PodInfo], bool]] = []
         """Tests for the pods whose containers a fault keeps from starting."""
         self._holds = self._pauses = 0
-        self.pod_objects: Callable[[], list[Obj]] = list
-        """The pods as its kubelet knows them."""
+        self.kubelet: Kubelet | None = None
         self._runtime: _Runtime | None = None
         self._sandboxes = 0
         self.host.start(self._run)
@@ -130,8 +130,15 @@ class SimNode:
 
     # Pods
 
+    def pod_object(self, uid: str) -> Obj:
+        """A pod as the kubelet knows it; {} if it does not."""
+        pods = self.kubelet.pods() if self.kubelet is not None else ()
+        return next((pod for pod in pods if pod["metadata"]["uid"] == uid), {})
+
     def add_pod(self, sandbox: SandboxStatus, config: SandboxConfig) -> None:
-        info = PodInfo(config.namespace, config.name, self.name, config.labels)
+        obj = {**self.pod_object(config.pod_uid), "status": {"phase": "Running"}}
+        labels = self.kubelet.node().get("metadata", {}).get("labels", {}) if self.kubelet else {}
+        info = PodInfo(config.namespace, config.name, self.name, config.labels, labels, obj)
         self._sandboxes += 1
         name = f"pod/{info.key}@{self.name}/{self._sandboxes}"
         host = self.world.host(name) if self.networked else None
@@ -231,12 +238,9 @@ class _Runtime(FakeRuntime):
         return False
 
     def _probe_of(self, pod: SimPod, container: str, kind: str) -> Obj:
-        for each in self._node.pod_objects():
-            if each["metadata"]["uid"] == pod.uid:
-                for spec in (*each["spec"]["containers"], *each["spec"].get("initContainers", ())):
-                    if spec["name"] == container:
-                        return spec.get(f"{kind}Probe") or {}
-        return {}
+        spec = self._node.pod_object(pod.uid).get("spec", {})
+        containers = (*spec.get("containers", ()), *spec.get("initContainers", ()))
+        return next((c.get(f"{kind}Probe") or {} for c in containers if c["name"] == container), {})
 
 
 async def _serve_http(host: SimHost, name: str) -> None:

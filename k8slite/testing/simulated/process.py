@@ -45,6 +45,8 @@ class SimProcess:
     leave: Callable[[Any], Awaitable[None]] | None = None
     """What it does before a graceful stop, given its handle."""
     on_ready: Callable[[Any], None] | None = None
+    on_bug: Callable[[SimProcess, Exception], None] | None = None
+    """If it is set, a bug is reported to it and ends only this process."""
     holds: int = 0
     """The number of faults that keep it from starting."""
     pauses: int = 0
@@ -119,7 +121,11 @@ class SimProcess:
                 await self._released.wait()
             try:
                 await self._run_once()
-            except EXITS as error:
+            except Exception as error:
+                if not self.host.alive or (self.on_bug is None and not isinstance(error, EXITS)):
+                    raise
+                if self.on_bug is not None and not isinstance(error, EXITS):
+                    self.on_bug(self, error)
                 self.errors.append((self.world.time(), error))
                 self.world.note(f"{self.host.name} ended: {type(error).__name__}: {error}")
                 await trio.sleep(RESTART_SECONDS)

@@ -98,7 +98,8 @@ def snapshot_of(components: Components, servers: list[Any]) -> Snapshot:
         f"{namespace(lease)}/{name(lease)}": lease.get("spec", {}).get("holderIdentity") or ""
         for lease in _cached(server, LEASES)
     }
-    return Snapshot(tuple(processes), holders, PodInfo.all_of(_cached(server, PODS)))
+    pods = PodInfo.all_of(_cached(server, PODS), _cached(server, NODES))
+    return Snapshot(tuple(processes), holders, pods)
 
 
 def _term(process: SimProcess) -> int:
