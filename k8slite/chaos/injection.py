@@ -44,6 +44,8 @@ class Injection:
     """What each role stood for, such as {"raft-leader": ("raftkv-2",)}."""
     seconds: float = math.inf
     """How long it lasts from its start, unless it is healed earlier."""
+    began: float = 0.0
+    """On a real cluster, its start in seconds since 1970."""
     active: bool = True
     evidence: Evidence = Evidence()
     notes: tuple[str, ...] = ()
@@ -72,6 +74,7 @@ class Injection:
             "flows": [{"from": list(f.sources), "to": list(f.destinations)} for f in self.flows],
             "choices": {role: list(names) for role, names in self.choices.items()},
             "seconds": self.seconds if math.isfinite(self.seconds) else None,
+            "began": self.began,
             "active": self.active,
             "evidence": {
                 "tookEffect": evidence.took_effect,
@@ -92,6 +95,7 @@ class Injection:
             flows=tuple(Flow(tuple(f["from"]), tuple(f["to"])) for f in stored["flows"]),
             choices={role: tuple(names) for role, names in stored["choices"].items()},
             seconds=math.inf if stored["seconds"] is None else stored["seconds"],
+            began=stored.get("began", 0.0),
             active=stored["active"],
             evidence=Evidence(evidence["tookEffect"], evidence["text"], evidence["counters"]),
             notes=tuple(stored["notes"]),

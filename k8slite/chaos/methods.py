@@ -49,6 +49,7 @@ class ActiveFault(list[str]):
     def __enter__(self) -> Self:
         if self.injection.fault.seconds is None and 0 < self.injection.seconds < math.inf:
             self._cluster.hold_fault(self.injection.id)
+        self._cluster.adopt_fault(self.injection.id)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -80,6 +81,9 @@ class FaultMethods(abc.ABC):
     @abc.abstractmethod
     def end_fault(self, id: int) -> Injection:  # noqa: A002
         """End a fault unless it has ended, and return its record with the final evidence."""
+
+    def adopt_fault(self, id: int) -> None:  # noqa: A002, B027
+        """Make a fault end when this process dies, if the cluster can outlive it."""
 
     def inject(self, fault: Fault | Mapping[str, Any]) -> ActiveFault:
         """Begin a fault that is given as a value, or as the step of a scenario."""

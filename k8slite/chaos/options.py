@@ -46,12 +46,12 @@ class Option:
 
 
 def options_of(cls: type) -> list[Option]:
-    """The options of a class, with `for` last."""
+    """The options of a class, with `target` first and `for` last."""
     found = [
         Option(key_of(each), each.name, each.metadata["type"], each.metadata["help"], each.default)
         for each in attrs.fields(cls)
     ]
-    return sorted(found, key=lambda each: each.key == "for")
+    return sorted(found, key=lambda each: (each.key != "target", each.key == "for"))
 
 
 def loosely(option: Option, value: Any) -> Any:

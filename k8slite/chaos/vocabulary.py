@@ -107,7 +107,7 @@ def type_of(cls: type[Fault]) -> Type:
             and isinstance(body or {}, Mapping)
             and ends.isdisjoint(body or {})
         ):
-            raise Invalid("needs 'target', 'groups' or 'shape'")
+            raise Invalid("needs a target, groups or a shape")
         _check_pods(fault)
         return fault
 
@@ -141,7 +141,7 @@ def _given(fault: Fault) -> list[tuple[Option, Any]]:
     defaults = {"direction": _default_direction(fault)} if isinstance(fault, Delay) else {}
     return [
         (each, value)
-        for each, value in sorted(values, key=lambda pair: pair[0].key != "target")
+        for each, value in values
         if value != defaults.get(each.key, each.default)
         or (each.key == "target" and value and not is_divided)
     ]
@@ -163,6 +163,7 @@ def schema_of(cls: type[Fault]) -> Mapping[str, Any]:
 def flag_of(option: Option) -> str:
     """The flag of an option, such as `--for`. That of a list is singular, as it is repeated."""
     key = option.key.removesuffix("s") if option.is_list else option.key
+    key = "dns-name" if key == "name" else key  # --name is the cluster's
     return "--" + re.sub("[A-Z]", lambda match: f"-{match[0].lower()}", key)
 
 

@@ -56,7 +56,9 @@ class _Version(argparse.Action):
 
 
 def parser(called: str = "bench") -> argparse.ArgumentParser:
-    """The parser for all commands. Flags of benchmarks are included only if `called` is "bench"."""
+    """The parser for all commands. Those of benchmarks and of chaos take time to import, so they
+    are complete only if `called` names them. "bench" includes both.
+    """
     made = Parser(
         prog="k8slite",
         description="Run a highly available Kubernetes cluster on this machine, and break it.",
@@ -65,21 +67,10 @@ def parser(called: str = "bench") -> argparse.ArgumentParser:
     )
     made.add_argument("--version", action=_Version, nargs=0, help="show the version and exit")
     commands = made.add_subparsers(title="commands", metavar="COMMAND")
-    for group in (
-        up,
-        end,
-        operate,
-        status,
-        logs,
-        backup,
-        chaos,
-        cloud,
-        images,
-        proxy,
-        doctor,
-        demo,
-        version,
-    ):
+    for group in (up, end, operate, status, logs, backup):
+        group.add_commands(commands)
+    chaos.add_commands(commands, called=called in ("bench", "chaos"))
+    for group in (cloud, images, proxy, doctor, demo, version):
         group.add_commands(commands)
     bench.add_commands(commands, called=called == "bench")
     return made

@@ -10,7 +10,6 @@ import textwrap
 import time
 from typing import Any, Final
 
-from k8slite.cli.chaos import fault_words
 from k8slite.cli.common import add_command, add_name, add_output, existing
 from k8slite.cli.output import (
     CommandFailed,
@@ -21,6 +20,7 @@ from k8slite.cli.output import (
     print_json,
     print_table,
 )
+from k8slite.cluster.health.reasons import fault_words
 from k8slite.cluster.layout import NoSuchCluster, find, known
 from raftkv.base.cli.colour import colour
 
@@ -241,8 +241,7 @@ def _print_status(status: dict[str, Any]) -> None:
         for own, row in status["own"].items()
     ]
     print_table(HEADINGS, rows, colours={1: STATE_COLOURS})
-    for fault in status["faults"]:
-        words = f"chaos: {fault_words(fault)}"
+    for words in dict.fromkeys(f"chaos: {fault_words(fault)}" for fault in status["faults"]):
         if words not in status["reasons"]:
             print(colour(words, "yellow"))
 

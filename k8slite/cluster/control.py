@@ -4,6 +4,7 @@
     <- {"done": [{"component": "raftkv-2", "pid": 4711}]}
     <- {"error": "there is no target 'raft'; ..."}
 
+A `Line` stays open after its response, so that the server learns when its client is gone.
 The socket is in the cluster's directory, to which only its owner has access.
 """
 
@@ -13,13 +14,14 @@ import contextlib
 import json
 import os
 import socket
+import weakref
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import Any, Final
 
 import trio
 
-__all__ = ["NotRunning", "Refused", "ask", "listen", "serve"]
+__all__ = ["Line", "NotRunning", "OpenAnswer", "Refused", "ask", "listen", "serve"]
 
 LINE_BYTES_MAX: Final = 64 * 1024
 ASK_SECONDS: Final = 60.0
@@ -33,6 +35,14 @@ class NotRunning(Exception):
 
 class Refused(Exception):
     """The supervisor refused a request; the text is its message."""
+
+
+class OpenAnswer(dict[str, Any]):
+    """A response after which the connection stays open. `on_close` is called when it ends."""
+
+    def __init__(self, answer: dict[str, Any], on_close: Callable[[], None]) -> None:
+        super().__init__(answer)
+        self.on_close = on_close
 
 
 @contextlib.contextmanager
@@ -68,9 +78,19 @@ async def serve(listener: trio.SocketListener, handle: Handler) -> None:
                         reply = await handle(_request(line))
                     except Refused as refused:
                         reply = {"error": str(refused)}
-                    await stream.send_all(json.dumps(reply).encode() + b"\n")
+                    await _send_reply(stream, reply)
 
     await trio.serve_listeners(answer, [listener])
+
+
+async def _send_reply(stream: trio.SocketStream, reply: dict[str, Any]) -> None:
+    try:
+        await stream.send_all(json.dumps(reply).encode() + b"\n")
+        if isinstance(reply, OpenAnswer):
+            await stream.receive_some(1)
+    finally:
+        if isinstance(reply, OpenAnswer):
+            reply.on_close()
 
 
 def _request(line: bytes) -> dict[str, Any]:
@@ -103,20 +123,55 @@ def ask(path: Path, request: dict[str, Any], *, seconds: float = ASK_SECONDS) ->
     Raises NotRunning, Refused, and TimeoutError after `seconds` without an answer.
     """
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as sock:
-        sock.settimeout(seconds)
-        try:
-            with _short(path) as address:
-                sock.connect(address)
-            sock.sendall(json.dumps(request).encode() + b"\n")
-            data = b""
-            while not data.endswith(b"\n"):
-                chunk = sock.recv(65536)
-                if not chunk:
-                    raise NotRunning("the supervisor ended before it answered")
-                data += chunk
-        except (FileNotFoundError, ConnectionError) as error:
-            raise NotRunning("it is starting or stopping") from error
+        return _exchange(sock, path, request, seconds)
+
+
+def _exchange(
+    sock: socket.socket, path: Path, request: dict[str, Any], seconds: float
+) -> dict[str, Any]:
+    sock.settimeout(seconds)
+    try:
+        with _short(path) as address:
+            sock.connect(address)
+        sock.sendall(json.dumps(request).encode() + b"\n")
+        data = b""
+        while not data.endswith(b"\n"):
+            chunk = sock.recv(65536)
+            if not chunk:
+                raise NotRunning("the supervisor ended before it answered")
+            data += chunk
+    except (FileNotFoundError, ConnectionError) as error:
+        raise NotRunning("it is starting or stopping") from error
     answer: dict[str, Any] = json.loads(data)
     if "error" in answer:
         raise Refused(answer["error"])
     return answer
+
+
+class Line:
+    """A request whose connection stays open after its `answer`, until `close` or the end of this
+    process. Child processes do not keep it open. Raises what `ask` raises.
+    """
+
+    def __init__(self, path: Path, request: dict[str, Any]) -> None:
+        self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        self.close = weakref.finalize(self, self._socket.close)
+        _LINES.add(self)
+        try:
+            self.answer = _exchange(self._socket, path, request, ASK_SECONDS)
+        except BaseException:
+            self.close()
+            raise
+        self._socket.setblocking(False)
+
+    def is_open(self) -> bool:
+        """Whether the server is still at the other end."""
+        try:
+            self._socket.recv(1)
+        except OSError as error:
+            return isinstance(error, BlockingIOError)
+        return False
+
+
+_LINES: Final[weakref.WeakSet[Line]] = weakref.WeakSet()
+os.register_at_fork(after_in_child=lambda: [line.close() for line in list(_LINES)])

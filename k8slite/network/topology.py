@@ -42,6 +42,7 @@ __all__ = [
     "delete_cluster",
     "delete_node",
     "list_leftovers",
+    "saved_switch_rules",
     "set_switch_rules",
 ]
 
@@ -304,6 +305,14 @@ def set_switch_rules(cluster: str, rules: str) -> None:
             if name.startswith(namespace_name(cluster, "")):
                 namespaces.set_sysctls(namespaces.path_of(name), dict.fromkeys(BRIDGE_FILTERS, "0"))
     namespaces.set_sysctls(netns, dict.fromkeys(BRIDGE_FILTERS, "1" if rules else "0"))
+
+
+def saved_switch_rules(cluster: str) -> str:
+    """The rules of the switch for IPv4 and IPv6 with their counters, as iptables saves them."""
+    commands = [[f"{name}-save", "-c", "-t", "filter"] for name in ("iptables", "ip6tables")]
+    with namespaces.inside(namespaces.path_of(namespace_name(cluster, SWITCH))):
+        ran = [subprocess.run(c, capture_output=True, text=True, check=False) for c in commands]
+    return "".join(each.stdout for each in ran)
 
 
 def _restore(command: list[str], rules: str, netns: str) -> None:

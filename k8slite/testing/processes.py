@@ -4,6 +4,8 @@
         config.load_kube_config(str(cluster.kubeconfig))      # or any other client
         cluster.kubectl("apply", "-f", "web.yaml")
         cluster.kill("raft-leader")
+        with cluster.partition("node-1"):
+            ...
 
 The cluster is deleted at the end of the block, also after an error. If the test process itself is
 killed, the cluster stops, but its files stay: `k8slite list` shows it and `k8slite down` deletes
@@ -14,10 +16,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any, Literal
+from typing import Any
 
 import attrs
 
+from k8slite.chaos.faults import Fault
+from k8slite.chaos.fields import Invalid
+from k8slite.chaos.injection import Injection
+from k8slite.chaos.methods import ActiveFault, FaultMethods
+from k8slite.chaos.targets import TargetLike
+from k8slite.cluster.chaos.remote import RemoteFaults
+from k8slite.cluster.control import Refused
 from k8slite.cluster.launcher import start, stop
 from k8slite.testing.base.cluster import Cluster
 from k8slite.testing.base.options import plan_cluster
@@ -26,38 +35,51 @@ __all__ = ["ProcessCluster", "open_processes"]
 
 
 @attrs.frozen
-class ProcessCluster(Cluster):
-    """A running cluster. Targets are those of `k8slite chaos`: `raft-leader`, `scheduler-leader`,
-    `apiserver-2`, `node-1`..."""
+class ProcessCluster(Cluster, FaultMethods):
+    """A running cluster, with a method for each fault of `k8slite chaos`.
 
-    def kill(
-        self, target: str, *, seconds: float | Literal["default"] | None = "default"
-    ) -> list[str]:
-        """Kill the target (SIGKILL); return the names of the killed components.
+    Targets are those of the command: `raft-leader`, `apiserver-2`, `pods:default/app=web`... The
+    methods raise k8slite.cluster.control.Refused if the cluster has no such target.
+    """
 
-        They stay dead for `seconds`, or with None until `resume`. The default is long enough for a
-        standby to take over, as on the command line. Raises k8slite.cluster.control.Refused for an
-        unknown target.
-        """
-        if seconds == "default":
-            return self._chaos("kill", target)
-        return self._chaos("kill", target, seconds=seconds)
+    _faults: RemoteFaults = attrs.field(init=False, eq=False, repr=False)
 
-    def pause(self, target: str, *, seconds: float | None = None) -> list[str]:
-        """Pause the target (SIGSTOP) for `seconds`, or with None until `resume`."""
-        return self._chaos("pause", target, seconds=seconds)
+    @_faults.default
+    def _make_faults(self) -> RemoteFaults:
+        return RemoteFaults(self.layout.socket)
 
-    def heal(self) -> None:
-        """Undo all faults."""
-        self._ask({"op": "heal"})
+    def heal(self, target: TargetLike | None = None) -> None:
+        """Undo the faults of a target, or all faults."""
+        self._faults.heal(target)
 
-    def resume(self, target: str) -> list[str]:
+    def resume(self, target: TargetLike) -> list[str]:
         """Continue what is paused, and start what is kept dead."""
-        return self._chaos("resume", target)
+        return self._faults.resume(target)
 
-    def _chaos(self, operation: str, target: str, **more: Any) -> list[str]:
-        done = self._ask({"op": operation, "target": target, **more})["done"]
-        return [each["component"] for each in done]
+    def begin_fault(self, fault: Fault) -> Injection:
+        return self._faults.begin_fault(fault)
+
+    def inspect_fault(self, id: int) -> Injection:  # noqa: A002
+        return self._faults.inspect_fault(id)
+
+    def hold_fault(self, id: int) -> None:  # noqa: A002
+        self._faults.hold_fault(id)
+
+    def adopt_fault(self, id: int) -> None:  # noqa: A002
+        self._faults.adopt_fault(id)
+
+    def end_fault(self, id: int) -> Injection:  # noqa: A002
+        return self._faults.end_fault(id)
+
+    def _inject(self, kind: str, **values: Any) -> ActiveFault:
+        try:
+            return super()._inject(kind, **values)
+        except Invalid as error:
+            raise InvalidArgument(error.message, *error.path) from None
+
+
+class InvalidArgument(Invalid, Refused):
+    """A mistake in a fault. It is `Refused` too, like a target that this cluster lacks."""
 
 
 @contextmanager

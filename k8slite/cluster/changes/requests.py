@@ -132,7 +132,7 @@ class Requests:
         layout, spec = self._supervisor.layout, self._supervisor.spec
         async with self._stopped([kept], graceful=False):
             members.renew(layout, members.load(layout, spec), [kept.component.number])
-            await self._supervisor.breaker.heal([kept.name])  # it stands for a new machine
+            await self._supervisor.faults.heal([kept.name])  # it stands for a new machine
 
     async def _force_quorum(self) -> dict[str, Any]:
         """All components restart, since their caches may hold writes that are now lost."""
@@ -142,7 +142,7 @@ class Requests:
         stale = [kept for kept in others if kept.paused and kept.component.role == "apiserver"]
         async with self._stopped([*store, *running, *stale], graceful=False):
             report = await supervisor.job("force-quorum", supervisor.description())
-            await supervisor.breaker.heal([kept.name for kept in store])
+            await supervisor.faults.heal([kept.name for kept in store])
         return report
 
     # --- scale ----------------------------------------------------------------------------------
@@ -170,7 +170,7 @@ class Requests:
         if new.bridged:
             place_in_network(supervisor, added, netns)
         supervisor.add(added)
-        await supervisor.breaker.renew()
+        await supervisor.faults.renew()
         await remove_surplus(supervisor)
         for kept in outdated:
             await self._restart(kept)
@@ -197,7 +197,7 @@ class Requests:
         async with self._stopped(leaving, graceful=True):
             supervisor.remove(leaving)
         if gone := _hosts(leaving) - _hosts(supervisor.kept.values()):
-            await supervisor.breaker.heal(gone)
+            await supervisor.faults.heal(gone)
 
     def _outdated(self, old: ClusterSpec, new: ClusterSpec) -> list[SupervisedProcess]:
         """The running components whose configuration depends on the size that has changed."""

@@ -1,11 +1,11 @@
-"""The network of a component, with the faults that `chaos` injects between it and its peers.
+"""The network of a component, with the faults that chaos injects between it and its peers.
 
 Each component opens connections from an address of its own, so both ends know whose packets they
 get. A partition is a filter on the component's own sockets: the kernel drops what comes from that
 peer, as if the cable were cut. That needs no root, changes no rule of the machine, costs nothing
-while there are no faults, and ends with the process. Filters cannot delay packets, so a delay is a
-relay (`netsim.relay`) in the process that opens the connection; existing connections are closed
-when a delay begins.
+while there are no faults, and ends with the process. Filters cannot delay packets, so delays and
+limits of bandwidth are a relay (`shaping.py`) in the process that opens the connection. Connections
+that bypass the relay are closed when such a fault begins.
 """
 
 from __future__ import annotations
@@ -13,26 +13,29 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import os
-import random
 import socket
 import stat
 import struct
-from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Any, Final
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator, Mapping
+from typing import Any, Final
 
 import trio
 
-from k8slite.cluster.chaos import faults
-from k8slite.cluster.chaos.faults import Link, Pattern
+from k8slite.cluster.chaos import addresses
+from k8slite.cluster.chaos.addresses import Pattern
+from k8slite.cluster.chaos.shaping import Shaper, relay
 from k8slite.cluster.context import Context, InheritingNet
 from k8slite.cluster.spec import CONTROL_PLANES_MAX, CONTROL_ROLES
 from raftkv.base.host import Address
 
-if TYPE_CHECKING:
-    from netsim.relay import Relay
+__all__ = ["UNKNOWN_PEER", "FaultyNet", "program"]
 
-__all__ = ["FaultyNet", "program"]
-
+UNKNOWN_PEER: Final = "?"
+"""In counters, the peer of a socket that is listening or connecting."""
+SO_MEMINFO: Final = 55
+MEMINFO: Final = struct.Struct("=32xI")
+"""The ninth number of SO_MEMINFO counts the packets that were dropped at a socket."""
 SO_ATTACH_FILTER: Final = 26
 SO_DETACH_FILTER: Final = 27
 IP_BIND_ADDRESS_NO_PORT: Final = 24
@@ -72,92 +75,117 @@ class FaultyNet(InheritingNet):
         # Components on a node are in its network and need no access to the other one.
         abroad = None if context.component.node else context.abroad
         super().__init__(dict(shared), place.subnet, abroad)
-        self._host = host = context.component.node or context.component.name
+        host = context.component.node or context.component.name
         self._spec = spec
         self._place = place
         self._nursery = nursery
-        self._source = faults.source_of(host, spec, place)
+        self._source = addresses.source_of(host, spec, place)
         # Control planes may be added while this process runs.
         possible = [f"{r}-{n + 1}" for r in CONTROL_ROLES for n in range(CONTROL_PLANES_MAX)]
-        peers = [peer for peer in (*faults.hosts_of(spec), *possible) if peer != host]
-        self._peers = {a: peer for peer in peers for a in faults.listeners_of(peer, place)}
-        self._links: dict[str, Link] = {}
+        peers = [peer for peer in (*addresses.hosts_of(spec), *possible) if peer != host]
+        self._peers = {a: peer for peer in peers for a in addresses.listeners_of(peer, place)}
+        self._losses: dict[Pattern, tuple[str, float]] = {}
         self._filter = b""
-        self._relay: Relay | None = None
-        self._relayed: dict[Address, Address] = {}
+        self._drops: dict[int, int] = {}
+        """The last count of dropped packets at each socket, by inode."""
+        self._counters: Counter[str] = Counter()
+        self._shapers: dict[tuple[str, str], Shaper] = defaultdict(Shaper)
+        """By direction ("to" or "from") and peer."""
+        self._relayed: set[int] = set()
+        """The inodes of the sockets that belong to relays."""
 
-    def set_links(self, links: dict[str, Link]) -> None:
-        """Replace all faults."""
-        before, self._links = self._links, links
-        losses = {
-            pattern: link.loss
+    def set_links(self, links: Mapping[str, Mapping[str, Any]]) -> None:
+        """Replace all faults. By peer: `{"loss": share, "to": [delay, jitter, rate], "from": ...}`.
+
+        The loss is that of the packets from the peer. All three are optional.
+        """
+        if not (links or self._filter or self._shapers):
+            return
+        self._count_drops()
+        self._losses = {
+            pattern: (peer, link["loss"])
             for peer, link in links.items()
-            if link.loss
-            for pattern in faults.patterns_of(peer, self._spec, self._place)
+            if "loss" in link
+            for pattern in self._patterns_of(peer)
         }
+        losses = {pattern: loss for pattern, (_, loss) in self._losses.items()}
         self._filter = program(losses) if losses else b""
-        for sock in self._own_sockets():
+        for peer in {*links, *(peer for _, peer in self._shapers)}:
+            for direction in ("to", "from"):
+                self._shapers[direction, peer].set(*links.get(peer, {}).get(direction, ()))
+        for inode, sock in self._own_sockets():
             _set_filter(sock, self._filter)
-        slower = set()
-        for peer in {**before, **links}:
-            old, new = before.get(peer, Link()).delay, links.get(peer, Link()).delay
-            if old != new:
-                self._set_delay(peer, old, new)
-                slower |= set() if old else {peer}
-        if slower:
-            self._close_direct(slower)
+            if inode not in self._relayed and self._is_shaped(self._peers.get(_remote(sock))):
+                with contextlib.suppress(OSError):  # it is reopened through the relay
+                    sock.shutdown(socket.SHUT_RDWR)
 
-    def _own_sockets(self) -> Iterator[socket.socket]:
-        """Copies of all TCP sockets of this process, each closed after its iteration."""
+    def reset(self, peers: Collection[str]) -> int:
+        """Abort all connections from and to these peers, and return their number."""
+        patterns, count = {each for peer in peers for each in self._patterns_of(peer)}, 0
+        for _, sock in self._own_sockets():
+            host, port = _remote(sock)
+            if patterns & {Pattern(host, port), Pattern(host)}:
+                count += _abort(sock)
+        return count
+
+    def counters(self) -> dict[str, int]:
+        """What the faults have done since the start: `dropped PEER` counts packets, and
+        `to PEER` and `from PEER` the bytes that were held back.
+        """
+        self._count_drops()
+        shaped = {" ".join(key): shaper.shaped_bytes for key, shaper in self._shapers.items()}
+        return {key: count for key, count in {**self._counters, **shaped}.items() if count}
+
+    def _count_drops(self) -> None:
+        """The kernel counts by socket, so drops at those that were closed meanwhile are missed."""
+        before, self._drops = self._drops, {}
+        for inode, sock in self._own_sockets():
+            info = sock.getsockopt(socket.SOL_SOCKET, SO_MEMINFO, MEMINFO.size)
+            (self._drops[inode],) = MEMINFO.unpack(info.ljust(MEMINFO.size, b"\0"))
+            host, port = _remote(sock)
+            lossy = self._losses.get(Pattern(host, port)) or self._losses.get(Pattern(host))
+            if lossy or (self._losses and not host):
+                peer = lossy[0] if lossy else UNKNOWN_PEER
+                self._counters[f"dropped {peer}"] += self._drops[inode] - before.get(inode, 0)
+
+    def _patterns_of(self, peer: str) -> list[Pattern]:
+        return addresses.patterns_of(peer, self._spec, self._place)
+
+    def _own_sockets(self) -> Iterator[tuple[int, socket.socket]]:
+        """All TCP sockets of this process: the inode, and a copy that is closed after its turn."""
         for name in os.listdir("/proc/self/fd"):
             fd = int(name)
-            if fd in self._inherited.values() or not _is_socket(fd):
+            if fd in self._inherited.values() or not (inode := _socket_inode(fd)):
                 continue
             with socket.socket(fileno=os.dup(fd)) as sock:
                 if sock.family == socket.AF_INET and sock.type == socket.SOCK_STREAM:
-                    yield sock
-
-    # --- delays ---------------------------------------------------------------------------------
-
-    def _set_delay(self, peer: str, old: float, new: float) -> None:
-        if self._relay is None:
-            from netsim.relay import Relay
-
-            self._relay = Relay(random.getrandbits(32), _RelayNet(self), self._nursery)
-        for ends in ((self._host, peer), (peer, self._host)):
-            link = self._relay.fabric.link(*ends)
-            if old:
-                link.remove_delay(old, 0.0)
-            if new:
-                link.add_delay(new, 0.0)
-
-    def _close_direct(self, peers: set[str]) -> None:
-        """Close direct connections to these peers. They are reopened through the relay."""
-        assert self._relay is not None
-        addresses = {address for address, peer in self._peers.items() if peer in peers}
-        for sock in self._own_sockets():
-            with contextlib.suppress(OSError):  # a listening or closed socket
-                if sock.getpeername() in addresses:
-                    sock.shutdown(socket.SHUT_RDWR)
-
-    async def _relayed_address(self, peer: str, address: Address) -> Address:
-        assert self._relay is not None
-        if address not in self._relayed:
-            near = await self._relay.route(self._host, peer, address)
-            self._relayed[address] = Address(*near)
-        return self._relayed[address]
+                    yield inode, sock
 
     # --- connections ----------------------------------------------------------------------------
+
+    def _is_shaped(self, peer: str | None) -> bool:
+        shapers = (self._shapers.get((direction, peer or "")) for direction in ("to", "from"))
+        return any(shaper and shaper.is_active for shaper in shapers)
 
     async def open_stream(self, address: Address) -> trio.abc.Stream:
         peer = self._peers.get(address)
         if peer is None:
             return await super().open_stream(address)
-        if peer in self._links and self._links[peer].delay:
-            return await super().open_stream(await self._relayed_address(peer, address))
-        return await self.open_directly(address)
+        far = await self.open_directly(address)
+        if not self._is_shaped(peer):
+            return far
+        ours, theirs = map(trio.SocketStream, trio.socket.socketpair())
+        inode = _socket_inode(far.socket.fileno())
+        self._relayed.add(inode)
 
-    async def open_directly(self, address: Address) -> trio.abc.Stream:
+        async def forward() -> None:
+            await relay(ours, far, self._shapers["to", peer], self._shapers["from", peer])
+            self._relayed.discard(inode)
+
+        self._nursery.start_soon(forward)
+        return theirs
+
+    async def open_directly(self, address: Address) -> trio.SocketStream:
         """Connect from the host's own address, subject to partitions."""
         sock = self.socket_for(address)
         try:
@@ -176,24 +204,30 @@ class FaultyNet(InheritingNet):
         return trio.SocketStream(sock)
 
 
-def _is_socket(fd: int) -> bool:
+def _socket_inode(fd: int) -> int:
+    """The inode of a socket; 0 for anything else."""
     try:
-        return stat.S_ISSOCK(os.fstat(fd).st_mode)
+        found = os.fstat(fd)
     except OSError:
-        return False  # the descriptor of the directory listing
+        return 0  # the descriptor of the directory listing
+    return found.st_ino if stat.S_ISSOCK(found.st_mode) else 0
 
 
-class _RelayNet:
-    """The interface `netsim.relay.RelayNet`."""
+def _remote(sock: socket.socket) -> Address:
+    """The other end of a connection; empty if there is none."""
+    try:
+        return Address(*sock.getpeername())
+    except OSError:
+        return Address("", 0)
 
-    def __init__(self, net: FaultyNet) -> None:
-        self._net = net
 
-    async def listen(self, address: tuple[str, int]) -> Any:
-        return await self._net.listen(Address(*address))
+def _abort(sock: socket.socket) -> bool:
+    """Reset a connection, so that both ends get ECONNRESET. Returns whether that worked.
 
-    async def open_stream(self, address: tuple[str, int]) -> trio.abc.Stream:
-        return await self._net.open_directly(Address(*address))
+    Linux does this for a `connect` to the family AF_UNSPEC, which Python cannot express.
+    """
+    nowhere = ctypes.create_string_buffer(16)
+    return bool(ctypes.CDLL(None).connect(sock.fileno(), nowhere, len(nowhere)) == 0)
 
 
 def _set_filter(sock: socket.socket | trio.socket.SocketType, code: bytes) -> None:

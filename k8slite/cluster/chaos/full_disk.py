@@ -1,9 +1,16 @@
-"""Simulates a full disk: appends to logs fail as if there were no space left."""
+"""The host of a component, with the faults that chaos injects into its disks and its clock."""
 
 from __future__ import annotations
 
 import errno
 import os
+import time
+from collections import Counter
+from collections.abc import Awaitable, Callable, Coroutine
+from functools import partial
+from typing import Any
+
+import trio
 
 from raftkv.base.host import Disk, File
 from raftkv.base.linux.host import OsDisk, OsHost
@@ -12,17 +19,55 @@ __all__ = ["FullableHost"]
 
 
 class FullableHost(OsHost):
-    """`disk_is_full` applies to all disks opened here."""
+    """The faults apply to all disks opened here. `counters` says how often each has acted."""
 
-    disk_is_full: bool = False
+    def __init__(self, name: str = "", *, clock: Callable[[], float] = time.time) -> None:
+        super().__init__(name, clock=self._skewed_time)
+        self._clock = clock
+        self.clock_offset = 0.0
+        self.disk_is_full = False
+        self.counters: Counter[str] = Counter()
+        self._sync_delay = 0.0
+        self._syncs_hang = False
+        self._syncs_changed = trio.Event()
+
+    def _skewed_time(self) -> float:
+        if not self.clock_offset:
+            return self._clock()
+        self.counters["clock"] += 1
+        return self._clock() + self.clock_offset
 
     def disk(self, directory: str) -> Disk:
         return _Disk(directory, self)
 
+    def finds_disk_full(self) -> bool:
+        """Whether the disk is full. Call this only to act on it, since it is counted."""
+        self.counters["full"] += self.disk_is_full
+        return self.disk_is_full
+
     def check_room(self) -> None:
         """Raises OSError if the disk is full."""
-        if self.disk_is_full:
+        if self.disk_is_full and self.finds_disk_full():
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    def set_syncs(self, delay: float, hang: bool) -> None:
+        """Make each sync take longer, or hang. This also applies to those that are waiting."""
+        self._sync_delay, self._syncs_hang = delay, hang
+        changed, self._syncs_changed = self._syncs_changed, trio.Event()
+        changed.set()
+
+    @property
+    def syncs_are_slow(self) -> bool:
+        return bool(self._sync_delay or self._syncs_hang)
+
+    async def slowly(self, sync: Callable[[], Awaitable[None]]) -> None:
+        """Wait for as long as the faults demand, and then sync."""
+        began = trio.current_time()
+        while self._syncs_hang or trio.current_time() < began + self._sync_delay:
+            self.counters["syncs"] += 1
+            with trio.move_on_at(float("inf") if self._syncs_hang else began + self._sync_delay):
+                await self._syncs_changed.wait()
+        await sync()
 
 
 class _Disk(OsDisk):
@@ -35,7 +80,10 @@ class _Disk(OsDisk):
 
     async def replace(self, name: str, data: bytes) -> None:
         self._host.check_room()
-        await super().replace(name, data)
+        await self._host.slowly(partial(super().replace, name, data))
+
+    async def sync_directory(self) -> None:
+        await self._host.slowly(super().sync_directory)
 
 
 class _File:
@@ -43,7 +91,6 @@ class _File:
         self._file = file
         self._host = host
         self.begin_sync = file.begin_sync
-        self.sync = file.sync
         self.truncate = file.truncate
         self.close = file.close
 
@@ -54,3 +101,9 @@ class _File:
     def append(self, data: bytes | bytearray | memoryview) -> None:
         self._host.check_room()
         self._file.append(data)
+
+    def sync(self) -> Coroutine[Any, Any, None]:
+        """Not a coroutine itself, so that it costs next to nothing without faults."""
+        if self._host.syncs_are_slow:
+            return self._host.slowly(self._file.sync)
+        return self._file.sync()

@@ -1,145 +1,280 @@
-"""Injects and heals network faults: stores them, and sends them to the affected processes.
+"""Keeps the active faults of a cluster, and ends each when its time is over or its owner is gone.
 
-A process always gets the complete list of its faults, so a process that starts later gets the same
-ones.
+Each fault is one task in the supervisor, so it ends whatever happens to the program that asked for
+it. What a fault does is up to its `Mechanism`. Methods raise control.Refused and StartFailed.
 """
 
 from __future__ import annotations
 
+import itertools
 import logging
 import math
-from collections.abc import Awaitable, Callable, Collection
-from functools import partial
-from typing import TYPE_CHECKING, Any
+import random
+import time
+from collections.abc import Collection, Iterable
+from typing import Any, Final
 
+import attrs
 import trio
 
-from k8slite.cluster.chaos.faults import Fault, links_of, switch_rules
-from k8slite.cluster.chaos.process_faults import entry, process_faults
-from k8slite.cluster.processes.supervised import SupervisedProcess
-
-if TYPE_CHECKING:
-    from k8slite.cluster.supervision.supervisor import Supervisor
+from k8slite.chaos import faults
+from k8slite.chaos.effects import duration_of
+from k8slite.chaos.injection import Injection
+from k8slite.chaos.resolution import Resolved
+from k8slite.chaos.vocabulary import describe
+from k8slite.cluster import control
+from k8slite.cluster.chaos import targets
+from k8slite.cluster.chaos.active import Active, Cluster, Mechanism
+from k8slite.cluster.chaos.addresses import hosts_of
+from k8slite.cluster.chaos.delegates import Delegated
+from k8slite.cluster.chaos.entries import entries_of
+from k8slite.cluster.chaos.lost_disk import LostDisks
+from k8slite.cluster.chaos.process_faults import ProcessFaults
+from k8slite.cluster.chaos.settings import Settings
+from k8slite.cluster.processes.supervised import StartFailed
 
 __all__ = ["FaultInjector"]
 
 log = logging.getLogger(__name__)
 
+ENDED_MAX: Final = 1000
+"""How many faults are remembered after their end, with their evidence."""
+
 
 class FaultInjector:
-    """Keeps the active faults."""
+    """The faults of one cluster, by id."""
 
-    def __init__(self, supervisor: Supervisor, nursery: trio.Nursery) -> None:
-        self.faults: list[Fault] = []
-        self._supervisor = supervisor
+    def __init__(self, cluster: Cluster, nursery: trio.Nursery) -> None:
+        self._cluster = cluster
         self._nursery = nursery
-        self._turn = trio.Lock()
-        self._rules = ""
-        self._until: dict[Fault, float] = {}
-        self.paused_until: dict[str, float] = {}
-        """When paused components continue, by name."""
-        self.paused_nodes: set[str] = set()
-        """Nodes whose pods are paused."""
-        self.killed_nodes: set[str] = set()
-        """Nodes that are off: their network would otherwise still forward packets."""
+        self._settings = Settings(cluster, nursery)
+        self.processes = ProcessFaults(cluster, self._settings, nursery)
+        self._lost_disks = LostDisks(cluster, nursery)
+        self._delegated = Delegated(cluster, nursery)
+        self._ids = itertools.count(1)
+        self._active: dict[int, Active] = {}
+        self._ended: dict[int, Active] = {}
+        self._owners: set[int] = set()
+        self._owner_ids = itertools.count(1)
+
+    # --- beginning ------------------------------------------------------------------------------
+
+    async def begin(
+        self,
+        fault: faults.Fault,
+        *,
+        seed: int | None = None,
+        owner: int | None = None,
+        replace: bool = False,
+    ) -> Active:
+        """Inject a fault, which is in effect on return. `seed` decides any choice among targets.
+
+        With `replace`, it takes the place of faults of the same kind, target and owner.
+        """
+        seed = random.getrandbits(32) if seed is None else seed
+        if reason := targets.why_not(fault, self._cluster.spec):
+            raise control.Refused(reason)
+        aimed = None
+        if isinstance(fault, faults.TargetedFault):
+            try:
+                aimed = await targets.aim(self._cluster, fault, seed)
+            except targets.NoTarget as error:
+                raise control.Refused(str(error)) from error
+        active = self._make(fault, aimed, seed, owner)
+        await self._nursery.start(self._live, active)
+        if owner is not None:
+            self.adopt(active, owner)
+        if replace:
+            await self._replace_earlier(active)
+        return active
+
+    def _make(
+        self,
+        fault: faults.Fault,
+        aimed: Resolved | targets.OnPods | None,
+        seed: int,
+        owner: int | None,
+    ) -> Active:
+        cluster, number, now = self._cluster, next(self._ids), trio.current_time()
+        pinned = aimed.fault if isinstance(aimed, targets.OnPods) else None
+        seconds = duration_of(pinned or fault, cluster.timings.chaos_dead)
+        resolved = aimed if isinstance(aimed, Resolved) else None
+        active = Active(
+            injection=Injection(id=number, fault=fault, seconds=seconds),
+            resolved=resolved,
+            pinned=pinned,
+            mechanism=self._mechanism_for(fault) if resolved else self._delegated,
+            seed=seed,
+            owner=owner,
+            began=now,
+            until=now + seconds,
+        )
+        if resolved:
+            active.injection = Injection.of(number, resolved, seconds)
+            active.held = {n: cluster.kept[n] for n in resolved.hit.components if n in cluster.kept}
+            active.note(*targets.limits_of(resolved, cluster.spec))
+        elif isinstance(aimed, targets.OnPods):
+            active.injection = attrs.evolve(active.injection, choices=aimed.choices)
+        active.injection = attrs.evolve(active.injection, began=time.time())
+        return active
+
+    def _mechanism_for(self, fault: faults.Fault) -> Mechanism:
+        if isinstance(fault, faults.Kill | faults.Pause | faults.Restart):
+            return self.processes
+        return self._lost_disks if isinstance(fault, faults.LoseDisk) else self._settings
+
+    async def _live(self, active: Active, task_status: trio.TaskStatus[None]) -> None:
+        """The whole life of a fault."""
+        self._active[active.id] = active
+        try:
+            await active.mechanism.begin(active)
+        except (control.Refused, StartFailed):
+            await self._finish(active)
+            raise
+        hit = ",".join(active.injection.targets)
+        log.warning("chaos began id=%d fault=%r hit=%s", active.id, describe(active.fault), hit)
+        task_status.started()
+        while trio.current_time() < active.until:
+            with trio.move_on_at(active.until):
+                await active.changed.wait()
+        await self._finish(active)
+        log.warning("chaos ended id=%d evidence=%r", active.id, active.injection.evidence.text)
+
+    async def _finish(self, active: Active) -> None:
+        try:
+            await active.mechanism.end(active)
+            await self._update_evidence(active)
+        except (control.Refused, StartFailed) as error:  # `heal` tries again
+            log.error("fault %d did not end: %s", active.id, error)
+        active.injection = attrs.evolve(active.injection, active=False)
+        self._ended[active.id] = self._active.pop(active.id)
+        if len(self._ended) > ENDED_MAX:
+            del self._ended[next(iter(self._ended))]
+        active.ended.set()
+
+    async def _replace_earlier(self, new: Active) -> None:
+        earlier = [
+            each
+            for each in self._active.values()
+            if each.id < new.id and each.fault.kind == new.fault.kind and each.owner == new.owner
+        ]
+        if new.resolved is None:
+            same = [each for each in earlier if _ends(each.fault) == _ends(new.fault) != ()]
+        elif new.resolved.flows:
+            same = [each for each in earlier if {*each.injection.flows} == {*new.injection.flows}]
+        else:
+            same = [each for each in earlier if each.held.keys() & set(new.injection.components)]
+        if same and new.mechanism is not self.processes:
+            new.note("this replaces the earlier fault of the same kind")
+        await self.release(same, new.injection.components)
+
+    # --- looking --------------------------------------------------------------------------------
+
+    def find(self, number: object) -> Active:
+        """The fault with this id, also if it has ended."""
+        found = isinstance(number, int) and (self._active.get(number) or self._ended.get(number))
+        if not found:
+            raise control.Refused(f"there is no fault with the id {number!r}")
+        return found
+
+    def active(self) -> list[Active]:
+        self.processes.forget_undone()
+        return list(self._active.values())
+
+    async def inspect(self, active: Active) -> Injection:
+        """The record of a fault, with its evidence until now."""
+        if not active.ended.is_set():
+            await self._update_evidence(active)
+        return active.injection
+
+    async def _update_evidence(self, active: Active) -> None:
+        evidence = await active.mechanism.evidence(active)
+        if not active.ended.is_set():
+            active.injection = attrs.evolve(active.injection, evidence=evidence)
+
+    def entries(self, some: Iterable[Active]) -> list[dict[str, Any]]:
+        """Faults as `status` shows them."""
+        hosts, now = hosts_of(self._cluster.spec), trio.current_time()
+        return [e for a in some for e in entries_of(a.injection, a.hit, hosts, a.until - now)]
 
     def listed(self) -> list[dict[str, Any]]:
-        """The active faults, as `status` shows them. A deleted machine is no fault."""
-        supervisor, now = self._supervisor, trio.current_time()
-        there = [k for k in supervisor.kept.values() if k.component.node not in supervisor.deleted]
+        """All active faults, as `status` shows them."""
+        return self.entries(self.active())
+
+    # --- ending ---------------------------------------------------------------------------------
+
+    def hold(self, active: Active) -> None:
+        """Make a fault last until it is healed, unless it is already ending."""
+        if trio.current_time() < active.until:
+            active.end_at(math.inf)
+            active.injection = attrs.evolve(active.injection, seconds=math.inf)
+            self.processes.reschedule(active)
+
+    async def end(self, some: Collection[Active]) -> None:
+        """End these faults, and wait until they have."""
+        for active in some:
+            active.end_at(min(active.until, trio.current_time()))
+        for active in some:
+            await active.ended.wait()
+        await self._settings.apply()  # in case that has failed, so that the caller learns why
+
+    async def release(self, some: Collection[Active], components: Collection[str]) -> None:
+        """End these faults for some components. A fault of the network ends as a whole."""
+        whole = []
+        for active in some:
+            is_divisible = active.mechanism is not self._lost_disks and not active.injection.flows
+            if is_divisible and active.held.keys() - set(components):
+                released = [kept for name, kept in active.held.items() if name in components]
+                active.release(components)
+                if active.mechanism is self.processes:
+                    await self.processes.let_go(active, released)
+            else:
+                whole.append(active)
+        await self.end(whole)
+
+    def touching(self, components: Collection[str]) -> list[Active]:
+        """The active faults that hit one of these components, or name its host as a peer."""
+        kept = self._cluster.kept
+        hosts = {kept[n].component.node or n if n in kept else n for n in components}
         return [
-            *(entry(f, f.kind, self._until.get(f, math.inf) - now) for f in self.faults),
-            *process_faults(there, self.paused_until, now),
+            each
+            for each in self.active()
+            if each.held.keys() & set(components)
+            or any(hosts & {*flow.sources, *flow.destinations} for flow in each.injection.flows)
         ]
 
-    def after(self, seconds: float, action: Callable[[], Awaitable[object]]) -> None:
-        """Call `action` after this time, unless that is infinite. Its failure is logged."""
-
-        async def later() -> None:
-            from k8slite.cluster.supervision.supervisor import StartFailed  # imports this module
-
-            await trio.sleep(seconds)
-            try:
-                await action()
-            except StartFailed as error:  # `heal` tries again
-                log.error("a fault did not end: %s", error)
-
-        if math.isfinite(seconds):
-            self._nursery.start_soon(later)
-
-    async def begin(self, fault: Fault, seconds: float) -> None:
-        """Add a fault for this many seconds, in place of one that it repeats. It is active on
-        return. Raises StartFailed if it cannot be applied; then nothing has changed.
-        """
-        replaced = [each for each in self.faults if fault.repeats(each)]
-        self.faults = [*(each for each in self.faults if each not in replaced), fault]
-        try:
-            await self._tell()
-        except BaseException:
-            self.faults = [*(each for each in self.faults if each is not fault), *replaced]
-            raise
-        self._until = {each: until for each, until in self._until.items() if each in self.faults}
-        self._until[fault] = trio.current_time() + seconds
-        self.after(seconds, partial(self._end, fault))
-
-    async def _end(self, fault: Fault) -> None:
-        self.faults = [each for each in self.faults if each is not fault]
-        await self._tell()
-
-    async def set_killed(self, nodes: Collection[str]) -> None:
-        """Make these nodes silent, and no others. Raises StartFailed."""
-        before, self.killed_nodes = self.killed_nodes, set(nodes)
-        try:
-            await self._tell()
-        except BaseException:
-            self.killed_nodes = before
-            raise
-
-    async def heal(self, hosts: Collection[str] | None = None) -> list[Fault]:
-        """Remove faults that affect one of the hosts (None: all), and return them. Raises
-        StartFailed.
-        """
-        healed = [
-            fault
-            for fault in self.faults
-            if hosts is None or not {fault.host, *fault.others}.isdisjoint(hosts)
-        ]
-        self.faults = [f for f in self.faults if f not in healed]
-        await self._tell()
-        return healed
+    async def heal(self, hosts: Collection[str]) -> None:
+        """End the faults of hosts that are replaced or removed."""
+        processes = [p for a in self._active.values() for p in a.hit.processes if p.host in hosts]
+        names = {*hosts, *(process.name for process in processes)}
+        await self.release(self.touching(names), names)
 
     async def renew(self) -> None:
-        """Restore the faults after the nodes' network was created again. Raises StartFailed."""
-        self._rules = ""
-        await self._tell()
+        """Apply the faults again after the nodes' network has changed."""
+        await self._settings.renew()
 
-    async def _tell(self) -> None:
-        supervisor = self._supervisor
-        async with self._turn:
-            faults = [*self.faults, *(Fault(n, loss=1.0) for n in sorted(self.killed_nodes))]
-            rules = switch_rules(faults, supervisor.spec) if supervisor.spec.bridged else ""
-            if rules != self._rules:
-                network = supervisor.layout.network(supervisor.spec.name)
-                await supervisor.job("switch", {"cluster": network, "rules": rules})
-                self._rules = rules
-            async with trio.open_nursery() as nursery:
-                for kept in supervisor.kept.values():
-                    told = self._for(kept)
-                    if told != kept.faults:
-                        has_room = kept.faults.get("disk_full") and not told.get("disk_full")
-                        if has_room and kept.state == "crashed":
-                            kept.set_dead_until(None)  # without waiting for its restart delay
-                        kept.faults = told
-                        nursery.start_soon(kept.send_faults)
+    # --- owners ---------------------------------------------------------------------------------
 
-    def _for(self, kept: SupervisedProcess) -> dict[str, Any]:
-        """The message for a process: see `child.take_faults`. Empty without faults."""
-        component, spec = kept.component, self._supervisor.spec
-        host = component.node or component.name
-        told: dict[str, Any] = {}
-        links = links_of(host, self.faults, spec)
-        if links:
-            told["links"] = {peer: [link.loss, link.delay] for peer, link in links.items()}
-        if any(fault.disk_full and fault.host == host for fault in self.faults):
-            told["disk_full"] = True
-        return told
+    def add_owner(self) -> int:
+        owner = next(self._owner_ids)
+        self._owners.add(owner)
+        return owner
+
+    def adopt(self, active: Active, owner: int) -> None:
+        """Make a fault end with this owner; at once if that is gone."""
+        active.owner = owner
+        if owner not in self._owners:
+            active.end_at(min(active.until, trio.current_time()))
+
+    def remove_owner(self, owner: int) -> None:
+        """End the faults of an owner that is gone."""
+        self._owners.discard(owner)
+        for active in self._active.values():
+            if active.owner == owner:
+                self.adopt(active, owner)
+
+
+def _ends(fault: faults.Fault) -> tuple[object, ...]:
+    """What a fault is aimed at; empty if it has no target."""
+    keys = ("target", "peers", "groups", "direction")
+    return tuple(getattr(fault, key) for key in keys if hasattr(fault, key))

@@ -1,173 +1,249 @@
-"""Handles the requests of `k8slite chaos` and `k8slite cloud` on the control socket."""
+"""Handles the requests of `k8slite chaos` and `k8slite cloud` on the control socket.
+
+| op        | arguments                    | answer                                   |
+|-----------|------------------------------|------------------------------------------|
+| own       |                              | `owner`, for as long as the line is open |
+| inject    | fault, seed, owner, replace  | `injection`, `done`, `seconds`, `notes`  |
+| inspect   | id, evidence                 | `injection`                              |
+| hold      | id, owner, forever           | `injection`                              |
+| takeovers | id                           | `takeovers`                              |
+| injected  | evidence                     | `injections`, each with `secondsLeft`    |
+| heal      | id, or targets               | `done`, `injections`                     |
+| resume    | target                       | `done`                                   |
+
+Every answer also has the active `faults`. The ops `kill`, `pause` and `break` are older forms of
+`inject`.
+"""
 
 from __future__ import annotations
 
 import logging
 import math
-from typing import Any, Final
+from collections.abc import Awaitable, Callable
+from typing import Any
 
 import attrs
 import trio
 
+from k8slite.chaos.faults import Fault, Kill, Pause, Restart
+from k8slite.chaos.fields import Invalid
+from k8slite.chaos.targets import LeaseHolder, Pods, Role, Target, parse_target, parts_of
+from k8slite.chaos.vocabulary import make_fault, parse_step, targets_of
 from k8slite.cluster import control
 from k8slite.cluster.chaos import targets
-from k8slite.cluster.chaos.faults import Fault, hosts_of
-from k8slite.cluster.chaos.process_faults import entry, kind_of, process_faults
+from k8slite.cluster.chaos.active import Active, Cluster
+from k8slite.cluster.chaos.injector import FaultInjector
+from k8slite.cluster.chaos.process_faults import summary_of
+from k8slite.cluster.chaos.takeover import takeovers
 from k8slite.cluster.nodes import machines
-from k8slite.cluster.supervision.supervisor import StartFailed, Supervisor
+from k8slite.cluster.processes.supervised import StartFailed
 
-__all__ = ["OPERATIONS", "Requests"]
+__all__ = ["Requests"]
 
 log = logging.getLogger(__name__)
 
-FAULTS: Final = ("loss", "delay", "disk_full")
-DUE_SECONDS: Final = 0.001
-"""Allows for rounding in the times at which faults end."""
-OPERATIONS: Final = (*targets.ACTIONS, "break", "heal", "delete-machine", "restore-machine")
+Answer = dict[str, Any]
 
 
 @attrs.frozen
 class Requests:
-    supervisor: Supervisor
+    cluster: Cluster
+    injector: FaultInjector
 
-    async def handle(self, operation: str, request: dict[str, Any]) -> dict[str, Any]:
-        """Carry out one of OPERATIONS. Raises control.Refused."""
-        names = [str(name) for name in request.get("targets", [])]
+    async def handle(self, operation: str, request: dict[str, Any]) -> Answer:
+        """Carry out a request. Raises control.Refused."""
+        injector = self.injector
+        if operation == "own":
+            owner = injector.add_owner()
+            return control.OpenAnswer({"owner": owner}, lambda: injector.remove_owner(owner))
+        handlers: dict[str, Callable[[dict[str, Any]], Awaitable[Answer]]] = {
+            "inspect": self._inspect,
+            "hold": self._hold,
+            "takeovers": self._takeovers,
+            "injected": self._injected,
+            "heal": self._heal,
+            "resume": self._resume,
+            "delete-machine": self._machine,
+            "restore-machine": self._machine,
+        }
         try:
-            if operation in targets.ACTIONS:
-                answer = await self._chaos(operation, request)
-            elif operation == "heal":
-                answer = await self._heal(names)
-            elif operation == "break":
-                answer = await self._break(names, request)
-            else:
-                answer = await self._machine(operation, str(request.get("target", "")))
-        except (targets.NoTarget, targets.NotDone, StartFailed) as error:
+            answer = await handlers.get(operation, self._inject)(request)
+        except (targets.NoTarget, Invalid, StartFailed) as error:
             raise control.Refused(str(error)) from error
-        return {**answer, "faults": self.supervisor.breaker.listed()}
+        return {**answer, "faults": injector.listed()}
 
-    async def _chaos(self, operation: str, request: dict[str, Any]) -> dict[str, Any]:
-        supervisor = self.supervisor
-        seconds = supervisor.timings.chaos_dead if operation == "kill" else math.inf
-        if "seconds" in request:
-            seconds = _seconds(request["seconds"])
-        target = await targets.find(supervisor, operation, str(request.get("target", "")))
-        if away := {k.component.node for k in target.kept} & supervisor.deleted:
-            raise control.Refused(f"the machine is deleted: k8slite cloud restore {min(away)}")
-        before = {kept.name: kind_of(kept) for kept in target.kept}
-        done = await self._apply(operation, target, seconds)
-        log.warning("chaos %s target=%s done=%s", operation, request.get("target"), done)
-        done = [{**each, "was": before[each["component"]]} for each in done]
-        return {"done": done, "seconds": _finite(seconds)}
+    async def _inject(self, request: dict[str, Any]) -> Answer:
+        is_old = "fault" not in request and request["op"] != "inject"
+        active = await self.injector.begin(
+            _old_fault(request) if is_old else parse_step(request.get("fault")),
+            seed=_number(request, "seed"),
+            owner=_number(request, "owner"),
+            replace=is_old or bool(request.get("replace")),
+        )
+        injection = active.injection
+        if active.mechanism is self.injector.processes or not injection.seconds:
+            injection = await self.injector.inspect(active)
+        return {
+            "done": active.done or self.injector.entries([active]),
+            "seconds": _finite(injection.seconds),
+            "notes": list(injection.notes),
+            "injection": injection.to_json(),
+        }
 
-    async def _apply(
-        self, action: str, target: targets.Target, seconds: float
-    ) -> list[dict[str, Any]]:
-        """Kill, pause or resume, and arrange for the end of the fault."""
-        breaker = self.supervisor.breaker
-        until = trio.current_time() + seconds
-        for kept in target.kept:
-            breaker.paused_until[kept.name] = until if action == "pause" else math.inf
-        if target.node:
-            breaker.paused_nodes -= {target.node}
-            breaker.paused_nodes |= {target.node} if action == "pause" else set()
-        try:
-            done = await targets.apply(self.supervisor, action, target, seconds)
-            if target.node and action == "kill":
-                try:
-                    await breaker.set_killed({*breaker.killed_nodes, target.node})
-                except StartFailed as error:
-                    log.warning("%s is killed, but still forwards packets: %s", target.node, error)
-        finally:
-            breaker.after(max(0.0, until - trio.current_time()), self._end_due)
-        await self._end_due()
-        return done
+    async def _inspect(self, request: dict[str, Any]) -> Answer:
+        active = self.injector.find(request.get("id"))
+        if request.get("evidence", True):
+            await self.injector.inspect(active)
+        return {"injection": active.injection.to_json()}
 
-    async def _end_due(self) -> None:
-        """End the pauses whose time is over, and the faults of nodes whose components are back."""
-        supervisor, breaker, now = self.supervisor, self.supervisor.breaker, trio.current_time()
-        components = list(supervisor.kept.values())
+    async def _hold(self, request: dict[str, Any]) -> Answer:
+        active, owner = self.injector.find(request.get("id")), _number(request, "owner")
+        if request.get("forever"):
+            self.injector.hold(active)
+        if owner is not None:
+            self.injector.adopt(active, owner)
+        return {"injection": active.injection.to_json()}
+
+    async def _takeovers(self, request: dict[str, Any]) -> Answer:
+        return {"takeovers": await takeovers(self.cluster, self.injector.find(request.get("id")))}
+
+    async def _injected(self, request: dict[str, Any]) -> Answer:
+        found = []
+        for active in self.injector.active():
+            if request.get("evidence"):
+                await self.injector.inspect(active)
+            left = _finite(max(0.0, active.until - trio.current_time()))
+            found.append({**active.injection.to_json(), "secondsLeft": left})
+        return {"injections": found}
+
+    async def _heal(self, request: dict[str, Any]) -> Answer:
+        """End one fault, those of a target, or all."""
+        injector, names = self.injector, None
+        if "id" in request:
+            concerned = [injector.find(request["id"])]
+        elif request.get("targets"):
+            target = parse_target(request["targets"])
+            names = await self._components_of(target)
+            concerned = [*injector.touching(names), *self._on_pods(target)]
+        else:
+            concerned = injector.active()
+        done = [
+            {**entry, "seconds": entry["seconds"] if entry["kind"] in ("kill", "pause") else 0.0}
+            for active in concerned
+            if not active.ended.is_set()
+            for entry in injector.entries([_narrowed(active, names)])
+        ]
+        await (injector.end(concerned) if names is None else injector.release(concerned, names))
+        return {"done": done, "injections": [each.injection.to_json() for each in concerned]}
+
+    async def _resume(self, request: dict[str, Any]) -> Answer:
+        """End the kills and pauses of a target, and start what waits for its restart."""
+        cluster, target = self.cluster, parse_target(request.get("target"))
+        names = await self._components_of(target)
+        components = [cluster.kept[name] for name in names]
+        if components and all(kept.component.node in cluster.deleted for kept in components):
+            node = components[0].component.node
+            raise control.Refused(f"the machine is deleted: k8slite cloud restore {node}")
+        components = [kept for kept in components if kept.component.node not in cluster.deleted]
+        if isinstance(target, Role):
+            components = [kept for kept in components if kept.state in ("paused", "killed")]
+            if not components:
+                raise control.Refused(f"nothing to resume: no {target.role} is paused or killed")
+        done = [summary_of(kept) for kept in components]
+        concerned = [*self.injector.touching(names), *self._on_pods(target)]
+        concerned = [a for a in concerned if isinstance(a.fault, Kill | Pause | Restart)]
+        await self.injector.release(concerned, names)
         for kept in components:
-            if kept.paused and breaker.paused_until.get(kept.name, math.inf) <= now + DUE_SECONDS:
-                supervisor.resume(kept)
-        held = {k.component.node for k in components if kind_of(k) == "pause"}
-        for node in sorted(breaker.paused_nodes - held):
-            breaker.paused_nodes.discard(node)
-            arguments = {"root": str(supervisor.layout.root), "node": node, "action": "resume"}
-            await supervisor.job("node-pods", arguments)
-        on = {k.component.node for k in components if (k.dead_until or 0) <= now + DUE_SECONDS}
-        if breaker.killed_nodes & on:
-            await breaker.set_killed(breaker.killed_nodes - on)
+            if kept.state == "crashed":
+                cluster.resume(kept)
+        pods = [entry for a in concerned if not a.resolved for entry in a.injection.targets]
+        return {"done": done, "seconds": None, "pods": pods}
 
-    async def _machine(self, operation: str, node: str) -> dict[str, Any]:
+    async def _components_of(self, target: Target) -> list[str]:
+        """The components to heal. What a role or a Lease stands for may have changed since the
+        fault began, so a role means all its components, and both also mean their former choice.
+        """
+        names: list[str] = []
+        for part in parts_of(target):
+            if isinstance(part, LeaseHolder):
+                names += [name for active in self._naming(part) for name in active.held]
+            elif not isinstance(part, Pods):
+                whole = Role(part.role, "all") if isinstance(part, Role) else part
+                names += (await targets.find(self.cluster, whole)).components
+        return list(dict.fromkeys(names))
+
+    def _naming(self, part: Target) -> list[Active]:
+        return [each for each in self.injector.active() if part in targets_of(each.fault)]
+
+    def _on_pods(self, target: Target) -> list[Active]:
+        """The faults of pods that were given this target, or have hit this pod."""
+        pods = {name for part in parts_of(target) for name in getattr(part, "names", ())}
+        named = [each for part in parts_of(target) for each in self._naming(part)]
+        return [
+            each
+            for each in self.injector.active()
+            if not each.resolved and (each in named or pods & set(each.injection.targets))
+        ]
+
+    async def _machine(self, request: dict[str, Any]) -> Answer:
         """Delete a node's machine permanently, as in a cloud, or restore it."""
-        supervisor = self.supervisor
-        names = machines.node_names(supervisor.spec)
+        cluster, node = self.cluster, str(request.get("target", ""))
+        names = machines.node_names(cluster.spec)
         if node not in names:
             raise control.Refused(f"there is no machine {node!r}; there are {', '.join(names)}")
-        if supervisor.spec.has_fleet:
+        if cluster.spec.has_fleet:
             raise control.Refused(
                 f"{node} cannot be deleted: with --runtime fake, all nodes are one process"
             )
-        away = operation == "delete-machine"
-        if away == (node in supervisor.deleted):
+        away = request["op"] == "delete-machine"
+        if away == (node in cluster.deleted):
             raise control.Refused(f"machine {node} is {'already' if away else 'not'} deleted")
-        supervisor.deleted ^= {node}
-        machines.write(supervisor.layout, supervisor.spec, supervisor.place, supervisor.deleted)
-        action = "kill" if away else "resume"
-        done = await self._apply(action, await targets.find(supervisor, action, node), math.inf)
-        log.warning("%s node=%s", operation, node)
+        cluster.deleted ^= {node}
+        machines.write(cluster.layout, cluster.spec, cluster.place, cluster.deleted)
+        components = [kept for kept in cluster.kept.values() if kept.component.node == node]
+        done = [summary_of(kept) for kept in components]
+        if away:
+            await self.injector.processes.delete_machine(node, components)
+            held = [a for a in self.injector.active() if a.mechanism is self.injector.processes]
+            await self.injector.release(held, [kept.name for kept in components])
+        else:
+            for kept in components:
+                cluster.resume(kept)
+            await self.injector.processes.settle()
+        log.warning("%s node=%s", request["op"], node)
         return {"done": done}
 
-    async def _heal(self, names: list[str]) -> dict[str, Any]:
-        """End all faults of a target, or of the whole cluster."""
-        supervisor, breaker = self.supervisor, self.supervisor.breaker
-        concerned = list(supervisor.kept.values())
-        if names:
-            concerned = await targets.find_broken(supervisor, names[0])
-        concerned = [k for k in concerned if k.component.node not in supervisor.deleted]
-        stopped = process_faults(concerned, breaker.paused_until, trio.current_time())
-        for kept in concerned:
-            if kept.paused:
-                supervisor.resume(kept)
-            if kept.dead_until is not None:
-                kept.set_dead_until(None)
-        hosts = {kept.component.node or kept.name for kept in concerned}
-        healed = await breaker.heal(hosts if names else None)
-        await self._end_due()
-        log.warning("chaos heal hosts=%s faults=%s", names, healed)
-        return {"done": [*(entry(fault, fault.kind, 0.0) for fault in healed), *stopped]}
 
-    async def _break(self, names: list[str], request: dict[str, Any]) -> dict[str, Any]:
-        """Begin a fault of the network or of a disk."""
-        supervisor, spec = self.supervisor, self.supervisor.spec
-        hosts, *groups = [await targets.find_hosts(supervisor, name) for name in names]
-        others = list(dict.fromkeys(other for group in groups for other in group))
-        if both := [host for host in hosts if host in others]:
-            raise control.Refused(f"there is no network between {both[0]} and itself")
-        what = {kind: request[kind] for kind in FAULTS if kind in request}
-        if len(hosts) > 1 and what.get("disk_full"):
-            hosts = [host for host in hosts if host.startswith("raftkv-")] or hosts
-        elif len(hosts) > 1 and not others:  # the parts of a control plane still reach each other
-            others = [host for host in hosts_of(spec) if host not in hosts]
-        faults = [Fault(host, tuple(others), **what) for host in hosts]
-        seconds, before = _seconds(request.get("seconds")), supervisor.breaker.faults
-        for fault in faults:
-            targets.check(fault, spec)
-            await supervisor.breaker.begin(fault, seconds)
-            log.warning("chaos fault=%s seconds=%s", fault, seconds)
-        notes = targets.limits_of(faults[0], spec)
-        if any(faults[0].repeats(each) for each in before):
-            notes.append("this replaces the earlier fault of the same kind between them")
-        done = [entry(fault, fault.kind, seconds) for fault in faults]
-        return {"done": done, "seconds": _finite(seconds), "notes": notes}
+def _narrowed(active: Active, components: list[str] | None) -> Active:
+    """A copy of a fault that holds only these components, for describing it."""
+    if components is None:
+        return active
+    return attrs.evolve(active, held={n: k for n, k in active.held.items() if n in components})
 
 
-def _seconds(given: Any) -> float:
-    """None means infinity, which JSON lacks. Raises Refused."""
-    if given is not None and not isinstance(given, (int, float)):
-        raise control.Refused(f"seconds {given!r} is not a number")
-    return math.inf if given is None else float(given)
+def _old_fault(request: dict[str, Any]) -> Fault:
+    """The fault of a request `kill`, `pause` or `break`. In these, None is an infinite time."""
+    seconds = request.get("seconds")
+    seconds = math.inf if seconds is None and "seconds" in request else seconds
+    if request["op"] != "break":
+        return make_fault(request["op"], target=request.get("target"), seconds=seconds)
+    target, *peers = request.get("targets") or [""]
+    if request.get("disk_full"):
+        return make_fault("fill", target=target, seconds=seconds)
+    ends = {"target": target, "peers": peers or None, "seconds": seconds}
+    if request.get("delay"):
+        return make_fault("delay", by=request["delay"], **ends)
+    loss = request.get("loss")
+    if isinstance(loss, int | float) and loss < 1:
+        return make_fault("drop", percent=loss * 100, **ends)
+    return make_fault("partition", **ends)
+
+
+def _number(request: dict[str, Any], key: str) -> int | None:
+    value = request.get(key)
+    if value is not None and not isinstance(value, int):
+        raise control.Refused(f"{key} {value!r} is not a whole number")
+    return value
 
 
 def _finite(seconds: float) -> float | None:

@@ -1,190 +1,213 @@
-"""Finds chaos targets such as `raft-leader`, `apiserver-2` or `node-1`, and acts on them."""
+"""Resolves targets such as `raft-leader` or `lease:default/my-operator` in a running cluster."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import ExitStack
-from typing import Any, Final
+import random
+from collections.abc import Callable, Collection, Iterable
+from typing import Any, Final, TypeVar
 
+import attrs
 import trio
 
-from k8slite.cluster.chaos.faults import Fault
+from k8slite.chaos import faults, pods
+from k8slite.chaos.faults import TargetedFault
+from k8slite.chaos.resolution import (
+    Hit,
+    NoTarget,
+    NotNow,
+    PodInfo,
+    Process,
+    Resolved,
+    Snapshot,
+    resolve,
+    resolve_target,
+)
+from k8slite.chaos.targets import LeaseHolder, Pods, Target, parse_target, parts_of
+from k8slite.chaos.vocabulary import targets_of
+from k8slite.cluster.chaos.active import Cluster
+from k8slite.cluster.chaos.full_disk import FullableHost
+from k8slite.cluster.context import Context
+from k8slite.cluster.nodes.machines import zone_of
 from k8slite.cluster.processes.supervised import SupervisedProcess
-from k8slite.cluster.spec import CONTROL_ROLES, LEADERS, ClusterSpec
-from k8slite.cluster.supervision.supervisor import Supervisor
+from k8slite.cluster.spec import LEADERS, ClusterSpec, Component
 
 __all__ = [
-    "ACTIONS",
-    "LEADERS",
-    "NoTarget",
-    "NotDone",
-    "Target",
-    "apply",
-    "check",
-    "find",
-    "find_broken",
-    "find_hosts",
-    "limits_of",
-]
+    "NoTarget", "OnPods", "admin_context", "aim", "find", "limits_of", "observe_processes",
+    "why_not",
+]  # fmt: skip
 
-ACTIONS: Final = ("kill", "pause", "resume")
+T = TypeVar("T")
 
-LOOK_AGAIN_SECONDS: Final = 0.2
-LEADER_SECONDS: Final = 5.0
-DONE_SECONDS: Final = 30.0
-"""The limit for killing a target. Clients wait twice as long for the response."""
+LOOK_AGAIN_SECONDS: Final = 0.1
+PATIENCE_SECONDS: Final = 5.0
+"""How long a target may take to appear, such as a leader during an election."""
 
 
-class NoTarget(Exception):
-    """There is no such target; the message is for the user."""
+@attrs.frozen
+class OnPods:
+    """A fault with pods at one end, in which all other targets are replaced by plain names."""
+
+    fault: TargetedFault
+    choices: dict[str, tuple[str, ...]]
 
 
-class NotDone(Exception):
-    """The action takes too long; the message is for the user."""
+def why_not(fault: faults.Fault, spec: ClusterSpec) -> str:
+    """Why a real cluster can never have this fault; "" if it depends on its targets."""
+    if isinstance(fault, faults.PowerLoss):
+        return "power-loss needs a simulated cluster (`k8slite chaos run --simulate`): use kill"
+    if isinstance(fault, faults.LoseDisk) and spec.raft_members < 3:
+        return "lose-disk needs a store of at least three members, or its data would be lost"
+    return pods.why_not(fault, spec.runtime, spec.control_planes)
 
 
-class Target:
-    """One or more components; `node` is set for a whole node."""
+async def aim(cluster: Cluster, fault: TargetedFault, seed: int) -> Resolved | OnPods:
+    """Decide what a fault hits now. Raises NoTarget."""
 
-    def __init__(self, kept: list[SupervisedProcess], node: str = "") -> None:
-        self.kept = kept
-        self.node = node
+    def decide(snapshot: Snapshot) -> Resolved | OnPods:
+        if any(isinstance(each, Pods | LeaseHolder) for each in targets_of(fault)):
+            pinned = _pin(fault, snapshot, random.Random(seed))
+            if any(isinstance(each, Pods) for each in targets_of(pinned.fault)):
+                return pinned
+        return _check(resolve(fault, snapshot, random.Random(seed)), cluster)
+
+    return await _patiently(cluster, targets_of(fault), decide)
 
 
-async def find(supervisor: Supervisor, action: str, name: str) -> Target:
-    """Raises NoTarget with a list of all targets."""
-    kept = supervisor.kept.get(name)
-    if kept is not None:
-        return Target([kept])
-    if name in LEADERS and action == "resume":
-        return Target(_former_leaders(supervisor, name))
-    if name in LEADERS:
-        return Target([await _leader(supervisor, name)])
-    of_node = [k for k in supervisor.kept.values() if name and k.component.node == name]
-    if of_node:
-        return Target(of_node, name)
-    control = [k for k in supervisor.kept.values() if k.component.role in CONTROL_ROLES]
-    if of_plane := [k for k in control if _plane_of(k) == name]:
-        return Target(of_plane)
-    planes = sorted({_plane_of(k) for k in control})
-    nodes = planes + sorted({k.component.node for k in supervisor.kept.values()} - {""})
-    raise NoTarget(
-        f"there is no target {name!r}; there are {', '.join([*LEADERS, *supervisor.kept, *nodes])}"
+async def find(cluster: Cluster, target: Target) -> Hit:
+    """What a target stands for now. Raises NoTarget."""
+    rng = random.Random()
+    return await _patiently(cluster, [*parts_of(target)], lambda s: resolve_target(target, s, rng))
+
+
+async def _patiently(
+    cluster: Cluster, targets: Collection[Target], decide: Callable[[Snapshot], T]
+) -> T:
+    deadline = trio.current_time() + PATIENCE_SECONDS
+    while True:
+        try:
+            snapshot = Snapshot(await observe_processes(cluster, cluster.kept.values()))
+            if any(isinstance(each, LeaseHolder) for each in targets):
+                snapshot = await _with_leases(cluster, snapshot, targets)
+            return decide(snapshot)
+        except NotNow:
+            if trio.current_time() >= deadline:
+                raise
+        await trio.sleep(LOOK_AGAIN_SECONDS)
+
+
+async def observe_processes(
+    cluster: Cluster, components: Iterable[SupervisedProcess]
+) -> tuple[Process, ...]:
+    """Describe components for a snapshot. Those that can lead are asked whether they do."""
+    statuses: dict[SupervisedProcess, dict[str, Any]] = {kept: {} for kept in components}
+
+    async def ask(kept: SupervisedProcess) -> None:
+        statuses[kept] = await kept.status()
+
+    async with trio.open_nursery() as nursery:
+        for kept in statuses:
+            if kept.component.role in LEADERS.values():
+                nursery.start_soon(ask, kept)
+    return tuple(
+        Process(
+            name=kept.name,
+            role=kept.component.role,
+            node=kept.component.node,
+            zone="" if kept.name == "fleet-1" else zone_of(cluster.spec, kept.component.number),
+            running=kept.state == "running",
+            leading=bool(status.get("leading") or status.get("role") == "leader"),
+            term=status.get("term") or status.get("transitions") or 0,
+        )
+        for kept, status in statuses.items()
     )
 
 
-def _plane_of(kept: SupervisedProcess) -> str:
-    return f"control-plane-{kept.component.number}"
+def admin_context(cluster: Cluster) -> Context:
+    """The context for clients of the API and the store that no fault affects."""
+    host = FullableHost("k8slite")
+    return Context(Component("apiserver", 1), cluster.spec, cluster.place, cluster.layout, host)
 
 
-async def find_hosts(supervisor: Supervisor, name: str) -> list[str]:
-    """The nodes or control plane components, which have their own network addresses. Raises
-    NoTarget.
-    """
-    target = await find(supervisor, "break", name)
-    component = target.kept[0].component
-    if component.node and not target.node:
-        raise NoTarget(f"{name} shares the network of its node: use {component.node} instead")
-    return [target.node] if target.node else [kept.name for kept in target.kept]
+async def _with_leases(
+    cluster: Cluster, snapshot: Snapshot, targets: Collection[Target]
+) -> Snapshot:
+    from k8slite.api.kinds import LEASES, PODS
+    from k8slite.client.client import open_client
+    from k8slite.client.errors import REQUEST_ERRORS
+
+    context = admin_context(cluster)
+    config = attrs.evolve(context.client("admin"), endpoints=(cluster.place.api,))
+    namespaces = {each.namespace for each in targets if isinstance(each, LeaseHolder)}
+    try:
+        with trio.fail_after(PATIENCE_SECONDS):
+            async with open_client(config, context.host) as client:
+                lists = [await client.list(LEASES, namespace) for namespace in sorted(namespaces)]
+                listed = (await client.list(PODS)).items
+    except (*REQUEST_ERRORS, trio.TooSlowError) as error:
+        raise NotNow(f"cannot read the Lease: {error or 'the API does not answer'}") from error
+    holders = {
+        "{namespace}/{name}".format_map(lease["metadata"]): spec.get("holderIdentity") or ""
+        for found in lists
+        for lease in found.items
+        for spec in [lease.get("spec") or {}]
+    }
+    return attrs.evolve(snapshot, holders=holders, pods=PodInfo.all_of(listed))
 
 
-async def find_broken(supervisor: Supervisor, name: str) -> list[SupervisedProcess]:
-    """The components to heal. The leader may have changed, so all of its role are healed."""
-    if name in LEADERS:
-        return [k for k in supervisor.kept.values() if k.component.role == LEADERS[name]]
-    return (await find(supervisor, "heal", name)).kept
+def _pin(fault: TargetedFault, snapshot: Snapshot, rng: random.Random) -> OnPods:
+    choices: dict[str, tuple[str, ...]] = {}
+
+    def pinned(end: Target) -> Target:
+        parts: list[Any] = []
+        for part in parts_of(end):
+            if isinstance(part, Pods):
+                parts.append(part)
+                continue
+            names = resolve_target(part, snapshot, rng).names
+            parts += [f"pod:{name}" if "/" in name else name for name in names]
+            if names != (str(part),):
+                choices[str(part)] = names
+        return parse_target(parts)
+
+    changes: dict[str, Any]
+    if isinstance(fault, faults.Partition) and fault.groups:
+        changes = {"groups": tuple(map(pinned, fault.groups))}
+    else:
+        changes = {"target": pinned(fault.target)}
+    if isinstance(fault, faults.NetworkFault) and fault.peers:
+        changes["peers"] = pinned(fault.peers)
+    return OnPods(attrs.evolve(fault, **changes), choices)
 
 
-def check(fault: Fault, spec: ClusterSpec) -> None:
-    """Raises NoTarget if the fault is not possible."""
-    with_disks = ("raftkv-",) if spec.runtime == "fake" else ("raftkv-", "node-")
-    if fault.disk_full and not fault.host.startswith(with_disks):
-        raise NoTarget(
-            f"{fault.host} has no disk of its own: use raft-leader, a store member such as "
-            "raftkv-1, or a node (not with --runtime fake)"
-        )
+def _check(resolved: Resolved, cluster: Cluster) -> Resolved:
+    """Leave out what this cluster cannot break. Raises NoTarget if nothing remains."""
+    hit, fault = resolved.hit, resolved.fault
+    if isinstance(fault, faults.Fill) and cluster.spec.runtime == "fake":
+        without = set(hit.nodes)
+        why = f"{hit.names[0]} has no disk of its own with --runtime fake: use a store member"
+    elif not isinstance(fault, faults.NetworkFault):
+        without = cluster.deleted
+        why = f"the machine is deleted: k8slite cloud restore {hit.processes[0].node}"
+    else:
+        return resolved
+    processes = tuple(each for each in hit.processes if each.node not in without)
+    if not processes:
+        raise NoTarget(why)
+    nodes = tuple(node for node in hit.nodes if node not in without)
+    return attrs.evolve(resolved, hit=Hit(processes, nodes))
 
 
-def limits_of(fault: Fault, spec: ClusterSpec) -> list[str]:
+def limits_of(resolved: Resolved, spec: ClusterSpec) -> list[str]:
     """Messages for the user about differences from real machines."""
-    if not any(host.startswith("node-") for host in (fault.host, *fault.others)):
+    fault = resolved.fault
+    if not (resolved.hit.nodes or resolved.peers.nodes):
         return []
-    if fault.disk_full:
+    if isinstance(fault, faults.Fill):
         return ["only the kubelet sees a full disk; pods can still write"]
-    if not spec.bridged:
+    if isinstance(fault, faults.Skew):
+        return ["only the clocks of the node's kubelet and proxy are skewed, not those of pods"]
+    if isinstance(fault, faults.NetworkFault) and not spec.bridged:
         return ["pods are processes here and use this machine's network: they are not affected"]
-    if fault.delay:
-        return ["only packets of the node's kubelet and proxy are delayed, not those of pods"]
+    if isinstance(fault, faults.Delay | faults.Bandwidth | faults.Reset):
+        return ["only the connections of the node's kubelet and proxy are affected, not of pods"]
     return []
-
-
-def _former_leaders(supervisor: Supervisor, name: str) -> list[SupervisedProcess]:
-    """Paused or killed components of this role, as the former leader is unknown."""
-    role = LEADERS[name]
-    held = [k for k in supervisor.kept.values() if k.component.role == role]
-    held = [k for k in held if k.state in ("paused", "killed")]
-    if not held:
-        raise NoTarget(f"nothing to resume: no {role} is paused or killed")
-    return held
-
-
-async def _leader(supervisor: Supervisor, name: str) -> SupervisedProcess:
-    """The current leader, according to the components' status."""
-    role = LEADERS[name]
-    candidates = [k for k in supervisor.kept.values() if k.component.role == role]
-    if not candidates:
-        raise NoTarget(f"there is no {name}: this cluster has no {role}")
-    with trio.move_on_after(LEADER_SECONDS):
-        while True:
-            leading = []
-            for kept in candidates:
-                status = await kept.status()
-                if status.get("leading") or status.get("role") == "leader":
-                    leading.append((status.get("term") or status.get("transitions") or 0, kept))
-            if leading:
-                return max(leading, key=lambda pair: pair[0])[1]
-            await trio.sleep(LOOK_AGAIN_SECONDS)
-    raise NoTarget(f"there is no {name} now: no running {role} leads")
-
-
-async def apply(
-    supervisor: Supervisor, action: str, target: Target, seconds: float
-) -> list[dict[str, Any]]:
-    """Kill, pause or resume. Returns what was done to each component. Raises NotDone, or
-    StartFailed if processes on a node cannot be killed.
-    """
-    act: Callable[[SupervisedProcess], int] = {
-        "kill": lambda kept: supervisor.kill(kept, seconds),
-        "pause": supervisor.pause,
-        "resume": supervisor.resume,
-    }[action]
-    with ExitStack() as held:
-        if action == "kill":
-            # After a restart, a machine has no processes from before. So no kubelet may start while
-            # containers are still being killed.
-            for kept in target.kept:
-                held.enter_context(kept.held_dead())
-        done = [{"component": kept.name, "pid": act(kept)} for kept in target.kept]
-        with trio.move_on_after(DONE_SECONDS) as patience:
-            if action == "kill":
-                for kept in target.kept:
-                    await kept.wait_ended()  # the kernel may need some time
-            if target.node:
-                root = str(supervisor.layout.root)
-                arguments = {"root": root, "node": target.node, "action": action}
-                await supervisor.job("node-pods", arguments)
-    if patience.cancelled_caught:
-        raise NotDone(_unfinished(action, target))
-    return done
-
-
-def _unfinished(action: str, target: Target) -> str:
-    running = [kept.name for kept in target.kept if kept.alive] if action == "kill" else []
-    if running:
-        return (
-            f"{' and '.join(running)} did not end within {DONE_SECONDS:g} s of SIGKILL, perhaps "
-            "because of a slow disk; restarts wait for that"
-        )
-    return (
-        f"not all pods of {target.node} were reached within {DONE_SECONDS:g} s: {action} it again"
-    )

@@ -48,7 +48,9 @@ def process_problem(row: Row) -> str:
 
 
 def fault_words(fault: Mapping[str, Any]) -> str:
-    """Describe a fault, as `Fault.to_json` gives it."""
+    """Describe a fault, given an entry of the status (`chaos/entries.py`)."""
+    if "words" in fault:  # the supervisor of an earlier release has none
+        return str(fault["words"])
     if fault.get("kind") in ("pause", "kill"):
         return f"{fault['host']} is {'paused' if fault['kind'] == 'pause' else 'killed'}"
     if fault["disk_full"]:

@@ -44,7 +44,7 @@ def judge_store(cluster: str, members: Mapping[str, Row], faults: Faults) -> Sto
     voters = len(leader["members"]) if leader else len(members)
     lost = {name: loss for name, row in members.items() if (loss := _loss(row))}
     problems = {n: _problem(row, leader) for n, row in members.items() if n not in lost}
-    working = [n for n, problem in problems.items() if not problem and _has_room(n, faults)]
+    working = [n for n, problem in problems.items() if not problem and _can_write(n, faults)]
     may_fail = _tolerance(working, voters, faults)
 
     outage = ""
@@ -117,9 +117,10 @@ def _problem(row: Row, leader: Mapping[str, Any]) -> str:
     return ""
 
 
-def _has_room(member: str, faults: Faults) -> bool:
-    """A member with a full disk runs until its next write, so its status cannot tell."""
-    return not any(fault["disk_full"] and fault["host"] == member for fault in faults)
+def _can_write(member: str, faults: Faults) -> bool:
+    """A member whose disk is full or hangs works until its next write: its status cannot tell."""
+    broken = (fault for fault in faults if fault["disk_full"] or fault.get("kind") == "hang-disk")
+    return all(fault["host"] != member for fault in broken)
 
 
 def _tolerance(working: Sequence[str], voters: int, faults: Faults) -> int:

@@ -64,7 +64,8 @@ def judge(status: Mapping[str, Any]) -> Health:
         reasons += sentences((name, _server_problem(row)) for name, row in servers.items())
         reasons += _elections(rows)
         reasons += _nodes(servers, status.get("deleted_machines", ()))
-    reasons += [f"chaos: {fault_words(fault)}" for fault in status["faults"] if _is_hidden(fault)]
+    hidden = [f"chaos: {fault_words(fault)}" for fault in status["faults"] if _is_hidden(fault)]
+    reasons += dict.fromkeys(hidden)  # a fault has an entry for each of its hosts
 
     health = UNAVAILABLE if outage else DEGRADED if reasons else HEALTHY
     may_fail = None if status["spec"]["store"] == "etcd" else store.may_fail
@@ -127,4 +128,4 @@ def _nodes(servers: Mapping[str, Row], deleted: Collection[str]) -> list[str]:
 
 def _is_hidden(fault: Mapping[str, Any]) -> bool:
     """Whether a fault does not show in the state of a process, as a pause or a kill does."""
-    return bool(fault["loss"] or fault["delay"] or fault["disk_full"])
+    return fault.get("kind") not in ("kill", "pause") or fault["host"].startswith(("pod", "lease:"))

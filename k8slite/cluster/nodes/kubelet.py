@@ -70,7 +70,7 @@ def _measuring(context: Context) -> Measure:
     def measure(root_dir: str, started_at: float) -> MachineState:
         found = read_machine_state(root_dir, started_at)
         disk = found.file_system
-        if disk is None or not context.host.disk_is_full:
+        if disk is None or not context.host.finds_disk_full():
             return found
         return attrs.evolve(found, file_system=disk._replace(available_bytes=0))
 

@@ -8,14 +8,13 @@ and processes that need both networks have a thread in the other one (`network/n
 from __future__ import annotations
 
 import socket
-from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final, Protocol
 
+from k8slite.cluster.layout import Layout
 from k8slite.cluster.processes.supervised import SupervisedProcess
+from k8slite.cluster.spec import ClusterSpec, Place
 from k8slite.network.netns_thread import HERE
-
-if TYPE_CHECKING:
-    from k8slite.cluster.supervision.supervisor import Supervisor
 
 __all__ = ["make_network", "place_in_network"]
 
@@ -24,7 +23,24 @@ INSIDE_TOO: Final = ("apiserver", "controller-manager")
 """Control plane components that also connect to kubelets or manage routes of nodes."""
 
 
-async def make_network(supervisor: Supervisor) -> None:
+class _Supervisor(Protocol):
+    """The supervisor, as far as making the network needs it."""
+
+    layout: Layout
+    spec: ClusterSpec
+    place: Place
+    kept: dict[str, SupervisedProcess]
+    switch: dict[str, str]
+    machine: str
+
+    def listen(self, host: str, port: int) -> None: ...
+    def share(self, sock: socket.socket, machine: str) -> None: ...
+    async def job(
+        self, role: str, arguments: dict[str, Any], descriptors: Sequence[int] = ()
+    ) -> dict[str, Any]: ...
+
+
+async def make_network(supervisor: _Supervisor) -> None:
     """Create the network. Repeated after the zygote has died, as a user namespace ends with it."""
     spec, place = supervisor.spec, supervisor.place
     arguments = {
@@ -51,7 +67,7 @@ async def make_network(supervisor: Supervisor) -> None:
 
 
 def place_in_network(
-    supervisor: Supervisor, components: Iterable[SupervisedProcess], netns: Mapping[str, str]
+    supervisor: _Supervisor, components: Iterable[SupervisedProcess], netns: Mapping[str, str]
 ) -> None:
     """Tell components which namespaces they use. `netns`: those of their nodes."""
     for kept in components:

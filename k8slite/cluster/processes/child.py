@@ -1,7 +1,8 @@
 """The main function of forked processes: log, signals, and the channel to the supervisor.
 
 The channel carries lines of JSON. The component sends `{"ready": true}`, then answers each `{"id":
-1}` with its status, and each `{"id": 2, "probe": true}` with the result of its probe. When the
+1}` with its status, and each `{"id": 2, "probe": true}` with the result of its probe. It also
+takes faults, and answers questions about them (`_answer_on_faults`). When the
 supervisor closes the channel, the process ends. Jobs (roles in `jobs.JOBS`) run to completion
 instead and send `{"result": ...}`.
 """
@@ -22,7 +23,6 @@ from typing import Any, Final
 import attrs
 import trio
 
-from k8slite.cluster.chaos.faults import Link
 from k8slite.cluster.chaos.faulty_net import FaultyNet
 from k8slite.cluster.chaos.full_disk import FullableHost
 from k8slite.cluster.context import Running
@@ -142,14 +142,16 @@ class _Life:
                             if self.component is not None and self.component.set_rotation:
                                 self.component.set_rotation(message["rotation"])
                         else:
-                            nursery.start_soon(self._reply, stream, message)
+                            answer = _answer_on_faults(message, host, net)
+                            nursery.start_soon(self._reply, stream, message, answer)
             nursery.cancel_scope.cancel()
         self.opening.cancel()
         self.over.set()
 
-    async def _reply(self, stream: trio.SocketStream, message: dict[str, Any]) -> None:
-        status: dict[str, Any] = {}
-        if self.component is not None:
+    async def _reply(
+        self, stream: trio.SocketStream, message: dict[str, Any], status: dict[str, Any]
+    ) -> None:
+        if not status and self.component is not None:
             probing = message.get("probe")
             status = await self.component.probe() if probing else self.component.status()
         reply = json.dumps({"id": message["id"], "status": status}).encode() + b"\n"
@@ -159,9 +161,22 @@ class _Life:
 
 
 def take_faults(faults: dict[str, Any], host: FullableHost, net: FaultyNet) -> None:
-    """Replace all faults: `{"links": {PEER: [loss, delay]}, "disk_full": true}`, both optional."""
+    """Replace all faults by those of a message (see `chaos/settings.py`)."""
     host.disk_is_full = faults.get("disk_full", False)
-    net.set_links({peer: Link(*link) for peer, link in faults.get("links", {}).items()})
+    host.set_syncs(faults.get("sync_delay", 0.0), faults.get("syncs_hang", False))
+    host.clock_offset = faults.get("clock_offset", 0.0)
+    net.set_links(faults.get("links", {}))
+
+
+def _answer_on_faults(
+    message: dict[str, Any], host: FullableHost, net: FaultyNet
+) -> dict[str, Any]:
+    """The response to `{"reset": PEERS}` or `{"counters": true}`; {} for other requests."""
+    if "reset" in message:
+        return {"connections": net.reset(message["reset"])}
+    if "counters" in message:
+        return {"counters": {**host.counters, **net.counters()}, "clock_offset": host.clock_offset}
+    return {}
 
 
 async def _live(

@@ -86,11 +86,13 @@ def _network(arguments: dict[str, Any]) -> dict[str, Any]:
 
 
 def _switch(arguments: dict[str, Any]) -> dict[str, Any]:
-    """Apply or remove packet loss between nodes."""
-    from k8slite.network.topology import set_switch_rules
+    """Replace the switch's `rules` unless they are None. `count`: first read their counters."""
+    from k8slite.network.topology import saved_switch_rules, set_switch_rules
 
-    set_switch_rules(arguments["cluster"], arguments["rules"])
-    return {}
+    saved = saved_switch_rules(arguments["cluster"]) if arguments.get("count") else ""
+    if arguments["rules"] is not None:
+        set_switch_rules(arguments["cluster"], arguments["rules"])
+    return {"saved": "".join(line for line in saved.splitlines(True) if "-j DROP" in line)}
 
 
 def _ready(arguments: dict[str, Any]) -> dict[str, Any]:

@@ -21,7 +21,7 @@ from k8slite.cluster.layout import Layout
 from k8slite.cluster.processes.link import Spawned
 from k8slite.cluster.spec import NODE_ROLES, ClusterSpec, Component, Place
 
-__all__ = ["SupervisedProcess", "how_ended", "next_pause", "request_of", "too_few"]
+__all__ = ["StartFailed", "SupervisedProcess", "how_ended", "next_pause", "request_of", "too_few"]
 
 PAUSE_SECONDS_MIN: Final = 0.5
 PAUSE_SECONDS_MAX: Final = 30.0
@@ -30,6 +30,10 @@ SETTLED_SECONDS: Final = 30.0
 STATUS_SECONDS: Final = 1.0
 SHUTDOWN_SECONDS: Final = 90.0
 """Components limit their own shutdown. This limit is for one that hangs."""
+
+
+class StartFailed(Exception):
+    """The cluster cannot be started, or a job has failed; the message is for the user."""
 
 
 @attrs.define(eq=False)
@@ -46,6 +50,7 @@ class SupervisedProcess:
     ready: bool = False
     paused: bool = False
     started_at: float = 0.0
+    ended_at: float = 0.0
     restarts: int = 0
     given_up: bool = False
     """It died so often during the cluster's start that the start no longer waits for it."""
@@ -60,7 +65,7 @@ class SupervisedProcess:
     """The delay before the next restart."""
     starts_at: float = 0.0
     faults: dict[str, Any] = attrs.field(factory=dict)
-    """Faults of its network and disk: see `chaos/injector.py`."""
+    """Faults of its network, disk and clock: see `chaos/settings.py`."""
     changed: trio.Event = attrs.field(factory=trio.Event)
     """Set when it ends, when `dead_until` changes, and when a hold ends."""
     became_ready: trio.Event = attrs.field(factory=trio.Event)
@@ -169,6 +174,7 @@ class SupervisedProcess:
         self.pause = next_pause(self.pause, trio.current_time() - self.started_at)
         self.process, self.alive, self.ready, self.paused = None, False, False, False
         self.last_code, self.last_words = code, words
+        self.ended_at = trio.current_time()
         self.restarts += 1
         self._has_changed()
 
@@ -180,10 +186,14 @@ class SupervisedProcess:
 
     async def status(self) -> dict[str, Any]:
         """Its status; {} if it does not answer in time."""
+        return await self.ask({})
+
+    async def ask(self, message: dict[str, Any]) -> dict[str, Any]:
+        """Its response to a request (see `child.py`); {} if it does not answer in time."""
         if self.process is None or not self.ready or self.paused:
             return {}
         with trio.move_on_after(STATUS_SECONDS):
-            return await self.process.status()
+            return await self.process.ask(message)
         return {}
 
 

@@ -22,7 +22,16 @@ import attrs
 from k8slite.cluster.layout import Layout, write_file
 from k8slite.cluster.spec import ClusterSpec
 
-__all__ = ["Members", "directory_of", "load", "number_of", "record_start", "renew", "save"]
+__all__ = [
+    "Members",
+    "directory_of",
+    "load",
+    "number_of",
+    "record_start",
+    "renew",
+    "save",
+    "set_aside",
+]
 
 ID_STEP: Final = 10
 """More than the highest number of a member."""
@@ -98,6 +107,18 @@ def record_start(layout: Layout, spec: ClusterSpec, number: int) -> None:
         save(layout, attrs.evolve(members, started=(*members.started, members.id_of(number))))
 
 
+def set_aside(layout: Layout, number: int) -> None:
+    """Rename the directory of a member that does not run to `raftkv-N.old`. Raises OSError."""
+    directory = directory_of(layout, number)
+    if directory.exists() or directory.is_symlink():
+        old = directory.with_suffix(".old")
+        if old.is_dir() and not old.is_symlink():
+            shutil.rmtree(old)
+        with contextlib.suppress(FileNotFoundError):
+            old.unlink()
+        directory.rename(old)
+
+
 def renew(layout: Layout, members: Members, numbers: Iterable[int]) -> None:
     """Give these members, which must not run, new ids and no data. Raises OSError.
 
@@ -105,13 +126,6 @@ def renew(layout: Layout, members: Members, numbers: Iterable[int]) -> None:
     as having lost their data.
     """
     for number in numbers:
-        directory = directory_of(layout, number)
-        if directory.exists() or directory.is_symlink():
-            old = directory.with_suffix(".old")
-            if old.is_dir() and not old.is_symlink():
-                shutil.rmtree(old)
-            with contextlib.suppress(FileNotFoundError):
-                old.unlink()
-            directory.rename(old)
+        set_aside(layout, number)
         members = members.renewed(number)
     save(layout, members)

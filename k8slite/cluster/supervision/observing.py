@@ -31,7 +31,7 @@ async def observe(supervisor: Supervisor, *, memory: bool = False) -> dict[str, 
 
     Measuring memory is the expensive part. Without `memory`, all sizes are 0.
     """
-    probes = await _probe(list(supervisor.kept.values()), supervisor.breaker.listed())
+    probes = await _probe(list(supervisor.kept.values()), supervisor.faults.listed())
     rows = await rows_of(supervisor)
     for name, row in rows.items():
         if row["role"] == "apiserver":
@@ -46,7 +46,7 @@ async def observe(supervisor: Supervisor, *, memory: bool = False) -> dict[str, 
         "started_at": supervisor.started_at,
         "stopping": supervisor.stopping.is_set(),
         "deleted_machines": sorted(supervisor.deleted),
-        "faults": supervisor.breaker.listed(),
+        "faults": supervisor.faults.listed(),
         "components": rows,
         "own": own,
     }

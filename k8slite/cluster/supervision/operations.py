@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 import attrs
 import trio
 
 from k8slite.cluster import control
 from k8slite.cluster.changes import requests as changes
-from k8slite.cluster.chaos import requests as chaos
 from k8slite.cluster.supervision.observing import observe
 from k8slite.cluster.supervision.supervisor import Supervisor
 
 __all__ = ["Operations"]
+
+
+CHAOS_OPERATIONS: Final = (
+    "own", "inject", "inspect", "hold", "takeovers", "injected", "heal", "resume", "kill", "pause",
+    "break", "delete-machine", "restore-machine",
+)  # fmt: skip
 
 
 @attrs.frozen
@@ -36,10 +41,20 @@ class Operations:
         if operation == "stop":
             self.stop.set()
             return {"stopping": True}
-        if operation in chaos.OPERATIONS:
-            return await chaos.Requests(self.supervisor).handle(operation, request)
+        if operation in CHAOS_OPERATIONS:
+            return await self._chaos(operation, request)
         if operation in changes.OPERATIONS:
             return await self._changes.handle(operation, request)
         raise control.Refused(
             f"unknown request {operation!r}: the cluster runs an older k8slite; stop and start it"
         )
+
+    async def _chaos(self, operation: str, request: dict[str, Any]) -> dict[str, Any]:
+        """Chaos is imported only now, so that it does not slow down the cluster's start."""
+        from k8slite.cluster.chaos.injector import FaultInjector
+        from k8slite.cluster.chaos.requests import Requests
+
+        supervisor = self.supervisor
+        if not isinstance(supervisor.faults, FaultInjector):
+            supervisor.faults = FaultInjector(supervisor, supervisor.nursery)
+        return await Requests(supervisor, supervisor.faults).handle(operation, request)

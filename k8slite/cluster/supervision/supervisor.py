@@ -18,13 +18,12 @@ import signal
 import socket
 import subprocess
 import time
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import asynccontextmanager
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 import trio
 
-from k8slite.cluster.chaos.injector import FaultInjector
 from k8slite.cluster.health.store import needs_repair
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.nodes import machines
@@ -32,7 +31,13 @@ from k8slite.cluster.nodes.making_network import make_network
 from k8slite.cluster.processes.launch import start_zygote
 from k8slite.cluster.processes.link import SIGKILLED, Link, LinkLost, Spawned
 from k8slite.cluster.processes.logs import end_of, last_error
-from k8slite.cluster.processes.supervised import SupervisedProcess, how_ended, request_of, too_few
+from k8slite.cluster.processes.supervised import (
+    StartFailed,
+    SupervisedProcess,
+    how_ended,
+    request_of,
+    too_few,
+)
 from k8slite.cluster.spec import ClusterSpec, Place, components
 from k8slite.cluster.store import members
 from k8slite.cluster.store.advice import cause_of
@@ -52,8 +57,23 @@ OUTSIDE_JOBS: Final = ("network", "ready")
 """Jobs that start in the machine's network; others can enter the nodes' networks."""
 
 
-class StartFailed(Exception):
-    """The cluster cannot be started; the message is for the user."""
+class Faults(Protocol):
+    """The active faults, as the rest of the supervisor needs them: see `chaos/injector.py`."""
+
+    def listed(self) -> list[dict[str, Any]]: ...
+    async def heal(self, hosts: Collection[str]) -> None: ...
+    async def renew(self) -> None: ...
+
+
+class _NoFaults:
+    def listed(self) -> list[dict[str, Any]]:
+        return []
+
+    async def heal(self, hosts: Collection[str]) -> None:
+        pass
+
+    async def renew(self) -> None:
+        pass
 
 
 class Supervisor:
@@ -81,12 +101,13 @@ class Supervisor:
         """The nodes' switch, if they have one: the fields of `topology.Switch`."""
         self.started_at = time.time()
         self.ready_seconds: float | None = None
-        self.breaker = FaultInjector(self, nursery)
+        self.faults: Faults = _NoFaults()
+        """Replaced by the fault injector when that is first needed (`operations.py`)."""
         self.stopping = trio.Event()
         self._starting = True
         self._failed = trio.Event()
         self._failure = ""
-        self._nursery = nursery
+        self.nursery = nursery
         self._link: Link | None = None
         self._linked = trio.Event()
         self._listeners = list(listeners)
@@ -140,7 +161,7 @@ class Supervisor:
             process, sock = start_zygote(self.layout, self.spec)
             if self._inner is not None and self._network.is_set():
                 self._network = trio.Event()
-                self._nursery.start_soon(self._renew_network)
+                self.nursery.start_soon(self._renew_network)
 
     async def _renew_network(self) -> None:
         """Create the nodes' network again, as a user namespace ends with its zygote."""
@@ -149,7 +170,7 @@ class Supervisor:
             link = self._link
             try:
                 await make_network(self)
-                await self.breaker.renew()
+                await self.faults.renew()
             except StartFailed as error:
                 log.error("cannot create the nodes' network, trying again: %s", error)
                 await trio.sleep(RETRY_SECONDS)
@@ -218,7 +239,7 @@ class Supervisor:
         known = {**self.kept, **{kept.name: kept for kept in added}}
         self.kept = {c.name: known[c.name] for c in components(self.spec)}
         for kept in added:
-            self._nursery.start_soon(self._keep, kept, name=kept.name)
+            self.nursery.start_soon(self._keep, kept, name=kept.name)
 
     def remove(self, removed: Sequence[SupervisedProcess]) -> None:
         """Forget components that have ended. `kept` is replaced, as tasks may iterate over it."""
@@ -227,7 +248,7 @@ class Supervisor:
     def start(self, *roles: str) -> None:
         """Start the components of these roles and keep them running."""
         for kept in self._of(*roles):
-            self._nursery.start_soon(self._keep, kept, name=kept.name)
+            self.nursery.start_soon(self._keep, kept, name=kept.name)
 
     def _of(self, *roles: str) -> list[SupervisedProcess]:
         return [kept for kept in self.kept.values() if kept.component.role in roles]
@@ -304,6 +325,8 @@ class Supervisor:
         log.info("started component=%s pid=%d", kept.name, process.pid)
         if kept.has_to_be_dead or self.stopping.is_set():
             _signal(process.pid, signal.SIGKILL)  # requested while it was being forked
+        elif kept.faults != request["faults"]:
+            await process.tell({"faults": kept.faults})
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._follow, kept, process)
             await process.ended.wait()

@@ -4,23 +4,19 @@ from __future__ import annotations
 
 import ctypes
 import itertools
+import random
 import socket
 import struct
 
 import pytest
 
-from k8slite.cluster.chaos.faults import (
-    Fault,
-    Link,
-    Pattern,
-    hosts_of,
-    links_of,
-    patterns_of,
-    source_of,
-    switch_rules,
-)
+from k8slite.chaos.effects import LinkState
+from k8slite.chaos.resolution import Process, Snapshot, resolve
+from k8slite.chaos.vocabulary import make_fault
+from k8slite.cluster.chaos.addresses import Pattern, hosts_of, patterns_of, source_of
 from k8slite.cluster.chaos.faulty_net import SO_ATTACH_FILTER, program
-from k8slite.cluster.spec import ClusterSpec, Place
+from k8slite.cluster.chaos.links import dropped_by_switch, links_of, switch_rules
+from k8slite.cluster.spec import ClusterSpec, Place, components
 
 PLACE = Place(port=6443, slot=3, first_port=20_000)
 PROCESSES = ClusterSpec()
@@ -36,20 +32,23 @@ def test_hosts_are_components_and_whole_nodes() -> None:
     ]  # fmt: skip
 
 
+def fault(kind, target, *peers, **options):
+    processes = tuple(Process(c.name, c.role, c.node) for c in components(PROCESSES))
+    made = make_fault(kind, target=target, peers=peers or None, **options)
+    return resolve(made, Snapshot(processes), random.Random(0))
+
+
+CUT, WHOLE = LinkState(1.0), LinkState()
+
+
 def test_a_fault_lies_between_one_and_the_others() -> None:
-    wall = Fault("raftkv-2", ("raftkv-1",), loss=1.0)
-    assert links_of("raftkv-1", [wall], PROCESSES) == {"raftkv-2": Link(1.0)}
-    assert links_of("raftkv-2", [wall], PROCESSES) == {"raftkv-1": Link(1.0)}
+    wall = fault("partition", "raftkv-2", "raftkv-1")
+    assert links_of("raftkv-1", [wall], PROCESSES) == {"raftkv-2": (CUT, CUT)}
+    assert links_of("raftkv-2", [wall], PROCESSES) == {"raftkv-1": (CUT, CUT)}
     assert links_of("raftkv-3", [wall], PROCESSES) == {}
-    alone = Fault("raftkv-2", loss=1.0)
+    alone = fault("partition", "raftkv-2", direction="to")
     assert set(links_of("raftkv-2", [alone], PROCESSES)) == set(hosts_of(PROCESSES)) - {"raftkv-2"}
-    assert links_of("node-1", [alone], PROCESSES) == {"raftkv-2": Link(1.0)}
-
-
-def test_faults_add_up() -> None:
-    faults = [Fault("raftkv-1", delay=0.1), Fault("raftkv-2", ("raftkv-1",), delay=0.2)]
-    faults += [Fault("raftkv-1", loss=0.5), Fault("raftkv-2", loss=0.5)]
-    assert links_of("raftkv-1", faults, PROCESSES)["raftkv-2"] == Link(0.75, 0.1 + 0.2)
+    assert links_of("node-1", [alone], PROCESSES) == {"raftkv-2": (WHOLE, CUT)}
 
 
 @pytest.mark.parametrize("spec", [PROCESSES, CONTAINERS])
@@ -62,23 +61,38 @@ def test_everybody_has_addresses_of_his_own(spec: ClusterSpec) -> None:
     assert len({*sources} - {""}) == len(of) - (2 if spec.bridged else 0)
 
 
+def wires(rules):
+    jumps = [line.split() for line in rules.splitlines() if line.startswith("-A FORWARD")]
+    return {(words[5], words[7]) for words in jumps}
+
+
 def test_a_node_that_is_cut_off_loses_its_wires_and_nobody_else_does() -> None:
-    rules = switch_rules([Fault("node-1", loss=1.0)], CONTAINERS).splitlines()
-    drops = [line.split() for line in rules if line.startswith("-A")]
-    assert {(d[5], d[7]) for d in drops} == {
+    alone = fault("partition", "node-1")
+    assert wires(switch_rules({1: alone}, CONTAINERS)) == {
         ("node-1", "node-2"), ("node-2", "node-1"), ("node-1", "host"), ("host", "node-1"),
     }  # fmt: skip
     # ... so its processes need no filter, and the others need none against it.
     for host in hosts_of(CONTAINERS):
-        assert links_of(host, [Fault("node-1", loss=1.0)], CONTAINERS) == {}
+        assert links_of(host, [alone], CONTAINERS) == {}
+    deaf = fault("partition", "node-1", direction="from")
+    assert wires(switch_rules({1: deaf}, CONTAINERS)) == {("node-2", "node-1"), ("host", "node-1")}
 
 
 def test_a_part_of_the_control_plane_is_walled_off_by_the_processes() -> None:
-    wall = Fault("node-1", ("apiserver-2", "node-2"), loss=1.0)
-    assert "host" not in switch_rules([wall], CONTAINERS)
-    assert links_of("node-1", [wall], CONTAINERS) == {"apiserver-2": Link(1.0)}
-    assert links_of("apiserver-2", [wall], CONTAINERS) == {"node-1": Link(1.0)}
-    assert switch_rules([Fault("raftkv-1", loss=1.0)], CONTAINERS) == ""
+    wall = fault("partition", "node-1", "apiserver-2", "node-2")
+    assert "host" not in switch_rules({1: wall}, CONTAINERS)
+    assert links_of("node-1", [wall], CONTAINERS) == {"apiserver-2": (CUT, CUT)}
+    assert links_of("apiserver-2", [wall], CONTAINERS) == {"node-1": (CUT, CUT)}
+    assert switch_rules({1: fault("partition", "raftkv-1")}, CONTAINERS) == ""
+    assert switch_rules({1: fault("delay", "node-1")}, CONTAINERS) == ""
+
+
+def test_the_switch_counts_for_each_fault_in_both_families() -> None:
+    saved = (
+        "[9:540] -A FORWARD -m physdev --physdev-in node-1 --physdev-out host -j fault-7\n"
+        "[9:540] -A fault-7 -j DROP\n[0:0] -A fault-12 -j DROP\n[2:160] -A fault-7 -j DROP\n"
+    )
+    assert dropped_by_switch(saved) == {7: 11, 12: 0}
 
 
 def connects(listener: socket.socket, source: str) -> bool:

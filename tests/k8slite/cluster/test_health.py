@@ -7,7 +7,7 @@ from itertools import combinations
 
 import pytest
 
-from k8slite.cluster.chaos.faults import Fault
+from k8slite.cluster.chaos.entries import FaultEntry as Fault
 from k8slite.cluster.health.probe import node_problem
 from k8slite.cluster.health.reasons import listed
 from k8slite.cluster.health.verdict import judge

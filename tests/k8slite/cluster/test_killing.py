@@ -13,7 +13,9 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from k8slite.cluster.chaos import targets
+from k8slite.chaos.vocabulary import make_fault
+from k8slite.cluster.chaos.injector import FaultInjector
+from k8slite.cluster.control import Refused
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.processes.link import SIGKILLED, Link, Spawned
 from k8slite.cluster.spec import ClusterSpec, Place
@@ -93,6 +95,7 @@ async def node(
         made = Supervisor(Layout(directory), spec, place, nursery, [])
         made._link = cast(Link, machine)
         made._linked.set()
+        made.faults = FaultInjector(made, nursery)
         made.start("kubelet", "proxy")
         await made.wait_settled("kubelet", "proxy")
         machine.told.clear()
@@ -102,7 +105,7 @@ async def node(
 
 async def kill(made: Supervisor, seconds: float = 0) -> list[dict[str, Any]]:
     """Kill the node; returns once all components know."""
-    done = await targets.apply(made, "kill", await targets.find(made, "kill", "node-1"), seconds)
+    done = (await made.faults.begin(make_fault("kill", target="node-1", seconds=seconds))).done
     await wait_all_tasks_blocked()
     return done
 
@@ -148,12 +151,12 @@ async def test_a_kill_that_takes_too_long_is_told_and_the_node_comes_back(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
 ) -> None:
     async with node(tmp_path, monkeypatch, cleaning=math.inf) as (made, machine):
-        with pytest.raises(targets.NotDone, match=r"pods of node-1 were reached within 30 s"):
+        with pytest.raises(Refused, match=r"pods of node-1 were reached within 30 s"):
             await kill(made)
         await trio.sleep(5)
         assert "node-pods ends" in machine.told  # clean-up ends before the start
         assert made.kept["kubelet-1"].state == "running"
 
         monkeypatch.setitem(DYING, "kubelet-1", math.inf)
-        with pytest.raises(targets.NotDone, match=r"^kubelet-1 did not end within 30 s of SIGKILL"):
+        with pytest.raises(Refused, match=r"^kubelet-1 did not end within 30 s of SIGKILL"):
             await kill(made)

@@ -1,0 +1,342 @@
+"""`k8slite chaos kill | partition | delay | ...`, and `list`, `resume` and `heal`.
+
+The command of each fault is derived from the declaration of its options (`k8slite.chaos.faults`).
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import inspect
+import math
+import sys
+import time
+from collections.abc import Callable
+from typing import Any, Final
+
+from k8slite.chaos import faults
+from k8slite.chaos.faults import Fault
+from k8slite.chaos.fields import Invalid, duration_text
+from k8slite.chaos.options import OFFSET, RATE, Option, options_of
+from k8slite.chaos.targets import TARGET, TARGETS_HELP, parse_target
+from k8slite.chaos.vocabulary import (
+    FAULTS,
+    POSITIONAL,
+    describe,
+    flag_of,
+    help_of,
+    make_fault,
+    parse_step,
+)
+from k8slite.cli.common import add_name, ask, running
+from k8slite.cli.output import CommandFailed, UsageError, print_json, print_table
+from k8slite.cluster.durations import parse_seconds
+from k8slite.cluster.health.reasons import fault_words, listed
+
+__all__ = ["add_commands"]
+
+FOR_HELP: Final = {
+    "kill": "restart it after this time: 20s, 2m, 0, or inf (default: 20s, or 8s with `up --fast`)",
+    "restart": "start it again after this time (default: at once)",
+    "reset": "go on resetting for this time (default: reset once)",
+    "lose-disk": "replace it after this time (default: at once)",
+}
+FOR_HELP_DEFAULT: Final = "heal it after this time (default: only by `k8slite chaos heal`)"
+FAULTS_OF_LEADERS: Final = (faults.Kill, faults.Restart, faults.LoseDisk)
+"""The faults after which the command waits for a new leader."""
+LOOK_AGAIN_SECONDS: Final = 0.2
+
+
+def add_commands(actions: Any) -> None:
+    for cls in FAULTS.values():
+        if cls is not faults.PowerLoss:
+            _add_fault(actions, cls)
+    _add(actions, "list", "List the active faults, and what they have done so far.", _list)
+    words = "Continue what is paused, and restart what was killed."
+    resume = _add(actions, "resume", words, _resume)
+    resume.add_argument("target", metavar="TARGET", help="what to resume")
+    heal = _add(actions, "heal", "Undo all faults, or only those of a TARGET.", _heal)
+    which = heal.add_mutually_exclusive_group()
+    which.add_argument("target", metavar="TARGET", nargs="?", help="undo its faults of every kind")
+    which.add_argument("--id", type=int, metavar="N", help="undo this fault of `chaos list`")
+
+
+def _add(
+    actions: Any, action: str, words: str, run: Callable[[argparse.Namespace], int], **more: Any
+) -> argparse.ArgumentParser:
+    first = words.splitlines()[0]
+    parser: argparse.ArgumentParser = actions.add_parser(
+        action,
+        help=f"{first[0].lower()}{first[1:]}".removesuffix(".").replace("%", "%%"),
+        description=words,
+        epilog=None if action in ("list", "api") else TARGETS_HELP,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+        **more,
+    )
+    add_name(parser)
+    parser.add_argument(
+        "-o", "--output", choices=("text", "json"), default="text", help="format (default: text)"
+    )
+    parser.set_defaults(run=run, action=action)
+    return parser
+
+
+def _add_fault(actions: Any, cls: type[Fault]) -> None:
+    words = inspect.getdoc(cls) or help_of(cls)
+    parser = _add(actions, cls.kind, words, _inject, aliases=cls.aliases)
+    for option in options_of(cls):
+        dest, text = f"fault_{option.attribute}", _help_of(option, cls).replace("%", "%%")
+        if option.key in POSITIONAL and option.type is TARGET:
+            count = "*" if option.key == "peers" else None if option.required else "?"
+            name = "PEER" if option.key == "peers" else "TARGET"
+            parser.add_argument(dest, metavar=name, nargs=count, default=None, help=text)
+        elif option.type.schema.get("type") == "boolean":
+            action = argparse.BooleanOptionalAction
+            parser.add_argument(flag_of(option), dest=dest, action=action, help=text)
+        else:
+            parser.add_argument(
+                flag_of(option),
+                dest=dest,
+                action="append" if option.is_list else "store",
+                metavar=_metavar(option),
+                required=option.required,
+                help=text,
+            )
+    words = "stay until the fault ends, and heal it if this command is interrupted or killed"
+    parser.add_argument("--hold", action="store_true", help=words)
+    if cls in FAULTS_OF_LEADERS:
+        words = "do not wait until another takes over from a leader"
+        parser.add_argument("--no-wait", action="store_true", help=words)
+
+
+def _help_of(option: Option, cls: type[Fault]) -> str:
+    if option.key == "for":
+        return FOR_HELP.get(cls.kind, FOR_HELP_DEFAULT)
+    text = option.help + (" (repeat the flag)" if option.is_list else "")
+    if option.type is OFFSET:
+        return f"{text}, as in --{option.key}=-30s"
+    if option.default and not option.required and option.key not in POSITIONAL:
+        return f"{text} (default: {option.type.write(option.default)})"
+    return text
+
+
+def _is_time(option: Option) -> bool:
+    return "|ms|" in str(option.type.schema.get("pattern"))
+
+
+def _metavar(option: Option) -> str:
+    if "enum" in option.type.schema:
+        return f"{{{','.join(option.type.schema['enum'])}}}"
+    if option.key == "groups":
+        return "TARGET"
+    return (
+        "TIME"
+        if _is_time(option)
+        else "RATE"
+        if option.type is RATE
+        else flag_of(option)[2:].upper()
+    )
+
+
+# --- injecting -----------------------------------------------------------------------------------
+
+
+def _fault(arguments: argparse.Namespace) -> Fault:
+    """Raises UsageError; CommandFailed for an unknown target, as for one that a cluster lacks."""
+    options = {each.key: each for each in options_of(FAULTS[arguments.action])}
+    given = {key: getattr(arguments, f"fault_{each.attribute}") for key, each in options.items()}
+    try:
+        values = {options[key].attribute: value for key, value in given.items() if value != []}
+        return make_fault(arguments.action, **values)
+    except Invalid as error:
+        key = str(error.path[1]) if len(error.path) > 1 else ""
+        if error.message.startswith("unknown target"):
+            raise CommandFailed(_no_target(error)) from None
+        if key not in options or key in POSITIONAL:
+            raise UsageError(f"{arguments.action}: {error.message}") from None
+        flag, value = flag_of(options[key]), given[key]
+        if key == "for":
+            try:
+                parse_seconds(value)
+            except ValueError as reason:
+                raise UsageError(f"{flag}: {reason}") from None
+        shown = f"{flag} {value}" if isinstance(value, str) else flag
+        raise UsageError(f"{shown}: {error.message}") from None
+
+
+def _no_target(error: Invalid) -> str:
+    return error.message.replace("unknown target", "there is no target", 1)
+
+
+def _inject(arguments: argparse.Namespace) -> int:
+    from k8slite.cluster.chaos.remote import RemoteFaults, request_for
+
+    fault, is_text = _fault(arguments), arguments.output == "text"
+    request = {**request_for(fault), "replace": True}
+    with contextlib.closing(RemoteFaults(running(arguments.name).socket)) as owner:
+        if arguments.hold:
+            ask(arguments.name, {"op": "injected"})  # for its messages if the cluster cannot
+            request["owner"] = owner.connect()
+        answer = ask(arguments.name, request)
+        if is_text:
+            _print_injected(arguments, fault, answer)
+        if "injection" in answer:  # the supervisor of an earlier release has no more to say
+            _follow(arguments, fault, answer)
+    if not is_text:
+        print_json(answer)
+    return 0
+
+
+def _follow(arguments: argparse.Namespace, fault: Fault, answer: dict[str, Any]) -> None:
+    """Wait for what the fault leads to, print it, and add it to the answer."""
+    number, is_text = answer["injection"]["id"], arguments.output == "text"
+    is_momentary = answer["seconds"] == 0 and not isinstance(fault, faults.Kill)
+    try:
+        if isinstance(fault, FAULTS_OF_LEADERS) and not arguments.no_wait:
+            sys.stdout.flush()
+            answer["takeovers"] = _ask(arguments, "takeovers", id=number)["takeovers"]
+            for takeover in answer["takeovers"] if is_text else ():
+                print(_takeover_words(takeover))
+        if not (arguments.hold or is_momentary):
+            return
+        sys.stdout.flush()
+        while _ask(arguments, "inspect", id=number, evidence=False)["injection"]["active"]:
+            time.sleep(LOOK_AGAIN_SECONDS)
+    except KeyboardInterrupt:
+        if not arguments.hold:
+            raise
+    healed = _ask(arguments, "heal", id=number)
+    answer |= {"injection": healed["injections"][0], "faults": healed["faults"]}
+    if is_text:
+        print(
+            f"{'Healed' if arguments.hold else 'Done'}: {answer['injection']['evidence']['text']}"
+        )
+
+
+def _ask(arguments: argparse.Namespace, operation: str, **more: Any) -> dict[str, Any]:
+    return ask(arguments.name, {"op": operation, **more})
+
+
+def _takeover_words(takeover: dict[str, Any]) -> str:
+    role, seconds = takeover["role"], takeover["seconds"]
+    after = f"{seconds * 1000:.0f} ms" if seconds < 1 else f"{seconds:.1f} s"
+    term = f" (term {takeover['term']})" if takeover["term"] else ""
+    if takeover["to"] is None:
+        return f"nobody has taken over as {role}: {takeover['reason']}"
+    if takeover["to"] == takeover["from"]:
+        return f"{takeover['to']} is {role} again after {after}{term}"
+    return f"{takeover['to']} took over as {role} after {after}{term}"
+
+
+def _print_injected(arguments: argparse.Namespace, fault: Fault, answer: dict[str, Any]) -> None:
+    done, seconds = answer["done"], answer["seconds"]
+    if done and "component" in done[0]:
+        for each in done:
+            words = _process_words(fault.kind, each["component"], each["pid"], seconds)
+            is_repeated = each.get("was") == fault.kind and not arguments.hold
+            print(words + (" (this replaces the earlier time)" if is_repeated else ""))
+    else:
+        print(*dict.fromkeys(map(fault_words, done)), sep="\n")
+        until = "until Ctrl-C." if arguments.hold else "until `k8slite chaos heal`."
+        if seconds != 0:
+            print("This lasts " + (until if seconds is None else f"{seconds:g} s."))
+    for note in answer.get("notes", ()):
+        print(f"note: {note}")
+    own = answer.get("injection", {}).get("id")
+    if any(each.get("id") != own for each in answer["faults"]):
+        _print_active(answer)
+
+
+def _process_words(action: str, component: str, pid: int, seconds: float | None) -> str:
+    when = f"after {seconds:g} s" if seconds else "at once"
+    when = "only by `k8slite chaos resume`" if seconds is None else when
+    if action in ("kill", "restart"):
+        fate = "is killed" if action == "kill" else "is shutting down"
+        was = f"{component} (pid {pid}) {fate}" if pid else f"{component} was not running"
+        return f"{was}; it restarts {when}"
+    if not pid:
+        return f"{component} was not running" + ("; it is started" if action == "resume" else "")
+    ends = f" for {seconds:g} s" if action == "pause" and seconds is not None else ""
+    return f"{component} (pid {pid}) is {action}d{ends}"
+
+
+def _print_active(answer: dict[str, Any]) -> None:
+    lines = {fault_words(each): _left(each["seconds"]) for each in answer["faults"]}
+    if lines:
+        print("Now in effect:")
+    for words, left in lines.items():
+        print(f"  {words} ({left})")
+
+
+def _left(seconds: float | None) -> str:
+    return "until healed" if seconds is None else f"{seconds:.0f} s more"
+
+
+# --- listing and healing -------------------------------------------------------------------------
+
+
+def _list(arguments: argparse.Namespace) -> int:
+    found = _ask(arguments, "injected", evidence=True)["injections"]
+    if arguments.output == "json":
+        print_json({"injections": found})
+    elif not found:
+        print("There are no faults.")
+    else:
+        rows = [
+            (
+                each["id"],
+                describe(parse_step(each["fault"])),
+                listed(each["targets"]) if each["targets"] else "-",
+                "-"
+                if each["secondsLeft"] is None
+                else duration_text(math.ceil(each["secondsLeft"])),
+                each["evidence"]["text"],
+            )
+            for each in found
+        ]
+        print_table(("ID", "FAULT", "HIT", "LEFT", "EVIDENCE"), rows)
+    return 0
+
+
+def _target(text: str) -> str:
+    try:
+        parse_target(text)
+    except Invalid as error:
+        raise CommandFailed(_no_target(error)) from None
+    return text
+
+
+def _resume(arguments: argparse.Namespace) -> int:
+    answer = _ask(arguments, "resume", target=_target(arguments.target))
+    if arguments.output == "json":
+        print_json(answer)
+        return 0
+    for each in answer["done"]:
+        print(_process_words("resume", each["component"], each["pid"], None))
+    for pod in answer.get("pods", ()):
+        print(f"{pod} is resumed")
+    if not (answer["done"] or answer.get("pods")):
+        print(f"Nothing of {arguments.target} was paused or killed.")
+    _print_active(answer)
+    return 0
+
+
+def _heal(arguments: argparse.Namespace) -> int:
+    target = arguments.target and _target(arguments.target)
+    if arguments.id is not None:
+        _ask(arguments, "inspect", id=arguments.id)  # an earlier release would heal everything
+    which = (
+        {"targets": [target] if target else []} if arguments.id is None else {"id": arguments.id}
+    )
+    answer = _ask(arguments, "heal", **which)
+    if arguments.output == "json":
+        print_json(answer)
+        return 0
+    for words in dict.fromkeys(map(fault_words, answer["done"])):
+        print(f"healed: {words}")
+    if not answer["done"] and arguments.id is not None:
+        print(f"Fault {arguments.id} has already ended.")
+    elif not answer["done"]:
+        print("There were no faults" + (f" of {target}." if target else "."))
+    _print_active(answer)
+    return 0

@@ -1,0 +1,68 @@
+"""The hosts of a cluster, and the addresses by which faults recognise their packets. Pure.
+
+A host is a control plane component, or a node with everything on it.
+"""
+
+from __future__ import annotations
+
+import attrs
+
+from k8slite.cluster.spec import CONTROL_ROLES, ClusterSpec, Component, Place, components
+from raftkv.base.host import Address
+
+__all__ = ["Pattern", "hosts_of", "is_node", "listeners_of", "patterns_of", "source_of"]
+
+
+@attrs.frozen
+class Pattern:
+    """The source of a peer's packets; port 0 matches all."""
+
+    address: str
+    port: int = 0
+
+
+def hosts_of(spec: ClusterSpec) -> list[str]:
+    """All hosts, the control plane first."""
+    return list(dict.fromkeys(component.node or component.name for component in components(spec)))
+
+
+def is_node(host: str) -> bool:
+    return _component(host) is None
+
+
+def _component(host: str) -> Component | None:
+    """The component of a host; None for a node."""
+    role, _, number = host.rpartition("-")
+    return Component(role, int(number)) if role in CONTROL_ROLES else None
+
+
+def source_of(host: str, spec: ClusterSpec, place: Place) -> str:
+    """The source address of a host's connections, by which others recognise it. Empty for nodes
+    with their own network, and thus their own address.
+    """
+    component = _component(host)
+    if component is not None:
+        return place.component_address(CONTROL_ROLES.index(component.role), component.number)
+    return "" if spec.bridged else place.node_address(int(host.rpartition("-")[2]))
+
+
+def listeners_of(host: str, place: Place) -> list[Address]:
+    """The addresses on which a host accepts connections from its peers."""
+    component = _component(host)
+    if component is None:
+        return [place.kubelet(int(host.rpartition("-")[2]))]
+    number = component.number
+    return {
+        "raftkv": [place.raft_client(number), place.raft_peer(number)],
+        "apiserver": place.apiserver_addresses(number),
+    }.get(component.role, [])
+
+
+def patterns_of(host: str, spec: ClusterSpec, place: Place) -> list[Pattern]:
+    """The sources of a host's packets."""
+    if _component(host) is None:
+        return [Pattern(place.node_address(int(host.rpartition("-")[2])))]
+    return [
+        Pattern(source_of(host, spec, place)),
+        *(Pattern(*a) for a in listeners_of(host, place)),
+    ]

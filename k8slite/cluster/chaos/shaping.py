@@ -1,0 +1,106 @@
+"""Delays connections and limits their bandwidth, by relaying them inside the process.
+
+Unlike in `netsim.relay`, data that is waiting follows each change of its link. So when a fault is
+healed, its backlog is delivered at once.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import random
+from typing import Final
+
+import trio
+
+__all__ = ["Shaper", "relay"]
+
+CHUNK_BYTES: Final = 16 * 1024
+CHUNKS_MAX: Final = 1024
+"""A direction that holds this many chunks is not read, which slows down the sender."""
+CHUNK_SECONDS: Final = 0.02
+"""On a narrow link, a chunk takes at most this long, so that connections share it evenly."""
+
+
+class Shaper:
+    """One direction of the link to a peer, shared by all connections to it."""
+
+    def __init__(self) -> None:
+        self.shaped_bytes = 0
+        self._delay, self._jitter, self._rate = 0.0, 0.0, math.inf
+        self._changed = trio.Event()
+        self._sending = trio.StrictFIFOLock()
+
+    @property
+    def is_active(self) -> bool:
+        return bool(self._delay) or self._rate < math.inf
+
+    def set(self, delay: float = 0.0, jitter: float = 0.0, rate: float | None = None) -> None:
+        """`rate` is in bytes per second; None for no limit."""
+        self._delay, self._jitter, self._rate = delay, jitter, rate or math.inf
+        changed, self._changed = self._changed, trio.Event()
+        changed.set()
+
+    @property
+    def chunk_bytes(self) -> int:
+        return math.ceil(min(CHUNK_BYTES, self._rate * CHUNK_SECONDS))
+
+    async def transmit(self, size: int) -> None:
+        """Wait until this many bytes have left at the link's rate."""
+        self.shaped_bytes += size if self.is_active else 0
+        if self._rate < math.inf:
+            async with self._sending:
+                began = trio.current_time()
+                while trio.current_time() < (due := began + size / self._rate):
+                    await self._sleep_until(due)
+
+    async def travel(self, sent_at: float) -> None:
+        """Wait until data that has left at this time arrives."""
+        spread = random.uniform(-1, 1)
+        while trio.current_time() < (due := sent_at + self._delay + spread * self._jitter):
+            await self._sleep_until(due)
+
+    async def _sleep_until(self, deadline: float) -> None:
+        with trio.move_on_at(deadline):
+            await self._changed.wait()
+
+
+async def relay(near: trio.SocketStream, far: trio.SocketStream, out: Shaper, back: Shaper) -> None:
+    """Forward between two streams until both directions have ended or one fails. Closes both."""
+    async with near, far, trio.open_nursery() as nursery:
+        for source, destination, shaper in ((near, far, out), (far, near, back)):
+            sender, receiver = trio.open_memory_channel[tuple[float, bytes]](CHUNKS_MAX)
+            nursery.start_soon(_read, source, shaper, sender, nursery.cancel_scope)
+            nursery.start_soon(_write, receiver, shaper, destination, nursery.cancel_scope)
+
+
+async def _read(
+    source: trio.SocketStream,
+    shaper: Shaper,
+    chunks: trio.MemorySendChannel[tuple[float, bytes]],
+    connection: trio.CancelScope,
+) -> None:
+    with contextlib.suppress(trio.BrokenResourceError):
+        while True:
+            data = await source.receive_some(shaper.chunk_bytes)
+            await shaper.transmit(len(data))
+            await chunks.send((trio.current_time(), data))
+            if not data:
+                return
+    connection.cancel()
+
+
+async def _write(
+    chunks: trio.MemoryReceiveChannel[tuple[float, bytes]],
+    shaper: Shaper,
+    destination: trio.SocketStream,
+    connection: trio.CancelScope,
+) -> None:
+    with contextlib.suppress(trio.BrokenResourceError):
+        async for sent_at, data in chunks:
+            await shaper.travel(sent_at)
+            if not data:
+                await destination.send_eof()
+                return
+            await destination.send_all(data)
+    connection.cancel()
