@@ -252,8 +252,6 @@ NAMES: Final[dict[str, dict[str, str]]] = {
     "k8slite.cluster.processes.supervised": {"Kept": "SupervisedProcess"},
     "k8slite.controllers.nodes.node_health": {"Heard": "LastHeartbeat"},
     "k8slite.controllers.storage.one_node_volumes": {"OneNodeVolumes.let_go": "release"},
-    "k8slite.demo.requests": {"Door": "ServiceAddress"},
-    "k8slite.demo.show": {"NotHeld": "GuaranteeViolated"},
     "k8slite.kubelet.node.agents": {"look": "check"},
     "k8slite.kubelet.node.heartbeat": {"Heartbeat.hurry": "trigger_now"},
     "k8slite.network.egress": {"why_no_way_out": "egress_unavailable_reason"},

@@ -10,13 +10,10 @@ from pathlib import Path
 ROOT = Path(__file__).parents[1]
 
 
-def test_a_wheel_holds_every_file_of_the_packages_and_the_demonstrations_example(
-    tmp_path: Path,
-) -> None:
+def test_a_wheel_holds_every_file_of_the_packages(tmp_path: Path) -> None:
     build = (sys.executable, "-m", "pip", "wheel", "-q", "--no-deps", "--no-build-isolation")
     subprocess.run((*build, "-w", str(tmp_path), str(ROOT)), check=True)
     with zipfile.ZipFile(next(tmp_path.glob("*.whl"))) as wheel:
-        assert wheel.read("k8slite/demo/web.yaml") == (ROOT / "examples/web.yaml").read_bytes()
         packed = set(wheel.namelist())
     kept = subprocess.run(
         ("git", "ls-files", "k8slite", "raftkv", "netsim", "bench"),

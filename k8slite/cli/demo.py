@@ -1,4 +1,4 @@
-"""`k8slite demo`: a tour from `up` to `down`."""
+"""`k8slite demo`: an experiment that shows what k8slite is for."""
 
 from __future__ import annotations
 
@@ -8,8 +8,9 @@ from typing import Any
 __all__ = ["add_commands"]
 
 DESCRIPTION = """\
-Start a new cluster, use it with kubectl, kill its leaders under load, check that no acknowledged
-write is lost, and delete it. The exit code is 0 only if all checks succeed.
+Start a new cluster, kill its leaders under load, check that no acknowledged write is lost, delete
+it, and print the path of the report. The exit code is 0 only if all checks succeed. This is the
+scenario `demo` of `k8slite chaos run`.
 """
 
 

@@ -79,6 +79,9 @@ class Nemesis:
             journal.write(FaultEvidence(journal.now(), id_, str(error), effective=False))
             journal.write(FaultEnded(journal.now(), id_))
             raise
+        if injection.began:  # it may have waited for its target, such as a leader
+            now = journal.now()
+            began = min(max(began, now - (self._world.host.now() - injection.began)), now)
         journal.write(started_record(began, id_, injection, name))
         for note in injection.notes:
             journal.write(Note(journal.now(), note))

@@ -42,7 +42,7 @@ class RunProgress:
                 self._draw_totals(record.end)
         elif type(record) is not j.WatchEvent and (event := self._event(record)):
             t = record.end if isinstance(record, j.Step) else record.t
-            self.say(event[0], event[1], t)
+            self.say(event[0], event[1], t or None)
 
     def say(self, text: str, shade: str = "", t: float | None = None) -> None:
         """Print a line above the totals."""

@@ -24,6 +24,7 @@ from k8slite.chaos.fields import (
     record,
     unknown,
 )
+from k8slite.chaos.mesh import ChaosMesh
 from k8slite.chaos.scenario import steps as s
 from k8slite.chaos.scenario.loads import NAME
 from k8slite.chaos.scenario.manifests import is_chaos_mesh, objects_of
@@ -34,7 +35,6 @@ __all__ = ["Include", "json_schema", "mapping_of", "scenario_from", "yaml_of"]
 
 API_VERSION: Final = "k8slite.io/v1"
 KIND: Final = "Scenario"
-MESH: Final = "chaosMesh"
 ANCHORS: Final = "x-"
 """Keys with this prefix are ignored, as a place for YAML's anchors."""
 
@@ -85,12 +85,12 @@ def _manifests(include: Include) -> Type:
     return Type(read, _FILES, write)
 
 
-def _applying(include: Include, what: str) -> Type:
+def _applying(include: Include, *, only_faults: bool = False) -> Type:
     """The type of a step whose manifests can be objects, or faults of Chaos Mesh."""
 
     def read_one(manifest: Any) -> list[Any]:
-        if what == MESH or is_chaos_mesh(manifest):
-            return [_fault(vocabulary.FAULTS[MESH]).read(manifest)]
+        if only_faults or is_chaos_mesh(manifest):
+            return [_fault(ChaosMesh).read(manifest)]
         return objects_of(manifest)
 
     def read(value: Any) -> s.Step:
@@ -105,7 +105,8 @@ def _applying(include: Include, what: str) -> Type:
             return _fault(type(step.fault)).write(step)
         return _manifests(include).write(step.manifests)
 
-    return Type(read, _FILES, write)
+    schema = {"anyOf": [_FILES, _fault(ChaosMesh).schema]} if only_faults else _FILES
+    return Type(read, schema, write)
 
 
 # Faults
@@ -116,7 +117,7 @@ def _fault(cls: type[Fault]) -> Type:
     plain = vocabulary.type_of(cls)
 
     def read(body: Any) -> s.Inject:
-        if cls.kind == MESH or not isinstance(body, Mapping) or "name" not in body:
+        if not isinstance(body, Mapping) or "name" not in body or "apiVersion" in body:
             return s.Inject(plain.read(body))
         with at("name"):
             name = NAME.read(body["name"])
@@ -128,7 +129,7 @@ def _fault(cls: type[Fault]) -> Type:
 
     schema = copy.deepcopy(dict(plain.schema))
     for form in schema.get("anyOf", [schema]):
-        if form.get("additionalProperties") is False:
+        if "properties" in form and "apiVersion" not in form["properties"]:
             form["properties"]["name"] = {**NAME.schema, "description": "for `heal` and windows"}
     return Type(read, schema, write)
 
@@ -197,14 +198,12 @@ def _step(include: Include) -> tuple[Type, Mapping[str, Any]]:
     kinds = {
         "wait": _wait(),
         **{
-            word: _fault(cls)
+            word: _applying(include, only_faults=True) if cls is ChaosMesh else _fault(cls)
             for cls in vocabulary.FAULTS.values()
             for word in vocabulary.spellings_of(cls)
-            if cls.kind != MESH
         },
-        MESH: _applying(include, MESH),
         "heal": _holding(s.Heal, which),
-        "apply": _applying(include, "apply"),
+        "apply": _applying(include),
         "delete": _holding(s.Delete, _manifests(include)),
         "run": _RUN,
         "sequence": _holding(s.Sequence, steps),

@@ -26,7 +26,7 @@ NAME: Final = matching(
 )
 RATE: Final = number(0.01, 100_000)
 _NAME_HELP: Final = "its name in `expect` and in the report (default: its kind)"
-_TIMEOUT_HELP: Final = "a request fails if it has no answer this long after it was due"
+_TIMEOUT_HELP: Final = "how long a request waits for its turn, and then for its answer"
 
 
 @attrs.frozen(kw_only=True)

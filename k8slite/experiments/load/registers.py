@@ -16,10 +16,11 @@ import trio
 
 from k8slite.chaos.journal import JournalWriter, Listing, Op, WatchEvent, WatchStarted
 from k8slite.chaos.scenario.loads import ApiLoad, StoreLoad
-from k8slite.experiments.load.schedule import NOT_SENT, TIMEOUT
+from k8slite.experiments.load.schedule import NOT_SENT, TIMEOUT, take_turn
 
 __all__ = ["Failed", "HistoryGone", "Items", "OnChange", "RegisterWorkload", "Registers"]
 
+Kind: TypeAlias = Literal["get", "put", "cas"]
 Items: TypeAlias = list[tuple[str, str, int]]
 """Key, value, and the revision of its last change."""
 OnChange: TypeAlias = Callable[[int, str, str | None], None]
@@ -119,44 +120,42 @@ class RegisterWorkload:
         self._start_watch(listing.revision)
 
     async def send(self, due: float) -> None:
-        number, load, origin = next(self._numbers), self._load, self._journal.origin
-        turn, key, draw = (
-            number % len(self._clients),
-            self._rng.choice(self._keys),
-            self._rng.random(),
-        )
-        client, slots = self._clients[turn], self._slots[turn]
-        kind: Literal["get", "put", "cas"] = (
-            "get" if draw < load.reads else "put" if draw < (1 + load.reads) / 2 else "cas"
-        )
-        value = None if kind == "get" else f"v{number}"
-        outcome: Literal["ok", "fail", "unknown"] = "fail"
-        sent, revision, expected, error = due, 0, 0, NOT_SENT
+        number, load, rng = next(self._numbers), self._load, self._rng
+        turn, key, draw = number % len(self._clients), rng.choice(self._keys), rng.random()
+        kind: Kind = "get" if draw < load.reads else "put" if draw < (1 + load.reads) / 2 else "cas"
+        t, value = due - self._journal.origin, None if kind == "get" else f"v{number}"
+        if not await take_turn(self._slots[turn], due + load.timeout):
+            now = self._journal.now()
+            self._journal.write(
+                Op(t, now, now, load.name, kind, "fail", key, value, error=NOT_SENT)
+            )
+            return
         try:
-            with trio.CancelScope(deadline=due + load.timeout):
-                if slots.value:
-                    slots.acquire_nowait()
+            await self._request(self._clients[turn], t, kind, key, value)
+        finally:
+            self._slots[turn].release()
+
+    async def _request(
+        self, client: Registers, t: float, kind: Kind, key: str, value: str | None
+    ) -> None:
+        outcome: Literal["ok", "fail", "unknown"] = "fail" if kind == "get" else "unknown"
+        sent, revision, error = self._journal.now(), 0, TIMEOUT
+        expected = self._revisions.get(key, 0) if kind == "cas" else 0
+        try:
+            with trio.move_on_after(self._load.timeout):
+                if value is None:
+                    value, revision = await client.get(key)
+                elif kind == "put":
+                    revision = await client.put(key, value)
                 else:
-                    await slots.acquire()
-                try:
-                    sent, error = trio.current_time(), TIMEOUT
-                    if value is None:
-                        value, revision = await client.get(key)
-                    elif kind == "put":
-                        outcome = "unknown"
-                        revision = await client.put(key, value)
-                    else:
-                        outcome, expected = "unknown", self._revisions.get(key, 0)
-                        revision = await client.cas(key, value, expected)
-                finally:
-                    slots.release()
+                    revision = await client.cas(key, value, expected)
                 outcome, error = "ok", ""
                 self._revisions[key] = max(revision, self._revisions.get(key, 0))
         except Failed as failure:
             outcome, error = "fail" if failure.certain else outcome, str(failure)
         finally:  # also when the run is interrupted: a write without a record would look invented
             rejected = kind == "cas" and outcome == "ok" and not revision
-            request = (due - origin, sent - origin, self._journal.now(), load.name, kind, outcome)
+            request = (t, sent, self._journal.now(), self._load.name, kind, outcome)
             self._journal.write(Op(*request, key, value, revision, expected, rejected, error))
 
     async def observe(self) -> None:

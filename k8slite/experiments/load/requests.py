@@ -11,7 +11,7 @@ import trio
 
 from k8slite.chaos.journal import JournalWriter, Op
 from k8slite.chaos.scenario.loads import CommandLoad, HttpLoad
-from k8slite.experiments.load.schedule import NOT_SENT, TIMEOUT
+from k8slite.experiments.load.schedule import NOT_SENT, TIMEOUT, take_turn
 from k8slite.experiments.world import Connect, World
 from raftkv.base.host import Address
 from raftkv.base.http.client import Connection, ConnectionLost, encode_request
@@ -63,10 +63,11 @@ class RequestWorkload:
 
     async def send(self, due: float) -> None:
         sent, error = due, NOT_SENT
-        with trio.CancelScope(deadline=due + self._load.timeout):
-            async with self._slots:
-                sent, error = trio.current_time(), TIMEOUT
+        if await take_turn(self._slots, due + self._load.timeout):
+            sent, error = trio.current_time(), TIMEOUT
+            with trio.move_on_after(self._load.timeout):
                 error = await self._request()
+            self._slots.release()
         origin = self._journal.origin
         op = Op(due - origin, sent - origin, self._journal.now(), self._load.name, "request", "ok")
         if error:

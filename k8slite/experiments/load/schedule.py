@@ -13,7 +13,7 @@ from typing import Final
 
 import trio
 
-__all__ = ["NOT_SENT", "TIMEOUT", "due_times", "send_on_schedule"]
+__all__ = ["NOT_SENT", "TIMEOUT", "due_times", "send_on_schedule", "take_turn"]
 
 WAKEUPS_MAX: Final = 100
 """Per second. At higher rates several requests are due at once, which saves processor time."""
@@ -25,6 +25,21 @@ def due_times(rate: float) -> Iterator[float]:
     """When each request is due, in seconds from the start."""
     together = math.ceil(rate / WAKEUPS_MAX)
     return (number // together * together / rate for number in itertools.count())
+
+
+async def take_turn(slots: trio.Semaphore, deadline: float) -> bool:
+    """Take a slot, unless none gets free before the deadline.
+
+    A request then gets its whole timeout. With only the rest of it, every request after a stall
+    would be cut short and cost a new connection, and the load would prolong the stall.
+    """
+    if slots.value:
+        slots.acquire_nowait()
+        return True
+    with trio.CancelScope(deadline=deadline):
+        await slots.acquire()
+        return True
+    return False
 
 
 async def send_on_schedule(

@@ -1,0 +1,19 @@
+apiVersion: k8slite.io/v1
+kind: Scenario
+metadata: {name: quorum-loss}
+spec:
+  description: Two of three members die. Writes stop, none is lost, and the pods keep serving.
+  cluster: {controlPlanes: 3, nodes: 2, fast: true}
+  setup: [shipped:web]
+  load:
+  - api: {rate: 30}
+  - http: {service: default/web, rate: 20}
+  steps:
+  - wait: 2s
+  - kill: {target: raft-majority, for: 5s}
+  - wait: 8s
+  expect:
+  - outage: {load: api}   # expected: the limits leave it out
+  - writeGap: {max: 2s}
+  - errors: {load: http, max: 0%}
+  - recovery: {max: 20s}

@@ -1,0 +1,128 @@
+"""`k8slite chaos run | scenarios | schema`: experiments with a verdict."""
+
+from __future__ import annotations
+
+import argparse
+import re
+from pathlib import Path
+from typing import Any, Final
+
+from k8slite.cli.common import add_command, add_output
+from k8slite.cli.output import UsageError, print_json, print_table
+
+__all__ = ["add_commands"]
+
+RUN: Final = """\
+Run experiments: make a cluster, put load on it, inject faults, heal them, and say whether the
+cluster held. A FILE is a scenario, or the name of one that ships with k8slite.
+"""
+RUN_EPILOG: Final = """\
+examples:
+  k8slite chaos run leader-kill --report out      then open out/report.html
+  k8slite chaos scenarios leader-kill > my.yaml   a scenario to start from
+  k8slite chaos run my.yaml --name local          on a cluster that is running
+  k8slite chaos run my.yaml --simulate --seeds 0:100
+
+exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 error of the tool
+"""
+SEED_MAX: Final = 2**63 - 1
+
+
+def _seed(text: str) -> int:
+    if not re.fullmatch(r"[0-9]{1,19}", text) or int(text) > SEED_MAX:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a whole number from 0 on")
+    return int(text)
+
+
+def _seeds(text: str) -> range:
+    first, colon, end = text.partition(":")
+    if not colon or _seed(first) >= _seed(end):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a range such as 0:100 (0 to 99)")
+    return range(int(first), int(end))
+
+
+def add_commands(actions: Any) -> None:
+    parser = add_command(actions, "run", "run experiments, with a verdict and a report", _run, RUN)
+    parser.epilog = RUN_EPILOG
+    add = parser.add_argument
+    add("files", metavar="FILE", nargs="+", help="a scenario file, or the name of a shipped one")
+    add(
+        "--report",
+        metavar="DIR",
+        type=Path,
+        help="write report.html, junit.xml, trace.json and journal.jsonl there; "
+        "with several scenarios, into a directory for each",
+    )
+    add("--name", metavar="CLUSTER", help="use this running cluster instead of making one")
+    add("--simulate", action="store_true", help="run on virtual time; the seed decides everything")
+    seeds = parser.add_mutually_exclusive_group()
+    seeds.add_argument(
+        "--seed",
+        metavar="N",
+        type=_seed,
+        help="decides all random choices (default: the scenario's; else 0 if simulated, or random)",
+    )
+    seeds.add_argument(
+        "--seeds",
+        metavar="A:B",
+        type=_seeds,
+        help="simulate the seeds from A up to, but without, B on all cores, and shrink a failure",
+    )
+    add("--keep", action="store_true", help="leave the cluster and the scenario's objects, healed")
+    add("--dry-run", action="store_true", help="only check the files")
+    add("-o", "--output", choices=("text", "json"), default="text", help="default: text")
+
+    words = "list the scenarios that ship with k8slite, or print one"
+    parser = add_output(add_command(actions, "scenarios", words, _scenarios))
+    parser.add_argument("name", metavar="NAME", nargs="?", help="print this one, to start from")
+    add_command(actions, "schema", "print the JSON Schema of scenario files, for editors", _schema)
+
+
+def _run(arguments: argparse.Namespace) -> int:
+    if arguments.seeds and not arguments.simulate:
+        raise UsageError("--seeds needs --simulate: only a simulation is decided by its seed")
+    if arguments.simulate and (arguments.name is not None or arguments.keep):
+        flag = "--keep" if arguments.keep else "--name"
+        raise UsageError(f"{flag} is for real clusters, and cannot be combined with --simulate")
+    if arguments.name == "":
+        raise UsageError("--name is empty: name a running cluster, or leave the flag out")
+    from k8slite.experiments.batch import Batch, UsageProblem
+
+    batch = Batch(
+        report=arguments.report,
+        name=arguments.name,
+        simulate=arguments.simulate,
+        seed=arguments.seed,
+        seeds=arguments.seeds,
+        keep=arguments.keep,
+        as_json=arguments.output == "json",
+    )
+    try:
+        return batch.check(arguments.files) if arguments.dry_run else batch.run(arguments.files)
+    except UsageProblem as error:
+        raise UsageError(str(error)) from None
+
+
+def _scenarios(arguments: argparse.Namespace) -> int:
+    from k8slite.chaos.fields import unknown
+    from k8slite.chaos.scenario.files import read_scenario, shipped
+
+    files = shipped()
+    if arguments.name is not None:
+        if arguments.name not in files:
+            raise UsageError(unknown("scenario", arguments.name, files))
+        print(files[arguments.name].read_text(), end="")
+        return 0
+    rows = [(name, read_scenario(path).description) for name, path in files.items()]
+    if arguments.output == "json":
+        print_json([{"name": name, "description": text} for name, text in rows])
+    else:
+        print_table(("NAME", "WHAT IT SHOWS"), rows)
+    return 0
+
+
+def _schema(arguments: argparse.Namespace) -> int:
+    from k8slite.chaos.scenario.format import json_schema
+
+    print_json(json_schema())
+    return 0

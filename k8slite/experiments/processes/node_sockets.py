@@ -1,0 +1,93 @@
+"""Makes sockets in the networks of nodes, so that a load reaches a Service as a node does.
+
+An ordinary user can enter those networks only from within the cluster's user namespace, which a
+process with threads cannot join. So a child process makes the sockets and passes them over.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import os
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from raftkv.base.python import module_command
+
+__all__ = ["NodeSockets", "open_node_sockets"]
+
+BATCH: Final = 16
+ANSWER_SECONDS: Final = 30.0
+
+
+class NodeSockets:
+    """Unconnected TCP sockets, by the position of their node."""
+
+    def __init__(self, channel: socket.socket) -> None:
+        self._channel = channel
+        self._spare: dict[bytes, list[int]] = {}
+
+    def take(self, node: int, family: int) -> socket.socket:
+        """Blocks only while the child makes a batch. Raises OSError."""
+        request = bytes((node, family))
+        if not self._spare.get(request):
+            self._channel.send(request)
+            problem, descriptors, _, _ = socket.recv_fds(self._channel, 1024, BATCH)
+            if not descriptors:
+                raise OSError(f"no socket on a node: {problem.decode() or 'the helper has ended'}")
+            self._spare[request] = list(descriptors)
+        return socket.socket(family, socket.SOCK_STREAM, 0, self._spare[request].pop())
+
+    def close(self) -> None:
+        self._channel.close()
+        for descriptors in self._spare.values():
+            for descriptor in descriptors:
+                os.close(descriptor)
+
+
+@contextlib.contextmanager
+def open_node_sockets(pids: Sequence[int]) -> Iterator[NodeSockets]:
+    """`pids`: a process on each node. The child ends with the block, or with this process."""
+    ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    ours.settimeout(ANSWER_SECONDS)
+    with contextlib.closing(NodeSockets(ours)) as sockets:
+        with theirs:
+            command = module_command(__name__, *map(str, pids))
+            child = subprocess.Popen(command, stdin=theirs.fileno(), start_new_session=True)
+        try:
+            yield sockets
+        finally:
+            child.kill()
+            child.wait()
+
+
+def _enter(libc: ctypes.CDLL, namespace: int) -> None:
+    if libc.setns(namespace, 0):
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+
+def _serve(channel: socket.socket, pids: Sequence[str]) -> None:
+    libc = ctypes.CDLL(None, use_errno=True)
+    networks = [os.open(f"/proc/{pid}/ns/net", os.O_RDONLY) for pid in pids]
+    users = f"/proc/{pids[0]}/ns/user"
+    if not os.path.samefile(users, "/proc/self/ns/user"):
+        _enter(libc, os.open(users, os.O_RDONLY))
+    while request := channel.recv(2):
+        node, family = request
+        _enter(libc, networks[node])
+        with contextlib.ExitStack() as stack:
+            made = [stack.enter_context(socket.socket(family)) for _ in range(BATCH)]
+            socket.send_fds(channel, [b"."], [each.fileno() for each in made])
+
+
+if __name__ == "__main__":
+    with socket.socket(fileno=0) as parent, contextlib.suppress(OSError):
+        try:
+            _serve(parent, sys.argv[1:])
+        except OSError as error:
+            while True:  # until the parent is gone
+                parent.send(str(error).encode())
+                parent.recv(2)
