@@ -23,6 +23,7 @@ from k8slite.api.kinds import CONTROLLER_REVISIONS, KIND, KINDS, Kind
 from k8slite.api.meta import Obj
 
 __all__ = [
+    "FAULTS_RESOURCE",
     "ROOT",
     "body_at",
     "body_of",
@@ -39,6 +40,9 @@ __all__ = [
 ]
 
 ROOT = b"/registry/"
+FAULTS_RESOURCE = ("k8slite", "faults")
+"""The group and plural under which faults of the API are stored. The group of a definition needs a
+dot, so no resource of the API can reach these keys."""
 _VALUE_HEAD = b'{"metadata":{'
 _VERSION_HEAD = b'{"apiVersion":"'
 _BODY_HEAD = b'"metadata":{"resourceVersion":"%d",'

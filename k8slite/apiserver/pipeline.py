@@ -124,6 +124,14 @@ class Pipeline:
                 return await indented(request, await translated(request, answer))
         return answer
 
+    async def serve_as(self, request: Request, user: User) -> Answer:
+        """Answer a request that the server makes itself: unauthorized, uncounted and unaudited."""
+        try:
+            answer = await self._serve(request, request_info(request), user)
+        except* _ANSWERED as errors:
+            answer = _refusal(as_api_error(errors, f"{request.method} {request.path!r}"))
+        return answer
+
     async def _answer(self, request: Request, info: RequestInfo) -> Answer:
         core = self._core
         if request.query_string and info.verb not in _LONG and info.subresource not in _ENDLESS:

@@ -31,6 +31,8 @@ from k8slite.apiserver.controllers.event_ttl import expire_events
 from k8slite.apiserver.controllers.token_secrets import run_account_secrets
 from k8slite.apiserver.controllers.token_usage import run_token_uses
 from k8slite.apiserver.core import Core
+from k8slite.apiserver.faults.hook import FaultHook
+from k8slite.apiserver.faults.parts import Parts
 from k8slite.apiserver.flow.control import FlowControl
 from k8slite.apiserver.flow.dangling import run_dangling
 from k8slite.apiserver.http.connection_tracker import ConnectionTracker
@@ -127,13 +129,14 @@ async def open_apiserver(
             stack.push_async_callback(listener.aclose)
             listeners.append(listener)
         core.addresses = tuple(listener.address for listener in listeners)
-        pipeline = Pipeline(core)
+        faults = _with_faults(core, Pipeline(core))
         async with trio.open_nursery() as nursery:
             nursery.start_soon(core.watch_cache.run)
             await core.watch_cache.synced.wait()
             nursery.start_soon(core.connections.run)
             nursery.start_soon(core.availability.run)
-            nursery.start_soon(Listeners(core, pipeline.handle, listeners).run)
+            nursery.start_soon(faults.run)
+            nursery.start_soon(Listeners(core, faults.handle, listeners).run)
             nursery.start_soon(_bookmarks, core)
             nursery.start_soon(run_definitions, core)
             nursery.start_soon(end_former_watches, core)
@@ -156,6 +159,21 @@ async def open_apiserver(
             yield Apiserver(core, shutdown)
             await shutdown.leave(config.shutdown_delay_seconds, config.drain_seconds)
             nursery.cancel_scope.cancel()
+
+
+def _with_faults(core: Core, pipeline: Pipeline) -> FaultHook:
+    return FaultHook(
+        Parts(
+            core.host,
+            core.store,
+            core.watch_cache,
+            core.kinds,
+            core.authenticator,
+            core.authorizer,
+            pipeline.handle,
+            pipeline.serve_as,
+        )
+    )
 
 
 def _make_core(config: ApiserverConfig, host: Host, store: Store) -> Core:

@@ -16,6 +16,7 @@ from typing import Any, Final
 import attrs
 
 from k8slite.chaos import faults
+from k8slite.chaos.api_faults import ApiFault
 from k8slite.chaos.faults import Delay, FailDns, Fault, TargetedFault
 from k8slite.chaos.fields import Invalid, Type, at, record, unknown
 from k8slite.chaos.mesh import MESH, ChaosMesh
@@ -28,10 +29,12 @@ __all__ = [
     "type_of", "write_step",
 ]  # fmt: skip
 
-FAULTS: Final[dict[str, type[Fault]]] = {cls.kind: cls for cls in (*faults.ALL, ChaosMesh)}
+FAULTS: Final[dict[str, type[Fault]]] = {
+    cls.kind: cls for cls in (*faults.ALL, ChaosMesh, ApiFault)
+}
 """Every fault by its word. A class that is listed here is a step, a command and in the schema."""
 
-POSITIONAL: Final = ("target", "peers")
+POSITIONAL: Final = ("target", "peers", "fault", "identity")
 """The options that are arguments on the command line. All others are flags."""
 
 
@@ -177,7 +180,7 @@ def _arguments(fault: Fault) -> list[str]:
     words = [fault.kind]
     for each, value in _given(fault):
         written, flag = each.type.write(value), flag_of(each)
-        if each.key in POSITIONAL and each.type is TARGET:
+        if each.key in POSITIONAL:
             words.append(_word(written))
         elif isinstance(written, bool):
             words.append(flag if written else f"--no-{flag[2:]}")

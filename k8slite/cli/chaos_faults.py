@@ -90,6 +90,8 @@ def _add_fault(actions: Any, cls: type[Fault]) -> None:
             count = "*" if option.key == "peers" else None if option.required else "?"
             name = "PEER" if option.key == "peers" else "TARGET"
             parser.add_argument(dest, metavar=name, nargs=count, default=None, help=text)
+        elif option.key in POSITIONAL:
+            parser.add_argument(dest, metavar=option.key.upper(), help=text)
         elif option.type.schema.get("type") == "boolean":
             action = argparse.BooleanOptionalAction
             parser.add_argument(flag_of(option), dest=dest, action=action, help=text)
@@ -126,7 +128,7 @@ def _is_time(option: Option) -> bool:
 
 def _metavar(option: Option) -> str:
     if "enum" in option.type.schema:
-        return f"{{{','.join(option.type.schema['enum'])}}}"
+        return f"{{{','.join(map(str, option.type.schema['enum']))}}}"
     if option.key == "groups":
         return "TARGET"
     return (

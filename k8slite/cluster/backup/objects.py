@@ -12,7 +12,7 @@ from typing import Final
 import msgpack
 import trio
 
-from k8slite.apiserver.objects import ROOT
+from k8slite.apiserver.objects import FAULTS_RESOURCE, ROOT, resource_prefix
 from k8slite.apiserver.store.base import Item, Store, prefix_end
 from k8slite.cluster.backup.archive import BadBackup
 
@@ -20,6 +20,8 @@ __all__ = ["decode", "encode", "read_all"]
 
 PAGE_KEYS: Final = 200
 PAGE_SECONDS: Final = 10.0
+_FAULTS: Final = resource_prefix(*FAULTS_RESOURCE)
+"""Faults of the API are left out: a restored cluster is healed."""
 
 
 async def read_all(store: Store) -> tuple[int, list[Item]]:
@@ -29,7 +31,7 @@ async def read_all(store: Store) -> tuple[int, list[Item]]:
     while True:
         with trio.fail_after(PAGE_SECONDS):
             page = await store.page(start, prefix_end(ROOT), PAGE_KEYS, revision)
-        items += page.items
+        items += (item for item in page.items if not item.key.startswith(_FAULTS))
         revision = page.revision
         if not page.remaining:
             return revision, items
