@@ -1,0 +1,119 @@
+"""`k8slite chaos operator`: finds the bugs of an operator by itself."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import signal
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from k8slite.cli.common import add_command
+from k8slite.cli.output import UsageError, print_json
+
+if TYPE_CHECKING:
+    from k8slite.experiments.explorer.subject import Subject
+
+__all__ = ["add_commands", "repeat"]
+
+DESCRIPTION: Final = """\
+Find the bugs of an operator, in any language and unchanged. The workload's files are applied in
+order, each once the operator has settled, and deleted at the end. Three undisturbed runs show what
+the operator does. Then each write and event gets plans, such as a crash just after it, and each
+plan runs on a new cluster with fake nodes.
+"""
+EPILOG: Final = """\
+examples:
+  k8slite chaos operator --run 'kopf run op.py -A' --setup crd.yaml --workload a.yaml b.yaml
+  k8slite chaos operator --run ./manager --setup config/crd --workload a.yaml --report out
+  k8slite chaos run out/bug-1.yaml      repeat one bug
+
+exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 error of the tool
+"""
+TOOL_ERROR: Final = 4
+
+
+def add_commands(actions: Any) -> None:
+    words = "find the bugs of an operator by faults of the API"
+    parser = add_command(actions, "operator", words, _run, DESCRIPTION)
+    parser.epilog = EPILOG
+    add = parser.add_argument
+    files: dict[str, Any] = {"metavar": "FILE", "nargs": "+", "action": "extend"}
+    words = "runs the operator, which finds its cluster in KUBECONFIG"
+    add("--run", dest="operator", metavar="COMMAND", required=True, help=words)
+    add("--setup", **files, help="manifests to apply before it starts, such as definitions")
+    add("--workload", **files, required=True, help="manifests, of which each is one step")
+    words = "write report.html, junit.xml, trace.json, journal.jsonl and a file for each bug there"
+    add("--report", metavar="DIR", type=Path, help=words)
+    words = "try only these perturbations, such as crash-after-write (default: all)"
+    add("--only", metavar="NAME", nargs="+", action="extend", help=words)
+    words = "how long it must be quiet to have settled (default: 2s; more if it is seen to pause)"
+    add("--settle", metavar="TIME", help=words)
+    words = "how long it may take to recover (default: 70s, as kopf retries after a minute)"
+    add("--patience", metavar="TIME", help=words)
+    words = "do not compare these fields (status.attempts) or objects ('configmaps/log-*')"
+    add("--ignore", metavar="PATTERN", nargs="+", action="extend", help=words)
+    words = "run it as this account, with the roles in the setup (default: as a cluster-admin)"
+    add("--service-account", metavar="NAMESPACE/NAME", help=words)
+    add("--may-exit", action="store_true", help="if it exits, start it again instead of failing")
+    add("--directory", metavar="DIR", help="where it runs and the files are (default: here)")
+    words = "plans that work at a time (default: 3 for each processor)"
+    add("-j", "--jobs", metavar="N", type=int, help=words)
+    add("-o", "--output", choices=("text", "json"), default="text", help="default: text")
+
+
+def _run(arguments: argparse.Namespace) -> int:
+    from k8slite.chaos.fields import Invalid, record
+    from k8slite.chaos.options import loosely, options_of
+    from k8slite.experiments.explorer.subject import Subject
+
+    values = {**vars(arguments), "run": arguments.operator}
+    given = [(each, values[each.attribute]) for each in options_of(Subject)]
+    flags = {each.key: each.attribute.replace("_", "-") for each, _ in given}
+    try:
+        subject = record(Subject).read({e.key: loosely(e, v) for e, v in given if v is not None})
+    except Invalid as error:
+        raise UsageError(f"--{flags[str(error.path[0])]}: {error.message}") from None
+    only = [name for names in arguments.only or () for name in names.split(",")]
+    jobs = {} if arguments.jobs is None else {"jobs": arguments.jobs}
+    return _explore(subject, arguments.output, only=only, report=arguments.report, **jobs)
+
+
+def repeat(file: str, report: Path | None, output: str) -> int:
+    """Run the file of one bug, for `k8slite chaos run`."""
+    from k8slite.chaos.scenario.documents import BadFile
+    from k8slite.experiments.explorer.plan_files import read_plan
+
+    try:
+        subject, plan = read_plan(Path(file))
+    except (BadFile, OSError) as error:
+        raise UsageError(str(error)) from None
+    return _explore(subject, output, plans=[plan], report=report)
+
+
+def _say(line: str) -> None:
+    with contextlib.suppress(OSError):
+        print("".join(each if each.isprintable() else " " for each in line), file=sys.stderr)
+
+
+def _explore(subject: Subject, output: str, **options: Any) -> int:
+    from k8slite.chaos.fields import Invalid
+    from k8slite.cluster.launcher.start import CannotStart
+    from k8slite.experiments.explorer.exploring import Options, explore
+
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        exploration = explore(subject, Options(say=_say, **options))
+    except Invalid as error:
+        raise UsageError(f"--{error}") from None
+    except ValueError as error:
+        raise UsageError(str(error)) from None
+    except (CannotStart, OSError) as error:
+        _say(f"error: {error}")
+        return TOOL_ERROR
+    if output == "json":
+        print_json(exploration.to_json())
+    else:
+        print(f"\n{exploration.summary(color=True)}")
+    return exploration.verdict.exit_code

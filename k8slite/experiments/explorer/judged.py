@@ -1,0 +1,173 @@
+"""A run that is compared with the reference after each step."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Final
+
+from k8slite.chaos.api_faults import FOREIGN
+from k8slite.experiments.explorer.controls import Controls
+from k8slite.experiments.explorer.differences import Difference, differences, extra_effects
+from k8slite.experiments.explorer.oracles import Violated, is_hot, lost_update, violated_by
+from k8slite.experiments.explorer.reference import Reference
+from k8slite.experiments.explorer.slots import Slot
+from k8slite.experiments.explorer.trial import Trial, slowness
+from k8slite.experiments.explorer.views import View, view_of
+
+__all__ = ["JudgedRun"]
+
+HOLD_SECONDS: Final = 0.15
+"""How long the right state must last at least."""
+IDLE_SECONDS: Final = 2.5
+"""After so long without a change, a run lends its slot, and asks for a control run."""
+CONTROL_HEAD_START: Final = 15.0
+POLLS_MIN: Final = 6
+POLLER_PATIENCE: Final = 15.0
+"""An operator that polls has had its chances when it has listed so often, and for so long."""
+
+
+class JudgedRun:
+    """See the module. Methods that wait raise Violated and Cancelled."""
+
+    def __init__(self, trial: Trial, reference: Reference, controls: Controls, slot: Slot) -> None:
+        self.trial = trial
+        self.reference = reference
+        self.slot = slot
+        self.counts: Callable[[Difference], bool] = lambda _: True
+        """Which differences count. Some perturbations make differences that are nobody's fault."""
+        self.effects_oracle = "same-effects"
+        self.is_disturbed = False
+        self.healed_in: int | None = None
+        """The step during which the perturbation ended."""
+        self._controls = controls
+        self._view: tuple[tuple[int, int], View] | None = None
+        self._compared: tuple[object, list[Difference], list[Difference]] = (None, [], [])
+        self._step_began = 0
+
+    def act(self, step: int) -> None:
+        self.slot.take()
+        self._step_began = len(self.trial.history.requests)
+        self.trial.act(step)
+
+    def look(self) -> None:
+        """Wait a moment, look at the cluster, and check what must hold at all times."""
+        trial = self.trial
+        trial.pause()
+        if trial.look():
+            if violated := lost_update(trial.history):
+                raise violated
+            self._release(only_deleted=True)
+        if (code := trial.exit_code()) is not None:
+            raise Violated("alive", f"the operator ended with exit code {code}", signature="exit")
+        if trial.quiet_for > IDLE_SECONDS and not self._polls(IDLE_SECONDS):
+            self.slot.lend()
+
+    def wait_until(self, is_done: Callable[[], object], seconds: float) -> bool:
+        deadline = time.monotonic() + seconds
+        while not is_done():
+            if time.monotonic() > deadline:
+                return False
+            self.look()
+        return True
+
+    def wait_until_at_work(self, first_request: int) -> None:
+        """Wait until a new process of the operator has read what it works on."""
+        requests, patience = self.trial.history.requests, self.trial.subject.patience
+        self.wait_until(lambda: self.reference.is_at_work(requests[first_request:]), patience)
+        self.trial.changed_at = time.monotonic()
+
+    def view(self) -> View:
+        history = self.trial.history
+        version = len(history.changes), len(history.writes())
+        if self._view is None or self._view[0] != version:
+            self._view = version, view_of(history.snapshot(), self.reference.names)
+        return self._view[1]
+
+    def compare(self, step: int) -> tuple[list[Difference], list[Difference]]:
+        """The differences of the state, and the extra effects."""
+        reference, view = self.reference, self.view()
+        version = step, view, reference.noise
+        if self._compared[0] != version:
+            state, effects = (
+                differences(reference, step, view),
+                extra_effects(reference, step, view),
+            )
+            self._compared = version, state, effects
+        return self._compared[1], self._compared[2]
+
+    def settle(self, step: int, hold: float = 0.0) -> None:
+        """Wait until the state is that after this step, and has been for `hold` seconds."""
+        trial, begun = self.trial, time.monotonic()
+        right_since: float | None = None
+        while True:
+            self.look()
+            now, quiet = time.monotonic(), self.reference.quiet * slowness()
+            state, effects = self.compare(step)
+            wrong = [each for each in state if self.counts(each) and each.kind != "unfinished"]
+            extra = [each for each in effects if self.counts(each)]
+            unfinished = any(each.kind == "unfinished" for each in state)
+            is_looping = is_hot(trial.history, time.time())
+            patience = self._patience(unfinished=unfinished and bool(wrong))
+            is_late = now - begun > patience
+            if not (wrong or extra or is_looping or (unfinished and not is_late)):
+                right_since = right_since or now
+                needed = quiet if state else max(hold, HOLD_SECONDS)
+                if now - right_since >= needed:
+                    self._release(only_deleted=False)
+                    return
+                continue
+            right_since = None
+            is_over = is_late or (extra and trial.quiet_for > quiet)
+            if is_over or (wrong and now - begun > IDLE_SECONDS):
+                wanted = (min(now - begun, patience) if extra else patience) - CONTROL_HEAD_START
+                if self._is_vouched(step, max(0.0, wanted)) and is_over:
+                    raise self._violation(step, wrong, extra, is_looping=is_looping)
+
+    def _is_vouched(self, step: int, seconds: float) -> bool:
+        """Whether a control run has had the time to show the same, and has not."""
+        noise = self._compared[0]
+        if not self.slot.exclusive and not self._controls.rested(step, seconds):
+            return False
+        self.compare(step)
+        return noise == self._compared[0]
+
+    def _polls(self, seconds: float) -> int:
+        """How often the operator has listed the workload's resources in the last seconds."""
+        ours, since = {ref.resource for ref in self.reference.workload}, time.time() - seconds
+        recent = self.trial.history.requests[-500:]
+        return sum(r.verb == "list" and r.resource in ours and r.time > since for r in recent)
+
+    def _patience(self, *, unfinished: bool) -> float:
+        patience = self.trial.subject.patience
+        if self.trial.quiet_for > POLLER_PATIENCE and self._polls(POLLER_PATIENCE) >= POLLS_MIN:
+            return min(patience, POLLER_PATIENCE)
+        # A second failure of a handler of kopf's, which the first may cause, is another minute.
+        return 2 * patience if unfinished and self.trial.quiet_for < patience / 2 else patience
+
+    def _violation(
+        self, step: int, wrong: list[Difference], extra: list[Difference], *, is_looping: bool
+    ) -> Violated:
+        trial = self.trial
+        is_restless = trial.quiet_for < self.reference.quiet and not (wrong or extra)
+        if is_looping or is_restless:
+            repeated = trial.history.repeated_writes(self._step_began)
+            return Violated("settles", "it keeps writing", repeated, "restless")
+        if extra:
+            return violated_by(self.effects_oracle, extra, wrong)
+        violated = violated_by("same-end", wrong, ())
+        is_later = self.healed_in is not None and step > self.healed_in
+        if is_later and not trial.history.writes(self._step_began):
+            text = f"it ignored {trial.subject.steps[step].text}: {violated.text}"
+            return Violated("alive", text, violated.diff, "ignores")
+        if step == trial.subject.deletion:
+            return Violated("clean-deletion", violated.text, violated.diff, violated.signature)
+        return violated
+
+    def _release(self, *, only_deleted: bool) -> None:
+        """Remove the finalizer of a conflict, as its owner would."""
+        for ref, obj in list(self.trial.history.objects.items()):
+            metadata = obj["metadata"]
+            is_due = not only_deleted or "deletionTimestamp" in metadata
+            if is_due and FOREIGN in metadata.get("finalizers", ()):
+                self.trial.remove_finalizer(ref, FOREIGN)
