@@ -57,7 +57,7 @@ class FaultHook:
         """Tell the injector whenever a fault changes or is due to end, forever."""
         while True:
             subscription = Subscription(QUEUE_EVENTS_MAX)
-            with self._cache.audiences.joined(Interest(), subscription):
+            with self._cache.groups.joined(Interest(), subscription):
                 while not subscription.closed:
                     seconds = inf
                     if self._faults or "_injector" in vars(self):

@@ -14,6 +14,7 @@ import trio
 
 from k8slite.api.kinds import Kind
 from k8slite.api.status import ApiError, internal, service_unavailable, too_many_requests
+from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.faults.board import Aimed, Board
 from k8slite.apiserver.faults.control import Control
 from k8slite.apiserver.faults.effects import answered, described, previewed
@@ -23,7 +24,6 @@ from k8slite.apiserver.faults.parts import CONTROL_PATH, Answer, Parts
 from k8slite.apiserver.faults.past import read_past
 from k8slite.apiserver.faults.watches import Watches, reaches
 from k8slite.apiserver.http.message import Request, Response, json_response
-from k8slite.apiserver.request.call import User
 from k8slite.apiserver.request.info import RequestInfo, request_info
 from k8slite.chaos.api_faults import FOREIGN
 from k8slite.chaos.api_requests import ApiRequest

@@ -11,6 +11,7 @@ import orjson
 
 from k8slite.apiserver.auth.authenticate import Authenticator
 from k8slite.apiserver.auth.authorize import Authorizer
+from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.http.message import (
     Handler,
     Peer,
@@ -20,7 +21,6 @@ from k8slite.apiserver.http.message import (
     UpgradeResponse,
 )
 from k8slite.apiserver.kind_table import KindTable
-from k8slite.apiserver.request.call import User
 from k8slite.apiserver.store.base import Store
 from k8slite.apiserver.watching.watch_cache import WatchCache
 from raftkv.base.host import Host

@@ -114,7 +114,7 @@ def differences(reference: Reference, step: int, view: View) -> list[Difference]
                 for group in groups
                 if len(group) == len(objects)
             ]
-            found += min(candidates, key=len, default=[])
+            found += sorted(candidates, key=len)[0] if candidates else []
     return found
 
 

@@ -77,7 +77,7 @@ def explore_operator(
     Call `check` on the result. Raises ValueError for a mistake in the arguments or manifests.
     """
     subject = Subject(
-        run=run if isinstance(run, str) else shlex.join(map(os.fspath, run)),
+        run=run if isinstance(run, str) else shlex.join(_texts(run)),
         workload=_texts(workload),
         setup=_texts(setup),
         directory=os.fspath(directory),
