@@ -29,6 +29,7 @@ from k8slite.testing.base.rest import Rest
 from raftkv.base.python import module_command
 
 __all__ = ["Cluster", "CommandError"]
+__tracebackhide__ = True  # pytest then shows the line of the test that has failed
 
 LOG_LINES: Final = 8
 MASTERS: Final = ("system:masters",)
@@ -85,11 +86,9 @@ class Cluster(Objects):
         Raises CommandError, a subprocess.CalledProcessError with kubectl's message, and
         FileNotFoundError if there is no kubectl on PATH or beside the Python interpreter.
         """
-        __tracebackhide__ = True
         return self._run([_find_kubectl(), *(os.fspath(word) for word in arguments)], stdin)
 
     def _run(self, command: list[str], stdin: str = "") -> str:
-        __tracebackhide__ = True
         done = subprocess.run(
             command, env=self.environment, input=stdin, capture_output=True, text=True
         )

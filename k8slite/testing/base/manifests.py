@@ -45,7 +45,8 @@ def _parse(text: str, where: str) -> list[Obj]:
     try:
         documents = yaml_codec.load_all(textwrap.dedent(text))
     except ValueError as error:
-        raise ValueError(f"{where}: {error}") from None
+        words = " ".join(str(error).replace('in "<unicode string>",', "in").split())
+        raise ValueError(f"{where}: {words}") from None
     return [
         obj
         for number, document in enumerate(documents, 1)

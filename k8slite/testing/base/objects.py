@@ -18,9 +18,10 @@ from k8slite.api.status import ApiError
 from k8slite.testing.base.durations import Duration, seconds_of
 from k8slite.testing.base.expectations import NOT_YET, Expectation
 from k8slite.testing.base.manifests import Manifests, read_manifests
-from k8slite.testing.base.rest import Resource, Rest
+from k8slite.testing.base.rest import Resource, Rest, UnknownResource
 
 __all__ = ["Objects", "Target", "WaitFailed"]
+__tracebackhide__ = True  # pytest then shows the line of the test that has failed
 
 T = TypeVar("T")
 Target = str | Mapping[str, Any]
@@ -69,8 +70,10 @@ class Objects:
         This is a forced server-side apply, which refuses unknown fields. Objects with only a
         `generateName` are created. A CustomResourceDefinition can be used when this returns.
         """
-        __tracebackhide__ = True
-        return [self._apply(obj, namespace) for obj in read_manifests(manifests)]
+        objects = read_manifests(manifests)
+        if not objects:
+            raise ValueError(f"there are no objects to apply in {', '.join(map(str, manifests))}")
+        return [self._apply(obj, namespace) for obj in objects]
 
     def _apply(self, obj: Obj, namespace: str) -> Obj:
         resource, space, name = self._locate(obj, namespace)
@@ -158,13 +161,11 @@ class Objects:
         {"status.phase": "Running"}. `check`: any function of the object. With `deleted`, wait until
         the object is gone instead, and return {}. `timeout` is in real time. Raises WaitFailed.
         """
-        __tracebackhide__ = True
         expectation = Expectation(condition, fields or {}, check)
-        resource, space, name = self._locate_one(target, namespace)
 
         def look() -> tuple[str, Obj]:
             try:
-                obj = self._rest.request("GET", resource.path(space, name))
+                obj = self.get(target, namespace=namespace)
             except ApiError as error:
                 if error.code != NOT_FOUND:
                     raise
@@ -176,7 +177,7 @@ class Objects:
                 f", with finalizers {finalizers}" if finalizers else ""
             ), obj
 
-        return self._wait(f"{resource.kind.lower()}/{name}", look, timeout)
+        return self._wait(_name_of(target), look, timeout)
 
     def wait_for_all(
         self,
@@ -191,7 +192,6 @@ class Objects:
         timeout: Duration = WAIT_SECONDS,
     ) -> builtins.list[Obj]:
         """Wait until `count` objects (None: one or more) match, each as in `wait_for`."""
-        __tracebackhide__ = True
         expectation = Expectation(condition, fields or {}, check)
 
         def look() -> tuple[str, builtins.list[Obj]]:
@@ -210,7 +210,6 @@ class Objects:
 
         Missing objects, missing fields and failed assertions count as false.
         """
-        __tracebackhide__ = True
 
         def look() -> tuple[str, Any]:
             try:
@@ -224,7 +223,6 @@ class Objects:
 
     def _wait(self, what: str, look: Callable[[], tuple[str, T]], timeout: Duration) -> T:
         """Call `look` until it returns no problem. Outages of the API are waited out."""
-        __tracebackhide__ = True
         seconds = seconds_of(timeout)
         deadline = time.monotonic() + seconds
         pause, pause_max = LOOK_AGAIN_SECONDS
@@ -235,6 +233,8 @@ class Objects:
                     problem, found = look()
                 if not problem:
                     return found
+            except UnknownResource as error:  # an operator may be about to install it
+                problem = str(error)
             except (ApiError, OSError) as error:
                 if isinstance(error, ApiError) and error.code not in TRANSIENT:
                     raise
@@ -263,6 +263,12 @@ class Objects:
         if not name:
             raise ValueError(f"which {resource.kind}? Name it as {resource.kind.lower()}/NAME")
         return resource, space, name
+
+
+def _name_of(target: Target) -> str:
+    if isinstance(target, str):
+        return target
+    return f"{target['kind'].lower()}/{target['metadata'].get('name')}"
 
 
 def _is_name(text: str) -> bool:

@@ -17,6 +17,7 @@ from k8slite.api.status import ApiError, from_status
 from k8slite.cluster.layout import Layout
 
 __all__ = ["Resource", "Rest", "UnknownResource"]
+__tracebackhide__ = True  # pytest then shows the line of the test that has failed
 
 REQUEST_SECONDS: Final = 70.0
 """A little longer than the API server's own limit."""

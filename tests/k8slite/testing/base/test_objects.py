@@ -41,6 +41,8 @@ def test_failures_say_what_is_wrong(k8slite):
         k8slite.apply(obj("Widget", "w", "example.com/v1"))
     with pytest.raises(CommandError, match='pods "nope" not found'):
         k8slite.kubectl("get", "pod", "nope")
+    with pytest.raises(ValueError, match="no objects to apply"):
+        k8slite.apply("# nothing\n")
     with pytest.raises(ValueError, match="pod/NAME"):
         k8slite.wait_for("pods")
     huge = pod("huge")
@@ -60,14 +62,14 @@ def test_failures_say_what_is_wrong(k8slite):
 
 
 @pytest.mark.slow
-def test_waiting_does_not_block_asyncio(k8slite):
+def test_asyncio_can_wait_even_for_a_kind_that_comes_later(k8slite):
     async def main():
-        waiting = asyncio.create_task(k8slite.aio.wait_for("cm/a"))
+        waiting = asyncio.create_task(k8slite.aio.wait_for("widget/w"))
         await asyncio.sleep(0.05)
-        await k8slite.aio.apply(MAP)
+        await k8slite.aio.apply(WIDGETS, obj("Widget", "w", "example.com/v1", size=2))
         return await waiting
 
-    assert asyncio.run(main())["data"] == {"city": "Zürich"}
+    assert asyncio.run(main())["size"] == 2
 
 
 @pytest.mark.slow
