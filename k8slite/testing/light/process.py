@@ -29,7 +29,7 @@ from k8slite.cluster.layout import FORMAT, Layout, register, unregister
 from k8slite.cluster.processes.logs import open_log
 from k8slite.cluster.spec import ClusterSpec, Place
 from k8slite.testing.light.clock import MovableClock
-from k8slite.testing.light.control import handle
+from k8slite.testing.light.control import Operations
 from k8slite.testing.light.running import open_members
 
 __all__ = ["Seed", "listen", "place_of", "reporting", "run"]
@@ -119,15 +119,9 @@ async def _live(
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_follow_owner, layout, channel)
         async with open_members(layout, seed.spec, place, api, seed.store, clock) as members:
-
-            async def answer(request: dict[str, Any]) -> dict[str, Any]:
-                if request.get("op") == "stop":
-                    os._exit(0)  # nothing needs to be saved
-                return await handle(members, request)
-
             listener = control.listen(layout.socket)
             _tell(channel, ready=True)
-            await control.serve(listener, answer)
+            await control.serve(listener, Operations(members).handle)
 
 
 async def _follow_owner(layout: Layout, channel: socket.socket) -> None:

@@ -93,8 +93,10 @@ class Members:
         await self.clock.advance(seconds, self._net.waits_for_others, step)
 
     async def wait_started(self) -> None:
-        """Wait until all components that are not killed run."""
-        while not all(each.running or each.is_killed for each in self.by_name.values()):
+        """Wait until all components that are not killed run. None can start without the API."""
+        members = self.by_name.values()
+        server = self.by_name["apiserver-1"]
+        while not (server.is_killed or all(each.running or each.is_killed for each in members)):
             await trio.sleep(LOOK_AGAIN_SECONDS)
 
     async def keep(self, member: Member) -> None:
@@ -138,7 +140,7 @@ async def _row(member: Member) -> dict[str, Any]:
     row = {
         "role": member.component.role,
         "node": member.component.node,
-        "state": "running" if running else "dead",
+        "state": "running" if running else "killed",
         "pid": os.getpid() if running else 0,
         "restarts": member.restarts,
         "last_code": None,

@@ -102,8 +102,11 @@ def test_the_plugin_gives_all_tests_of_a_run_one_cluster(tmp_path: Path) -> None
         textwrap.dedent("""\
         def test_one(k8slite_cluster):
             k8slite_cluster.kubectl("create", "namespace", "mine")
+            k8slite_cluster.pause("scheduler-1")
+            k8slite_cluster.run_operator("sleep 1000")
 
         def test_two(k8slite_cluster):
+            assert k8slite_cluster.status()["faults"] == k8slite_cluster.operators == []
             assert k8slite_cluster.kubectl("get", "namespace", "mine", "-o", "name")
             assert k8slite_cluster.spec.control_planes == 1
         """)

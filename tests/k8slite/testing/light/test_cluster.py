@@ -95,6 +95,12 @@ def test_the_api_server_can_be_killed_and_keeps_its_objects(k8slite):
     k8slite.patch("deploy/web", {"spec": {"replicas": 2}})
     k8slite.advance("15s")  # the back-off of the components' watches
     k8slite.wait_for_all("pods", "Ready", count=2)
+    with k8slite.kill("scheduler-leader") as fault:
+        k8slite.apply(pod("waiting"))
+        k8slite.advance("10s")
+        assert "nodeName" not in k8slite.get("pod/waiting")["spec"]
+        assert fault.evidence.took_effect
+    k8slite.wait_for("pod/waiting", "Ready")
     with pytest.raises(control.Refused, match="real processes"):
         k8slite.pause("apiserver-1")
 
