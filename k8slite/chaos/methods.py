@@ -61,7 +61,7 @@ class FaultMethods(abc.ABC):
 
     Targets are those of `k8slite chaos`, such as "raft-leader" or "pods:default/app=web", or lists
     of them. Without `seconds`, a fault lasts until it is healed, unless its method says otherwise.
-    A mistake in the arguments raises `Invalid`, a ValueError.
+    A mistake in the arguments raises a ValueError.
     """
 
     __slots__ = ()
@@ -151,10 +151,12 @@ class FaultMethods(abc.ABC):
         *,
         by: Time = "100ms",
         jitter: Time = 0,
-        direction: Direction = "both",
+        direction: Direction | None = None,
         seconds: Time | None = None,
     ) -> ActiveFault:
-        """Delay each direction between the target and its peers by `by` ± `jitter`."""
+        """Delay each direction between the target and its peers by `by` ± `jitter`. For pods,
+        the default is only the direction "to".
+        """
         ends = {"target": target, "peers": peers, "direction": direction}
         return self._inject("delay", **ends, by=by, jitter=jitter, seconds=seconds)
 

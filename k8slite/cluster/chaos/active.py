@@ -53,6 +53,8 @@ class Active:
     owner: int | None
     began: float
     until: float
+    is_healed: bool = False
+    """Whether it was told to end, which may happen while it is still beginning."""
     held: dict[str, SupervisedProcess] = attrs.field(factory=dict)
     """The components that it still applies to. They can be healed one by one."""
     counters: Counter[str] = attrs.field(factory=Counter)
@@ -83,11 +85,16 @@ class Active:
         changed, self.changed = self.changed, trio.Event()
         changed.set()
 
+    def heal(self) -> None:
+        """Make it end now."""
+        self.is_healed = True
+        self.end_at(min(self.until, trio.current_time()))
+
     def release(self, components: Collection[str]) -> None:
         """Stop applying to these components. Without any left, it ends."""
         self.held = {name: kept for name, kept in self.held.items() if name not in components}
         if not self.held:
-            self.end_at(min(self.until, trio.current_time()))
+            self.heal()
 
     def note(self, *notes: str) -> None:
         self.injection = attrs.evolve(self.injection, notes=(*self.injection.notes, *notes))

@@ -52,6 +52,8 @@ class FullableHost(OsHost):
 
     def set_syncs(self, delay: float, hang: bool) -> None:
         """Make each sync take longer, or hang. This also applies to those that are waiting."""
+        if (delay, hang) == (self._sync_delay, self._syncs_hang):
+            return
         self._sync_delay, self._syncs_hang = delay, hang
         changed, self._syncs_changed = self._syncs_changed, trio.Event()
         changed.set()

@@ -134,7 +134,7 @@ class FaultInjector:
         hit = ",".join(active.injection.targets)
         log.warning("chaos began id=%d fault=%r hit=%s", active.id, describe(active.fault), hit)
         task_status.started()
-        while trio.current_time() < active.until:
+        while not active.is_healed and trio.current_time() < active.until:
             with trio.move_on_at(active.until):
                 await active.changed.wait()
         await self._finish(active)
@@ -213,7 +213,7 @@ class FaultInjector:
     async def end(self, some: Collection[Active]) -> None:
         """End these faults, and wait until they have."""
         for active in some:
-            active.end_at(min(active.until, trio.current_time()))
+            active.heal()
         for active in some:
             await active.ended.wait()
         await self._settings.apply()  # in case that has failed, so that the caller learns why
@@ -264,7 +264,7 @@ class FaultInjector:
         """Make a fault end with this owner; at once if that is gone."""
         active.owner = owner
         if owner not in self._owners:
-            active.end_at(min(active.until, trio.current_time()))
+            active.heal()
 
     def remove_owner(self, owner: int) -> None:
         """End the faults of an owner that is gone."""

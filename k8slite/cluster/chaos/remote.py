@@ -122,9 +122,6 @@ class RemoteFaults(FaultMethods):
         """End the faults of a target, or all faults, whoever injected them."""
         self._ask("heal", targets=[] if target is None else [write_target(parse_target(target))])
 
-    def heal_all(self) -> None:
-        self.heal()
-
     def resume(self, target: TargetLike) -> list[str]:
         """Continue what is paused and start what is killed. Returns the components and pods."""
         answer = self._ask("resume", target=write_target(parse_target(target)))

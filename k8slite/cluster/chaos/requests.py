@@ -25,7 +25,7 @@ from typing import Any
 import attrs
 import trio
 
-from k8slite.chaos.faults import Fault, Kill, Pause, Restart
+from k8slite.chaos.faults import Fault, Kill, LoseDisk, Pause, Restart
 from k8slite.chaos.fields import Invalid
 from k8slite.chaos.targets import LeaseHolder, Pods, Role, Target, parse_target, parts_of
 from k8slite.chaos.vocabulary import make_fault, parse_step, targets_of
@@ -151,7 +151,7 @@ class Requests:
                 raise control.Refused(f"nothing to resume: no {target.role} is paused or killed")
         done = [summary_of(kept) for kept in components]
         concerned = [*self.injector.touching(names), *self._on_pods(target)]
-        concerned = [a for a in concerned if isinstance(a.fault, Kill | Pause | Restart)]
+        concerned = [a for a in concerned if isinstance(a.fault, Kill | Pause | Restart | LoseDisk)]
         await self.injector.release(concerned, names)
         for kept in components:
             if kept.state == "crashed":

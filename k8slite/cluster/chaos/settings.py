@@ -117,20 +117,26 @@ class Settings:
                 for each in wanted
                 if each.resolved
             }
+            active = list(resolved.values())
             if cluster.spec.bridged:
                 rules = switch_rules(resolved | self._silence_as_fault(), cluster.spec)
                 if rules != self._rules:
                     await self._run_switch(rules)
-            self._applied = wanted
+            # What is counted while the settings change may be the work of old or new faults.
+            self._applied = list(dict.fromkeys([*self._applied, *wanted]))
             async with trio.open_nursery() as nursery:
                 for kept in cluster.kept.values():
-                    told = self._message_for(kept, list(resolved.values()))
-                    if told != kept.faults:
-                        has_room = kept.faults.get("disk_full") and not told.get("disk_full")
-                        if has_room and kept.state == "crashed":
-                            kept.set_dead_until(None)  # without waiting for its restart delay
-                        kept.faults = told
-                        nursery.start_soon(kept.send_faults)
+                    nursery.start_soon(self._tell, kept, self._message_for(kept, active))
+            self._applied = wanted
+
+    async def _tell(self, kept: SupervisedProcess, told: dict[str, Any]) -> None:
+        if told == kept.faults:
+            return
+        if kept.faults.get("disk_full") and not told.get("disk_full") and kept.state == "crashed":
+            kept.set_dead_until(None)  # without waiting for its restart delay
+        kept.faults = told
+        await kept.send_faults()
+        await self._count_at(kept)
 
     def _silence_as_fault(self) -> dict[int, Resolved]:
         ends = [((node,), OTHERS) for node in sorted(self._silent)]
@@ -202,20 +208,21 @@ class Settings:
                     nursery.start_soon(self._count_at, kept)
 
     async def _count_at(self, kept: SupervisedProcess) -> None:
-        pid = kept.process.pid if kept.process else 0
+        process = kept.process
         answer = await kept.ask({"counters": True})
         last_pid, last = self._counts.get(kept.name, (0, Counter[str]()))
+        pid = process.pid if process and answer else last_pid
         last = last if last_pid == pid else Counter[str]()
         counts = Counter[str](answer.get("counters", {})) | last
-        self._counts[kept.name] = pid, counts
+        self._counts[kept.name], new = (pid, counts), counts - last
         for active in self._applied:
             name = COUNTED[type(active.fault)][0]
-            active.counters[name] += sum((counts - last)[key] for key in self._keys(active, kept))
+            active.counters[name] += sum(new[key] for key in self._keys(active, kept)) if new else 0
             if kept.name not in active.held:
                 continue
             if isinstance(active.fault, faults.Skew) and answer.get("clock_offset"):
                 _observe_once(active, name, kept.name)
-                active.counters["clock readings"] += (counts - last)["clock"]
+                active.counters["clock readings"] += new["clock"]
             # A store member exits at its first failed write, and takes its counters with it.
             has_exited = kept.process is None and kept.ended_at >= active.began
             if isinstance(active.fault, faults.Fill) and has_exited and NO_SPACE in kept.last_words:
@@ -227,16 +234,13 @@ class Settings:
         assert resolved is not None
         if isinstance(fault, faults.DiskFault) and kept.name in active.held:
             yield "full" if isinstance(fault, faults.Fill) else "syncs"
-        for peer in kept.faults.get("links", ()):
-            gets, sends = carries(resolved, peer, host), carries(resolved, host, peer)
-            if isinstance(fault, faults.Delay | faults.Bandwidth):
-                yield from [f"from {peer}"] * gets + [f"to {peer}"] * sends
-            elif isinstance(fault, faults.Partition | faults.Drop) and gets:
-                yield f"dropped {peer}"
-        peers = kept.faults.get("links", ())
-        is_lossy = isinstance(fault, faults.Partition | faults.Drop)
-        if is_lossy and any(carries(resolved, peer, host) for peer in peers):
-            yield f"dropped {UNKNOWN_PEER}"
+        peers = hosts_of(self._cluster.spec) if resolved.flows else []
+        senders = [peer for peer in peers if carries(resolved, peer, host)]
+        if isinstance(fault, faults.Delay | faults.Bandwidth):
+            yield from (f"from {peer}" for peer in senders)
+            yield from (f"to {peer}" for peer in peers if carries(resolved, host, peer))
+        elif isinstance(fault, faults.Partition | faults.Drop) and senders:
+            yield from (f"dropped {peer}" for peer in (*senders, UNKNOWN_PEER))
 
 
 def _observe_once(active: Active, counter: str, event: str) -> None:

@@ -1,0 +1,85 @@
+"""Delays and limits of connections, and the faults of disks and clocks, on virtual time."""
+
+from contextlib import asynccontextmanager
+
+import pytest
+import trio
+from trio.testing import memory_stream_pair
+
+from k8slite.cluster.chaos.full_disk import FullableHost
+from k8slite.cluster.chaos.shaping import Shaper, relay
+
+
+@asynccontextmanager
+async def connection(out, back):
+    (client, near), (far, server) = memory_stream_pair(), memory_stream_pair()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(relay, near, far, out, back)
+        yield client, server
+        nursery.cancel_scope.cancel()
+
+
+async def receive(stream, size):
+    data = b""
+    while len(data) < size:
+        data += await stream.receive_some()
+    return data
+
+
+async def test_each_direction_has_its_own_delay_and_jitter_keeps_the_order(autojump_clock):
+    out, back = Shaper(), Shaper()
+    out.set(0.2, 0.1)
+    async with connection(out, back) as (client, server):
+        times = []
+        for _ in range(50):
+            began = trio.current_time()
+            await client.send_all(b"?")
+            await server.send_all(await server.receive_some())
+            await client.receive_some()
+            times.append(trio.current_time() - began)
+        assert 0.1 <= min(times) < 0.19
+        assert 0.21 < max(times) <= 0.3
+        for number in range(200):
+            await client.send_all(bytes([number]))
+            await trio.sleep(0.001)
+        await client.send_eof()
+        assert await receive(server, 200) == bytes(range(200))
+        assert await server.receive_some() == b""
+    assert (out.shaped_bytes, back.shaped_bytes) == (250, 0)
+
+
+async def test_connections_share_a_rate_and_healing_delivers_the_backlog(autojump_clock):
+    out, back = Shaper(), Shaper()
+    out.set(rate=1000)
+    async with connection(out, back) as (a, a_server), connection(out, back) as (b, b_server):
+        await a.send_all(bytes(2000))
+        await b.send_all(bytes(1_000_000))
+        await receive(a_server, 2000)
+        assert trio.current_time() == pytest.approx(4, abs=0.1)
+        out.set()
+        await receive(b_server, 1_000_000)
+        assert trio.current_time() == pytest.approx(4, abs=0.1)
+
+
+async def test_a_sync_that_hangs_returns_when_it_is_healed(autojump_clock):
+    host, synced = FullableHost(), []
+
+    async def sync():
+        synced.append(trio.current_time())
+
+    host.set_syncs(0.5, False)
+    await host.slowly(sync)
+    host.set_syncs(0.5, True)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(host.slowly, sync)
+        await trio.sleep(100)
+        host.set_syncs(0.5, False)
+    assert synced == [0.5, 100.5]
+    assert host.counters["syncs"] == 2
+
+
+def test_a_skewed_clock_is_also_seen_by_those_who_had_it_before():
+    host = FullableHost(clock=lambda: 1000.0)
+    now = host.now
+    host.clock_offset = -30
+    assert now() == 970
