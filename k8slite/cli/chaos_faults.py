@@ -33,7 +33,7 @@ from k8slite.cli.output import CommandFailed, UsageError, print_json, print_tabl
 from k8slite.cluster.durations import parse_seconds
 from k8slite.cluster.health.reasons import fault_words, listed
 
-__all__ = ["add_commands"]
+__all__ = ["add_commands", "fault_of"]
 
 FOR_HELP: Final = {
     "kill": "restart it after this time: 20s, 2m, 0, or inf (default: 20s, or 8s with `up --fast`)",
@@ -49,8 +49,7 @@ LOOK_AGAIN_SECONDS: Final = 0.2
 
 def add_commands(actions: Any) -> None:
     for cls in FAULTS.values():
-        if cls is not faults.PowerLoss:
-            _add_fault(actions, cls)
+        _add_fault(actions, cls)
     _add(actions, "list", "List the active faults, and what they have done so far.", _list)
     words = "Continue what is paused, and restart what was killed."
     resume = _add(actions, "resume", words, _resume)
@@ -143,8 +142,11 @@ def _metavar(option: Option) -> str:
 # --- injecting -----------------------------------------------------------------------------------
 
 
-def _fault(arguments: argparse.Namespace) -> Fault:
-    """Raises UsageError; CommandFailed for an unknown target, as for one that a cluster lacks."""
+def fault_of(arguments: argparse.Namespace) -> Fault:
+    """The fault of a command line.
+
+    Raises UsageError, or CommandFailed for an unknown target, as for one that a cluster lacks.
+    """
     options = {each.key: each for each in options_of(FAULTS[arguments.action])}
     given = {key: getattr(arguments, f"fault_{each.attribute}") for key, each in options.items()}
     try:
@@ -173,7 +175,7 @@ def _no_target(error: Invalid) -> str:
 def _inject(arguments: argparse.Namespace) -> int:
     from k8slite.cluster.chaos.remote import RemoteFaults, request_for
 
-    fault, is_text = _fault(arguments), arguments.output == "text"
+    fault, is_text = fault_of(arguments), arguments.output == "text"
     request = {**request_for(fault), "replace": True}
     with contextlib.closing(RemoteFaults(running(arguments.name).socket)) as owner:
         if arguments.hold:
@@ -192,9 +194,10 @@ def _inject(arguments: argparse.Namespace) -> int:
 def _follow(arguments: argparse.Namespace, fault: Fault, answer: dict[str, Any]) -> None:
     """Wait for what the fault leads to, print it, and add it to the answer."""
     number, is_text = answer["injection"]["id"], arguments.output == "text"
-    is_momentary = answer["seconds"] == 0 and not isinstance(fault, faults.Kill)
+    waits = not getattr(arguments, "no_wait", False)
+    is_momentary = waits and answer["seconds"] == 0 and not isinstance(fault, faults.Kill)
     try:
-        if isinstance(fault, FAULTS_OF_LEADERS) and not arguments.no_wait:
+        if isinstance(fault, FAULTS_OF_LEADERS) and waits:
             sys.stdout.flush()
             answer["takeovers"] = _ask(arguments, "takeovers", id=number)["takeovers"]
             for takeover in answer["takeovers"] if is_text else ():

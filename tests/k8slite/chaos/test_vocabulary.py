@@ -122,13 +122,13 @@ class Recorder(FaultMethods):
         self.injection = Injection(id=1, fault=fault, components=("raftkv-2",), seconds=seconds)
         return self.injection
 
-    def inspect_fault(self, id):
+    def inspect_fault(self, number):
         return self.injection
 
-    def hold_fault(self, id):
+    def hold_fault(self, number):
         self.calls.append("hold")
 
-    def end_fault(self, id):
+    def end_fault(self, number):
         self.calls.append("end")
         return self.injection
 
