@@ -7,8 +7,8 @@ from its host, no threads, no dependence on the order of a set.
 
 The clock is virtual: it starts at 0 and jumps ahead when every task waits. Scopes with equal
 deadlines expire in the order of their memory addresses. That is harmless, as the tasks that they
-wake are sorted before the seeded shuffle. The cyclic garbage collector is off during a run, since
-finalizers would run at unpredictable times.
+wake are sorted before the seeded shuffle. The cyclic garbage collector does not start by itself
+during a run, since finalizers would run at unpredictable times. The clock calls it between tasks.
 """
 
 from __future__ import annotations
@@ -30,6 +30,10 @@ from netsim.timeline import Timeline
 __all__ = ["VirtualClock", "deterministic_run", "require_hooks", "run_queue", "seeded_scheduler"]
 
 T = TypeVar("T")
+
+COLLECT_JUMPS = 2000
+COLLECT_OLDER = 50
+"""New garbage is collected after so many jumps of the clock, and older after so many times that."""
 
 # Accessed by name, so that type checkers do not report the private names.
 _FLAG = "_ALLOW_DETERMINISTIC_SCHEDULING"
@@ -75,6 +79,7 @@ class VirtualClock(trio.abc.Clock):
         self.timeline: Timeline | None = None
         self._now = 0.0
         self._runner: Any = None
+        self._jumps = 0
 
     def start_clock(self) -> None:
         self._runner = getattr(trio_run, _CONTEXT).runner
@@ -100,6 +105,9 @@ class VirtualClock(trio.abc.Clock):
     def deadline_to_sleep_time(self, deadline: float) -> float:
         """Jump to the deadline, or to an earlier event that wakes a task. trio asks when idle."""
         runner, timeline = self._runner, self.timeline
+        self._jumps += 1
+        if self._jumps % COLLECT_JUMPS == 0:
+            gc.collect(0 if self._jumps % (COLLECT_JUMPS * COLLECT_OLDER) else 1)
         # `wait_all_tasks_blocked` must return before time passes.
         limit = self._now if runner.waiting_for_idle else deadline
         while timeline is not None and (due := timeline.next_at()) <= limit and due != math.inf:

@@ -200,7 +200,7 @@ class SimDisk:
 
     async def _take_time(self) -> None:
         low, high = self.settings.sync_seconds_min, self.settings.sync_seconds_max
-        await trio.sleep(self._rng.uniform(low, high) + self.slowdown)
+        await self._fabric.sleep(self._rng.uniform(low, high) + self.slowdown)
         while self.hung is not None:
             await self.hung.wait()
 

@@ -1,7 +1,6 @@
 """What all hosts of a world share: the timeline, the trace, the links, names and addresses.
 
-Owns the links, which are created on first use. Does not depend on streams, disks or tasks. Takes
-the time from a function, so that it also works without trio.
+Owns the links, which are created on first use. Does not depend on streams or disks.
 """
 
 from __future__ import annotations
@@ -10,6 +9,8 @@ import random
 import socket
 import zlib
 from collections.abc import Callable
+
+import trio
 
 from netsim.errors import AddressTaken
 from netsim.life import Machine
@@ -41,7 +42,8 @@ class Fabric:
         self.on_link: list[Callable[[Link], None]] = []
         """Called with each new link, so that a fault can reach hosts that are created later."""
         self.detailed = True
-        """Whether the trace gets every packet and sync. Without them, a run is faster."""
+        """Whether the trace gets every packet and sync, and other tasks may run before each send.
+        Without that, a run is faster, and just as deterministic."""
 
     def random(self, purpose: str) -> random.Random:
         return stream(self.seed, purpose)
@@ -59,6 +61,22 @@ class Fabric:
         """Write the length and checksum of data to the trace."""
         if self.detailed:
             self.trace.add(self.now(), f"{what} {len(data)} {zlib.crc32(data):08x}")
+
+    async def sleep(self, seconds: float) -> None:
+        """Like `trio.sleep`, but on the timeline, which needs no cancel scope and no exception."""
+        task, is_waiting = trio.lowlevel.current_task(), True
+
+        def wake() -> None:
+            if is_waiting:
+                trio.lowlevel.reschedule(task)
+
+        def abort(_: object) -> trio.lowlevel.Abort:
+            nonlocal is_waiting
+            is_waiting = False
+            return trio.lowlevel.Abort.SUCCEEDED
+
+        self.timeline.at(self.now() + seconds, wake)
+        await trio.lowlevel.wait_task_rescheduled(abort)
 
     def next_connection(self) -> int:
         self._connections += 1

@@ -165,14 +165,14 @@ class SimNet:
         pause = 1.0
         for _ in range(SYN_TRIES):
             began = fabric.now()
-            await trio.sleep(there.transit(began, 0))
+            await fabric.sleep(there.transit(began, 0))
             if not life.alive:
                 break
             machine = fabric.machines[target]
             if not there.blocked and machine.powered:
                 found = self._find(target, where, address.port)
                 if found is None or not found[1].full:
-                    await trio.sleep(back.transit(fabric.now(), 0))
+                    await fabric.sleep(back.transit(fabric.now(), 0))
                     if not back.blocked and life.alive:
                         return self._connect(life, target, where, address)
             if there.blocked or back.blocked:

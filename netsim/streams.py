@@ -144,10 +144,16 @@ class SimStream(trio.abc.HalfCloseableStream):
             raise trio.BusyResourceError("another task is sending on this stream")
         self._sending = True
         try:
-            await trio.lowlevel.checkpoint()
+            if self._fabric.detailed:
+                await trio.lowlevel.checkpoint()
+            else:
+                await trio.lowlevel.checkpoint_if_cancelled()
             self._require_sendable()
-            rest = memoryview(data)
             out = self._out
+            if 0 < len(data) <= out.window - out.used:
+                self._transmit(bytes(data))
+                return
+            rest = memoryview(data)
             while rest:
                 room = out.window - out.used
                 if room <= 0:

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import StrEnum
-from typing import Any, Literal
+from typing import Any, Final, Literal
 
 from attrs import frozen
 
 from k8slite.chaos.journal.records import LogLine
 
-__all__ = ["Check", "Failover", "Measurement", "Result", "Verdict", "Violation", "seconds"]
+__all__ = [
+    "GRAVEST_FIRST", "Check", "Failover", "Measurement", "Result", "Verdict", "Violation",
+    "seconds",
+]  # fmt: skip
 
 
 class Result(StrEnum):
@@ -25,6 +28,9 @@ class Result(StrEnum):
     @property
     def exit_code(self) -> int:
         return {"fail": 1, "inconclusive": 3, "error": 4}.get(self.value, 0)
+
+
+GRAVEST_FIRST: Final = (Result.FAIL, Result.ERROR, Result.INCONCLUSIVE, Result.PASS)
 
 
 def seconds(value: float) -> str:
@@ -144,8 +150,7 @@ class Verdict:
     def result(self) -> Result:
         """The gravest result of a check. Without a check that passed, nothing was shown."""
         results = {check.result for check in self.checks}
-        gravest_first = (Result.FAIL, Result.ERROR, Result.INCONCLUSIVE, Result.PASS)
-        return next((each for each in gravest_first if each in results), Result.INCONCLUSIVE)
+        return next((each for each in GRAVEST_FIRST if each in results), Result.INCONCLUSIVE)
 
     @property
     def exit_code(self) -> int:

@@ -17,7 +17,7 @@ import attrs
 from k8slite.chaos.scenario.documents import BadFile, Document
 from k8slite.chaos.scenario.files import read_scenarios
 from k8slite.chaos.scenario.steps import expand, planned_seconds
-from k8slite.chaos.verdict import Result
+from k8slite.chaos.verdict import GRAVEST_FIRST, Result
 from k8slite.cluster.layout import NoSuchCluster
 from k8slite.experiments.experiment import Experiment, Outcome, plan
 from k8slite.experiments.progress import RunProgress
@@ -27,7 +27,6 @@ from k8slite.experiments.world import WorldError
 __all__ = ["Batch", "UsageProblem", "run_and_show"]
 
 INTERRUPTED: Final = 130
-GRAVEST_FIRST: Final = (Result.FAIL, Result.ERROR, Result.INCONCLUSIVE, Result.PASS)
 
 
 class UsageProblem(Exception):
@@ -129,7 +128,9 @@ class Batch:
         return outcome.verdict.result
 
     def _sweep(self, job: _Job, seeds: range) -> Result:
-        raise NotImplementedError
+        from k8slite.experiments.sweep import Sweep
+
+        return Sweep(job.experiment, seeds, job.report, self.as_json).run()
 
 
 def run_and_show(experiment: Experiment, report: Path | None, *, as_json: bool = False) -> Outcome:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 
 import attrs
@@ -57,6 +58,7 @@ class ServerConfig:
     memory_bytes: returns the memory use of the process, for the status.
     step_back: called with True to let other processes preempt this one (`os_slices`), and with
         False to end that. Used during start and catch-up, when no client waits for this member.
+    yield_processor: lets other processes run after an acknowledgement. A simulation has none.
     """
 
     id: int = attrs.field(default=1, validator=_above_zero)
@@ -90,6 +92,7 @@ class ServerConfig:
     quota_bytes: int = 2 * 1024 * 1024 * 1024
     memory_bytes: Callable[[], int] | None = None
     step_back: Callable[[bool], None] = _ignore
+    yield_processor: Callable[[], None] = os.sched_yield
 
     @peers.validator
     def _check_peers(self, attribute: object, value: dict[int, Address]) -> None:

@@ -120,6 +120,7 @@ class Server:
             sweep_seconds=config.sweep_seconds,
             quota_bytes=config.quota_bytes,
             step_back=config.step_back,
+            yield_processor=config.yield_processor,
         )
         self.inbox: Inbox = self.replica.inbox
         self._backups = Backups()

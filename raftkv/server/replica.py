@@ -15,7 +15,6 @@ during the sync. They do not wait, so no other task sees an intermediate state.
 from __future__ import annotations
 
 import logging
-import os
 from collections.abc import Callable
 from math import inf
 from typing import Any
@@ -91,6 +90,7 @@ class Replica(ReplyTo):
         sweep_seconds: float,
         quota_bytes: int,
         step_back: Callable[[bool], None],
+        yield_processor: Callable[[], None],
     ) -> None:
         self.node = node
         self.machine = machine
@@ -107,6 +107,7 @@ class Replica(ReplyTo):
         self._roster = roster
         self._flusher = flusher
         self._catch_up = CatchUp(node, step_back)
+        self._yield_processor = yield_processor
         self._news = CommitNotifier()
         self._publishing: dict[int, None] = {}
         self._send = send
@@ -223,7 +224,7 @@ class Replica(ReplyTo):
             await self._sync()
         self._send(effects.messages_after_sync)
         if not at_once:
-            os.sched_yield()  # if members share processors, the leader may wait for ours
+            self._yield_processor()  # if members share processors, the leader may wait for ours
             self._settle(effects)
         node.persisted(effects)
 

@@ -31,13 +31,13 @@ from k8slite.experiments.runner import run
 from k8slite.experiments.services import service_address
 from k8slite.experiments.simulation.limits import NO_COMMANDS, config_of
 from k8slite.experiments.world import CannotInject, CommandResult, Connect, Report, WorldError
-from k8slite.testing.cluster import SimCluster, open_cluster
+from k8slite.testing.cluster import ClusterConfig, SimCluster, open_cluster, run_cluster
 from k8slite.testing.simulated.config import ADMIN, CLIENTS_HOST
 from k8slite.testing.simulated.process import SimProcess
 from raftkv import client as store
 from raftkv.base.streams import only_error
 
-__all__ = ["SimWorld", "simulate"]
+__all__ = ["SimWorld", "simulate", "warm_up"]
 
 TARGET_SECONDS: Final = 5.0
 """How long a fault waits for its target, such as a leader that is being elected."""
@@ -148,6 +148,15 @@ def simulate(
                 await run(scenario, SimWorld(cluster), journal, seed=seed, **options)
 
     netsim.run(seed, main)
+
+
+def warm_up() -> None:
+    """Start a small cluster once, so that forks inherit what is computed at first use."""
+
+    async def nothing(cluster: SimCluster) -> None:
+        await cluster.find("controller-manager-leader")
+
+    run_cluster(0, nothing, ClusterConfig.like_up(control_planes=1, nodes=1))
 
 
 def _record_bug(journal: JournalWriter, process: SimProcess, error: Exception) -> None:

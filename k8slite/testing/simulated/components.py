@@ -151,6 +151,7 @@ class Components:
             campaign_at_start=id_ == 1,
             tick_seconds=self.config.raft_tick_seconds,
             election_ticks=5,
+            yield_processor=lambda: None,
         )
         async with (
             open_server(self.config.tuned(tuning.member, config), host) as server,
