@@ -21,7 +21,7 @@ from typing import Any, Final
 
 import trio
 
-__all__ = ["Line", "NotRunning", "OpenAnswer", "Refused", "ask", "listen", "serve"]
+__all__ = ["Line", "NotRunning", "OpenAnswer", "Refused", "ask", "listen", "request", "serve"]
 
 LINE_BYTES_MAX: Final = 64 * 1024
 ASK_SECONDS: Final = 60.0
@@ -117,6 +117,30 @@ async def _receive_line(stream: trio.SocketStream) -> bytes:
     return data
 
 
+async def request(path: Path, message: dict[str, Any]) -> dict[str, Any]:
+    """Like `ask`, but under trio and without a time limit. Raises NotRunning and Refused."""
+    data = b""
+    try:
+        with _short(path) as address:
+            stream = await trio.open_unix_socket(address)
+        async with stream:
+            await stream.send_all(json.dumps(message).encode() + b"\n")
+            async for chunk in stream:
+                data += chunk
+    except (OSError, trio.BrokenResourceError) as error:
+        raise NotRunning(str(error)) from error
+    if not data.endswith(b"\n"):
+        raise NotRunning("it ended before it answered")
+    return _answer(data)
+
+
+def _answer(data: bytes) -> dict[str, Any]:
+    answer: dict[str, Any] = json.loads(data)
+    if "error" in answer:
+        raise Refused(answer["error"])
+    return answer
+
+
 def ask(path: Path, request: dict[str, Any], *, seconds: float = ASK_SECONDS) -> dict[str, Any]:
     """Send a request from a program without an event loop.
 
@@ -142,10 +166,7 @@ def _exchange(
             data += chunk
     except (FileNotFoundError, ConnectionError) as error:
         raise NotRunning("it is starting or stopping") from error
-    answer: dict[str, Any] = json.loads(data)
-    if "error" in answer:
-        raise Refused(answer["error"])
-    return answer
+    return _answer(data)
 
 
 class Line:

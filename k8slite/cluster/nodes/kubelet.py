@@ -13,6 +13,7 @@ import attrs
 
 from k8slite.api.values.cidrs import addresses_of, first_range
 from k8slite.cluster import tuning
+from k8slite.cluster.chaos.pods.channel import wait_for_faults
 from k8slite.cluster.context import Context, Running
 from k8slite.cluster.nodes.machines import labels_of
 from k8slite.kubelet.images.puller import Way
@@ -113,6 +114,7 @@ def _kubelet_config(context: Context, root: Path, pod_cidr: str) -> KubeletConfi
         ),
         image_policy=Policy(high_percent=95, low_percent=90),
         timings=tuning.kubelet(KubeletTimings(), timings),
+        before_start=partial(wait_for_faults, context.layout),
     )
 
 
@@ -198,6 +200,7 @@ async def open_fake_nodes(context: Context) -> AsyncIterator[Running]:
             relist=60.0,
             resync=600.0,
         ),
+        before_start=partial(wait_for_faults, context.layout),
     )
     numbers, labels = range(1, context.spec.nodes + 1), partial(labels_of, context.spec)
     async with open_fleet(template, context.host, numbers, labels) as fleet:

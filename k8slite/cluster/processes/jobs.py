@@ -165,6 +165,18 @@ def _clean(arguments: dict[str, Any]) -> dict[str, Any]:
     return {}
 
 
+def _pod_faults(arguments: dict[str, Any]) -> dict[str, Any]:
+    """Inject the faults of pods. Unlike other jobs, this one runs until it is killed."""
+    from k8slite.cluster.chaos.pods.injector import run_injector
+
+    spec, place = ClusterSpec.from_json(arguments["spec"]), Place.from_json(arguments["place"])
+    # In a user namespace, jobs reach the API servers at the same addresses as nodes do.
+    component = Component("kubelet" if spec.bridged else "apiserver", 1)
+    layout, host = Layout(Path(arguments["root"])), FullableHost("pod-faults")
+    trio.run(run_injector, Context(component, spec, place, layout, host))
+    return {}
+
+
 def _node_pods(arguments: dict[str, Any]) -> dict[str, Any]:
     """Kill, pause or resume the pods of a node, together with its machine."""
     from k8slite.kubelet.cleanup import cleanup, processes_of
@@ -187,5 +199,6 @@ JOBS: Final[dict[str, Callable[[dict[str, Any]], dict[str, Any]]]] = {
     "ready": _ready,
     "clean": _clean,
     "node-pods": _node_pods,
+    "pod-faults": _pod_faults,
     **changes.JOBS,
 }

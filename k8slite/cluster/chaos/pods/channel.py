@@ -1,0 +1,41 @@
+"""The sockets of the injector and of the proxies' relays, and the kubelet's use of them."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+from pathlib import Path
+
+from k8slite.api.meta import Obj
+from k8slite.cluster import control
+from k8slite.cluster.layout import Layout
+
+__all__ = ["injector_socket", "relay_socket", "state_file", "wait_for_faults"]
+
+
+def injector_socket(layout: Layout) -> Path:
+    return layout.socket.with_name("pod-faults.sock")
+
+
+def state_file(layout: Layout) -> Path:
+    """Where the injector keeps its faults for the case that it is restarted."""
+    return layout.socket.with_name("pod-faults.json")
+
+
+def relay_socket(layout: Layout, node: str) -> Path:
+    return layout.socket.with_name(f"relay-{node}.sock")
+
+
+async def wait_for_faults(layout: Layout, pod: Obj, ips: Sequence[str]) -> None:
+    """Wait until the faults that select a pod apply to it, and until none keeps it from starting.
+
+    The API gets a pod's address only after its start, which is too late for its first packets.
+    """
+    path = injector_socket(layout)
+    if not path.exists():
+        return
+    metadata = {key: pod["metadata"].get(key) for key in ("uid", "namespace", "name", "labels")}
+    spec = {key: pod["spec"].get(key) for key in ("nodeName", "hostNetwork")}
+    request = {"op": "admit", "pod": {"metadata": metadata, "spec": spec}, "ips": list(ips)}
+    with contextlib.suppress(control.NotRunning, control.Refused):
+        await control.request(path, request)
