@@ -1,0 +1,120 @@
+"""`k8slite dashboard`: a live page of a running cluster."""
+
+from __future__ import annotations
+
+import argparse
+import errno
+import json
+import signal
+import sys
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+from k8slite.cli.common import DEFAULT_NAME, add_command, add_name, running
+from k8slite.cli.output import CommandFailed, UsageError, pluralize
+
+if TYPE_CHECKING:
+    from k8slite.chaos.scenario.loads import Load
+    from k8slite.cluster.layout import Layout
+
+__all__ = ["add_commands"]
+
+DESCRIPTION: Final = """\
+Show a running cluster in the browser: who leads, how many members may fail, links, Leases, nodes
+and pods, and each request on a timeline. A click injects or heals a fault and shows its command,
+and what you did can be saved as a scenario for `k8slite chaos run`.
+
+  k8slite dashboard                        prints the address to open
+  k8slite dashboard --service default/web  also sends requests to your Service
+
+It listens on 127.0.0.1 only, and its address holds a token. It runs until Ctrl-C, and then heals
+the faults that it has injected.
+"""
+
+
+def add_commands(commands: Any) -> None:
+    words = "watch a cluster in the browser, and break it with a click"
+    add = add_name(add_command(commands, "dashboard", words, _run, DESCRIPTION)).add_argument
+    add("--port", type=int, default=0, help="the port on 127.0.0.1 (default: a free one)")
+    add(
+        "--rate",
+        type=float,
+        default=20.0,
+        metavar="N",
+        help="requests per second to the API, in a namespace of their own, and to each Service; "
+        "0 only watches (default: 20)",
+    )
+    add(
+        "--service",
+        action="append",
+        default=[],
+        metavar="NAMESPACE/NAME[:PORT]",
+        help="also send GET / to this Service; may be repeated",
+    )
+    add(
+        "-o",
+        "--output",
+        choices=("text", "json"),
+        default="text",
+        help="json prints the address as one line (default: text)",
+    )
+
+
+def _loads(arguments: argparse.Namespace) -> list[Load]:
+    from k8slite.chaos.fields import Invalid
+    from k8slite.chaos.scenario.loads import LOAD
+
+    if arguments.rate == 0:
+        if arguments.service:
+            raise UsageError("--service needs a --rate above 0")
+        return []
+    rate = arguments.rate
+    wanted: list[dict[str, Any]] = [{"api": {"rate": rate}}]
+    try:
+        for service in dict.fromkeys(arguments.service):
+            name = service.replace("/", ".").replace(":", "-")[:100]
+            wanted.append({"http": {"service": service, "rate": rate, "name": f"http-{name}"}})
+        return [LOAD.read(each) for each in wanted]
+    except Invalid as error:
+        flag = "--rate" if "rate" in error.path else "--service"
+        raise UsageError(f"{flag}: {error.message}") from None
+
+
+def _run(arguments: argparse.Namespace) -> int:
+    import trio
+
+    from k8slite.experiments.world import WorldError
+
+    if not 0 <= arguments.port <= 65535:
+        raise UsageError(f"--port {arguments.port}: must be from 0 to 65535")
+    loads = _loads(arguments)
+    try:
+        trio.run(_serve, arguments, running(arguments.name), loads)
+    except WorldError as error:
+        raise CommandFailed(str(error)) from error
+    except OSError as error:
+        if error.errno != errno.EADDRINUSE:
+            raise
+        raise CommandFailed(f"port {arguments.port} is in use: leave out --port") from error
+    return 0
+
+
+async def _serve(arguments: argparse.Namespace, layout: Layout, loads: Sequence[Load]) -> None:
+    import trio
+
+    from k8slite.experiments.dashboard.session import open_dashboard
+
+    named = "" if arguments.name == DEFAULT_NAME else arguments.name
+    async with open_dashboard(layout, loads, port=arguments.port, named=named) as dashboard:
+        endings = [signal.SIGINT, signal.SIGTERM]
+        if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # not under nohup
+            endings.append(signal.SIGHUP)
+        with trio.open_signal_receiver(*endings) as signals:
+            if arguments.output == "json":
+                print(json.dumps({"name": arguments.name, "url": dashboard.url}), flush=True)
+            else:
+                print(f"The dashboard of cluster {arguments.name!r} is at\n\n    {dashboard.url}\n")
+                print("Ctrl-C ends it, and heals the faults that it has injected.", flush=True)
+            await anext(signals)
+        if healed := await dashboard.injector.heal_own():
+            print(f"Healed {pluralize(healed, 'fault')}.", file=sys.stderr)
