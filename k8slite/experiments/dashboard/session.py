@@ -23,6 +23,7 @@ from k8slite.experiments.dashboard.feed import Feed
 from k8slite.experiments.dashboard.injector import Injector
 from k8slite.experiments.dashboard.routes import Routes
 from k8slite.experiments.load import NotReady, open_loads
+from k8slite.experiments.load.requests import http_workload
 from k8slite.experiments.observers import open_observers
 from k8slite.experiments.processes.world import open_process_world
 from k8slite.experiments.world import World, WorldError
@@ -56,11 +57,11 @@ async def open_dashboard(
     and WorldError if a Service of `loads` is missing or the cluster stops.
     """
     with open_process_world(layout) as world:
-        for load in loads:
-            if isinstance(load, HttpLoad):
-                await world.reach_service(*split_service(load.service))
         journal, feed = JournalWriter(None, trio.current_time), Feed()
         journal.listeners.append(feed.add)
+        for load in loads:
+            if isinstance(load, HttpLoad):  # so that a wrong name is refused before the start
+                await http_workload(load, world, journal)
         injector = Injector(world, lambda: _list_active(layout), journal)
         routes = Routes(
             token=secrets.token_urlsafe(24),

@@ -30,7 +30,7 @@ __all__ = ["trace_events"]
 
 Event = dict[str, Any]
 
-REQUESTS_MAX: Final = 200_000
+REQUESTS_MAX: Final = 50_000
 """Of a load with more requests, the trace keeps all that failed and the slowest of each stretch."""
 
 

@@ -96,7 +96,7 @@ export class Painter {
     if (text === undefined) {
       text = choices.at(-1).slice(0, room / 3);
       while (text && !fits(`${text}…`)) text = text.slice(0, -1);
-      if (text.length < 3) return;
+      if (text.length < 7) return;
       text += "…";
     }
     if (plate) this.box(x - 3, y - 6.5, context.measureText(text).width + 6, 13, "card", 0.9, 3);
