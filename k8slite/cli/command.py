@@ -17,6 +17,7 @@ from k8slite.cli import (
     bench,
     chaos,
     cloud,
+    dashboard,
     demo,
     doctor,
     end,
@@ -71,7 +72,7 @@ def parser(called: str = "bench") -> argparse.ArgumentParser:
     for group in (up, end, operate, status, logs, backup):
         group.add_commands(commands)
     chaos.add_commands(commands, called=called in ("bench", "chaos"))
-    for group in (cloud, images, proxy, envtest, doctor, demo, version):
+    for group in (dashboard, cloud, images, proxy, envtest, doctor, demo, version):
         group.add_commands(commands)
     bench.add_commands(commands, called=called == "bench")
     return made

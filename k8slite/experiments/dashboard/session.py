@@ -98,7 +98,11 @@ def _template(spec: ClusterSpec, loads: Sequence[Load]) -> Scenario:
     )
     description = f"Recorded in the dashboard of the cluster {spec.name}"
     return Scenario(
-        name="recorded", description=description, cluster=cluster, load=tuple(loads) or None, steps=()
+        name="recorded",
+        description=description,
+        cluster=cluster,
+        load=tuple(loads) or None,
+        steps=(),
     )
 
 
