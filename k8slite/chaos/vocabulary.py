@@ -91,6 +91,8 @@ def make_fault(word: str, **values: Any) -> Fault:
     Unlike in files, a number is a time in seconds. None is the default. Raises Invalid.
     """
     options = {each.attribute: each for each in options_of(FAULTS[word])}
+    for name in values.keys() - options.keys():
+        raise Invalid(unknown("option", name, options), word)
     given = [(options[name], value) for name, value in values.items() if value is not None]
     return parse_fault(word, {each.key: loosely(each, value) for each, value in given})
 

@@ -15,7 +15,7 @@ from k8slite.cli.output import UsageError, print_json
 if TYPE_CHECKING:
     from k8slite.experiments.explorer.subject import Subject
 
-__all__ = ["add_commands", "repeat"]
+__all__ = ["add_commands", "is_plan", "repeat"]
 
 DESCRIPTION: Final = """\
 Find the bugs of an operator, in any language and unchanged. The workload's files are applied in
@@ -80,16 +80,40 @@ def _run(arguments: argparse.Namespace) -> int:
     return _explore(subject, arguments.output, only=only, report=arguments.report, **jobs)
 
 
-def repeat(file: str, report: Path | None, output: str) -> int:
-    """Run the file of one bug, for `k8slite chaos run`."""
+def is_plan(file: str) -> bool:
+    """Whether a file of `k8slite chaos run` repeats the bug of an operator."""
+    from k8slite.chaos.scenario.documents import BadFile, read_documents
+
+    try:
+        documents = read_documents(Path(file))
+    except (OSError, ValueError, BadFile):
+        return False
+    return any(isinstance(d.data, dict) and d.data.get("kind") == "OperatorPlan" for d in documents)
+
+
+def repeat(arguments: argparse.Namespace) -> int:
+    """`k8slite chaos run` with the files of bugs. Returns the gravest exit code."""
     from k8slite.chaos.scenario.documents import BadFile
     from k8slite.experiments.explorer.plan_files import read_plan
 
+    for flag in ("name", "simulate", "seed", "keep"):
+        if getattr(arguments, flag) not in (None, False):
+            raise UsageError(
+                f"--{flag} does not apply to an OperatorPlan, which makes its clusters"
+            )
+    files = list(map(Path, arguments.files))
+    if not all(map(is_plan, arguments.files)) or (len(files) > 1 and arguments.output == "json"):
+        raise UsageError("run an OperatorPlan apart from scenarios, and with -o json only one")
     try:
-        subject, plan = read_plan(Path(file))
+        plans = [(file, *read_plan(file)) for file in files]
     except (BadFile, OSError) as error:
         raise UsageError(str(error)) from None
-    return _explore(subject, output, plans=[plan], report=report)
+    codes = [0]
+    for file, subject, plan in () if arguments.dry_run else plans:
+        report = arguments.report and arguments.report / (file.stem if len(files) > 1 else "")
+        options = {"plans": [plan], "report": report, "file": file}
+        codes.append(_explore(subject, arguments.output, **options))
+    return min(codes, key=(1, TOOL_ERROR, 3, 0).index)
 
 
 def _say(line: str) -> None:

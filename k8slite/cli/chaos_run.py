@@ -7,6 +7,7 @@ import re
 from pathlib import Path
 from typing import Any, Final
 
+from k8slite.cli import chaos_operator
 from k8slite.cli.common import add_command, add_output
 from k8slite.cli.output import UsageError, print_json, print_table
 
@@ -86,6 +87,8 @@ def _run(arguments: argparse.Namespace) -> int:
         raise UsageError(f"{flag} is for real clusters, and cannot be combined with --simulate")
     if arguments.name == "":
         raise UsageError("--name is empty: name a running cluster, or leave the flag out")
+    if any(map(chaos_operator.is_plan, arguments.files)):
+        return chaos_operator.repeat(arguments)
     from k8slite.experiments.batch import Batch, UsageProblem
 
     batch = Batch(

@@ -20,6 +20,8 @@ from typing import Any
 
 import attrs
 
+from k8slite.chaos.api_faults import user_name
+from k8slite.chaos.api_requests import ApiRequest
 from k8slite.chaos.faults import Fault
 from k8slite.chaos.fields import Invalid
 from k8slite.chaos.injection import Injection
@@ -28,10 +30,14 @@ from k8slite.chaos.targets import TargetLike
 from k8slite.cluster.chaos.remote import RemoteFaults
 from k8slite.cluster.control import Refused
 from k8slite.cluster.launcher import start, stop
+from k8slite.testing.base.api_faults import OF_PROCESSES, OperatorFault, recorded_requests
 from k8slite.testing.base.cluster import Cluster
+from k8slite.testing.base.operators import Operator
 from k8slite.testing.base.options import plan_cluster
 
 __all__ = ["ProcessCluster", "open_processes"]
+
+HITS_SHOWN = 10
 
 
 @attrs.frozen
@@ -43,6 +49,7 @@ class ProcessCluster(Cluster, FaultMethods):
     """
 
     _faults: RemoteFaults = attrs.field(init=False, eq=False, repr=False)
+    _recorded: dict[str, None] = attrs.field(init=False, factory=dict, eq=False, repr=False)
 
     @_faults.default
     def _make_faults(self) -> RemoteFaults:
@@ -55,6 +62,37 @@ class ProcessCluster(Cluster, FaultMethods):
     def resume(self, target: TargetLike) -> list[str]:
         """Continue what is paused, and start what is kept dead."""
         return self._faults.resume(target)
+
+    def api_fault(self, perturbation: str, identity: str | Operator, **options: Any) -> ActiveFault:
+        """Disturb the requests of a user, a service account ("namespace/name") or an operator.
+
+        Given an operator, a crash, an absence, a time travel and a zombie leader also kill, restart
+        or stop its process. The options are those of `k8slite chaos api`, with `seconds` for --for.
+        """
+        user = identity.user if isinstance(identity, Operator) else identity
+        self.record_requests(user)
+        active = self._inject("api", perturbation=perturbation, identity=user, **options)
+        if isinstance(identity, Operator) and perturbation in OF_PROCESSES:
+            return OperatorFault(self, active.injection, identity)
+        return active
+
+    def record_requests(self, identity: str) -> None:
+        """Record the requests of an identity from now on. A fault that is aimed at it does so."""
+        self.request("POST", "/k8slite/requests", {"identity": identity})
+        self._recorded[user_name(identity)] = None
+
+    def api_requests(self, identity: str | Operator) -> list[ApiRequest]:
+        """The recorded requests of an identity, with their effects and the faults that hit them."""
+        user = identity.user if isinstance(identity, Operator) else identity
+        return recorded_requests(self.layout, user)
+
+    def diagnose(self) -> dict[str, str]:
+        """As for any cluster, and the requests that faults of the API have hit."""
+        parts = super().diagnose()
+        for user in self._recorded if self.layout.is_running() else ():
+            if hit := [str(each) for each in self.api_requests(user) if each.faults]:
+                parts[f"requests of {user} that faults have hit"] = "\n".join(hit[-HITS_SHOWN:])
+        return parts
 
     def begin_fault(self, fault: Fault) -> Injection:
         return self._faults.begin_fault(fault)

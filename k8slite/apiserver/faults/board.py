@@ -40,6 +40,8 @@ class Aimed:
     added: int
     """The revision at which it was added."""
     until: float | None = None
+    lease: float | None = None
+    """When it ends unless it is renewed."""
     matches: int = 0
     """How many requests have fitted its trigger."""
     fired: int = 0
@@ -53,11 +55,11 @@ class Aimed:
 
     @property
     def end(self) -> float:
-        return inf if self.until is None else self.until
+        return min((each for each in (self.until, self.lease) if each is not None), default=inf)
 
     def fire(self, revision: int, now: float) -> Aimed:
         lasts = self.fault.lasts
-        until = self.until if lasts is None else min(self.end, now + lasts)
+        until = self.until if lasts is None else min(self.until or inf, now + lasts)
         return attrs.evolve(self, fired=revision, until=until)
 
     def to_json(self) -> dict[str, Any]:
@@ -113,11 +115,11 @@ class Board:
         while any(each.id == aimed.id for each in self.of(aimed.fault.user)):
             await self._news.wait()
 
-    async def add(self, fault: ApiFault) -> Aimed:
+    async def add(self, fault: ApiFault, lease: float | None) -> Aimed:
         host, revision = self._parts.host, await self._parts.watch_cache.wait_fresh()
         seconds = fault.seconds
         until = None if seconds is None or seconds == inf else host.now() + seconds
-        aimed = Aimed(f"{host.rng.getrandbits(32):08x}", fault, revision, until)
+        aimed = Aimed(f"{host.rng.getrandbits(32):08x}", fault, revision, until, lease)
         if not fault.has_trigger:
             aimed = aimed.fire(revision, host.now())
         await self._write(aimed.id, {"user": fault.user, "state": aimed.to_json()}, 0)

@@ -2,6 +2,7 @@
 
     POST   /k8slite/faults       a step, {"api": {...}}   the fault, with its `id` and `notes`
     GET    /k8slite/faults       {"faults": [...]}
+    PUT    /k8slite/faults/ID?lease=SECONDS               renews one that was made with `lease`
     DELETE /k8slite/faults[/ID]  {"faults": [...]}        as they were at their end
     POST   /k8slite/requests     {"identity": ...}        begins to record its requests
     GET    /k8slite/requests?identity=...&after=NUMBER    {"requests": [...]} of this server
@@ -51,7 +52,11 @@ class Control:
         await self.parts.watch_cache.wait_fresh()
         match request.method, *request.path.removeprefix(CONTROL_PATH).split("/"):
             case "POST", "faults":
-                return await self._add(_body(request))
+                return await self._add(_body(request), self._lease(request))
+            case "PUT", "faults", name:
+                lease = self._lease(request)
+                renewed = await self.board.update(name, lambda old: attrs.evolve(old, lease=lease))
+                return {"faults": [self._shown(renewed)] if renewed else []}
             case "GET", "faults":
                 return {"faults": [self._shown(each) for each in self.board.all().values()]}
             case "DELETE", "faults":
@@ -69,12 +74,16 @@ class Control:
                 return self._changes(_number(request, "after"))
         raise method_not_supported()
 
+    def _lease(self, request: Request) -> float | None:
+        seconds = _number(request, "lease")
+        return self.parts.host.now() + seconds if seconds else None
+
     def _shown(self, aimed: Aimed) -> dict[str, Any]:
         left = aimed.end - self.parts.host.now()
         seconds = None if aimed.until is None else max(0.0, left)
         return {**aimed.to_json(), "active": left > 0, "seconds": seconds}
 
-    async def _add(self, step: dict[str, Any]) -> dict[str, Any]:
+    async def _add(self, step: dict[str, Any], lease: float | None) -> dict[str, Any]:
         try:
             fault = parse_step(step)
         except ValueError as error:
@@ -91,7 +100,7 @@ class Control:
             for name in (fault.resource, fault.watches)
             if name and name.lower() not in known
         ]
-        return {**self._shown(await self.board.add(fault)), "notes": notes}
+        return {**self._shown(await self.board.add(fault, lease)), "notes": notes}
 
     async def _remove(self, names: list[str]) -> dict[str, Any]:
         removed = []

@@ -33,7 +33,19 @@ def _pods(cluster: Cluster, nursery: trio.Nursery) -> Delegate:
     raise control.Refused("pods cannot be the target of a fault here")
 
 
-DELEGATES: Final[dict[str, Callable[[Cluster, trio.Nursery], Delegate]]] = {"pods": _pods}
+def _api(cluster: Cluster, nursery: trio.Nursery) -> Delegate:
+    from k8slite.client.client import Client
+    from k8slite.client.kubeconfig import read_kubeconfig
+    from k8slite.cluster.chaos.api import ApiFaults
+    from raftkv.base.linux.host import OsHost
+
+    return ApiFaults(Client(read_kubeconfig(cluster.layout.kubeconfig), OsHost("chaos")), nursery)
+
+
+DELEGATES: Final[dict[str, Callable[[Cluster, trio.Nursery], Delegate]]] = {
+    "pods": _pods,
+    "api": _api,
+}
 """How each delegate is made, by the kind of its faults. All other kinds go to "pods"."""
 
 

@@ -45,7 +45,8 @@ class Options:
     """The plans to run, instead of derived ones."""
     jobs: int = attrs.field(factory=default_jobs)
     report: Path | None = None
-    command: str = ""
+    file: Path | None = None
+    """The file of the plan, which then is not written again."""
     say: Callable[[str], None] = lambda _: None
     """Gets a line for each event."""
 
@@ -123,13 +124,16 @@ def explore(subject: Subject, options: Options) -> Exploration:
             raise ValueError(f"{options.report} cannot be written: {error.strerror}") from None
     journal = j.JournalWriter(content, time.monotonic)
     started = datetime.datetime.now(datetime.UTC).isoformat(timespec="milliseconds")
-    command = options.command or _command(setting.subject)
+    command = _command(setting.subject, options)
     journal.write(j.Run(name="operator", command=command, started=started, always=False))
     try:
         bugs, outcomes = _find_bugs(setting, options, journal)
     except (Refused, FileNotFoundError, PermissionError) as error:  # a manifest, or the command
         raise ValueError(str(error)) from None
-    bugs = _with_files(setting.subject, bugs, options.report)
+    if options.file is None:
+        bugs = _with_files(setting.subject, bugs, options.report)
+    else:
+        bugs = [attrs.evolve(bug, file=options.file) for bug in bugs]
     for finding in findings_of(journal.now(), bugs, outcomes):
         journal.write(finding)
     journal.write(j.End(journal.now()))
@@ -198,8 +202,10 @@ def _with_files(subject: Subject, bugs: Sequence[Bug], report: Path | None) -> l
     return filed
 
 
-def _command(subject: Subject) -> str:
-    """The command that explores this subject."""
+def _command(subject: Subject, options: Options) -> str:
+    """The command that repeats an exploration."""
+    if options.file is not None:
+        return shlex.join(["k8slite", "chaos", "run", str(options.file)])
     words = ["k8slite", "chaos", "operator"]
     for field in attrs.fields(Subject):
         value, flag = getattr(subject, field.name), f"--{field.name.replace('_', '-')}"
@@ -211,4 +217,4 @@ def _command(subject: Subject) -> str:
             words += flag, *value
         else:
             words += flag, value if isinstance(value, str) else duration_text(value)
-    return shlex.join(words)
+    return shlex.join([*words, *(["--only", *options.only] if options.only else [])])

@@ -13,7 +13,7 @@ from k8slite.chaos.fields import TEXT, Invalid, choice, option, record
 from k8slite.chaos.scenario.documents import BadFile, read_documents
 from k8slite.experiments.explorer.subject import Plan, Subject
 
-__all__ = ["KIND", "is_plan_file", "read_plan", "write_plan"]
+__all__ = ["read_plan", "write_plan"]
 
 KIND: Final = "OperatorPlan"
 API_VERSION: Final = "k8slite.io/v1"
@@ -56,15 +56,6 @@ def write_plan(path: Path, subject: Subject, plan: Plan, comment: str) -> None:
     text = yaml.safe_dump(record(_File).write(file), sort_keys=False, allow_unicode=True, width=100)
     heading = "".join(each if each.isprintable() else " " for each in comment)
     path.write_text(f"# {heading}\n{text}", encoding="utf-8")
-
-
-def is_plan_file(name: str) -> bool:
-    """Whether a file that is given to `k8slite chaos run` is a plan, and no scenario."""
-    try:
-        documents = read_documents(Path(name))
-    except (OSError, BadFile):
-        return False
-    return any(isinstance(each.data, dict) and each.data.get("kind") == KIND for each in documents)
 
 
 def read_plan(path: Path) -> tuple[Subject, Plan]:

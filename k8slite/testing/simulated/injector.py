@@ -11,6 +11,7 @@ import attrs
 import trio
 
 from k8slite.chaos import faults
+from k8slite.chaos.api_faults import ApiFault
 from k8slite.chaos.effects import duration_of
 from k8slite.chaos.faults import Fault, TargetedFault
 from k8slite.chaos.injection import Evidence, Injection
@@ -19,6 +20,7 @@ from k8slite.chaos.resolution import NoTarget, Resolved, Snapshot, resolve
 from k8slite.chaos.vocabulary import describe
 from k8slite.cluster.timings import DEFAULT
 from k8slite.testing.simulated import mesh
+from k8slite.testing.simulated.api_effects import disturb_api
 from k8slite.testing.simulated.components import Components
 from k8slite.testing.simulated.config import BALANCER_HOST
 from k8slite.testing.simulated.effects import EFFECTS, Effect, Observe
@@ -35,7 +37,7 @@ def why_not(fault: Any) -> str:
     if isinstance(fault, ChaosMesh):
         lack = mesh.lacking(fault.manifest.fault)
         return lack and f"the simulation has no {lack}"
-    if type(fault) not in EFFECTS:
+    if type(fault) not in (*EFFECTS, ApiFault):
         return f"the simulation has no fault {fault.kind}"
     return ""
 
@@ -67,6 +69,10 @@ class Injector:
         number = len(self._entries) + 1
         if isinstance(fault, ChaosMesh):
             injection, effects = self._plan_mesh(number, fault, snapshot, rng)
+        elif isinstance(fault, ApiFault):
+            seconds = duration_of(fault, 0.0)
+            injection = Injection(id=number, fault=fault, targets=(fault.user,), seconds=seconds)
+            effects = [disturb_api(self._components, fault)]
         else:
             assert isinstance(fault, TargetedFault)
             injection, effects = self._plan(number, resolve(fault, snapshot, rng))
