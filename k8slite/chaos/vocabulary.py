@@ -166,9 +166,9 @@ def schema_of(cls: type[Fault]) -> Mapping[str, Any]:
 
 
 def flag_of(option: Option) -> str:
-    """The flag of an option, such as `--for`. That of a list is singular, as it is repeated."""
-    key = option.key.removesuffix("s") if option.is_list else option.key
-    key = "dns-name" if key == "name" else key  # --name is the cluster's
+    """The flag of an option, such as `--for`."""
+    # --group is repeated for each group, and --name is the cluster's.
+    key = {"groups": "group", "names": "dns-name"}.get(option.key, option.key)
     return "--" + re.sub("[A-Z]", lambda match: f"-{match[0].lower()}", key)
 
 
