@@ -80,7 +80,7 @@ _COUNT: Final = integer(1, 2**53)
 class ApiFault(Fault):
     """Disturb the requests and watches of one identity, such as an operator.
 
-    The fault fires at the request that the options verb, resource, object, subresource, changes,
+    The fault fires at the request that the options verb, resource, object, subresource, fields,
     effective and nth describe. Without them it fires at once, or at the next request that it can
     hit. Writes of Leases and Events count only if `resource` names them.
     """
@@ -97,7 +97,7 @@ class ApiFault(Fault):
     resource: str = option(TEXT, "... for this resource, as kubectl names it", "")
     object: str = option(TEXT, "... for this [NAMESPACE/]NAME; * is a wildcard", "")
     subresource: str = option(TEXT, "... for this subresource", "")
-    changes: tuple[str, ...] = option(
+    fields: tuple[str, ...] = option(
         list_of(TEXT), "... that changes this field, such as status.phase", ()
     )
     effective: bool = option(BOOLEAN, "... that changes the stored object", False)
@@ -135,12 +135,12 @@ class ApiFault(Fault):
 
     @property
     def needs_write(self) -> bool:
-        return self.perturbation in _NEED_A_WRITE or self.effective or bool(self.changes)
+        return self.perturbation in _NEED_A_WRITE or self.effective or bool(self.fields)
 
     @property
     def needs_preview(self) -> bool:
         """Whether it can only be matched against a request whose effect is known."""
-        return self.effective or bool(self.changes) or self.perturbation == "crash-after-write"
+        return self.effective or bool(self.fields) or self.perturbation == "crash-after-write"
 
     @property
     def per_request(self) -> bool:
@@ -177,5 +177,5 @@ class ApiFault(Fault):
         """Whether a write changes what it must. A field counts as changed with any of its parts."""
         return bool(request.effect) and all(
             any(f"{path}.".startswith(f"{wanted}.") for path in request.changes)
-            for wanted in self.changes
+            for wanted in self.fields
         )

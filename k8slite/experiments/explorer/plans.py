@@ -104,11 +104,11 @@ class _Planner:
         }
         choices = [(path,) for path in fields] if request.effect == "changed" else [()]
         for changes in choices:
-            probe = self._fault("lost-reply", changes=changes, **common)
+            probe = self._fault("lost-reply", fields=changes, **common)
             nth = _count(probe, runs[0][: index + 1])
             if nth and all(_count(probe, run) >= nth for run in runs):
                 text = _describe(request, key, changes, nth)
-                return _Write(request, {**common, "changes": changes, "nth": nth}, text)
+                return _Write(request, {**common, "fields": changes, "nth": nth}, text)
         return None
 
     def _of_write(self, step: int, write: _Write) -> Iterator[Plan]:
