@@ -9,7 +9,6 @@ import attrs
 import trio
 
 from k8slite.chaos.injection import Evidence
-from k8slite.cluster import control
 from k8slite.cluster.chaos.active import Active, Cluster
 
 __all__ = ["Delegate", "Delegated"]
@@ -30,7 +29,9 @@ class Delegate(Protocol):
 
 
 def _pods(cluster: Cluster, nursery: trio.Nursery) -> Delegate:
-    raise control.Refused("pods cannot be the target of a fault here")
+    from k8slite.cluster.chaos.pods.delegate import PodFaults
+
+    return PodFaults(cluster, nursery)
 
 
 def _api(cluster: Cluster, nursery: trio.Nursery) -> Delegate:
