@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import http.client
 import os
 import signal
 import subprocess
@@ -16,8 +18,10 @@ from k8slite.cluster import control
 from k8slite.cluster.launcher.cleanup import leftovers
 from k8slite.cluster.launcher.start import CannotStart
 from k8slite.cluster.layout import Layout, known
+from k8slite.kubelet.images.store import ImageStore
 from k8slite.testing.processes import open_processes
 from tests.k8slite.cluster.real import eventually
+from tests.k8slite.kubelet.archives import docker_archive, member, tar
 
 
 @pytest.fixture(autouse=True)
@@ -50,6 +54,39 @@ def test_a_cluster_works_is_hurt_and_is_gone() -> None:
         assert cluster.kubectl("apply", "-f", "-", stdin=NAMESPACE) == "namespace/mine created\n"
     assert not cluster.layout.root.exists()
     assert not leftovers(cluster.name, cluster.layout)
+
+
+SERVER = """
+    apiVersion: v1
+    kind: Pod
+    metadata: {name: web}
+    spec:
+      terminationGracePeriodSeconds: 0
+      containers:
+      - name: web
+        image: busybox
+        command: [sh, -c, 'echo hello > index.html; exec httpd -f -p 8080']
+        readinessProbe: {tcpSocket: {port: 8080}, periodSeconds: 1}
+"""
+
+
+@pytest.mark.slow
+def test_real_pods_have_forwarded_ports_and_loaded_images(tmp_path: Path) -> None:
+    archive = docker_archive(tmp_path / "app.tar", [tar(member("hello", b"world"))], "app:1")
+    with open_processes(store="memory", nodes=1, runtime="process") as cluster:
+        cluster.apply(SERVER)
+        cluster.load_image(archive, name="mine:2")
+        images = ImageStore(cluster.layout.images).images()
+        assert any(name.endswith("mine:2") for image in images for name in image.names)
+        cluster.wait_for("pod/web", "Ready", timeout=60)
+        with cluster.port_forward("pod/web", 8080) as address:
+            with contextlib.closing(http.client.HTTPConnection(address)) as connection:
+                connection.request("GET", "/")
+                assert connection.getresponse().read() == b"hello\n"
+        with pytest.raises(subprocess.CalledProcessError, match='"nope" not found'):
+            cluster.port_forward("pod/nope", 80).__enter__()
+        with pytest.raises(RuntimeError, match="needs a light cluster"):
+            cluster.advance("1m")
 
 
 NAMESPACE = '{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "mine"}}'
