@@ -11,9 +11,10 @@ import math
 import os
 import socket
 import subprocess
+import tempfile
 import threading
 from collections.abc import Iterator, Mapping
-from typing import Any, Final, NamedTuple
+from typing import IO, Any, Final, NamedTuple
 
 import attrs
 
@@ -38,6 +39,7 @@ __all__ = ["LightCluster", "Spare", "is_light", "open_light"]
 START_SECONDS: Final = 300.0
 """The limit for the first start, which imports everything, on a very busy machine."""
 END_SECONDS: Final = 10.0
+ERROR_BYTES: Final = 2000
 ADVANCE_SECONDS: Final = 3600.0
 FIXED: Final = {"control_planes": 1, "store": "memory", "runtime": "fake", "proxy": "none"}
 """The options that make a cluster light."""
@@ -121,6 +123,16 @@ class _Template:
         self._lock = threading.Lock()
         self._process: subprocess.Popen[bytes] | None = None
         self._socket: socket.socket | None = None
+        self._errors: IO[bytes] | None = None
+
+    def errors(self) -> str:
+        """The end of what the template and its clusters have written to standard error."""
+        with self._lock:
+            if self._errors is None:
+                return ""
+            fd = self._errors.fileno()
+            start = max(0, os.fstat(fd).st_size - ERROR_BYTES)
+            return os.pread(fd, ERROR_BYTES, start).decode(errors="replace")
 
     def fork(self, layout: Layout, spec: ClusterSpec) -> socket.socket:
         """Ask for a cluster; return the channel to it."""
@@ -135,13 +147,14 @@ class _Template:
 
     def _start(self) -> socket.socket:
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        self._errors = tempfile.TemporaryFile()  # noqa: SIM115  # until `close`
         with theirs:
             self._process = subprocess.Popen(
                 module_command("k8slite.testing.light.template", str(theirs.fileno())),
                 pass_fds=[theirs.fileno()],
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
-                stderr=subprocess.DEVNULL,  # a kept cluster must not hold the test's pipes open
+                stderr=self._errors,  # a kept cluster must not hold the test's pipes open
                 start_new_session=True,  # Ctrl-C is for the test, which then cleans up
                 cwd="/",
                 env={**os.environ, MARK: "", "PYTHONUTF8": "1"},
@@ -150,12 +163,13 @@ class _Template:
 
     def close(self) -> None:
         """End the template. Its clusters go on."""
-        if self._socket is not None:
-            self._socket.close()
+        for file in (self._socket, self._errors):
+            if file is not None:
+                file.close()
         if self._process is not None:
             self._process.kill()
             self._process.wait()
-        self._socket = self._process = None
+        self._socket = self._process = self._errors = None
 
 
 _template = _Template()
@@ -253,7 +267,7 @@ def _wait_ready(name: str, channel: socket.socket) -> None:
             line = lines.readline()
         except OSError as error:
             raise CannotStart(f"cluster {name!r} could not be started: {error}") from error
-    message = json.loads(line) if line else {"error": "its process has ended"}
+    message = json.loads(line) if line else {"error": f"it has ended\n{_template.errors()}"}
     if "error" in message:
         raise CannotStart(f"cluster {name!r} could not be started: {message['error']}")
 
