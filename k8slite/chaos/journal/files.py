@@ -5,6 +5,7 @@ from __future__ import annotations
 import codecs
 import gc
 import gzip
+import io
 import zlib
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
@@ -18,6 +19,7 @@ __all__ = ["JournalError", "JournalWriter", "read_journal", "read_records"]
 
 GZIP: Final = b"\x1f\x8b"
 BYTE_ORDER_MARK: Final = codecs.BOM_UTF8
+UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 LINE_MAX: Final = 64 << 20
 
 
@@ -103,6 +105,9 @@ def read_journal(source: str | Path | Iterable[bytes]) -> Journal:
         if not isinstance(source, str | Path):
             return Journal(read_records(source))
         with open(source, "rb") as file:
+            if file.peek(2).startswith(UTF_16):  # as PowerShell redirects
+                with io.TextIOWrapper(file, "utf-16", errors="replace") as text:
+                    return Journal(read_records(line.encode() for line in text))
             packed = file.peek(2).startswith(GZIP)
             return Journal(read_records(_lines(gzip.GzipFile(fileobj=file) if packed else file)))
     finally:

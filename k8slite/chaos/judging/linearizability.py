@@ -83,8 +83,8 @@ class _RealTime:
         self._took_effect = took_effect
         self._skip = skip
         self._complete = complete
-        self._absent_since: dict[Op, int] = {}
-        """The least revision that explains each read of an absent key."""
+        self._implied: dict[Op, int] = {}
+        """The least revision that explains an answer without one: an absent key, a rejection."""
         self._unseen: dict[str, float] = {}
         """By key, when the first write was sent that may have changed it without a trace."""
         for op in changes.ops:
@@ -102,8 +102,9 @@ class _RealTime:
         for op in ops:
             while position < len(answers) and answers[position].end < op.sent:
                 answer = answers[position]
-                seen = answer.revision or self._absent_since.get(answer, 0)
-                if seen > floor and not answer.rejected:
+                seen = 0 if answer.rejected else answer.revision
+                seen = seen or self._implied.get(answer, 0)
+                if seen > floor:
                     floor, witness = seen, answer
                 position += 1
             if op.kind == "get":
@@ -126,7 +127,7 @@ class _RealTime:
         if op.value is None:
             deletion = changes.deletion_after(op.key, newest.revision - 1, op.end)
             if deletion is not None:
-                self._absent_since[op] = deletion
+                self._implied[op] = deletion
                 return None
         return f"a read of {op.key} returned a stale value", newest
 
@@ -160,6 +161,7 @@ class _RealTime:
             change = changes.at[line[following]]
             writer = changes.writers.get(change.value) if change.value is not None else change
             if not isinstance(writer, Op) or writer.sent <= op.end:
+                self._implied[op] = change.revision
                 return None
         return f"a write of {op.key} was rejected although its condition held", newest
 

@@ -4,7 +4,7 @@ from k8slite.chaos.journal import Journal, Run
 from k8slite.chaos.journal.sample import sample_records
 from k8slite.chaos.judging import judge
 
-RECORDS = list(sample_records(rate=20))
+RECORDS = list(sample_records(rate=20.0))
 
 
 def judged(*added, drop=lambda record: False, change=lambda record: record, expect=()):
