@@ -30,7 +30,7 @@ def check_consistency(journal: Journal) -> list[Check]:
 
 def _writes(loads: Sequence[Changes]) -> Check:
     acknowledged = sum(op.acknowledged for load in loads for op in load.ops)
-    lost = {op: proof for load in loads for op, proof in _lost(load)}
+    lost = {op: (t, proof) for load in loads for op, t, proof in _lost(load)}
     doubt = ""
     if not acknowledged:
         doubt = "no write was acknowledged"
@@ -40,22 +40,22 @@ def _writes(loads: Sequence[Changes]) -> Check:
         "writes",
         "no acknowledged write is lost",
         (
-            Violation(op.end, f"an acknowledged write of {op.key} is lost", (describe(op), proof))
-            for op, proof in lost.items()
+            Violation(t, f"an acknowledged write of {op.key} is lost", (describe(op), proof))
+            for op, (t, proof) in lost.items()
         ),
         [Measurement("acknowledged", acknowledged), Measurement("lost", len(lost), limit=0)],
         doubt,
     )
 
 
-def _lost(load: Changes) -> Iterator[tuple[Op, str]]:
-    """The acknowledged writes that are not in the store's history, each with the proof."""
-    for first, second in load.forks:
-        pair = sorted((first, second), key=time_of)
-        if isinstance(pair[0], Op) and pair[0].acknowledged:
-            yield pair[0], describe(pair[1])
-        elif isinstance(pair[1], Op) and pair[1].acknowledged:
-            yield pair[1], describe(pair[0])
+def _lost(load: Changes) -> Iterator[tuple[Op, float, str]]:
+    """The acknowledged writes that are not in the store's history, each with a time and proof."""
+    for fork in load.forks:
+        earlier, later = sorted(fork, key=time_of)
+        for op, other in ((earlier, later), (later, earlier)):
+            if isinstance(op, Op) and op.acknowledged:
+                yield op, time_of(later), describe(other)
+                break
     final = load.final
     state = {item[0]: Seen(final.end, *item) for item in final.items} if final else {}
     for op in load.ops:
@@ -64,15 +64,15 @@ def _lost(load: Changes) -> Iterator[tuple[Op, str]]:
         if op.kind == "cas" and op.expected:
             before = load.newest(op.key, op.revision - 1)
             if isinstance(before, Op) and before.acknowledged and before.revision > op.expected:
-                yield before, describe(op)
+                yield before, before.end, describe(op)
         if final is None or op.end >= final.t:
             continue
         seen = state.get(op.key)
         if seen is not None and seen.revision < op.revision:
-            yield op, describe(seen)
+            yield op, op.end, describe(seen)
         absent = seen is None and op.value is not None
         if absent and load.deletion_after(op.key, op.revision, final.end) is None:
-            yield op, f"{final.end:.3f}s: a listing lacks {op.key}"
+            yield op, op.end, f"{final.end:.3f}s: a listing lacks {op.key}"
 
 
 def _linearizable(journal: Journal, loads: Sequence[Changes]) -> Check:

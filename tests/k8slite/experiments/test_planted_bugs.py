@@ -156,8 +156,8 @@ def test_a_former_leader_that_is_not_fenced_acts_beside_the_new_one(chaos_run, m
     monkeypatch.setattr(Fenced, "_write", lambda self, call, *a, **k: call(*a, **k))
     monkeypatch.setattr(leader._Elector, "renew_until_lost", renew_for_ever)
     outcome = chaos_run(
-        {"pause": {"target": "controller-manager-leader", "for": "5s"}},
-        {"wait": "6s"},
+        {"pause": {"target": "controller-manager-leader", "for": "6.5s"}},
+        {"wait": "7s"},
         {"pause": {"target": "controller-manager-leader", "for": "500ms"}},
         {"apply": "web.yaml"},
         {"wait": "1s"},
