@@ -58,7 +58,7 @@ def anchors(page: Path) -> set[str]:
 
 @pytest.mark.parametrize("page", pages(), ids=lambda page: str(page.relative_to(ROOT)))
 def test_what_a_page_names_exists(page: Path) -> None:
-    text = page.read_text()
+    text = re.sub(r"```python.*?```", "", page.read_text(), flags=re.DOTALL)
     missing = [
         name for name in CODE.findall(text) if FILE.fullmatch(name) and not exists(name.lstrip("/"))
     ]

@@ -45,6 +45,8 @@ class LoadOptions:
     everywhere: bool = False
     processes: int = 1
     kill_leader: bool = False
+    skip: int = 0
+    """With `everywhere`: the first connection goes to this member, counted from the leader."""
 
 
 @attrs.frozen
@@ -133,7 +135,8 @@ async def _generate(
     running: Running, leader: int, clients: int, options: LoadOptions
 ) -> tuple[float, list[dict[str, Any]]]:
     """Run the load processes. Returns when the leader was killed, and their summaries."""
-    endpoints = running.endpoints[leader:] + running.endpoints[:leader]
+    first = (leader + options.skip) % len(running.endpoints)
+    endpoints = running.endpoints[first:] + running.endpoints[:first]
     if not options.kill_leader and (running.store == "raftkv" or not options.everywhere):
         endpoints = endpoints[:1]
     processes = 1 if options.kill_leader else min(options.processes, clients)

@@ -25,6 +25,7 @@ BENCHMARKS: Final = {
     "start": Benchmark(f"{_HERE}.start", "time for the store to start with data, and its memory"),
     "catchup": Benchmark(f"{_HERE}.catchup", "latency of writes while a follower catches up"),
     "failover": Benchmark(f"{_HERE}.failover", "time without a leader of the store after a kill"),
+    "etcd-api": Benchmark(f"{_HERE}.etcd_api", "the store through etcd's gRPC API, beside etcd"),
     "promises": Benchmark(f"{_HERE}.targets", "all performance targets of the store, beside etcd"),
 }
 

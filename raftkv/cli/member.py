@@ -13,29 +13,35 @@ import logging
 import os
 import signal
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from typing import Any
 
 import attrs
 import trio
 
+from raftkv.base.duration import parse_duration
 from raftkv.base.host import Address
 from raftkv.base.linux.host import OsHost
 from raftkv.base.linux.timeslice import set_low_priority
+from raftkv.cli.etcd_flags import apply_etcd_flags
 from raftkv.cli.flags import address_of, member_id, peers_of, tls_of
 from raftkv.cli.output import UsageError
 from raftkv.client import open_client
 from raftkv.server import Server, ServerConfig, open_server
+from raftkv.server.compaction import Compactor, Retention
 
 __all__ = ["config_of", "memory_bytes", "run"]
 
 log = logging.getLogger("raftkv.serve")
 
 JOIN_SECONDS = 30.0
+CLIENT_LISTEN = "127.0.0.1:2379"
+LOG_LEVELS = {"debug": logging.DEBUG, "info": logging.INFO, "warn": logging.WARNING}
 
 
 def config_of(arguments: argparse.Namespace) -> ServerConfig:
     """Create the configuration from the command line. Raises UsageError."""
+    apply_etcd_flags(arguments)
     name, peers = _name_and_peers(arguments)
     tls = tls_of(arguments, "tls")
     advertise = arguments.advertise
@@ -46,7 +52,7 @@ def config_of(arguments: argparse.Namespace) -> ServerConfig:
             id=member_id(name),
             name=name,
             data_dir=arguments.data_dir,
-            client_address=address_of(arguments.client_listen, "--client-listen"),
+            client_address=address_of(arguments.client_listen or CLIENT_LISTEN, "--client-listen"),
             peer_address=_peer_listen(arguments, peers.get(name)),
             advertise_client_address=address_of(advertise, "--advertise") if advertise else None,
             advertise_peer_address=(
@@ -60,7 +66,7 @@ def config_of(arguments: argparse.Namespace) -> ServerConfig:
             join=bool(arguments.join),
             cluster=arguments.cluster,
             tls=tls,
-            peer_tls=tls_of(arguments, "peer_tls") or tls,
+            peer_tls=tls_of(arguments, "peer_tls") or (None if arguments.initial_cluster else tls),
             tick_seconds=arguments.tick,
             election_ticks=arguments.election_ticks,
             snapshot_entries=arguments.snapshot_entries,
@@ -72,6 +78,13 @@ def config_of(arguments: argparse.Namespace) -> ServerConfig:
         )
     except ValueError as error:
         raise UsageError(str(error)) from error
+    if arguments.initial_cluster_state == "existing" and not (
+        config.join or has_log(config.data_dir)
+    ):
+        raise UsageError(
+            "--initial-cluster-state existing: a new member joins with --join and the client "
+            "addresses of some members, in place of --initial-cluster"
+        )
     if config.join and not has_log(config.data_dir):
         return trio.run(joining, config, arguments)
     return config
@@ -107,6 +120,25 @@ def _etcd_listen(arguments: argparse.Namespace) -> Address | None:
     if address.port == 0:
         raise UsageError("--etcd-listen: the other members have to know the port, choose one")
     return address
+
+
+def _retention(arguments: argparse.Namespace) -> Retention | None:
+    """Raises UsageError."""
+    text, by_revision = (
+        arguments.auto_compaction_retention,
+        arguments.auto_compaction_mode == "revision",
+    )
+    try:
+        if by_revision:
+            retention = Retention(revisions=int(text))
+        else:
+            retention = Retention(seconds=parse_duration(f"{text}h" if text.isdigit() else text))
+        if retention.revisions < 0 or (retention.seconds and retention.seconds < 1):
+            raise ValueError
+    except ValueError:
+        wanted = "a number of revisions" if by_revision else "a time of 1s or more, such as 30m"
+        raise UsageError(f"--auto-compaction-retention: {text!r} is not {wanted}") from None
+    return retention if retention != Retention() else None
 
 
 def has_log(directory: str) -> bool:
@@ -155,16 +187,19 @@ def memory_bytes() -> int:
 
 
 def run(arguments: argparse.Namespace) -> int:
+    retention = _retention(arguments)
     config = config_of(arguments)
+    further = [address_of(each, "--listen-client-urls") for each in arguments.further_etcd_listen]
+    level = "debug" if arguments.verbose else arguments.log_level or "info"
     logging.basicConfig(
         stream=sys.stderr,
-        level=logging.DEBUG if arguments.verbose else logging.INFO,
+        level=LOG_LEVELS.get(level, logging.ERROR),
         format=f"%(asctime)s {config.display_name} %(levelname)s %(name)s %(message)s",
     )
     if not config.fsync:
         log.warning("--unsafe-no-fsync: acknowledged writes are lost if this machine stops")
     tune_collector()
-    trio.run(serve, config)
+    trio.run(serve, config, retention, further)
     return 0
 
 
@@ -177,14 +212,23 @@ def tune_collector() -> None:
     gc.set_threshold(2_000, 10, 10)
 
 
-async def serve(config: ServerConfig) -> None:
+async def serve(
+    config: ServerConfig,
+    retention: Retention | None = None,
+    further_addresses: Sequence[Address] = (),
+) -> None:
     """Run a member until a signal arrives, then transfer leadership and stop."""
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
         host = OsHost(config.display_name)
-        async with open_server(config, host) as server, _open_etcd(server, config, host):
+        async with (
+            open_server(config, host) as server,
+            _open_etcd(server, config, host, further_addresses),
+        ):
             gc.collect()
             gc.freeze()
             async with trio.open_nursery() as nursery:
+                if retention is not None:
+                    nursery.start_soon(_compact, server, retention)
                 async for number in signals:
                     log.info("stopping signal=%s", signal.Signals(number).name)
                     break
@@ -194,7 +238,9 @@ async def serve(config: ServerConfig) -> None:
 
 
 @contextlib.asynccontextmanager
-async def _open_etcd(server: Server, config: ServerConfig, host: OsHost) -> AsyncIterator[None]:
+async def _open_etcd(
+    server: Server, config: ServerConfig, host: OsHost, further_addresses: Sequence[Address]
+) -> AsyncIterator[None]:
     """Serve etcd's API as well, if configured."""
     if config.etcd_address is None:
         yield
@@ -209,8 +255,16 @@ async def _open_etcd(server: Server, config: ServerConfig, host: OsHost) -> Asyn
         peers_secure=config.peer_tls is not None,
         cluster=config.cluster,
         election_seconds=config.election_seconds,
+        further_addresses=further_addresses,
     ):
         yield
+
+
+async def _compact(server: Server, retention: Retention) -> None:
+    compactor = Compactor(retention, server.inbox)
+    while True:
+        compactor.step(server.replica.machine, leads=server.is_leader)
+        await trio.sleep(compactor.period_seconds)
 
 
 async def _impatience(signals: Any, scope: trio.CancelScope) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
+from raftkv.cli.etcd_flags import add_etcd_flags
 from raftkv.cli.flags import add_tls, at_least
 
 __all__ = ["add_command"]
@@ -30,7 +31,7 @@ def add_command(commands: Any) -> None:
         description=DESCRIPTION,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.set_defaults(run=run)
+    parser.set_defaults(run=run, further_etcd_listen=())
     add = parser.add_argument
     add("--data-dir", required=True, metavar="DIR", help="where the log and snapshots are kept")
     add("--name", default="", metavar="NAME", help="the name of this member (default: member-1)")
@@ -52,13 +53,15 @@ def add_command(commands: Any) -> None:
     add_tls(tls, "--tls", "", ", for clients")
     add_tls(tls, "--peer-tls", "", ", between members (default: as for clients)")
     _add_tuning(parser.add_argument_group("tuning"))
+    _add_compaction(parser.add_argument_group("automatic compaction"))
+    add_etcd_flags(parser.add_argument_group("etcd's flags, for a static cluster"))
 
 
 def _add_addresses(group: argparse._ArgumentGroup) -> None:
     for flag, default, words in (
-        ("--client-listen", "127.0.0.1:2379", "listen for clients (default: %(default)s)"),
+        ("--client-listen", "", "listen for clients (default: 127.0.0.1:2379)"),
         ("--peer-listen", "", "listen for other members (default: the address in --peers)"),
-        ("--etcd-listen", "", "also serve etcd's v3 API over gRPC, for etcdctl and the like"),
+        ("--etcd-listen", "", "also serve etcd's v3 API: gRPC, JSON, health and metrics"),
         ("--advertise", "", "where clients reach this member, if not at --client-listen"),
         ("--peer-advertise", "", "where other members reach it, if not at --peer-listen"),
         ("--etcd-advertise", "", "where clients of etcd reach it, if not at --etcd-listen"),
@@ -105,6 +108,21 @@ def _add_tuning(group: argparse._ArgumentGroup) -> None:
         help="acknowledge writes before they are on disk: a power failure loses them",
     )
     add("--verbose", action="store_true", help="log more")
+
+
+def _add_compaction(group: argparse._ArgumentGroup) -> None:
+    group.add_argument(
+        "--auto-compaction-mode",
+        choices=("periodic", "revision"),
+        default="periodic",
+        help="keep the history of a time, or a number of revisions (default: periodic)",
+    )
+    group.add_argument(
+        "--auto-compaction-retention",
+        default="0",
+        metavar="AMOUNT",
+        help="that time, such as 30m (a number means hours), or that number (default: 0, keep all)",
+    )
 
 
 def run(arguments: argparse.Namespace) -> int:

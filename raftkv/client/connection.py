@@ -59,6 +59,7 @@ SILENCE_SECONDS = 6.0
 HELLO = 1
 """The id of the first request."""
 CONNECT_SECONDS = 5.0
+SUBMITTED_MAX = 8_192
 UNANSWERED = "it was closed without an answer; is this a member, and do both sides use TLS or none?"
 
 
@@ -107,6 +108,7 @@ class Connection:
         self._stream = stream
         self._outbox = Outbox()
         self._waiting: dict[int, trio.lowlevel.Task] = {}
+        self._submitted: dict[int, Callable[[Any], None]] = {}
         self._requests = 0
         self._watch_numbers = 0
         self._heard_at = trio.current_time()
@@ -166,6 +168,17 @@ class Connection:
 
         return await trio.lowlevel.wait_task_rescheduled(abort)
 
+    @property
+    def takes_more(self) -> bool:
+        """Whether `submit` may be called."""
+        return self.alive and self.member != 0 and len(self._submitted) < SUBMITTED_MAX
+
+    def submit(self, request: tuple[Any, ...], done: Callable[[Any], None]) -> None:
+        """Like `call`, without a task: `done` gets the result, or a ConnectionLost."""
+        self._requests += 1
+        self._outbox.add([self._requests, *request])
+        self._submitted[self._requests] = done
+
     def abort(self) -> None:
         """End `run`, and with it the connection."""
         self._running.cancel()
@@ -180,6 +193,9 @@ class Connection:
         for task in waiting.values():
             lost = kind(words)
             trio.lowlevel.reschedule(task, outcome.Error(lost))
+        submitted, self._submitted = self._submitted, {}
+        for done in submitted.values():
+            done(kind(words))
         watches, self.watches = self.watches, {}
         for watch in watches.values():
             watch.connection_lost()
@@ -231,6 +247,8 @@ class Connection:
                 task = waiting.pop(number, None)
                 if task is not None and len(message) > 1:
                     trio.lowlevel.reschedule(task, outcome.Value(message[1]))
+                elif number in self._submitted and len(message) > 1:
+                    self._submitted.pop(number)(message[1])
                 elif number == HELLO and not is_error(message[1]):
                     self.member = message[1][1]
             elif len(message) >= 4:
@@ -267,7 +285,7 @@ class Connection:
             asked_at = trio.current_time()
             if asked_at < self._heard_at + quiet_seconds:
                 continue
-            if not (self._waiting or self.watches):
+            if not (self._waiting or self._submitted or self.watches):
                 await trio.sleep(quiet_seconds)
                 continue
             self.post("hello", VERSION)

@@ -23,7 +23,7 @@ from raftkv.client.lease import KeptLease, open_lease
 from raftkv.client.types import KeyValue, compare, get_op, prefix_end, put_op
 from raftkv.errors import LeaseNotFound
 
-__all__ = ["Leadership", "current_leader", "open_candidacy", "open_lock"]
+__all__ = ["Leadership", "current_leader", "open_candidacy", "open_lock", "wait_first"]
 
 LOST: Final = "the lease ended before the election was won"
 
@@ -58,7 +58,7 @@ async def open_candidacy(
         revision = put.results[0].kvs[0].create_revision if put.succeeded else put.revision
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_fail_when_lost, lease)
-            await _wait_first(kv, prefix, revision)
+            await wait_first(kv, prefix, revision)
             nursery.cancel_scope.cancel()
         yield Leadership(key, revision, lease)
 
@@ -85,7 +85,7 @@ async def _fail_when_lost(lease: KeptLease) -> None:
     raise LeaseNotFound(LOST)
 
 
-async def _wait_first(kv: KvClient, prefix: bytes, revision: int) -> None:
+async def wait_first(kv: KvClient, prefix: bytes, revision: int) -> None:
     """Wait until there is no older candidate. Only the next older one is watched.
 
     Raises LeaseNotFound if our key was deleted, since another candidate may lead then.

@@ -15,7 +15,7 @@ from __future__ import annotations
 import contextlib
 import logging
 import random
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from math import inf
 from typing import Any
 
@@ -31,12 +31,14 @@ from raftkv.client.connection import (
     ConnectionLost,
     NotSent,
 )
-from raftkv.client.session import RETRY_SECONDS, SessionWriter
+from raftkv.client.session import RETRY_SECONDS, Session, SessionWriter
 from raftkv.errors import (
     KvError,
     LeaderChanged,
     NotApplied,
     NotLeader,
+    SessionExpired,
+    Timeout,
     UnknownOutcome,
     from_wire,
 )
@@ -54,6 +56,9 @@ AVOID_SECONDS = 2.0
 """For this time after a failed connection, hints to this leader are ignored."""
 
 UNREACHABLE = (OSError, trio.BrokenResourceError, trio.TooSlowError, ConnectionLost)
+_REPEATABLE = (NotApplied, LeaderChanged, ConnectionLost)
+Done = Callable[[Any], None]
+"""Gets the result of a request, or its KvError."""
 
 
 class Router:
@@ -140,6 +145,75 @@ class Router:
             if not isinstance(error_found, NotApplied):
                 raise error_found
             await self._turned_away(connection, error_found, False)
+
+    def submit_read(self, request: tuple[Any, ...], done: Done, deadline: float) -> bool:
+        """Like `read`, for callers that cannot afford a task for each request.
+
+        Returns False, and does nothing, unless the leader is connected. If the request has to be
+        repeated, a task does that until the deadline, after which the error is Timeout.
+        """
+        connection = self._leader and self._connections.get(self._leader)
+        if not (connection and connection.takes_more):
+            return False
+
+        def answered(result: Any) -> None:
+            if type(result) is list and not is_error(result):
+                done(result)
+            elif isinstance(error := self._failure(connection, result), _REPEATABLE):
+                self._continue(lambda: self.read(request), done, deadline)
+            else:
+                done(error)
+
+        connection.submit(request, answered)
+        return True
+
+    def submit_write(self, request: tuple[Any, ...], done: Done, deadline: float) -> bool:
+        """Like `write`, in the way of `submit_read`. It also needs an open session."""
+        connection = self._leader and self._connections.get(self._leader)
+        session = self._writer and self._writer.session
+        if not (connection and connection.takes_more and session):
+            return False
+        numbered = session.number(request)
+
+        def answered(result: Any) -> None:
+            if type(result) is not list or is_error(result):
+                result = self._failure(connection, result)
+                if isinstance(result, LeaderChanged | ConnectionLost):
+                    self._continue(lambda: self._resolve(session, numbered), done, deadline)
+                    return
+            session.end(numbered[2])
+            if isinstance(result, NotApplied | SessionExpired):
+                self._continue(lambda: self.write(request), done, deadline)
+            else:
+                done(result)
+
+        connection.submit(numbered, answered)
+        return True
+
+    def _failure(self, connection: Connection, result: Any) -> Exception:
+        if isinstance(result, ConnectionLost):
+            self._lost(connection, result)
+            return result
+        return from_wire(*result[1:])
+
+    async def _resolve(self, session: Session, numbered: tuple[Any, ...]) -> Any:
+        assert self._writer is not None
+        try:
+            return await self._writer.resolve(numbered, UnknownOutcome())
+        finally:
+            session.end(numbered[2])
+
+    def _continue(self, attempt: Callable[[], Awaitable[Any]], done: Done, deadline: float) -> None:
+        async def run() -> None:
+            result: Any = Timeout()
+            with trio.move_on_at(deadline):
+                try:
+                    result = await attempt()
+                except KvError as error:
+                    result = error
+            done(result)
+
+        self._nursery.start_soon(run)
 
     async def _turned_away(self, connection: Connection, error: KvError, near: bool) -> None:
         """A member could not serve a request: select another one, after a pause if necessary."""

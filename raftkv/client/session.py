@@ -15,7 +15,7 @@ import trio
 from raftkv.errors import KvError, NoSpace, SessionExpired, UnknownOutcome
 from raftkv.wire.protocol import ONCE, SESSIONS, VERSION
 
-__all__ = ["RETRY_SECONDS", "SessionWriter"]
+__all__ = ["RETRY_SECONDS", "Session", "SessionWriter"]
 
 RETRY_SECONDS = 10.0
 """For how long a write whose response was lost is repeated. An election takes far less."""
@@ -23,7 +23,7 @@ RETRY_SECONDS = 10.0
 Send = Callable[[tuple[Any, ...]], Awaitable[Any]]
 
 
-class _Session:
+class Session:
     """`floor`: the lowest serial number that is in flight or not used yet."""
 
     __slots__ = ("floor", "id", "in_flight", "next_serial")
@@ -33,11 +33,12 @@ class _Session:
         self.floor = self.next_serial = 1
         self.in_flight: set[int] = set()
 
-    def begin(self) -> int:
+    def number(self, request: tuple[Any, ...]) -> tuple[Any, ...]:
+        """Begin a write. Its serial number is the third item of the result."""
         serial = self.next_serial
         self.next_serial += 1
         self.in_flight.add(serial)
-        return serial
+        return (ONCE, self.id, serial, self.floor, request)
 
     def end(self, serial: int) -> None:
         """The write is never sent again: it was answered, given up or cancelled."""
@@ -54,7 +55,7 @@ class SessionWriter:
         self._send = send
         self._repeat = repeat
         self._retry_seconds = retry_seconds
-        self._session: _Session | None = None
+        self.session: Session | None = None
         self._opening = trio.Lock()
         self.unresolved = 0
         """The number of writes whose response was lost and whose result is still unknown."""
@@ -62,22 +63,21 @@ class SessionWriter:
     async def write(self, request: tuple[Any, ...]) -> Any:
         """Make a write, which is applied at most once. Raises KvError."""
         while True:
-            session = self._session or await self._open()
+            session = self.session or await self._open()
             if session is None:
                 return await self._send(request)
-            serial = session.begin()
-            numbered = (ONCE, session.id, serial, session.floor, request)
+            numbered = session.number(request)
             try:
                 return await self._send(numbered)
             except SessionExpired:
-                if self._session is session:
-                    self._session = None
+                if self.session is session:
+                    self.session = None
             except UnknownOutcome as lost:
-                return await self._resolve(numbered, lost)
+                return await self.resolve(numbered, lost)
             finally:
-                session.end(serial)
+                session.end(numbered[2])
 
-    async def _resolve(self, numbered: tuple[Any, ...], lost: UnknownOutcome) -> Any:
+    async def resolve(self, numbered: tuple[Any, ...], lost: UnknownOutcome) -> Any:
         """Repeat a write that may have been applied. Raises `lost` if that remains unknown."""
         self.unresolved += 1
         with trio.move_on_after(self._retry_seconds):
@@ -92,9 +92,9 @@ class SessionWriter:
             return result
         raise lost
 
-    async def _open(self) -> _Session | None:
+    async def _open(self) -> Session | None:
         """Open a session; None if the store is too old to have them."""
         async with self._opening:
-            if self._session is None and SESSIONS in (await self._repeat(("hello", VERSION)))[3:]:
-                self._session = _Session((await self._repeat(("session_open",)))[1])
-            return self._session
+            if self.session is None and SESSIONS in (await self._repeat(("hello", VERSION)))[3:]:
+                self.session = Session((await self._repeat(("session_open",)))[1])
+            return self.session

@@ -6,7 +6,10 @@ translate.py    requests and results, in both directions
 ranges.py       filters and sort orders that the store does not have
 member.py       requests to this member and to the leader
 kv.py, watch.py, lease.py, cluster.py, maintenance.py, health.py    the services
-front.py        the listener
+concurrency.py  the lock and election services
+gateway.py      the services as JSON over HTTP/1.1
+monitoring.py   /health, /livez, /readyz, /version and /metrics
+front.py        the listeners
 """
 
 from raftkv.etcd.front import open_front

@@ -1,4 +1,6 @@
-"""`open_front`: the listener for etcd clients, next to the member's own listener.
+"""`open_front`: the listeners for etcd clients, next to the member's own listener.
+
+A connection may speak gRPC, HTTP/1.1 or raftkv's own protocol; its first bytes tell which.
 
 Owns: the connections, and one client of the store that they share. Without `--etcd-listen`, none of
 this is imported.
@@ -8,22 +10,27 @@ from __future__ import annotations
 
 import contextlib
 import logging
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from typing import Final
 
 import trio
 
 from raftkv.base.grpc.service import Method
 from raftkv.base.host import Address, Host, Listener, Tls
-from raftkv.base.streams import secured
+from raftkv.base.http import server as http
+from raftkv.base.polling import Poller
+from raftkv.base.streams import GONE, Flusher, secured
 from raftkv.client import open_client
 from raftkv.etcd.cluster import cluster_methods
+from raftkv.etcd.concurrency import concurrency_methods
 from raftkv.etcd.connection import GrpcConnection
+from raftkv.etcd.gateway import Gateway
 from raftkv.etcd.health import health_methods
 from raftkv.etcd.kv import kv_methods
 from raftkv.etcd.lease import lease_methods
 from raftkv.etcd.maintenance import maintenance_methods
 from raftkv.etcd.member import LOCAL, LocalMember, Member, MemberNet
+from raftkv.etcd.monitoring import Monitoring
 from raftkv.etcd.watch import watch_methods
 
 __all__ = ["open_front"]
@@ -32,6 +39,9 @@ log = logging.getLogger(__name__)
 
 CONNECTIONS_MAX: Final = 4_096
 ACCEPT_PAUSE_SECONDS: Final = 0.1
+GREETING_SECONDS: Final = 10.0
+HTTP_LIMITS: Final = http.Limits(request_bytes=4 * 1024 * 1024)
+"""Room for the largest request in base64."""
 
 
 @contextlib.asynccontextmanager
@@ -44,6 +54,7 @@ async def open_front(
     peers_secure: bool,
     cluster: str,
     election_seconds: float,
+    further_addresses: Sequence[Address] = (),
 ) -> AsyncIterator[Address]:
     """Serve etcd's v3 API for a running member during the block. Yields the actual address.
 
@@ -52,10 +63,13 @@ async def open_front(
     Raises OSError if the address is in use or not available.
     """
     if tls is not None:
-        tls.server.set_alpn_protocols(["h2"])  # required by some gRPC clients
+        # Only gRPC is served on HTTP/2. Its clients offer nothing else; others get HTTP/1.1.
+        tls.server.set_alpn_protocols(["http/1.1", "h2"])
     net = MemberNet(local, host.net, tls)
-    listener = await host.net.listen(address)
+    listeners: list[Listener] = []
     try:
+        for each in (address, *further_addresses):
+            listeners.append(await host.net.listen(each))
         async with (
             open_client([LOCAL], net, rng=host.rng) as client,
             trio.open_nursery() as nursery,
@@ -67,25 +81,36 @@ async def open_front(
                 **lease_methods(member),
                 **cluster_methods(member, tls is not None, peers_secure),
                 **maintenance_methods(member),
+                **concurrency_methods(member),
             }
             services = frozenset(path.split("/")[1] for path in methods)
             methods |= health_methods(member, services)
-            nursery.start_soon(Front(methods, tls).serve, listener)
-            log.info("serves etcd's API at %s", listener.address)
-            yield listener.address
+            front = Front(member, methods, tls, nursery)
+            for listener in listeners:
+                nursery.start_soon(front.serve, listener)
+                log.info("serves etcd's API at %s", listener.address)
+            yield listeners[0].address
             nursery.cancel_scope.cancel()
     finally:
         with trio.CancelScope(shield=True):
-            await listener.aclose()
+            for listener in listeners:
+                await listener.aclose()
 
 
 class Front:
-    """Accepts connections and serves the methods on them."""
+    """Accepts connections and serves them. Its shared tasks run in the nursery."""
 
-    def __init__(self, methods: dict[str, Method], tls: Tls | None) -> None:
+    def __init__(
+        self, member: Member, methods: dict[str, Method], tls: Tls | None, nursery: trio.Nursery
+    ) -> None:
+        self._local = member.local
         self._methods = methods
         self._context = tls.server if tls else None
+        self._monitoring, self._gateway = Monitoring(member), Gateway(methods, nursery)
+        self._poller, self._flusher = Poller(), Flusher()
         self._count = 0
+        nursery.start_soon(self._poller.run)
+        nursery.start_soon(self._flusher.run)
 
     async def serve(self, listener: Listener) -> None:
         async with trio.open_nursery() as nursery:
@@ -105,8 +130,33 @@ class Front:
     async def _serve_one(self, stream: trio.abc.Stream) -> None:
         self._count += 1
         stream = secured(stream, self._context)
+        handed_over = False
         try:
-            await GrpcConnection(stream, self._methods).run()
+            first = await _first_bytes(stream)
+            if first.startswith(b"PRI"):
+                await GrpcConnection(stream, self._methods, self._poller, self._flusher).run(first)
+            elif first.startswith(b"\0"):  # the length of a frame
+                self._local.attach(stream, first)
+                handed_over = True
+            elif first:
+                await http.serve_stream(stream, self._answer_http, HTTP_LIMITS, first)
+        except GONE as error:
+            log.debug("connection ended: %r", error)
         finally:
             self._count -= 1
-            await trio.aclose_forcefully(stream)
+            if not handed_over:
+                await trio.aclose_forcefully(stream)
+
+    async def _answer_http(self, request: http.Request) -> http.Answer | http.Later:
+        return await self._monitoring.answer(request) or self._gateway.answer(request)
+
+
+async def _first_bytes(stream: trio.abc.Stream) -> bytes:
+    """Enough to tell the protocol; empty if the client leaves or stays silent."""
+    first = b""
+    with trio.move_on_after(GREETING_SECONDS):
+        while data := await stream.receive_some(1024):
+            first += data
+            if len(first) >= 3:
+                return first
+    return b""

@@ -7,12 +7,13 @@ from typing import Any, Final
 import trio
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
+from raftkv.base.grpc.protocol import GrpcError
 from raftkv.base.grpc.server import Call
 from raftkv.base.grpc.service import Method
-from raftkv.errors import Compacted, RequestTooLarge
+from raftkv.errors import Compacted, KvError, RequestTooLarge
 from raftkv.etcd import translate
 from raftkv.etcd.member import Member
-from raftkv.wire.protocol import MAX_REQUEST_BYTES
+from raftkv.wire.protocol import COUNT_ONLY, MAX_REQUEST_BYTES
 
 __all__ = ["kv_methods"]
 
@@ -28,10 +29,13 @@ def kv_methods(member: Member) -> dict[str, Method]:
         "Txn": service.txn,
         "Compact": service.compact,
     }
+    starts = {"Range": service.start_range, "Put": service.start_put, "Txn": service.start_txn}
     requests = {"Compact": "CompactionRequest"}
     return {
         f"/etcdserverpb.KV/{name}": Method(
-            MESSAGES[requests.get(name, f"{name}Request")], member.led(handler)
+            MESSAGES[requests.get(name, f"{name}Request")],
+            member.led(handler),
+            start=starts.get(name),
         )
         for name, handler in handlers.items()
     }
@@ -54,6 +58,45 @@ class Kv:
     def __init__(self, member: Member) -> None:
         self._member = member
 
+    # The frequent requests begin without a task. Invalid ones are left to the handlers below.
+
+    def start_range(self, call: Call, request: Any) -> bool:
+        if request.range_end or request.serializable or not request.key:
+            return False
+        member = self._member
+        _, key, _, _, revision, _, count_only = translate.range_operation(request)
+        return member.submit(
+            call,
+            ("range", key, None, 0, revision, COUNT_ONLY if count_only else 0),
+            lambda result: translate.range_response(request, result, member.header(result[3])),
+            write=False,
+        )
+
+    def start_put(self, call: Call, request: Any) -> bool:
+        try:
+            command = translate.put_command(request)
+            _check_size(request)
+        except (KvError, GrpcError):
+            return False
+        return self._member.submit(call, tuple(command), self._put_response, write=True)
+
+    def _put_response(self, result: Any) -> Any:
+        return translate.put_response(result, self._member.header(result[0]))
+
+    def start_txn(self, call: Call, request: Any) -> bool:
+        member = self._member
+        try:
+            command = translate.txn_command(request)
+            _check_size(request)
+        except (KvError, GrpcError):
+            return False
+        return member.submit(
+            call,
+            tuple(command),
+            lambda result: translate.txn_response(request, result, member.header(result[0])),
+            write=translate.writes(command),
+        )
+
     async def range(self, call: Call, request: Any) -> Any:
         operation = translate.range_operation(request)
         result = await self._member.range(operation, request.serializable)
@@ -67,8 +110,7 @@ class Kv:
     async def put(self, call: Call, request: Any) -> Any:
         command = translate.put_command(request)
         _check_size(request)
-        result = await self._member.write(*command)
-        return translate.put_response(result, self._member.header(result[0]))
+        return self._put_response(await self._member.write(*command))
 
     async def delete_range(self, call: Call, request: Any) -> Any:
         result = await self._member.write(*translate.delete_command(request))
@@ -81,7 +123,6 @@ class Kv:
             result = await self._member.write(*command)
         else:
             result = await self._member.read(*command)
-            await self._member.applied(result[0])
         return translate.txn_response(request, result, self._member.header(result[0]))
 
     async def compact(self, call: Call, request: Any) -> Any:
@@ -89,7 +130,6 @@ class Kv:
         if request.revision < 0:
             raise Compacted
         (revision,) = await self._member.write("compact", request.revision)
-        await self._member.applied(revision, request.revision)
         return CompactionResponse(header=self._member.header(revision))
 
 

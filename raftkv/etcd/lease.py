@@ -83,7 +83,7 @@ class Leases:
         """Handle renewals one by one. For a lease that does not exist, the response has TTL 0."""
         member = self._member
         while (request := await call.receive()) is not None:
-            revision, ttl = member.local.revision, 0
+            revision, ttl = max(member.local.revision, member.revision), 0
             if request.ID > 0:
                 try:
                     revision, ttl = await member.read("lease_keep_alive", request.ID)

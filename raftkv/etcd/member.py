@@ -10,19 +10,22 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import random
-from collections.abc import AsyncIterator, Awaitable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import Any, Final, Protocol, TypeVar
 
 import trio
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
+from raftkv.base.grpc.protocol import GrpcError, Status
+from raftkv.base.grpc.server import DEADLINE, Call
 from raftkv.base.grpc.service import Handler
 from raftkv.base.host import Address, Listener, Net, Tls
+from raftkv.base.prometheus import Series
 from raftkv.base.streams import GONE, only_error, secured
 from raftkv.client import KvClient
 from raftkv.client.connection import Connection, ConnectionLost
-from raftkv.errors import Unavailable
-from raftkv.etcd.outcomes import no_leader, timed_out
+from raftkv.errors import KvError, Timeout, Unavailable, UnknownOutcome
+from raftkv.etcd.outcomes import no_leader, rpc_error, timed_out
 from raftkv.wire.framing import encode
 from raftkv.wire.protocol import COUNT_ONLY, KEYS_ONLY, SERIALIZABLE, VERSION
 
@@ -33,7 +36,7 @@ REQUEST_SECONDS: Final = 5.0
 """Time limit of a request in addition to two election timeouts; the same as in etcd."""
 POLL_SECONDS: Final = 0.02
 APPLY_SECONDS: Final = 0.001
-"""Interval of checking whether this member has applied a write."""
+"""Interval of checking whether this member has caught up."""
 Header: Final = MESSAGES["ResponseHeader"]
 T = TypeVar("T")
 
@@ -53,7 +56,11 @@ class LocalMember(Protocol):
     def compact_revision(self) -> int: ...
     @property
     def advertised_address(self) -> Address: ...
+    @property
+    def sync_seconds(self) -> Series: ...
     def open_local(self) -> trio.abc.Stream: ...
+    def attach(self, stream: trio.abc.Stream, first: bytes) -> None: ...
+    def status(self) -> dict[str, Any]: ...
 
 
 class MemberNet:
@@ -94,9 +101,14 @@ class Member:
         self._seconds = REQUEST_SECONDS + 2 * election_seconds
         digest = hashlib.sha256(cluster.encode()).digest()
         self._cluster_id = int.from_bytes(digest[:8], "big")
+        self.revision = self._compacted = 0
+        """The newest revision that a client of this member has been told of."""
+        self.failed_writes = 0
 
     def header(self, revision: int = 0) -> Any:
         """The header of a response. `revision` 0: the response has none."""
+        if revision > self.revision:
+            self.revision = revision
         return Header(
             cluster_id=self._cluster_id,
             member_id=self.local.id,
@@ -117,19 +129,46 @@ class Member:
     # --- requests -------------------------------------------------------------------------------
 
     async def read(self, *request: Any, near: bool = False) -> Any:
+        """`near`: from this member's own state."""
+        if near:
+            await self.caught_up()
         return await self.in_time(self.client.read(request, near=near))
 
     async def write(self, *request: Any) -> Any:
-        """Returns when this member has applied the write as well."""
-        result = await self.in_time(self.client.write(request))
-        await self.applied(result[0])
+        try:
+            result = await self.in_time(self.client.write(request))
+        except (GrpcError, UnknownOutcome):
+            self.failed_writes += 1
+            raise
+        if request[0] == "compact":
+            self._compacted = max(self._compacted, request[1])
         return result
 
-    async def applied(self, revision: int, compacted: int = 0) -> None:
-        """Wait until this member has applied the leader's answer. Otherwise the client's next
-        request to it (a watch from now on, a serializable range) could see an older state. Members
-        of etcd also answer only when they have applied a request."""
-        local = self.local
+    def submit(
+        self, call: Call, request: tuple[Any, ...], convert: Callable[[Any], Any], *, write: bool
+    ) -> bool:
+        """Answer a call without a task, if that is possible now. `convert` makes the response."""
+
+        def done(result: Any) -> None:
+            if not isinstance(result, KvError):
+                call.respond(convert(result).SerializeToString())
+                return
+            self.failed_writes += write and isinstance(result, Timeout | UnknownOutcome)
+            late = trio.current_time() >= call.deadline
+            call.fail(GrpcError(Status.DEADLINE_EXCEEDED, DEADLINE) if late else rpc_error(result))
+
+        if not self.local.leader:
+            return False
+        submit = self.client.submit_write if write else self.client.submit_read
+        return submit(request, done, min(call.deadline, trio.current_time() + self._seconds))
+
+    async def caught_up(self) -> None:
+        """Wait until this member has applied all that its clients have been told.
+
+        A follower passes on the leader's answer at once. Without this wait, the client's next
+        request to it (a watch from now on, a serializable range) could see an older state.
+        """
+        local, revision, compacted = self.local, self.revision, self._compacted
         if local.revision < revision or local.compact_revision < compacted:
             with trio.move_on_after(self.election_seconds):
                 while local.revision < revision or local.compact_revision < compacted:
@@ -155,8 +194,6 @@ class Member:
             request = ("range", start, end, left, revision or at, options)
             page, _, more, _ = await self.read(*request, near=serializable)
             kvs += page
-        if not serializable:
-            await self.applied(at)
         return [kvs, count, more, at]
 
     async def status(self) -> dict[str, Any]:

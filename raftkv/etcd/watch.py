@@ -53,6 +53,7 @@ WatchResponse: Final = MESSAGES["WatchResponse"]
 
 def watch_methods(member: Member) -> dict[str, Method]:
     async def watch(call: Call) -> None:
+        await member.caught_up()
         await WatchCall(call, member).run()
 
     return {
@@ -101,6 +102,7 @@ class WatchCall:
 
     async def _take_requests(self, stream: trio.abc.Stream) -> None:
         while (request := await self._call.receive()) is not None:
+            await self._member.caught_up()
             kind = request.WhichOneof("request_union")
             if kind == "create_request":
                 await self._create(stream, request.create_request)

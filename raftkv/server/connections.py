@@ -176,21 +176,21 @@ class Sessions:
                 self._count += 1
                 nursery.start_soon(self._serve_one, secured(stream, context))
 
-    def attach(self, stream: trio.abc.Stream) -> None:
-        """Serve a client in this process, without TLS. Raises OSError."""
+    def attach(self, stream: trio.abc.Stream, first: bytes = b"") -> None:
+        """Serve a connection from elsewhere, of which `first` has been read. Raises OSError."""
         assert self._nursery is not None
         if self._count >= SESSIONS_MAX:
             raise OSError(errno.EMFILE, f"{SESSIONS_MAX} connections are open already")
         self._count += 1
-        self._nursery.start_soon(self._serve_one, stream)
+        self._nursery.start_soon(self._serve_one, stream, first)
 
-    async def _serve_one(self, stream: trio.abc.Stream) -> None:
+    async def _serve_one(self, stream: trio.abc.Stream, first: bytes = b"") -> None:
         self._numbers += 1
         session = Session(self._numbers, stream, self._flusher)
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._write, session, nursery.cancel_scope)
-                await self._read_all(session)
+                await self._read_all(session, first)
                 with trio.move_on_after(FAREWELL_SECONDS):
                     while not session.outbox.idle:  # e.g. the error that ended the session
                         await trio.sleep(0.01)
@@ -206,7 +206,7 @@ class Sessions:
         except GONE:
             scope.cancel()
 
-    async def _read_all(self, session: Session) -> None:
+    async def _read_all(self, session: Session, first: bytes) -> None:
         """Read requests until the connection ends or the client violates the protocol."""
         reader = FrameReader(MAX_FRAME_FROM_CLIENT)
         inbox, outbox, stream = self._service.inbox, session.outbox, session.stream
@@ -217,6 +217,7 @@ class Sessions:
             return not (inbox.full or outbox.crowded)
 
         try:
+            take(first)
             while not session.greeted:
                 data: bytes | bytearray = b""
                 with trio.move_on_after(HELLO_SECONDS):

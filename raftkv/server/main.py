@@ -20,6 +20,7 @@ import trio
 
 from raftkv.base.host import Address, Host
 from raftkv.base.polling import Poller
+from raftkv.base.prometheus import Series
 from raftkv.base.streams import Flusher
 from raftkv.errors import (
     DataLost,
@@ -190,6 +191,10 @@ class Server:
     def compact_revision(self) -> int:
         return self.replica.machine.compact_revision
 
+    @property
+    def sync_seconds(self) -> Series:
+        return self.replica.sync_seconds
+
     def open_local(self) -> trio.abc.Stream:
         """A client connection from within this process, without TLS. Raises OSError."""
         ours, theirs = trio.socket.socketpair()
@@ -200,6 +205,10 @@ class Server:
             theirs.close()
             raise
         return trio.SocketStream(ours)
+
+    def attach(self, stream: trio.abc.Stream, first: bytes) -> None:
+        """Take over a client's connection, of which `first` has been read. Raises OSError."""
+        self.sessions.attach(stream, first)
 
     def status(self) -> dict[str, Any]:
         return status(self)

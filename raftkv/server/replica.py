@@ -21,6 +21,7 @@ from typing import Any
 
 import trio
 
+from raftkv.base.prometheus import Series
 from raftkv.base.streams import Flusher
 from raftkv.errors import (
     KvError,
@@ -66,6 +67,7 @@ __all__ = ["Replica"]
 
 log = logging.getLogger(__name__)
 
+SYNC_BOUNDS = tuple(0.001 * 2**power for power in range(14))
 LEASE_COMMANDS = frozenset({"lease_grant", "lease_revoke", "lease_checkpoint"})
 NOTICED = LEASE_COMMANDS | {CHECK}
 """Commands whose result is also used by `leasing` or `comparing`."""
@@ -123,7 +125,8 @@ class Replica(ReplyTo):
         self._sync_since: float | None = None
         self.committed_entries = 0
         self.committed_commands = 0
-        self.syncs = 0
+        self.syncs = self.leader_changes = 0
+        self.sync_seconds = Series(SYNC_BOUNDS)
 
     # --- the actor ------------------------------------------------------------------------------
 
@@ -247,6 +250,7 @@ class Replica(ReplyTo):
     async def _sync(self) -> None:
         self._sync_since = trio.current_time()
         await self._wal.sync()
+        self.sync_seconds.observe(self.sync_stall)
         self._sync_since = None
         self.syncs += 1
 
@@ -425,6 +429,7 @@ class Replica(ReplyTo):
                 self.pending.fail_all_reads(LeaderChanged())
         if node.leader != self._leader:
             log.info("leader=%d term=%d", node.leader, node.term)
+            self.leader_changes += node.leader != 0
             self._leaderless_since = None if node.leader else now
         self._role, self._leader = node.role, node.leader
 

@@ -43,6 +43,7 @@ def status(server: _Member) -> dict[str, Any]:
         "term": raft.term,
         "leader": raft.leader,
         "leader_address": server.client_address_of(raft.leader) if raft.leader else "",
+        "leader_changes": replica.leader_changes,
         "election_reason": replica.node.election_reason,
         "data_lost": server.integrity.data_lost,
         "revision": machine.revision,

@@ -1,13 +1,13 @@
-"""The server's side of an HTTP/2 connection with gRPC calls.
+"""The server's side of a connection with gRPC calls.
 
-The `h2` library implements HTTP/2. This module has the tasks around it: one reads and passes
-messages to calls, one writes everything that has gathered, and each call has a task for its
-handler. All run in one thread, so locks are needed only for calls on which two tasks send.
+One task reads and passes messages to calls, one writes what the socket did not accept at once, and
+a call has a task for its handler, unless its method's `start` can do without. All run in one
+thread, so locks are needed only for calls on which two tasks send.
 
-Limits: flow control limits what a client may send ahead (`REQUEST_WINDOW` per call). A handler
-waits in `Call.send` while the client does not read. Incomplete requests take at most
-`GATHERED_BYTES_MAX` per connection; beyond that they are refused. A client that does not read
-responses is not read (`READ_AHEAD_BYTES_MAX`), and a silent one gets a ping (`_guard`).
+Limits: flow control limits what a client may send ahead (see `http2.py`). A handler waits in
+`Call.send` while the client does not read. Incomplete requests take at most `GATHERED_BYTES_MAX`
+per connection; beyond that they are refused. A client that does not read responses is not read
+(`UNSENT_BYTES_MAX`), and a silent one gets a ping (`_guard`).
 """
 
 from __future__ import annotations
@@ -20,317 +20,282 @@ from typing import Any, Final, NamedTuple
 
 import trio
 from google.protobuf.message import DecodeError
-from h2.config import H2Configuration
-from h2.connection import H2Connection
-from h2.events import (
-    ConnectionTerminated,
-    DataReceived,
-    Event,
-    RequestReceived,
-    SettingsAcknowledged,
-    StreamEnded,
-    StreamReset,
-    WindowUpdated,
-)
-from h2.exceptions import H2Error, ProtocolError
-from h2.settings import SettingCodes, Settings
 
+from raftkv.base.grpc.http2 import Http2Server, Violation, encode_headers
 from raftkv.base.grpc.protocol import (
+    MESSAGE_BYTES_MAX,
+    PREFIX,
     GrpcError,
-    Headers,
     Status,
     frame_bytes,
     outcome_headers,
     split_messages,
 )
 from raftkv.base.grpc.service import Method, timeout_of, unknown_method
-from raftkv.base.streams import GONE, Wakeup, receive
+from raftkv.base.polling import Poller
+from raftkv.base.streams import GONE, Flusher, Wakeup, receive, send_nowait
 
-__all__ = ["Call", "GrpcConnection", "Handler", "serve_connection"]
+__all__ = ["DEADLINE", "Call", "GrpcConnection", "Handler", "serve_connection"]
 
 log = logging.getLogger(__name__)
 logging.getLogger("hpack").setLevel(logging.INFO)  # at DEBUG it logs every header
 
 CHUNK_BYTES = 64 * 1024
 PREFACE_SECONDS = 10.0
-CALLS_MAX = 2_048
-REQUEST_WINDOW = 1024 * 1024
-CONNECTION_WINDOW = 64 * 1024 * 1024
-SETTINGS: Final = {
-    SettingCodes.MAX_CONCURRENT_STREAMS: CALLS_MAX,
-    SettingCodes.INITIAL_WINDOW_SIZE: REQUEST_WINDOW,
-    SettingCodes.MAX_HEADER_LIST_SIZE: 64 * 1024,
-}
 GATHERED_BYTES_MAX = 64 * 1024 * 1024
 UNSENT_BYTES_MAX = 1024 * 1024
-"""Senders wait while more bytes than this are not written to the socket."""
-READ_AHEAD_BYTES_MAX = 1024 * 1024
-"""Bytes of requests that are read while responses cannot be written."""
+"""While more bytes than this are not written to the socket, senders and reading wait."""
 QUIET_SECONDS = 60.0
 PING_SECONDS = 20.0
+MESSAGE_LENGTH_MAX = 1024
+"""Of an error's text. Even with every character escaped, its trailers fit into one frame."""
 ONE_REQUEST: Final = "grpc: a unary call has one request, and a whole one"
-ANSWER: Final = [(b":status", b"200"), (b"content-type", b"application/grpc")]
-NO_GRPC: Final = [(b":status", b"415")]
+DEADLINE: Final = "context deadline exceeded"
+ANSWER: Final = b"\x88\x0f\x10\x10application/grpc"
+"""`:status: 200` and the `content-type`, by their numbers in HPACK's static table."""
+SUCCESS: Final = encode_headers(outcome_headers(Status.OK))
+NO_GRPC: Final = encode_headers([(b":status", b"415")])
 
 
 class Call:
-    """One call of a client. Handlers use `receive`, `send` and `require_leader`."""
+    """One call of a client.
+
+    A handler uses `receive` and `send`. A method's `start` ends it by `respond` or `fail`.
+    """
 
     __slots__ = (
-        "_buffer",
-        "_connection",
-        "_ended",
-        "_held_back",
-        "_lock",
-        "_news",
-        "_requests",
-        "answered",
-        "id",
-        "method",
-        "require_leader",
-        "scope",
-    )
+        "answered", "buffer", "connection", "deadline", "ended", "held_back", "id", "lock",
+        "method", "news", "requests", "require_leader", "scope",
+    )  # fmt: skip
 
     def __init__(
-        self, connection: GrpcConnection, stream_id: int, method: Method, headers: Headers
+        self,
+        connection: GrpcConnection,
+        stream: int,
+        method: Method,
+        headers: Mapping[bytes, bytes],
     ) -> None:
-        self._connection = connection
-        self.id = stream_id
+        self.connection = connection
+        self.id = stream
         self.method = method
-        self.answered = False
-        self.require_leader = False
-        """etcd's metadata `hasleader`: the client wants an error if no leader is known."""
-        deadline = inf
-        for name, value in headers:
-            if name == b"grpc-timeout":
-                deadline = trio.current_time() + timeout_of(value)
-            elif name == b"hasleader":
-                self.require_leader = value == b"true"
-        self.scope = trio.CancelScope(deadline=deadline)
-        self._buffer = bytearray()
-        self._requests: deque[Any] = deque()
-        self._held_back = 0  # received bytes, not acknowledged until requests are taken
-        self._ended = False
-        self._news = trio.Event()
-        self._lock = trio.Lock()
+        self.require_leader = headers.get(b"hasleader") == b"true"
+        """etcd's metadata: the client wants an error if no leader is known."""
+        timeout = headers.get(b"grpc-timeout")
+        self.deadline = inf if timeout is None else trio.current_time() + timeout_of(timeout)
+        self.answered = self.ended = False
+        self.held_back = 0  # received bytes, not acknowledged until their requests are taken
+        self.buffer: bytearray | None = None
+        self.scope: trio.CancelScope | None = None  # only with a task
+        if method.streams:
+            self.requests: deque[Any] = deque()
+            self.news = trio.Event()
+            self.lock = trio.Lock()
 
     async def receive(self) -> Any | None:
         """The next request of a streaming call; None after the last one."""
-        while not self._requests:
-            if self._ended:
+        while not self.requests:
+            if self.ended:
                 return None
-            self._news = trio.Event()
-            await self._news.wait()
-        request = self._requests.popleft()
-        if not self._requests and self._held_back:
-            self._connection.acknowledge(self.id, self._held_back)
-            self._held_back = 0
+            self.news = trio.Event()
+            await self.news.wait()
+        request = self.requests.popleft()
+        if not self.requests:
+            self.connection.acknowledge(self)
         return request
 
     async def send(self, response: Any) -> None:
         """Send a response of a streaming call. Waits while the client does not read."""
-        async with self._lock:
-            await self._connection.send(self, response.SerializeToString())
+        async with self.lock:
+            await self.connection.send(self, response.SerializeToString())
 
-    # --- for the connection ---------------------------------------------------------------------
+    def respond(self, message: bytes) -> None:
+        """End a unary call with its encoded response, unless it has ended already."""
+        self.connection.respond(self, message)
 
-    @property
-    def gathered(self) -> int:
-        return len(self._buffer)
+    def fail(self, error: GrpcError) -> None:
+        self.connection.finish(self, error.status, error.message)
 
-    def take(self, data: bytes, controlled: int) -> bool:
-        """Add received data. Returns whether to acknowledge it now. Raises GrpcError."""
-        self._buffer += data
-        for message in split_messages(self._buffer):
-            try:
-                self._requests.append(self.method.request.FromString(message))
-            except DecodeError as error:
-                raise GrpcError(
-                    Status.INTERNAL, f"grpc: error unmarshalling request: {error}"
-                ) from error
-        if not self.method.streams:
-            if len(self._requests) > 1:
-                raise GrpcError(Status.INTERNAL, ONE_REQUEST)
-            return True
-        if not self._requests:
-            return True
-        self._held_back += controlled
-        self._news.set()
-        return False
-
-    def end(self) -> None:
-        """The client has sent all its requests."""
-        self._ended = True
-        self._news.set()
-
-    def only_request(self) -> Any:
-        """The request of a unary call. Raises GrpcError."""
-        if len(self._requests) != 1 or self._buffer:
-            raise GrpcError(Status.INTERNAL, ONE_REQUEST)
-        return self._requests[0]
+    def decode(self, message: bytes) -> Any:
+        """Raises GrpcError."""
+        try:
+            return self.method.request.FromString(message)
+        except DecodeError as error:
+            text = f"grpc: error unmarshalling request: {error}"
+            raise GrpcError(Status.INTERNAL, text) from error
 
 
 class GrpcConnection:
-    """Serves one client until it disconnects."""
+    """Serves one client until it disconnects.
 
-    def __init__(self, stream: trio.abc.Stream, methods: Mapping[str, Method]) -> None:
-        self._stream = stream
-        self._methods = methods
-        self._h2 = H2Connection(
-            H2Configuration(
-                client_side=False,
-                header_encoding=None,
-                validate_inbound_headers=False,  # headers are not forwarded
-                normalize_outbound_headers=False,
-                validate_outbound_headers=False,
-            )
-        )
-        self._calls: dict[int, Call] = {}
-        self._wakeup = Wakeup()
-        self._unsent = 0
-        self._room = trio.lowlevel.ParkingLot()
-        self._sending = False
-        self._read_ahead = 0  # bytes read since everything was written last
-        self._greeted = False
+    With many connections, a shared `poller` and `flusher` save waking a task for each of them.
+    """
+
+    def __init__(
+        self,
+        stream: trio.abc.Stream,
+        methods: Mapping[str, Method],
+        poller: Poller | None = None,
+        flusher: Flusher | None = None,
+    ) -> None:
         self.violation = ""
         """How the client has broken HTTP/2, if that ended the connection."""
-        self._heard_at = trio.current_time()
+        self._stream = stream
+        self._methods = methods
+        self._poller = poller
+        self._flusher = flusher
+        self._http2 = Http2Server(self)
+        self._calls: dict[int, Call] = {}
+        self._gathered = 0  # bytes of incomplete requests
+        self._wakeup = Wakeup()
+        self._marked = False  # whether the output is going to be sent
+        self._rest: bytes | None = None  # what the writing task has to send, or is sending
+        self._room = trio.lowlevel.ParkingLot()
+        self._heard = True
 
-    async def run(self) -> None:
-        h2 = self._h2
-        h2.local_settings = Settings(client=False, initial_values=SETTINGS)
-        h2.initiate_connection()
-        h2.increment_flow_control_window(CONNECTION_WINDOW)
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._write, nursery.cancel_scope)
-            nursery.start_soon(self._guard, nursery.cancel_scope)
-            await self._read(nursery)
-            nursery.cancel_scope.cancel()
+    async def run(self, first: bytes = b"") -> None:
+        """`first`: what has been read from the stream already."""
+        try:
+            async with trio.open_nursery() as self._nursery:
+                self._nursery.start_soon(self._write)
+                self._nursery.start_soon(self._guard)
+                await self._read(first)
+                self._nursery.cancel_scope.cancel()
+        finally:
+            self._calls.clear()
+            self._rest = b""  # The socket is about to be closed: `flush` must leave it alone.
 
     # --- reading --------------------------------------------------------------------------------
 
-    async def _read(self, nursery: trio.Nursery) -> None:
-        while True:
-            while self._sending and self._read_ahead > READ_AHEAD_BYTES_MAX:
-                await self._room.park()
-            try:
-                if self._greeted:
-                    data = await receive(self._stream, CHUNK_BYTES)
-                else:
-                    with trio.move_on_after(PREFACE_SECONDS) as patience:
-                        data = await receive(self._stream, CHUNK_BYTES)
-                    if patience.cancelled_caught:
-                        return
-                if not data:
-                    return
-                self._heard_at = trio.current_time()
-                self._read_ahead += len(data)
-                events = self._h2.receive_data(bytes(data))
-            except GONE:
-                return
-            except ProtocolError as error:
-                log.info("closing a connection that breaks HTTP/2: %s", error)
-                self.violation = str(error)
-                self._wakeup.set()
-                await trio.lowlevel.checkpoint()
-                return
-            for event in events:
-                if isinstance(event, ConnectionTerminated):
-                    return
-                self._handle(event, nursery)
-            self._wakeup.set()
+    async def _read(self, first: bytes) -> None:
+        try:
+            self._take(first)
+            while await self._feed():
+                while self._is_crowded():
+                    await self._room.park()
+        except GONE:
+            pass
+        except Violation as error:
+            log.info("closing a connection that breaks HTTP/2: %s", error)
+            self.violation = str(error)
+            self.flush()
 
-    def _handle(self, event: Event, nursery: trio.Nursery) -> None:
-        if isinstance(event, DataReceived):
-            self._data(event)
-        elif isinstance(event, RequestReceived):
-            self._open(event, nursery)
-        elif isinstance(event, StreamEnded):
-            self._ended(event, nursery)
-        elif isinstance(event, StreamReset):
-            call = self._calls.pop(event.stream_id or 0, None)
-            if call is not None:
-                call.scope.cancel()
-                self._room.unpark_all()
-        elif isinstance(event, WindowUpdated):
-            self._room.unpark_all()
-        elif isinstance(event, SettingsAcknowledged):
-            self._greeted = True
+    async def _feed(self) -> bool:
+        if self._poller is not None:
+            return await self._poller.feed(self._stream, self._take)
+        data = await receive(self._stream, CHUNK_BYTES)
+        self._take(data)
+        return bool(data)
 
-    def _open(self, event: RequestReceived, nursery: trio.Nursery) -> None:
-        headers: Headers = list(event.headers or ())
-        stream_id = event.stream_id or 0
-        fields = dict(headers)
-        if not fields.get(b"content-type", b"").startswith(b"application/grpc"):
-            self._h2.send_headers(stream_id, NO_GRPC, end_stream=True)
+    def _take(self, data: bytes | bytearray) -> bool:
+        self._heard = True
+        self._http2.feed(bytes(data))
+        if self._http2.unsent:
+            self._mark()
+        return not self._is_crowded()
+
+    def opened(self, stream: int, headers: Mapping[bytes, bytes]) -> None:
+        if not headers.get(b"content-type", b"").startswith(b"application/grpc"):
+            self._http2.end(stream, NO_GRPC, client_ended=False)
             return
-        path = fields.get(b":path", b"").decode("ascii", "replace")
+        path = headers.get(b":path", b"").decode("ascii", "replace")
         try:
             method = self._methods.get(path)
             if method is None:
                 raise unknown_method(path, self._methods)
-            call = Call(self, stream_id, method, headers)
+            call = self._calls[stream] = Call(self, stream, method, headers)
         except GrpcError as error:
-            outcome = outcome_headers(error.status, error.message)
-            self._h2.send_headers(stream_id, ANSWER + outcome, end_stream=True)
+            trailers = ANSWER + _trailers(error.status, error.message)
+            self._http2.end(stream, trailers, client_ended=False)
             return
-        self._calls[stream_id] = call
         if method.streams:
-            nursery.start_soon(self._run, call, None)
+            self._spawn(call, self._serve, None)
 
-    def _data(self, event: DataReceived) -> None:
-        stream_id, controlled = event.stream_id or 0, event.flow_controlled_length or 0
-        call = self._calls.get(stream_id)
-        if call is None:
-            self.acknowledge(stream_id, controlled)
+    def received(self, stream: int, data: bytes, cost: int, ended: bool) -> None:
+        call = self._calls[stream]
+        call.held_back += cost
+        if call.ended:
+            self.finish(call, Status.INTERNAL, "grpc: data after the end of the requests")
             return
+        call.ended = ended
         try:
-            if call.take(event.data or b"", controlled):
-                self.acknowledge(stream_id, controlled)
-            if call.gathered and self._gathered() > GATHERED_BYTES_MAX:
-                raise GrpcError(Status.RESOURCE_EXHAUSTED, "etcdserver: too many requests")
-        except GrpcError as error:
-            call.scope.cancel()
-            self._finish(call, error.status, error.message)
-
-    def _gathered(self) -> int:
-        return sum(call.gathered for call in self._calls.values())
-
-    def _ended(self, event: StreamEnded, nursery: trio.Nursery) -> None:
-        call = self._calls.get(event.stream_id or 0)
-        if call is None:
-            return
-        call.end()
-        if not call.method.streams:
-            try:
-                request = call.only_request()
-            except GrpcError as error:
-                self._finish(call, error.status, error.message)
+            if call.method.streams:
+                call.requests.extend(map(call.decode, self._split(self._gather(call, data))))
+                call.news.set()
+                if not call.requests:
+                    self.acknowledge(call)
+            elif ended and call.buffer is None and _is_one_message(data):
+                self._begin(call, data[PREFIX.size :])
             else:
-                nursery.start_soon(self._run, call, request)
+                self._gather_unary(call, data)
+        except GrpcError as error:
+            call.fail(error)
 
-    def acknowledge(self, stream_id: int, size: int) -> None:
-        """Acknowledge received data, so that the client may send as much again."""
-        if size:
-            try:
-                self._h2.acknowledge_received_data(size, stream_id)
-            except H2Error:  # the connection is ending
-                return
-            self._wakeup.set()
+    def _gather(self, call: Call, data: bytes) -> bytearray:
+        """Add data to the call's incomplete request. Raises GrpcError."""
+        call.buffer = call.buffer or bytearray()
+        call.buffer += data
+        self._gathered += len(data)
+        if self._gathered > GATHERED_BYTES_MAX:
+            raise GrpcError(Status.RESOURCE_EXHAUSTED, "etcdserver: too many requests")
+        return call.buffer
+
+    def _split(self, buffer: bytearray) -> list[bytes]:
+        """Take the complete messages out of a call's buffer. Raises GrpcError."""
+        messages = split_messages(buffer)
+        self._gathered -= sum(map(len, messages)) + PREFIX.size * len(messages)
+        return messages
+
+    def _gather_unary(self, call: Call, data: bytes) -> None:
+        """Raises GrpcError."""
+        buffer = self._gather(call, data)
+        split_messages(buffer[: PREFIX.size])  # Refuses a large message before it has arrived.
+        if not call.ended and len(buffer) <= PREFIX.size + MESSAGE_BYTES_MAX:
+            self.acknowledge(call)
+            return
+        messages = self._split(buffer)
+        if len(messages) != 1 or buffer:
+            raise GrpcError(Status.INTERNAL, ONE_REQUEST)
+        self._begin(call, messages[0])
+
+    def _begin(self, call: Call, message: bytes) -> None:
+        """Begin to answer a unary call. Raises GrpcError."""
+        request, start = call.decode(message), call.method.start
+        self._http2.acknowledge(0, call.held_back)
+        call.held_back = 0
+        if start is None or not start(call, request):
+            self._spawn(call, self._serve, request)
+
+    def cancelled(self, stream: int) -> None:
+        self._forget(self._calls[stream])
+
+    def widened(self) -> None:
+        if self._room:
+            self._room.unpark_all()
+
+    def acknowledge(self, call: Call) -> None:
+        """Acknowledge the received data of a call, so that the client may send as much again."""
+        if call.held_back:
+            self._http2.acknowledge(call.id, call.held_back)
+            call.held_back = 0
+            self._mark()
 
     # --- calls ----------------------------------------------------------------------------------
 
-    async def _run(self, call: Call, request: Any | None) -> None:
-        """The task of a call."""
-        status, message = Status.OK, ""
-        with call.scope:
-            try:
-                await self._serve(call, request)
-            except GrpcError as error:
-                status, message = error.status, error.message
-        if call.scope.cancelled_caught:
-            status, message = Status.DEADLINE_EXCEEDED, "context deadline exceeded"
-        self._finish(call, status, message)
+    def _spawn(self, call: Call, work: Callable[[Call, Any], Awaitable[None]], value: Any) -> None:
+        scope = call.scope = trio.CancelScope(deadline=call.deadline)
+
+        async def run() -> None:
+            status, message = Status.DEADLINE_EXCEEDED, DEADLINE
+            with scope:
+                try:
+                    await work(call, value)
+                    status, message = Status.OK, ""
+                except GrpcError as error:
+                    status, message = error.status, error.message
+            call.scope = None
+            self.finish(call, status, message)
+
+        self._nursery.start_soon(run)
 
     async def _serve(self, call: Call, request: Any | None) -> None:
         """Run the handler. Raises GrpcError."""
@@ -340,76 +305,106 @@ class GrpcConnection:
             response = await call.method.handler(call, request)
             await self.send(call, response.SerializeToString())
 
+    def respond(self, call: Call, message: bytes) -> None:
+        if call.id not in self._calls:
+            return
+        if self._http2.respond(call.id, ANSWER, frame_bytes(message), SUCCESS):
+            del self._calls[call.id]
+            self._mark()
+        else:
+            self._spawn(call, self.send, message)
+
     async def send(self, call: Call, message: bytes) -> None:
         """Send a message, within the client's flow control window."""
-        data = memoryview(frame_bytes(message))
-        h2, stream_id = self._h2, call.id
-        while self._unsent > UNSENT_BYTES_MAX:
-            await self._room.park()
-        try:
+        data, http2 = memoryview(frame_bytes(message)), self._http2
+        while data:
+            if call.id not in self._calls:
+                await trio.sleep_forever()  # The call's scope is cancelled.
+            room = http2.room(call.id)
+            if room <= 0 or self._is_crowded():
+                await self._room.park()
+                continue
             if not call.answered:
                 call.answered = True
-                h2.send_headers(stream_id, ANSWER)
-            while data:
-                window = h2.local_flow_control_window(stream_id)
-                if window <= 0 or self._unsent > UNSENT_BYTES_MAX:
-                    await self._room.park()
-                    continue
-                size = min(window, h2.max_outbound_frame_size, len(data))
-                h2.send_data(stream_id, bytes(data[:size]))
-                self._unsent += size
-                self._wakeup.set()
-                data = data[size:]
-        except H2Error:  # the client has cancelled the call; its reset will be read soon
-            call.scope.cancel()
-            await trio.lowlevel.checkpoint()
+                http2.send_headers(call.id, ANSWER)
+            http2.send_data(call.id, bytes(data[:room]))
+            self._mark()
+            data = data[room:]
 
-    def _finish(self, call: Call, status: Status, message: str) -> None:
+    def finish(self, call: Call, status: Status, message: str) -> None:
         """End a call, unless it has ended already."""
-        if self._calls.pop(call.id, None) is None:
-            return
-        outcome = outcome_headers(status, message)
-        try:
-            self._h2.send_headers(
-                call.id, outcome if call.answered else ANSWER + outcome, end_stream=True
-            )
-        except H2Error:
-            return
-        self._wakeup.set()
+        if call.id in self._calls:
+            trailers = (b"" if call.answered else ANSWER) + _trailers(status, message)
+            self._http2.end(call.id, trailers, client_ended=call.ended)
+            self._forget(call)
+            self._mark()
+
+    def _forget(self, call: Call) -> None:
+        del self._calls[call.id]
+        self._http2.acknowledge(0, call.held_back)
+        self._gathered -= len(call.buffer or b"")
+        call.held_back, call.buffer = 0, None
+        if call.scope is not None:
+            call.scope.cancel()
 
     # --- writing --------------------------------------------------------------------------------
 
-    async def _write(self, scope: trio.CancelScope) -> None:
+    def _is_crowded(self) -> bool:
+        return self._http2.unsent + len(self._rest or b"") > UNSENT_BYTES_MAX
+
+    def _mark(self) -> None:
+        """See to it that the output is sent, together with all that is added until then."""
+        if not self._marked:
+            self._marked = True
+            if self._flusher is None:
+                self._wakeup.set()
+            else:
+                self._flusher.mark(self)
+
+    def flush(self) -> None:
+        """Send what the socket accepts at once. `_write` sends the rest."""
+        self._marked = False
+        if self._rest is None and self._http2.unsent:
+            self._rest = send_nowait(self._stream, self._http2.take_output())
+            if self._rest is None:
+                self.widened()
+            else:
+                self._wakeup.set()
+
+    async def _write(self) -> None:
         try:
             while True:
-                data = self._h2.data_to_send()
-                if not data:
+                self.flush()
+                if self._rest is None:
                     await self._wakeup.wait()
                     continue
-                taken = self._unsent
-                self._read_ahead = 0
-                self._sending = True
-                await self._stream.send_all(data)
-                self._sending = False
-                self._unsent -= taken
-                self._room.unpark_all()
+                await self._stream.send_all(self._rest)
+                self._rest = None
+                self.widened()
         except GONE:
-            scope.cancel()
+            self._nursery.cancel_scope.cancel()
 
-    async def _guard(self, scope: trio.CancelScope) -> None:
-        """Close the connection if the client does not answer a ping. TCP alone would keep the
-        watches of a client without power forever."""
-        while True:
+    async def _guard(self) -> None:
+        """Close the connection if the client does not greet, or does not answer a ping. TCP alone
+        would keep the watches of a client without power forever."""
+        await trio.sleep(PREFACE_SECONDS)
+        while self._http2.greeted and self._heard:
+            self._heard = False
             await trio.sleep(QUIET_SECONDS)
-            asked_at = trio.current_time()
-            if asked_at - self._heard_at < QUIET_SECONDS:
-                continue
-            self._h2.ping(bytes(8))
-            self._wakeup.set()
-            await trio.sleep(PING_SECONDS)
-            if self._heard_at < asked_at:
-                log.info("closing a connection that is silent")
-                scope.cancel()
+            if not self._heard:
+                self._http2.ping()
+                self._mark()
+                await trio.sleep(PING_SECONDS)
+        log.info("closing a connection that is silent")
+        self._nursery.cancel_scope.cancel()
+
+
+def _is_one_message(data: bytes) -> bool:
+    return len(data) >= PREFIX.size and PREFIX.unpack_from(data) == (0, len(data) - PREFIX.size)
+
+
+def _trailers(status: Status, message: str) -> bytes:
+    return encode_headers(outcome_headers(status, message[:MESSAGE_LENGTH_MAX]))
 
 
 class Handler(NamedTuple):

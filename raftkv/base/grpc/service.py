@@ -18,11 +18,15 @@ class Method(NamedTuple):
 
     `request`: the message class. A unary method returns the response from `handler(call, request)`.
     A streaming method receives and sends messages in `handler(call)`.
+
+    `start(call, request)` may begin a unary call without a task, which takes a fraction of the
+    time. If it returns True, it sees to `call.respond` or `call.fail`; otherwise `handler` runs.
     """
 
     request: Any
     handler: Handler
     streams: bool = False
+    start: Callable[[Any, Any], bool] | None = None
 
 
 def timeout_of(value: bytes) -> float:

@@ -1,7 +1,7 @@
 """A small HTTP/1.1 server, for all components but the API server.
 
-Passes each request to one handler, and writes its response, complete or chunked. Request bodies are
-ignored. With `Upgrade` the connection leaves HTTP. Clients that send invalid data, or more than
+Passes each request to one handler, and writes its response, complete or chunked.
+With `Upgrade` the connection leaves HTTP. Clients that send invalid data, or more than
 PIPELINED_MAX pipelined requests during a chunked response, are disconnected.
 """
 
@@ -19,7 +19,18 @@ import attrs
 import httptools
 import trio
 
-__all__ = ["ONE_REQUEST", "Answer", "Handler", "Identity", "Limits", "Request", "Upgrade", "serve"]
+__all__ = [
+    "ONE_REQUEST",
+    "Answer",
+    "Handler",
+    "Identity",
+    "Later",
+    "Limits",
+    "Request",
+    "Upgrade",
+    "serve",
+    "serve_stream",
+]
 
 log = logging.getLogger(__name__)
 
@@ -76,6 +87,7 @@ class Request:
     identity: Identity | None
     headers: dict[bytes, bytes] = attrs.field(factory=dict)
     values: tuple[tuple[str, str], ...] = ()
+    body: bytes = b""
 
     def all(self, name: str) -> tuple[str, ...]:
         """All values of a parameter."""
@@ -106,7 +118,14 @@ class Upgrade:
     abandon: Callable[[], Awaitable[None]] | None = None
 
 
-Handler = Callable[[Request], Awaitable[Answer | Upgrade]]
+@attrs.frozen
+class Later:
+    """An answer that may take long. `wait` is cancelled if the client disconnects."""
+
+    wait: Callable[[], Awaitable[Answer]]
+
+
+Handler = Callable[[Request], Awaitable[Answer | Upgrade | Later]]
 
 
 class _Connection:
@@ -122,6 +141,7 @@ class _Connection:
         self._parser = httptools.HttpRequestParser(self)
         self._url = b""
         self._headers: dict[bytes, bytes] = {}
+        self._body: list[bytes] = []
         self._size = 0
         self._early: bytes | None = None  # data after an upgrade request
         self._ready: list[tuple[Request, bool]] = []
@@ -129,7 +149,7 @@ class _Connection:
 
     def on_message_begin(self) -> None:
         self._url, self._size = b"", 0
-        self._headers = {}
+        self._headers, self._body = {}, []
 
     def on_url(self, url: bytes) -> None:
         self._url += url
@@ -138,6 +158,9 @@ class _Connection:
         name = name.lower()
         known = self._headers.get(name)
         self._headers[name] = value if known is None else known + b", " + value
+
+    def on_body(self, body: bytes) -> None:
+        self._body.append(body)
 
     def on_message_complete(self) -> None:
         parts = urlsplit(self._url.decode("latin-1"))
@@ -149,13 +172,22 @@ class _Connection:
             self._identity,
             self._headers,
             values,
+            b"".join(self._body),
         )
         self._ready.append((request, bool(self._parser.should_keep_alive())))
 
-    async def serve(self) -> None:
-        while await self._receive():
+    async def serve(self, first: bytes = b"") -> None:
+        while await self._receive(first):
+            first = b""
             request, keep = self._ready.pop(0)
             answer = await self._handler(request)
+            if isinstance(answer, Later):
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(self._watch_hangup, nursery.cancel_scope)
+                    answer = await answer.wait()
+                    nursery.cancel_scope.cancel()
+                if isinstance(answer, Later):
+                    return
             if isinstance(answer, Upgrade):
                 await self._hand_over(answer)
                 return
@@ -164,11 +196,11 @@ class _Connection:
             if not keep or self._over:
                 return
 
-    async def _receive(self) -> bool:
+    async def _receive(self, first: bytes) -> bool:
         """Read until a request is complete. Returns False if the connection must be closed."""
         with trio.move_on_after(self._limits.request_seconds):
             while not self._ready:
-                data = await self._stream.receive_some(RECEIVE_BYTES)
+                data, first = first or await self._stream.receive_some(RECEIVE_BYTES), b""
                 self._size += len(data)
                 if not data or self._size > self._limits.request_bytes:
                     return False
@@ -248,6 +280,16 @@ def identity_of(stream: trio.SSLStream[trio.abc.Stream]) -> Identity | None:
     return Identity(user, tuple(text for key, text in fields if key == "organizationName"))
 
 
+async def serve_stream(
+    stream: trio.abc.Stream, handler: Handler, limits: Limits, first: bytes = b""
+) -> None:
+    """Serve one connection, of which `first` has been read. The caller closes it."""
+    try:
+        await _Connection(stream, handler, None, limits).serve(first)
+    except* STREAM_ERRORS as group:
+        log.debug("connection ended: %r", group.exceptions[0])
+
+
 async def serve(
     listener: Listener,
     handler: Handler,
@@ -263,7 +305,7 @@ async def serve(
     """
     slots = trio.Semaphore(limits.connections)
 
-    async def serve_stream(stream: trio.abc.Stream) -> None:
+    async def serve_one(stream: trio.abc.Stream) -> None:
         identity: Identity | None = None
         try:
             if tls is not None:
@@ -284,7 +326,7 @@ async def serve(
         while True:
             await slots.acquire()
             try:
-                nursery.start_soon(serve_stream, await listener.accept())
+                nursery.start_soon(serve_one, await listener.accept())
             except trio.ClosedResourceError:
                 nursery.cancel_scope.cancel()
                 return

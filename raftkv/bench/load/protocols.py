@@ -117,4 +117,4 @@ def _etcd_get(key: bytes, _: bytes) -> tuple[bytes, bytes]:
 
 _ETCD = {"put": _etcd_put, "get": _etcd_get}
 
-DIALECTS: dict[str, Callable[[], Dialect]] = {"raftkv": Raftkv, "etcd": Etcd}
+DIALECTS: dict[str, Callable[[], Dialect]] = {"raftkv": Raftkv, "etcd": Etcd, "raftkv-grpc": Etcd}

@@ -23,9 +23,17 @@ PAGE_KEYS = 10_000
 
 @contextlib.asynccontextmanager
 async def open_members(
-    size: int, directory: Path, *, options: Sequence[str] = (), wires: Wires = NO_WIRES
+    size: int,
+    directory: Path,
+    *,
+    options: Sequence[str] = (),
+    wires: Wires = NO_WIRES,
+    grpc: bool = False,
 ) -> AsyncIterator[Running]:
-    """Run `size` members with data below `directory`. m1 campaigns at once."""
+    """Run `size` members with data below `directory`. m1 campaigns at once.
+
+    With `grpc`, their endpoints serve etcd's API as well.
+    """
     ports = free_ports(2 * size)
     names = [f"m{number}" for number in range(1, size + 1)]
     listens = [f"127.0.0.1:{port}" for port in ports[:size]]
@@ -35,11 +43,16 @@ async def open_members(
         commands = []
         for name, listen, endpoint in zip(names, listens, endpoints, strict=True):
             command = module_command("raftkv.cli", "serve", "--name", name)
-            command += ["--data-dir", str(directory / name), "--client-listen", endpoint]
+            command += ["--data-dir", str(directory / name)]
+            command += (
+                ["--listen-client-urls", f"http://{endpoint}"]
+                if grpc
+                else ["--client-listen", endpoint]
+            )
             command += ["--peers", peers, "--peer-listen", listen] if size > 1 else []
             commands.append([*command, *options])
         async with open_processes(
-            "raftkv", endpoints, commands, directory, ["--campaign"]
+            "raftkv-grpc" if grpc else "raftkv", endpoints, commands, directory, ["--campaign"]
         ) as running:
             yield running
 

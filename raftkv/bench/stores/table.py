@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import shutil
 import tempfile
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 
 from raftkv.bench.processes import Running
@@ -14,8 +16,12 @@ from raftkv.bench.stores.links import NO_WIRES, Wires
 
 __all__ = ["STORES", "leader_of", "open_store"]
 
-STORES = {
+STORES: dict[
+    str,
+    tuple[Callable[..., AbstractAsyncContextManager[Running]], Callable[[Running], Awaitable[int]]],
+] = {
     "raftkv": (members.open_members, members.leader_of),
+    "raftkv-grpc": (functools.partial(members.open_members, grpc=True), members.leader_of),
     "etcd": (etcd.open_etcd, etcd.leader_of),
 }
 

@@ -145,7 +145,7 @@ async def test_what_is_not_there(tmp_path: Path) -> None:
                 "/etcdserverpb.Auth/AuthEnable",
                 "unknown method AuthEnable for service etcdserverpb.Auth",
             ),
-            ("/v3lockpb.Lock/Lock", "unknown service v3lockpb.Lock"),
+            ("/no.Such/Service", "unknown service no.Such"),
         ):
             assert await in_thread(lambda path=path: ask(path)) == ("UNIMPLEMENTED", text)
         for method in ("Maintenance/Downgrade", "Cluster/MemberUpdate"):

@@ -1,0 +1,303 @@
+"""The server's side of HTTP/2 (RFC 9113), as far as gRPC needs it. Pure.
+
+Owns the frames, flow control windows and header table of one connection. There is no push and no
+priority. The library `h2` takes several times as long for a call as the store takes for a write,
+because it keeps a state machine for each stream and makes an object of each frame.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from struct import Struct
+from typing import Any, Final, Protocol
+
+from hpack import Decoder, HPACKError
+
+__all__ = ["PREFACE", "Http2Server", "Receiver", "Violation", "encode_headers"]
+
+PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+DATA, HEADERS, RST_STREAM, SETTINGS, PUSH_PROMISE = 0, 1, 3, 4, 5
+PING, GOAWAY, WINDOW_UPDATE, CONTINUATION = 6, 7, 8, 9
+END_STREAM, ACK, END_HEADERS, PADDED, PRIORITY = 0x1, 0x1, 0x4, 0x8, 0x20
+MAX_CONCURRENT_STREAMS, INITIAL_WINDOW_SIZE, MAX_HEADER_LIST_SIZE = 3, 4, 6
+NO_ERROR, PROTOCOL_ERROR, REFUSED_STREAM = 0, 1, 7
+
+HEAD: Final = Struct(">IBI")
+"""A frame's length and type in one word, its flags, and its stream."""
+SETTING: Final = Struct(">HI")
+LOW_31: Final = (1 << 31) - 1
+FRAME_BYTES_MAX: Final = 16_384
+DEFAULT_WINDOW: Final = 65_535
+
+STREAMS_MAX: Final = 2_048
+STREAM_WINDOW: Final = 1024 * 1024
+CONNECTION_WINDOW: Final = 64 * 1024 * 1024
+HEADER_BYTES_MAX: Final = 64 * 1024
+KNOWN_BLOCKS_MAX: Final = 64
+
+
+class Violation(Exception):
+    """The client has broken the protocol, so the connection must end."""
+
+
+class Receiver(Protocol):
+    """Is told what a client does, while `Http2Server.feed` runs."""
+
+    def opened(self, stream: int, headers: Mapping[bytes, bytes]) -> None: ...
+
+    def received(self, stream: int, data: bytes, cost: int, ended: bool) -> None:
+        """Data of an open stream. Its `cost` must be given back by `acknowledge`."""
+
+    def cancelled(self, stream: int) -> None: ...
+
+    def widened(self) -> None:
+        """More may be sent."""
+
+
+def encode_headers(headers: list[tuple[bytes, bytes]]) -> bytes:
+    """A header block that uses neither tables nor Huffman codes, so it never changes."""
+    return b"".join(b"\0" + _string(name) + _string(value) for name, value in headers)
+
+
+def _string(text: bytes) -> bytes:
+    size = len(text)
+    if size < 127:
+        return bytes((size,)) + text
+    encoded, size = bytearray((127,)), size - 127
+    while size >= 128:
+        encoded.append(size & 127 | 128)
+        size >>= 7
+    return bytes((*encoded, size)) + text
+
+
+class Http2Server:
+    """Takes bytes by `feed`, and gives bytes by `take_output`. `unsent` counts those that wait."""
+
+    def __init__(self, receiver: Receiver) -> None:
+        self.unsent = 0
+        self.greeted = False
+        """Whether the client has sent its preface and settings."""
+        self._receiver = receiver
+        self._output: list[bytes] = []
+        self._buffer = b""
+        self._has_preface = False
+        self._decoder = Decoder(HEADER_BYTES_MAX)
+        self._known: dict[bytes, dict[bytes, bytes]] = {}
+        self._partial: tuple[int, int, bytes] | None = None  # headers that await a CONTINUATION
+        self._last_stream = 0
+        self._windows: dict[int, int] = {}  # what may be sent, for each stream that we may send on
+        self._window = self._initial_window = DEFAULT_WINDOW
+        self._credit = CONNECTION_WINDOW  # what the client may send
+        self._acknowledged = 0  # what it has not been told of yet
+        self._table_update = b"\x20"  # Our table has the size 0, which suits every later setting.
+        settings = SETTING.pack(MAX_CONCURRENT_STREAMS, STREAMS_MAX)
+        settings += SETTING.pack(INITIAL_WINDOW_SIZE, STREAM_WINDOW)
+        self._frame(SETTINGS, 0, 0, settings + SETTING.pack(MAX_HEADER_LIST_SIZE, HEADER_BYTES_MAX))
+        self._frame(WINDOW_UPDATE, 0, 0, (CONNECTION_WINDOW - DEFAULT_WINDOW).to_bytes(4))
+
+    # --- receiving ------------------------------------------------------------------------------
+
+    def feed(self, data: bytes) -> None:
+        """Handle received bytes. Raises Violation, after a GOAWAY has been added to the output."""
+        try:
+            self._buffer = self._read_frames(self._buffer + data)
+        except Violation as error:
+            head = self._last_stream.to_bytes(4) + PROTOCOL_ERROR.to_bytes(4)
+            self._frame(GOAWAY, 0, 0, head + str(error).encode()[:200])
+            raise
+
+    def _read_frames(self, buffer: bytes) -> bytes:
+        """Handle all complete frames, and return the rest."""
+        at, size = 0, len(buffer)
+        if not self._has_preface:
+            if not PREFACE.startswith(buffer[: len(PREFACE)]):
+                raise Violation("the connection does not begin with the preface of HTTP/2")
+            if size < len(PREFACE):
+                return buffer
+            at, self._has_preface = len(PREFACE), True
+        while at + HEAD.size <= size:
+            word, flags, stream = HEAD.unpack_from(buffer, at)
+            kind, length = word & 255, word >> 8
+            if length > FRAME_BYTES_MAX:
+                raise Violation("a frame is too large")
+            end = at + HEAD.size + length
+            if end > size:
+                break
+            body, at = buffer[end - length : end], end
+            if self._partial is not None:
+                self._continue_headers(self._partial, kind, flags, stream & LOW_31, body)
+            elif kind == DATA:
+                self._data(flags, stream & LOW_31, body)
+            elif kind == HEADERS:
+                self._begin_headers(flags, stream & LOW_31, body)
+            else:
+                self._control(kind, flags, stream & LOW_31, body)
+        return buffer[at:]
+
+    def _data(self, flags: int, stream: int, body: bytes) -> None:
+        cost = len(body)
+        self._credit -= cost
+        if self._credit < 0:
+            raise Violation("the flow control window is exceeded")
+        if stream in self._windows:
+            data = _unpadded(body) if flags & PADDED else body
+            self._receiver.received(stream, data, cost, flags & END_STREAM != 0)
+        elif stream % 2 and stream <= self._last_stream:  # it was sent before our reset arrived
+            self.acknowledge(0, cost)
+        else:
+            raise Violation("data of a stream that was never opened")
+
+    def _begin_headers(self, flags: int, stream: int, block: bytes) -> None:
+        if flags & (PADDED | PRIORITY):
+            block = (_unpadded(block) if flags & PADDED else block)[5 if flags & PRIORITY else 0 :]
+        if flags & END_HEADERS:
+            self._headers(flags, stream, block)
+        else:
+            self._partial = (flags, stream, block)
+
+    def _continue_headers(
+        self, partial: tuple[int, int, bytes], kind: int, flags: int, stream: int, body: bytes
+    ) -> None:
+        first_flags, own, block = partial
+        if kind != CONTINUATION or stream != own:
+            raise Violation("a block of headers is interrupted")
+        block += body
+        if len(block) > HEADER_BYTES_MAX:
+            raise Violation("the headers are too large")
+        self._partial = None if flags & END_HEADERS else (first_flags, own, block)
+        if self._partial is None:
+            self._headers(first_flags, own, block)
+
+    def _headers(self, flags: int, stream: int, block: bytes) -> None:
+        headers = self._known.get(block) or self._decode(block)
+        if not stream % 2:
+            raise Violation("a client's streams have odd numbers")
+        if stream > self._last_stream:
+            self._last_stream = stream
+            if len(self._windows) >= STREAMS_MAX:
+                self._frame(RST_STREAM, 0, stream, REFUSED_STREAM.to_bytes(4))
+                return
+            self._windows[stream] = self._initial_window
+            self._receiver.opened(stream, headers)
+        if flags & END_STREAM and stream in self._windows:
+            self._receiver.received(stream, b"", 0, True)
+
+    def _decode(self, block: bytes) -> dict[bytes, bytes]:
+        """Decode headers, and remember them if the same block will mean the same next time."""
+        table = self._decoder.header_table
+        before = (table.maxsize, *table.dynamic_entries)
+        try:
+            fields: Iterable[Any] = self._decoder.decode(block, raw=True)
+            headers = {bytes(name): bytes(value) for name, value in fields}
+        except HPACKError as error:
+            raise Violation(f"invalid headers: {error}") from None
+        if (
+            before != (table.maxsize, *table.dynamic_entries)
+            or len(self._known) >= KNOWN_BLOCKS_MAX
+        ):
+            self._known.clear()
+        else:
+            self._known[block] = headers
+        return headers
+
+    def _control(self, kind: int, flags: int, stream: int, body: bytes) -> None:
+        if kind == WINDOW_UPDATE and len(body) == 4:
+            self._widen(stream, int.from_bytes(body) & LOW_31)
+        elif kind == RST_STREAM and len(body) == 4 and stream:
+            if self._windows.pop(stream, None) is not None:
+                self._receiver.cancelled(stream)
+        elif kind == PING and len(body) == 8 and not stream:
+            if not flags & ACK:
+                self._frame(PING, ACK, 0, body)
+        elif kind == SETTINGS and not len(body) % SETTING.size and not stream:
+            if not flags & ACK:
+                self._settings(dict(SETTING.iter_unpack(body)))
+        elif kind in (WINDOW_UPDATE, RST_STREAM, PING, SETTINGS, PUSH_PROMISE, CONTINUATION):
+            raise Violation(f"an invalid frame of the type {kind}")
+
+    def _settings(self, settings: dict[int, int]) -> None:
+        initial = settings.get(INITIAL_WINDOW_SIZE, self._initial_window)
+        if initial > LOW_31:
+            raise Violation("a flow control window is too large")
+        for stream in self._windows:
+            self._windows[stream] += initial - self._initial_window
+        self._initial_window, self.greeted = initial, True
+        self._frame(SETTINGS, ACK, 0, b"")
+        self._receiver.widened()
+
+    def _widen(self, stream: int, amount: int) -> None:
+        if not stream:
+            self._window += amount
+        elif stream in self._windows:
+            self._windows[stream] += amount
+        if not amount or max(self._window, self._windows.get(stream, 0)) > LOW_31:
+            raise Violation("an invalid update of a flow control window")
+        self._receiver.widened()
+
+    def acknowledge(self, stream: int, cost: int) -> None:
+        """Let the client send as much again; on that stream too, unless it is 0."""
+        if stream and cost:
+            self._frame(WINDOW_UPDATE, 0, stream, cost.to_bytes(4))
+        self._acknowledged += cost
+        if self._acknowledged >= min(STREAM_WINDOW, max(self._credit, 1)):
+            self._frame(WINDOW_UPDATE, 0, 0, self._acknowledged.to_bytes(4))
+            self._credit += self._acknowledged
+            self._acknowledged = 0
+
+    # --- sending --------------------------------------------------------------------------------
+
+    def room(self, stream: int) -> int:
+        """How many bytes `send_data` takes now."""
+        return min(self._window, self._windows[stream], FRAME_BYTES_MAX)
+
+    def send_headers(self, stream: int, block: bytes) -> None:
+        self._frame(HEADERS, END_HEADERS, stream, self._table_update + block)
+        self._table_update = b""
+
+    def send_data(self, stream: int, data: bytes) -> None:
+        self._window -= len(data)
+        self._windows[stream] -= len(data)
+        self._frame(DATA, 0, stream, data)
+
+    def end(self, stream: int, trailers: bytes, *, client_ended: bool) -> None:
+        """End a stream with a block of headers. A client that still sends is told to stop."""
+        del self._windows[stream]
+        self._frame(HEADERS, END_HEADERS | END_STREAM, stream, self._table_update + trailers)
+        self._table_update = b""
+        if not client_ended:
+            self._frame(RST_STREAM, 0, stream, NO_ERROR.to_bytes(4))
+
+    def respond(self, stream: int, headers: bytes, data: bytes, trailers: bytes) -> bool:
+        """Send a whole response to a whole request. Returns False if that must be done in steps."""
+        size = len(data)
+        if size > min(self._window, self._windows[stream], FRAME_BYTES_MAX) or self._table_update:
+            return False
+        self._window -= size
+        del self._windows[stream]
+        pack = HEAD.pack
+        self._output += (
+            pack(len(headers) << 8 | HEADERS, END_HEADERS, stream), headers,
+            pack(size << 8 | DATA, 0, stream), data,
+            pack(len(trailers) << 8 | HEADERS, END_HEADERS | END_STREAM, stream), trailers,
+        )  # fmt: skip
+        self.unsent += 3 * HEAD.size + len(headers) + size + len(trailers)
+        return True
+
+    def ping(self) -> None:
+        self._frame(PING, 0, 0, bytes(8))
+
+    def _frame(self, kind: int, flags: int, stream: int, body: bytes) -> None:
+        self._output += (HEAD.pack(len(body) << 8 | kind, flags, stream), body)
+        self.unsent += HEAD.size + len(body)
+
+    def take_output(self) -> bytes:
+        output = b"".join(self._output)
+        self._output.clear()
+        self.unsent = 0
+        return output
+
+
+def _unpadded(body: bytes) -> bytes:
+    if not body or body[0] >= len(body):
+        raise Violation("a frame has more padding than bytes")
+    return body[1 : len(body) - body[0]]

@@ -1,0 +1,138 @@
+"""raftkv's etcd API beside etcd, under the same gRPC load, which is spread over all members.
+
+Each round starts fresh members of both stores in turn, puts 10,000 keys, and measures puts with
+many clients, linearizable gets, and the puts of a single client at each member. Rows show the
+median of the rounds and their range. The exit code is 1 if a target is missed.
+"""
+
+from __future__ import annotations
+
+import argparse
+import functools
+from collections import defaultdict
+from statistics import median
+from typing import Any, Final, NamedTuple
+
+import attrs
+
+from raftkv.base.cli.progress import Progress, open_progress
+from raftkv.bench.cells import LoadOptions, figures, load
+from raftkv.bench.command import add_output, conclude, table
+from raftkv.bench.load.closed_loop import WARM_UP_SECONDS
+from raftkv.bench.load.filling import fill
+from raftkv.bench.processes import Running
+from raftkv.bench.stores.etcd import find_etcd
+from raftkv.bench.stores.table import open_store
+
+__all__ = ["add_arguments", "measure", "run"]
+
+OURS, THEIRS = "raftkv-grpc", "etcd"
+MEMBERS: Final = 3
+KEYS: Final = 10_000
+MEMORY_PUTS: Final = 156_000
+FILL_SECONDS: Final = 20.0
+
+
+class Target(NamedTuple):
+    """The ratio of our figure to etcd's is at least `least`, or at most `most`."""
+
+    least: float = 0.0
+    most: float = float("inf")
+
+
+LOADS: Final = {
+    "puts/s, 64 clients": ("put", 64),
+    "puts/s, 256 clients": ("put", 256),
+    "linearizable gets/s, 64 clients": ("get", 64),
+}
+LATENCY: Final = "median put of one client, ms"
+MEMORY: Final = f"MB of a member after {MEMORY_PUTS:,} puts"
+TARGETS: Final = dict.fromkeys(LOADS, Target(least=1.5)) | {
+    LATENCY: Target(most=1.2),
+    MEMORY: Target(most=1.5),
+}
+COLUMNS: Final = {
+    "MEASUREMENT": "what",
+    "ETCD": "etcd",
+    "RAFTKV": "raftkv",
+    "RATIO": "ratio",
+    "TARGET": "target",
+    "MET": "met",
+}
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument
+    add("--seconds", type=float, default=4.0, help="measured time per load (default: 4)")
+    add("--rounds", type=int, default=3, metavar="N", help="default: %(default)s")
+    add_output(parser)
+    parser.set_defaults(refuse=parser.error)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    if not (0 < arguments.seconds < 3600 and arguments.rounds > 0):
+        arguments.refuse("--seconds and --rounds must be above zero")
+    return conclude(
+        "etcd-api",
+        functools.partial(measure, arguments.seconds, arguments.rounds, arguments.dir),
+        show,
+        arguments.output,
+        lambda found: int(not all(row["met"] for row in found["results"])),
+    )
+
+
+async def measure(seconds: float, rounds: int, directory: str | None = None) -> dict[str, Any]:
+    """Raises BenchFailed."""
+    find_etcd()
+    values: dict[tuple[str, str], list[float]] = defaultdict(list)
+    each_store = FILL_SECONDS + (len(LOADS) + MEMBERS) * (seconds + WARM_UP_SECONDS)
+    async with open_progress(2 * rounds * each_store) as progress:
+        for _ in range(rounds):
+            for store in (THEIRS, OURS):
+                async with open_store(store, MEMBERS, parent=directory) as running:
+                    for what, value in (await _one_round(running, seconds, progress)).items():
+                        values[what, store].append(value)
+    return {"results": [_row(what, values[what, THEIRS], values[what, OURS]) for what in TARGETS]}
+
+
+async def _one_round(running: Running, seconds: float, progress: Progress) -> dict[str, float]:
+    with progress.step(f"{running.store}: filling", FILL_SECONDS):
+        for done in range(0, MEMORY_PUTS, KEYS):
+            await fill(running, min(KEYS, MEMORY_PUTS - done), LoadOptions().value_bytes)
+    found = {MEMORY: max(running.memory_bytes()) / 1e6}
+    options = LoadOptions(seconds=seconds, keys=KEYS, everywhere=True)
+    for what, (op, clients) in LOADS.items():
+        with progress.step(f"{running.store}: {what}", seconds + WARM_UP_SECONDS):
+            cell = await load(running, clients, attrs.evolve(options, op=op))
+        found[what] = figures([cell])["per_second"]
+    with progress.step(f"{running.store}: one client", MEMBERS * (seconds + WARM_UP_SECONDS)):
+        cells = [await load(running, 1, attrs.evolve(options, skip=n)) for n in range(MEMBERS)]
+    return found | {LATENCY: figures(cells)["p50_ms"]}
+
+
+def _row(what: str, theirs: list[float], ours: list[float]) -> dict[str, Any]:
+    ratio, target = median(ours) / median(theirs), TARGETS[what]
+    return {
+        "what": what,
+        "etcd_by_round": theirs,
+        "raftkv_by_round": ours,
+        "ratio": round(ratio, 2),
+        "target": f">= {target.least}" if target.least else f"<= {target.most}",
+        "met": target.least <= ratio <= target.most,
+    }
+
+
+def show(results: dict[str, Any]) -> str:
+    rows = [
+        row
+        | {store: _with_range(row[f"{store}_by_round"]) for store in ("etcd", "raftkv")}
+        | {"met": "yes" if row["met"] else "NO"}
+        for row in results["results"]
+    ]
+    return f"# {MEMBERS} members, etcd {results['machine']['etcd']}\n" + table(COLUMNS, rows)
+
+
+def _with_range(values: list[float]) -> str:
+    form = ",.0f" if min(values) >= 20 else ".2f"
+    spread = f" ({min(values):{form}} to {max(values):{form}})" if len(values) > 1 else ""
+    return f"{median(values):{form}}{spread}"

@@ -1,0 +1,144 @@
+"""The Lock and Election services, for clients that do not implement these themselves.
+
+Both use the keys of `raftkv.client.election`, which are those of etcd's Go client: a contender
+creates `NAME/LEASE`, and the one with the oldest key has won.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from typing import Any, Final
+
+import trio
+
+from raftkv.base.grpc.etcd_messages import MESSAGES
+from raftkv.base.grpc.protocol import GrpcError, Status
+from raftkv.base.grpc.server import Call
+from raftkv.base.grpc.service import Handler, Method
+from raftkv.client import compare, delete_op, get_op, prefix_end, put_op
+from raftkv.client.election import wait_first
+from raftkv.errors import KvError, LeaseNotFound
+from raftkv.etcd.member import Member
+from raftkv.etcd.translate import key_value
+
+__all__ = ["concurrency_methods"]
+
+DEFAULT_TTL: Final = 60
+"""Of the lease for a request that names none. Nobody renews it."""
+WITHDRAW_SECONDS: Final = 2.0
+
+
+def concurrency_methods(member: Member) -> dict[str, Method]:
+    service = Concurrency(member)
+    handlers: dict[str, tuple[str, Handler]] = {
+        "v3lockpb.Lock/Lock": ("LockRequest", service.lock),
+        "v3lockpb.Lock/Unlock": ("UnlockRequest", service.unlock),
+        "v3electionpb.Election/Campaign": ("CampaignRequest", service.campaign),
+        "v3electionpb.Election/Proclaim": ("ProclaimRequest", service.proclaim),
+        "v3electionpb.Election/Leader": ("LeaderRequest", service.leader),
+        "v3electionpb.Election/Observe": ("LeaderRequest", service.observe),
+        "v3electionpb.Election/Resign": ("ResignRequest", service.resign),
+    }
+    return {
+        f"/{path}": Method(MESSAGES[request], member.led(handler), path.endswith("Observe"))
+        for path, (request, handler) in handlers.items()
+    }
+
+
+class Concurrency:
+    def __init__(self, member: Member) -> None:
+        self._member = member
+
+    async def lock(self, call: Call, request: Any) -> Any:
+        won, revision = await self._contend(request.name, request.lease, b"")
+        return self._response("LockResponse", revision, key=won.key)
+
+    async def unlock(self, call: Call, request: Any) -> Any:
+        revision, *_ = await self._member.write("delete", request.key, None, False)
+        return self._response("UnlockResponse", revision)
+
+    async def campaign(self, call: Call, request: Any) -> Any:
+        won, revision = await self._contend(request.name, request.lease, request.value)
+        return self._response("CampaignResponse", revision, leader=won)
+
+    async def proclaim(self, call: Call, request: Any) -> Any:
+        leader = _leader_of(request)
+        revision, leads = await self._if_leads(
+            leader, put_op(leader.key, request.value, leader.lease)
+        )
+        if not leads:
+            raise GrpcError(Status.UNKNOWN, "election: not leader")
+        return self._response("ProclaimResponse", revision)
+
+    async def resign(self, call: Call, request: Any) -> Any:
+        leader = _leader_of(request)
+        revision, _ = await self._if_leads(leader, delete_op(leader.key))
+        return self._response("ResignResponse", revision)
+
+    async def leader(self, call: Call, request: Any) -> Any:
+        pair, revision = await self._oldest(request.name)
+        if pair is None:
+            raise GrpcError(Status.UNKNOWN, "election: no leader")
+        return self._response("LeaderResponse", revision, kv=key_value(pair))
+
+    async def observe(self, call: Call) -> None:
+        """Send the leader's key and value, now and whenever they change."""
+        request = await call.receive()
+        if request is None:
+            return
+        start, sent = request.name + b"/", None
+        pair, revision = await self._oldest(request.name)
+        client = self._member.client
+        async with client.watch(start, prefix_end(start), start_revision=revision + 1) as watch:
+            changes = (event.kv.mod_revision async for batch in watch for event in batch.events)
+            async with contextlib.aclosing(changes):
+                while True:
+                    if pair is not None and pair != sent:
+                        sent = pair
+                        await call.send(
+                            self._response("LeaderResponse", revision, kv=key_value(pair))
+                        )
+                    pair, revision = await self._oldest(request.name, await anext(changes))
+
+    async def _contend(self, name: bytes, lease: int, value: bytes) -> tuple[Any, int]:
+        """Wait until our key is the oldest. Returns it as a LeaderKey, and the revision."""
+        member = self._member
+        if lease < 0:
+            raise LeaseNotFound
+        if not lease:
+            lease = member.rng.getrandbits(62) | 1
+            await member.write("lease_grant", lease, DEFAULT_TTL)
+        key = b"%b/%x" % (name, lease)
+        try:
+            _, _, (_, found) = await member.write(
+                "txn", [], [put_op(key, value, lease), get_op(key)], []
+            )
+            created = found[0][0][2]
+            await wait_first(member.client, name, created)
+            (revision,) = await member.read("revision")
+        except BaseException:  # The client has gone or given up, and must not block others.
+            with trio.move_on_after(WITHDRAW_SECONDS, shield=True), contextlib.suppress(KvError):
+                await member.client.delete(key)
+            raise
+        return MESSAGES["LeaderKey"](name=name, key=key, rev=created, lease=lease), revision
+
+    async def _if_leads(self, leader: Any, operation: Any) -> tuple[int, bool]:
+        leads = compare(leader.key, "create", "=", leader.rev)
+        revision, succeeded, _ = await self._member.write("txn", [leads], [operation], [])
+        return revision, succeeded
+
+    async def _oldest(self, name: bytes, revision: int = 0) -> tuple[Any, int]:
+        """The pair of the leader or None, and the revision."""
+        start = name + b"/"
+        operation = ["range", start, prefix_end(start), 0, revision, False, False]
+        pairs, _, _, now = await self._member.range(operation, serializable=False)
+        return min(pairs, key=lambda pair: pair[2], default=None), revision or now
+
+    def _response(self, message: str, revision: int, **fields: Any) -> Any:
+        return MESSAGES[message](header=self._member.header(revision), **fields)
+
+
+def _leader_of(request: Any) -> Any:
+    if not request.HasField("leader") or request.leader.rev <= 0:
+        raise GrpcError(Status.UNKNOWN, '"leader" field must be provided')
+    return request.leader
