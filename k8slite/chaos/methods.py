@@ -188,10 +188,15 @@ class FaultMethods(abc.ABC):
         return self._inject("reset", target=target, peers=peers, every=every, seconds=seconds)
 
     def fail_dns(
-        self, target: TargetLike, *, names: Sequence[str] = (), seconds: Time | None = None
+        self,
+        target: TargetLike,
+        *,
+        names: Sequence[str] = (),
+        answer: Literal["error", "timeout", "random"] = "error",
+        seconds: Time | None = None,
     ) -> ActiveFault:
         """Make the DNS queries of pods fail: all, or those for `names`, which may contain *."""
-        return self._inject("fail-dns", target=target, names=names, seconds=seconds)
+        return self._inject("fail-dns", target=target, names=names, answer=answer, seconds=seconds)
 
     # --- disks and clocks -----------------------------------------------------------------------
 

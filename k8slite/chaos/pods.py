@@ -33,7 +33,7 @@ USE_CONTAINERS: Final = "use the runtime oci (`k8slite doctor` says what it need
 
 
 def hits_pods(fault: Fault) -> bool:
-    """Whether a fault names pods, as its target or as peers. The holder of a Lease may be one."""
+    """Whether a fault names pods, as its target or as peers."""
     return isinstance(fault, ChaosMesh) or any(isinstance(t, Pods) for t in targets_of(fault))
 
 

@@ -23,8 +23,10 @@ import trio
 
 from k8slite.chaos.journal import Journal, JournalWriter, Note, Record, read_journal
 from k8slite.chaos.judging import judge
+from k8slite.chaos.pods import hits_pods
 from k8slite.chaos.scenario.files import include_from, read_scenario
 from k8slite.chaos.scenario.format import scenario_from
+from k8slite.chaos.scenario.steps import Inject, walk
 from k8slite.chaos.scenario.values import Scenario
 from k8slite.chaos.verdict import Result, Verdict
 from k8slite.cluster.spec import ClusterSpec
@@ -125,7 +127,9 @@ class Experiment:
                 layout = stack.enter_context(clusters.open_new_cluster(spec, self.keep, tell))
             else:
                 layout = clusters.find_running(spec.name)
-            trio.run(main, stack.enter_context(open_process_world(layout)))
+            steps = (step for _, step in walk(self.scenario.steps) if isinstance(step, Inject))
+            pods = any(hits_pods(step.fault) for step in steps)
+            trio.run(main, stack.enter_context(open_process_world(layout, pods=pods)))
 
 
 def _open_journal(report: Path | None) -> IO[bytes]:

@@ -59,13 +59,24 @@ class Delegated:
         self._delegates: dict[str, Delegate] = {}
         self._begun: dict[int, Delegate] = {}
 
-    async def begin(self, active: Active) -> None:
-        fault = active.pinned or active.fault
-        name = fault.kind if fault.kind in DELEGATES else "pods"
+    def _delegate(self, name: str) -> Delegate:
         if name not in self._delegates:
             self._delegates[name] = DELEGATES[name](self._cluster, self._nursery)
-        result = await self._delegates[name].begin(active.id, fault, active.seed)
-        self._begun[active.id] = self._delegates[name]
+        return self._delegates[name]
+
+    async def prepare_pods(self) -> None:
+        """Start the injector for pods, so that their first fault is on time and needs no API."""
+        from k8slite.cluster.chaos.pods.delegate import PodFaults
+
+        delegate = self._delegate("pods")
+        assert isinstance(delegate, PodFaults), "see DELEGATES"
+        await delegate.prepare()
+
+    async def begin(self, active: Active) -> None:
+        fault = active.pinned or active.fault
+        delegate = self._delegate(fault.kind if fault.kind in DELEGATES else "pods")
+        result = await delegate.begin(active.id, fault, active.seed)
+        self._begun[active.id] = delegate
         seconds = active.injection.seconds
         if fault.seconds is None:
             seconds = result.get("seconds", seconds)

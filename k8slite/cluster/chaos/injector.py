@@ -50,7 +50,7 @@ class FaultInjector:
         self._settings = Settings(cluster, nursery)
         self.processes = ProcessFaults(cluster, self._settings, nursery)
         self._lost_disks = LostDisks(cluster, nursery)
-        self._delegated = Delegated(cluster, nursery)
+        self.delegated = Delegated(cluster, nursery)
         self._ids = itertools.count(1)
         self._active: dict[int, Active] = {}
         self._ended: dict[int, Active] = {}
@@ -103,7 +103,7 @@ class FaultInjector:
             injection=Injection(id=number, fault=fault, seconds=seconds),
             resolved=resolved,
             pinned=pinned,
-            mechanism=self._mechanism_for(fault) if resolved else self._delegated,
+            mechanism=self._mechanism_for(fault) if resolved else self.delegated,
             seed=seed,
             owner=owner,
             began=now,

@@ -59,14 +59,15 @@ class RemoteFaults(FaultMethods):
         self._line: control.Line | None = None
         self._blocks: dict[int, control.Line] = {}
 
-    def connect(self) -> int:
+    def connect(self, *, pods: bool = False) -> int:
         """Become the owner of the faults that follow, and return the owner's id. This happens by
-        itself, but the supervisor takes a moment the first time.
+        itself, but the supervisor takes a moment the first time. With `pods`, it also prepares for
+        faults of pods.
         """
         with self._turn:
             if self._line is None or not self._line.is_open():
                 self.close()
-                self._line = control.Line(self._socket, {"op": "own"})
+                self._line = control.Line(self._socket, {"op": "own", "pods": pods})
             owner: int = self._line.answer["owner"]
             return owner
 

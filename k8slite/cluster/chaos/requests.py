@@ -54,6 +54,8 @@ class Requests:
         """Carry out a request. Raises control.Refused."""
         injector = self.injector
         if operation == "own":
+            if request.get("pods"):
+                await injector.delegated.prepare_pods()
             owner = injector.add_owner()
             return control.OpenAnswer({"owner": owner}, lambda: injector.remove_owner(owner))
         handlers: dict[str, Callable[[dict[str, Any]], Awaitable[Answer]]] = {

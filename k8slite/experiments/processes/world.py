@@ -93,10 +93,10 @@ class ProcessWorld:
         except (control.NotRunning, OSError) as error:
             raise WorldError(f"cluster {self.spec.name!r} does not answer: {error}") from error
 
-    def prepare(self) -> None:
+    def prepare(self, *, pods: bool = False) -> None:
         """Have the supervisor load its code for faults, so that the first one is on time."""
         try:
-            self._faults.connect()
+            self._faults.connect(pods=pods)
         except control.Refused as error:
             raise WorldError(
                 f"cluster {self.spec.name!r} was started by an older k8slite: restart it with "
@@ -175,9 +175,12 @@ class ProcessWorld:
 
 
 @contextlib.contextmanager
-def open_process_world(layout: Layout) -> Iterator[ProcessWorld]:
-    """The world of a running cluster. Its faults end at the latest when this process does."""
+def open_process_world(layout: Layout, *, pods: bool = False) -> Iterator[ProcessWorld]:
+    """The world of a running cluster. Its faults end at the latest when this process does.
+
+    `pods`: whether faults will hit pods.
+    """
     with contextlib.ExitStack() as stack:
         world = ProcessWorld(layout, stack)
-        world.prepare()
+        world.prepare(pods=pods)
         yield world

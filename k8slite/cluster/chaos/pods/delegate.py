@@ -47,6 +47,12 @@ class PodFaults:
         self._nursery = nursery
         self._is_running = False
 
+    async def prepare(self) -> None:
+        """Start the injector, and wait a while until it knows the pods."""
+        self._start()
+        with trio.move_on_after(BEGIN_SECONDS):
+            await self._request({"op": "prepare"})
+
     async def begin(self, fault_id: int, fault: Fault, seed: int, /) -> Mapping[str, Any]:
         """Inject a fault. Returns its `pods` and `notes`. Raises control.Refused."""
         spec = self._cluster.spec

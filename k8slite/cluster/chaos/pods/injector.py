@@ -98,9 +98,13 @@ class _Injector:
     # --- requests -------------------------------------------------------------------------------
 
     async def handle(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Answer `admit` for kubelets, and `begin`, `evidence` or `end`. Each can be repeated."""
+        """Answer `admit`, `prepare`, `begin`, `evidence` or `end`. Each can be repeated."""
         if request["op"] == "admit":
             await self._admit(request["pod"], request["ips"])
+            return {}
+        if request["op"] == "prepare":
+            with trio.move_on_after(API_SECONDS):
+                await self._informer.wait_synced()
             return {}
         fault_id = request["id"]
         if request["op"] == "begin":
