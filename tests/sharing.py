@@ -22,6 +22,7 @@ MACHINE: Final = (
     "tests/k8slite/dns/test_from_pods.py",
     "tests/examples/",
     "tests/k8slite/experiments/dashboard/test_live.py",
+    "tests/k8slite/experiments/test_processes.py",
     "tests/k8slite/kubelet/",
     "tests/k8slite/network/",
     "tests/k8slite/proxy/",

@@ -21,7 +21,9 @@ from raftkv.base.nursery import open_background
 
 __all__ = ["Nemesis", "RunningFault", "evidence_record", "open_nemesis", "started_record"]
 
-HEAL_SECONDS: Final = 60.0
+SHAPE_PARTS: Final = ("minority", "bridge", "ring")
+"""The choices of a partition that its targets do not show."""
+HEAL_SECONDS: Final = 150.0
 """The limit for healing at the end, which cannot be cancelled."""
 
 
@@ -83,7 +85,12 @@ class Nemesis:
             now = journal.now()
             began = min(max(began, now - (self._world.host.now() - injection.began)), now)
         journal.write(started_record(began, id_, injection, name))
-        for note in injection.notes:
+        shapes = [
+            f"{part}: {', '.join(injection.choices[part])}"
+            for part in SHAPE_PARTS
+            if part in injection.choices
+        ]
+        for note in (*shapes, *injection.notes):
             journal.write(Note(journal.now(), note))
         seconds = injection.seconds if injection.active else 0.0
         timer = trio.CancelScope(deadline=trio.current_time() + seconds)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
@@ -127,11 +126,16 @@ def _fault(cls: type[Fault]) -> Type:
         body = plain.write(step.fault)
         return {**body, "name": step.name} if step.name else body
 
-    schema = copy.deepcopy(dict(plain.schema))
-    for form in schema.get("anyOf", [schema]):
-        if "properties" in form and "apiVersion" not in form["properties"]:
-            form["properties"]["name"] = {**NAME.schema, "description": "for `heal` and windows"}
-    return Type(read, schema, write)
+    return Type(read, _with_name(plain.schema), write)
+
+
+def _with_name(schema: Mapping[str, Any]) -> Mapping[str, Any]:
+    if "anyOf" in schema:
+        return {**schema, "anyOf": [_with_name(each) for each in schema["anyOf"]]}
+    if "properties" not in schema or "apiVersion" in schema["properties"]:
+        return schema
+    name = {**NAME.schema, "description": "for `heal` and windows"}
+    return {**schema, "properties": {**schema["properties"], "name": name}}
 
 
 # Steps
@@ -240,6 +244,9 @@ def _spec(include: Include) -> Type:
     return record(Scenario, setup=list_of(_setup(include)), steps=list_of(_step(include)[0]))
 
 
+_PLAIN_SPEC: Final = _spec(_no_files)
+
+
 def _without_anchors(value: Any) -> dict[str, Any]:
     return {k: v for k, v in mapping(value).items() if not str(k).startswith(ANCHORS)}
 
@@ -259,7 +266,7 @@ def _check_header(document: Mapping[str, Any]) -> None:
     if "kind" in document and kind != KIND:
         raise Invalid(unknown("kind", kind, [KIND]), "kind")
     for key in document:
-        if key in _spec(_no_files).schema["properties"]:
+        if key in _PLAIN_SPEC.schema["properties"]:
             raise Invalid("belongs below 'spec'", key)
     _check_keys(document, "apiVersion", "kind", "metadata", "spec")
     for key, example in (("apiVersion", API_VERSION), ("kind", KIND), ("spec", "{steps: [...]}")):
@@ -288,7 +295,7 @@ def scenario_from(data: Any, *, name: str = "scenario", include: Include = _no_f
 
 def mapping_of(scenario: Scenario) -> dict[str, Any]:
     """The document of a scenario. It needs no other file, as the manifests are included."""
-    spec = _spec(_no_files).write(scenario)
+    spec = _PLAIN_SPEC.write(scenario)
     metadata = {"name": scenario.name}
     return {"apiVersion": API_VERSION, "kind": KIND, "metadata": metadata, "spec": spec}
 
@@ -337,7 +344,7 @@ def json_schema() -> dict[str, Any]:
             "apiVersion": {"const": API_VERSION},
             "kind": {"const": KIND},
             "metadata": {"type": "object", "properties": metadata, "additionalProperties": False},
-            "spec": {**_spec(_no_files).schema, **anchors},
+            "spec": {**_PLAIN_SPEC.schema, **anchors},
         },
         **anchors,
         "definitions": {"step": _step(_no_files)[1]},
