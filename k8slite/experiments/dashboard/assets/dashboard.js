@@ -14,7 +14,9 @@ let lastCommand = "";
 async function ask(method, path, query = {}) {
   const options = { method, headers: { Authorization: `Bearer ${token}` } };
   const response = await fetch(`${path}?${new URLSearchParams(query)}`, options).catch(() => {
-    throw new Error("The dashboard has ended. Start `k8slite dashboard` again, and open its new address.");
+    throw new Error(
+      "The dashboard has ended. Start `k8slite dashboard` again, and open its new address.",
+    );
   });
   if (!response.ok) throw new Error(await response.text());
   return response;
@@ -41,7 +43,8 @@ async function act(waiting, action) {
 }
 
 async function loadOffers() {
-  const fields = () => Object.fromEntries(["target", "for", "options"].map((id) => [id, byId(id).value]));
+  const fields = () =>
+    Object.fromEntries(["target", "for", "options"].map((id) => [id, byId(id).value]));
   const query = fields();
   // Until the answer is here, the buttons would still hit the previous target.
   byId("offers").inert = true;
@@ -65,9 +68,11 @@ function aim(target, element) {
   const role = /^(scheduler|controller-manager)-\d+$/.exec(target)?.[1];
   const holds = role && run.leases.get(`kube-system/kube-${role}`)?.at(run.end)?.holder === target;
   // A leader is named by its role, so that a saved scenario hits whoever leads then.
-  byId("target").value = target === run.leaderAt(run.end) ? "raft-leader" : holds ? `${role}-leader` : target;
+  byId("target").value =
+    target === run.leaderAt(run.end) ? "raft-leader" : holds ? `${role}-leader` : target;
   const { peers } = element.dataset;
-  if (peers || byId("options").value.startsWith("peers:")) byId("options").value = peers ? `peers: ${peers}` : "";
+  if (peers || byId("options").value.startsWith("peers:"))
+    byId("options").value = peers ? `peers: ${peers}` : "";
   if (peers) byId("target").value = target;
   controls.selected = peers ? `${target} ${peers}` : target;
   viewer.showMoment();
@@ -77,7 +82,9 @@ function aim(target, element) {
 function inject(word) {
   const { step } = offers.find((offer) => offer.word === word);
   return act("Injecting…", async () => {
-    const { command, targets, notes } = await (await ask("POST", "inject", { step: JSON.stringify(step) })).json();
+    const { command, targets, notes } = await (
+      await ask("POST", "inject", { step: JSON.stringify(step) })
+    ).json();
     return [command, [`Injected into ${some(targets)}.`, ...notes].join(" ")];
   });
 }
@@ -94,7 +101,10 @@ function save() {
     const url = URL.createObjectURL(await (await ask("GET", "scenario")).blob());
     el("a", { href: url, download: "recorded.yaml" }).click();
     setTimeout(() => URL.revokeObjectURL(url), 60_000);
-    return ["k8slite chaos run recorded.yaml --report report", "Saved among your downloads. This command runs it."];
+    return [
+      "k8slite chaos run recorded.yaml --report report",
+      "Saved among your downloads. This command runs it.",
+    ];
   });
 }
 
@@ -106,17 +116,24 @@ async function follow() {
   let position = "";
   for (;;) {
     let pause = POLL_MILLISECONDS;
-    const update = await ask("GET", "update", { position }).then((response) => response.json()).catch((error) => {
-      showHealth("fail", "disconnected", error.message);
-      pause = 2000;
-    });
+    const update = await ask("GET", "update", { position })
+      .then((response) => response.json())
+      .catch((error) => {
+        showHealth("fail", "disconnected", error.message);
+        pause = 2000;
+      });
     document.body.classList.toggle("disconnected", !update);
     if (update) {
       position = update.position;
       await viewer.add(update);
       const { run } = viewer;
       const problems = run.health.at(Infinity)?.problems;
-      if (problems) showHealth(...(problems.length ? ["inconclusive", "not healthy", some(problems, 2)] : ["pass", "healthy"]));
+      if (problems)
+        showHealth(
+          ...(problems.length
+            ? ["inconclusive", "not healthy", some(problems, 2)]
+            : ["pass", "healthy"]),
+        );
       byId("heal-all").disabled = !run.faultsAt(run.end).length;
       if (run.faults.length) byId("save").disabled = false;
     }

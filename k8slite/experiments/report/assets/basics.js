@@ -3,8 +3,10 @@
 function fill(element, attributes, children) {
   for (const [name, value] of Object.entries(attributes)) {
     if (name.startsWith("on")) element.addEventListener(name.slice(2), value);
-    else if (name === "css") for (const pair of Object.entries(value)) element.style.setProperty(...pair);
-    else if (value != null && value !== false) element.setAttribute(name, value === true ? "" : value);
+    else if (name === "css")
+      for (const pair of Object.entries(value)) element.style.setProperty(...pair);
+    else if (value != null && value !== false)
+      element.setAttribute(name, value === true ? "" : value);
   }
   element.append(...present(children));
   return element;
@@ -20,7 +22,9 @@ export const svg = (name, attributes = {}, ...children) =>
 
 /** Update the children of `parent` in place, so that focus and a click under way survive. */
 export function show(parent, ...children) {
-  const wanted = present(children).map((child) => (child instanceof Node ? child : new Text(child)));
+  const wanted = present(children).map((child) =>
+    child instanceof Node ? child : new Text(child),
+  );
   while (parent.childNodes.length > wanted.length) parent.lastChild.remove();
   wanted.forEach((next, index) => {
     const old = parent.childNodes[index];
@@ -52,7 +56,18 @@ export const SERIES = 6;
 
 /** Resolve the style sheet's colours and font for a canvas, which knows no variables. */
 export function readTheme() {
-  const names = ["card", "well", "line", "text", "muted", "accent", "pass", "fail", "inconclusive", "error"];
+  const names = [
+    "card",
+    "well",
+    "line",
+    "text",
+    "muted",
+    "accent",
+    "pass",
+    "fail",
+    "inconclusive",
+    "error",
+  ];
   for (let index = 0; index < SERIES; index++) names.push(`series-${index}`);
   const probe = document.body.appendChild(el("span"));
   const theme = { font: getComputedStyle(probe).fontFamily };
@@ -68,7 +83,8 @@ export const clamp = (value, low, high) => Math.min(Math.max(value, low), high);
 export const count = (number) => number.toLocaleString("en-US");
 export const plural = (number, word) => `${count(number)} ${word}${number === 1 ? "" : "s"}`;
 export const byName = new Intl.Collator("en", { numeric: true }).compare;
-export const shorten = (text, length) => (text.length > length ? `${text.slice(0, length - 1)}…` : text);
+export const shorten = (text, length) =>
+  text.length > length ? `${text.slice(0, length - 1)}…` : text;
 
 /** List some names, and count the others. */
 export function some(names, limit = 6) {

@@ -19,7 +19,8 @@ function shadeFaults(paint, row, run) {
     if (last && extent[0] <= last[1]) last[1] = Math.max(last[1], extent[0] + extent[1]);
     else covered.push([extent[0], extent[0] + extent[1]]);
   }
-  for (const [left, right] of covered) paint.box(left, row.top, right - left, row.height, "fail", 0.065);
+  for (const [left, right] of covered)
+    paint.box(left, row.top, right - left, row.height, "fail", 0.065);
 }
 
 /** Each outcome has a shape of its own: a dot, a cross, and a triangle. */
@@ -40,15 +41,26 @@ const SHAPES = [
   },
   (context, x, y) => {
     context.beginPath();
-    for (const [dx, dy] of [[0, -3.5], [3.2, 2.5], [-3.2, 2.5]]) context.lineTo(x + dx, y + dy);
+    for (const [dx, dy] of [
+      [0, -3.5],
+      [3.2, 2.5],
+      [-3.2, 2.5],
+    ])
+      context.lineTo(x + dx, y + dy);
     context.fill();
   },
 ];
 
 export class LatencyRow extends Row {
   constructor(run, load) {
-    const hint = "Each request at the time when it was due, and the time from then until its answer.";
-    super(load.name, { height: run.loads.size > 2 ? 96 : 124, detail: "latency", hint, strong: true });
+    const hint =
+      "Each request at the time when it was due, and the time from then until its answer.";
+    super(load.name, {
+      height: run.loads.size > 2 ? 96 : 124,
+      detail: "latency",
+      hint,
+      strong: true,
+    });
     this.run = run;
     this.load = load;
     this.low = Math.floor(load.lowest + 1e-6);
@@ -64,10 +76,20 @@ export class LatencyRow extends Row {
     super.drawLabel(paint, paint.left - 46);
     this.columns = Math.ceil(paint.width / CELL);
     const rows = Math.ceil(this.height / CELL);
-    this.grid = this.load.grid(paint.start, paint.end, this.columns, this.low - 0.01, this.high + 0.01, rows);
+    this.grid = this.load.grid(
+      paint.start,
+      paint.end,
+      this.columns,
+      this.low - 0.01,
+      this.high + 0.01,
+      rows,
+    );
     for (let power = this.low; power <= this.high; power++) {
       paint.box(paint.left, Math.round(this.#y(power)), paint.width, 1, "line", 0.6);
-      paint.text(duration(10 ** power), paint.left - 6, this.#y(power), { align: "right", size: 10 });
+      paint.text(duration(10 ** power), paint.left - 6, this.#y(power), {
+        align: "right",
+        size: 10,
+      });
     }
     if (paint.narrow) return;
     this.grid.totals.forEach((total, outcome) => {
@@ -91,8 +113,14 @@ export class LatencyRow extends Row {
         // In a crowd, a dot without neighbours is drawn larger: it is the one that matters.
         const isAlone = !counts[cell - 1] && !counts[cell + 1] && !counts[cell - this.columns];
         const radius = crowding < 1 ? 2.2 : crowding < 8 || isAlone ? 1.6 : 1;
-        if (outcome === OK) context.globalAlpha = radius > 1 ? 0.7 : Math.min(1, 0.4 + (8 * counts[cell]) / crowding);
-        SHAPES[outcome](context, paint.x(due[slowest[cell]]), this.#y(height[slowest[cell]]), radius);
+        if (outcome === OK)
+          context.globalAlpha = radius > 1 ? 0.7 : Math.min(1, 0.4 + (8 * counts[cell]) / crowding);
+        SHAPES[outcome](
+          context,
+          paint.x(due[slowest[cell]]),
+          this.#y(height[slowest[cell]]),
+          radius,
+        );
       }
     }
   }
@@ -101,11 +129,17 @@ export class LatencyRow extends Row {
     const { counts, slowest } = this.grid;
     const { due, height, latency, outcome, kind, kinds, name } = this.load;
     let [nearest, least] = [null, 12];
-    for (let cell = Math.floor((x - paint.left) / CELL) - 6; cell < counts.length; cell += this.columns) {
+    for (
+      let cell = Math.floor((x - paint.left) / CELL) - 6;
+      cell < counts.length;
+      cell += this.columns
+    ) {
       for (let each = cell; each <= cell + 12; each++) {
         if (!counts[each]) continue;
         const index = slowest[each];
-        const distance = Math.hypot(paint.x(due[index]) - x, this.#y(height[index]) - y) - (outcome[index] !== OK) * 3;
+        const distance =
+          Math.hypot(paint.x(due[index]) - x, this.#y(height[index]) - y) -
+          (outcome[index] !== OK) * 3;
         if (distance < least) [nearest, least] = [each, distance];
       }
     }
@@ -131,7 +165,9 @@ export class RateRow extends Row {
   drawLabel(paint) {
     // An interval holds a few requests at least, or the bars would show only the schedule.
     const usual = (this.run.end - this.run.stepsStart) / Math.max(this.load.size, 1);
-    this.width = roundUp(Math.max(((paint.end - paint.start) * 4) / paint.width, 3.5 * usual, 1e-4));
+    this.width = roundUp(
+      Math.max(((paint.end - paint.start) * 4) / paint.width, 3.5 * usual, 1e-4),
+    );
     this.first = Math.floor(paint.start / this.width) * this.width;
     this.buckets = Math.ceil((paint.end - this.first) / this.width);
     this.counts = this.load.ended(this.first, this.width, this.buckets);
@@ -151,13 +187,22 @@ export class RateRow extends Row {
     shadeFaults(paint, this, this.run);
     const unit = (this.height - 8) / this.most;
     for (let bucket = 0; bucket < this.buckets; bucket++) {
-      const [left, right] = [0, 1].map((edge) => Math.round(paint.x(this.first + (bucket + edge) * this.width)));
+      const [left, right] = [0, 1].map((edge) =>
+        Math.round(paint.x(this.first + (bucket + edge) * this.width)),
+      );
       let y = this.top + this.height;
       for (const outcome of [OK, UNKNOWN, FAILED]) {
         const number = this.counts[3 * bucket + outcome];
         if (!number) continue;
         const height = Math.max(number * unit, 2);
-        paint.box(left, (y -= height), right - left - 1, height, COLOURS[outcome], outcome === OK ? 0.4 : 1);
+        paint.box(
+          left,
+          (y -= height),
+          right - left - 1,
+          height,
+          COLOURS[outcome],
+          outcome === OK ? 0.4 : 1,
+        );
       }
     }
   }

@@ -19,20 +19,33 @@ export function phasesOf(failover) {
   });
 }
 
-const swatch = (colour, css = {}) => el("span", { class: "swatch", css: { background: `var(--${colour})`, ...css } });
+const swatch = (colour, css = {}) =>
+  el("span", { class: "swatch", css: { background: `var(--${colour})`, ...css } });
 const number = (content) => el("td", { class: "number" }, content);
 
 function row(failover) {
   const { start, total, role, old, term, cause } = failover;
   const phases = phasesOf(failover);
-  const cells = Object.keys(PHASE_COLOURS).map((name) => phases.find((phase) => phase.name === name));
-  const bar = phases.map(({ colour, seconds }) => swatch(colour, { "flex-grow": (1000 * seconds) / total || 0 }));
+  const cells = Object.keys(PHASE_COLOURS).map((name) =>
+    phases.find((phase) => phase.name === name),
+  );
+  const bar = phases.map(({ colour, seconds }) =>
+    swatch(colour, { "flex-grow": (1000 * seconds) / total || 0 }),
+  );
   return el(
     "tr",
     {},
-    number(el("button", { class: "link", "data-reveal": `${start} ${start + total}` }, moment(start))),
-    el("td", {}, el("strong", {}, leaseTitle(role)), ` ${old || "nobody"} → ${failover.new}`,
-      term ? `, term ${term}` : "", cause && el("div", { class: "muted" }, cause)),
+    number(
+      el("button", { class: "link", "data-reveal": `${start} ${start + total}` }, moment(start)),
+    ),
+    el(
+      "td",
+      {},
+      el("strong", {}, leaseTitle(role)),
+      ` ${old || "nobody"} → ${failover.new}`,
+      term ? `, term ${term}` : "",
+      cause && el("div", { class: "muted" }, cause),
+    ),
     el("td", {}, el("div", { class: "split" }, bar)),
     cells.map((phase) => number(phase ? duration(phase.seconds) : "–")),
     number(el("strong", {}, duration(total))),
@@ -48,12 +61,20 @@ export function showFailovers({ failovers }) {
     el("th", { class: "number" }, "At"),
     el("th", {}, "Leader"),
     el("th", {}, "Share of each phase"),
-    Object.entries(PHASE_COLOURS).map(([name, colour]) => el("th", { class: "number" }, swatch(colour), name[0].toUpperCase() + name.slice(1))),
+    Object.entries(PHASE_COLOURS).map(([name, colour]) =>
+      el("th", { class: "number" }, swatch(colour), name[0].toUpperCase() + name.slice(1)),
+    ),
     el("th", { class: "number" }, "Total"),
   );
   show(
     byId("failover-list"),
-    failovers.length > LISTED_MAX && el("p", { class: "muted" }, `The ${LISTED_MAX} slowest of ${count(failovers.length)}.`),
-    el("table", {}, el("thead", {}, head), el("tbody", {}, slowest.sort((a, b) => a.start - b.start).map(row))),
+    failovers.length > LISTED_MAX &&
+      el("p", { class: "muted" }, `The ${LISTED_MAX} slowest of ${count(failovers.length)}.`),
+    el(
+      "table",
+      {},
+      el("thead", {}, head),
+      el("tbody", {}, slowest.sort((a, b) => a.start - b.start).map(row)),
+    ),
   );
 }

@@ -7,7 +7,8 @@ const LEASE_TITLES = {
 };
 export const leaseTitle = (lease) => LEASE_TITLES[lease] ?? lease;
 
-export const holderOf = (record) => record.holder && (record.component || record.holder).replace(/^pod\//, "");
+export const holderOf = (record) =>
+  record.holder && (record.component || record.holder).replace(/^pod\//, "");
 
 /** Return the control plane or node on which a component runs; any other name stands for itself. */
 export function machineOf(name) {

@@ -32,7 +32,9 @@ export class Painter {
   /** Return the left edge and width of an interval, at least `least` wide; null if out of view. */
   extent(from, to, least = 2) {
     if (to < this.start || from > this.end) return null;
-    const [left, right] = [from, to].map((time) => clamp(this.x(time), this.left - 8, this.right + 8));
+    const [left, right] = [from, to].map((time) =>
+      clamp(this.x(time), this.left - 8, this.right + 8),
+    );
     return [Math.min(left, this.right - least), Math.max(right - left, least)];
   }
 
@@ -85,7 +87,12 @@ export class Painter {
   }
 
   /** Write the first of the texts that fits into `room`, or the last one shortened. */
-  text(texts, x, y, { colour = "muted", align = "left", weight = 400, size = 11, room = Infinity, plate } = {}) {
+  text(
+    texts,
+    x,
+    y,
+    { colour = "muted", align = "left", weight = 400, size = 11, room = Infinity, plate } = {},
+  ) {
     if (room < 18) return;
     const { context } = this;
     context.font = `${weight} ${size}px ${this.theme.font}`;

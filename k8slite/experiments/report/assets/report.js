@@ -8,4 +8,6 @@ await viewer.add(JSON.parse(byId("data").textContent));
 // The cluster is shown at the most telling moment: the first violation, or within the first fault.
 const { violations, faults, end } = viewer.run;
 const first = faults.find((fault) => fault.end > fault.t);
-viewer.timeline.setCursor(violations[0] ?? (first ? (first.t + Math.min(first.end, end)) / 2 : null));
+viewer.timeline.setCursor(
+  violations[0] ?? (first ? (first.t + Math.min(first.end, end)) / 2 : null),
+);

@@ -29,16 +29,29 @@ class BarRow extends Row {
       if (extent) this.drawn.push({ ...bar, x: extent[0], width: extent[1] });
     }
     // The narrowest come last, so that a short outage is never covered by its neighbours.
-    const order = [...this.drawn].sort((a, b) => (a.style !== "line") - (b.style !== "line") || b.width - a.width);
+    const order = [...this.drawn].sort(
+      (a, b) => (a.style !== "line") - (b.style !== "line") || b.width - a.width,
+    );
     for (const bar of order) this.#drawBar(paint, bar);
-    this.drawn.forEach((bar, index) => this.#drawText(paint, bar, this.drawn[index + 1]?.x ?? paint.right));
+    this.drawn.forEach((bar, index) =>
+      this.#drawText(paint, bar, this.drawn[index + 1]?.x ?? paint.right),
+    );
   }
 
   #drawBar(paint, { x, width, style, colour }) {
     const [y, height] = [this.top + 2, this.height - 4];
     if (style === "line") paint.box(x, y + height / 2 - 1.5, width, 3, colour, 0.45);
     else if (style === "stripes") paint.stripes(x, y, width, height, colour);
-    else paint.box(x, y, width > 8 ? width - 1 : width, height, colour, style === "tint" && width > 8 ? 0.17 : 1, 3);
+    else
+      paint.box(
+        x,
+        y,
+        width > 8 ? width - 1 : width,
+        height,
+        colour,
+        style === "tint" && width > 8 ? 0.17 : 1,
+        3,
+      );
   }
 
   #drawText(paint, { x, width, style, colour, labels, beside }, next) {
@@ -70,13 +83,19 @@ class CountRow extends Row {
     this.run = run;
     if (!CountRow.#totals.has(tracks)) CountRow.#totals.set(tracks, totalsOf(tracks));
     this.totals = CountRow.#totals.get(tracks);
-    this.most = this.totals.reduce((most, { ready, unready }) => Math.max(most, ready + unready), 1);
+    this.most = this.totals.reduce(
+      (most, { ready, unready }) => Math.max(most, ready + unready),
+      1,
+    );
     this.detail = `up to ${count(this.most)}`;
   }
 
   draw(paint) {
     const [bottom, unit] = [this.top + this.height - 2, (this.height - 4) / this.most];
-    const [ready, unready] = [new Float32Array(paint.width + 1).fill(Infinity), new Float32Array(paint.width + 1)];
+    const [ready, unready] = [
+      new Float32Array(paint.width + 1).fill(Infinity),
+      new Float32Array(paint.width + 1),
+    ];
     this.totals.forEach((total, index) => {
       const extent = paint.extent(total.t, this.totals[index + 1]?.t ?? this.run.end, 1);
       if (!extent) return;
@@ -90,13 +109,21 @@ class CountRow extends Row {
       if (number === Infinity) return;
       const [low, high] = [number * unit, unready[column] && Math.max(3, unready[column] * unit)];
       paint.box(paint.left + column, bottom - low, 1, low, "pass", 0.25);
-      paint.box(paint.left + column, Math.max(this.top, bottom - low - high), 1, high, "inconclusive", 0.85);
+      paint.box(
+        paint.left + column,
+        Math.max(this.top, bottom - low - high),
+        1,
+        high,
+        "inconclusive",
+        0.85,
+      );
     });
   }
 
   describe(paint, x) {
     const time = paint.time(x);
-    const named = (state) => this.tracks.sorted.filter((each) => each.at(time)?.state === state).map((each) => each.name);
+    const named = (state) =>
+      this.tracks.sorted.filter((each) => each.at(time)?.state === state).map((each) => each.name);
     const unready = named("unready");
     const title = `${count(named("ready").length)} ready, ${count(unready.length)} not ready`;
     return [title, moment(time), unready.length && `Not ready: ${some(unready)}`];
@@ -136,7 +163,9 @@ function lanes(label, bars) {
     if (!lane && packed.length < LANES_MAX) packed.push((lane = []));
     (lane ?? packed.at(-1)).push(bar);
   }
-  return packed.map((lane, index) => new BarRow(index ? "" : label, () => lane, { height: 22, strong: true }));
+  return packed.map(
+    (lane, index) => new BarRow(index ? "" : label, () => lane, { height: 22, strong: true }),
+  );
 }
 
 function faultRows(run) {
@@ -147,7 +176,11 @@ function faultRows(run) {
     colour: "fail",
     beside: true,
     labels: [faultTitle(fault), fault.text, fault.kind],
-    lines: [faultTitle(fault), fault.targets.length > 3 && some(fault.targets, 12), ...fault.evidence.slice(0, 5).map((each) => each.text)],
+    lines: [
+      faultTitle(fault),
+      fault.targets.length > 3 && some(fault.targets, 12),
+      ...fault.evidence.slice(0, 5).map((each) => each.text),
+    ],
   }));
   const steps = run.steps
     .filter(({ text, error }) => error || !/^wait \d/.test(text))
@@ -160,28 +193,58 @@ function faultRows(run) {
       labels: [text],
       lines: [text, error],
     }));
-  return [...(bars.length ? lanes("Faults", bars) : [new BarRow("Faults", () => [], { strong: true })]), ...lanes("Steps", steps)];
+  return [
+    ...(bars.length ? lanes("Faults", bars) : [new BarRow("Faults", () => [], { strong: true })]),
+    ...lanes("Steps", steps),
+  ];
 }
 
 function memberRow(run, track) {
   const look = ({ role, term }) => {
     const colour = run.colourOf(track.name);
     const words = role === "down" ? "no answer" : role;
-    if (SILENT.has(role)) return { style: "stripes", colour: "muted", labels: [words], lines: [`${track.name}: ${words}`] };
+    if (SILENT.has(role))
+      return {
+        style: "stripes",
+        colour: "muted",
+        labels: [words],
+        lines: [`${track.name}: ${words}`],
+      };
     const lines = [`${track.name}: ${role} in term ${term}`];
-    if (role === "leader") return { style: "solid", colour, labels: [`leader, term ${term}`, `term ${term}`, `${term}`], lines };
-    if (role.endsWith("candidate")) return { style: "stripes", colour: "inconclusive", labels: [role], lines };
+    if (role === "leader")
+      return {
+        style: "solid",
+        colour,
+        labels: [`leader, term ${term}`, `term ${term}`, `${term}`],
+        lines,
+      };
+    if (role.endsWith("candidate"))
+      return { style: "stripes", colour: "inconclusive", labels: [role], lines };
     return { style: "line", colour, lines };
   };
-  return trackRow(run, track.name, track, look, { hint: "A member of the store. A thin line is a follower." });
+  return trackRow(run, track.name, track, look, {
+    hint: "A member of the store. A thin line is a follower.",
+  });
 }
 
 function leaseRow(run, track) {
   const look = ({ holder }) =>
     holder
-      ? { style: "tint", colour: run.colourOf(holder), labels: [holder, holder.split("/").at(-1)], lines: [`${holder} holds ${track.name}`] }
-      : { style: "stripes", colour: "muted", labels: ["released"], lines: [`Nobody holds ${track.name}`] };
-  return trackRow(run, leaseTitle(track.name), track, look, { hint: `The holder of the Lease ${track.name}.` });
+      ? {
+          style: "tint",
+          colour: run.colourOf(holder),
+          labels: [holder, holder.split("/").at(-1)],
+          lines: [`${holder} holds ${track.name}`],
+        }
+      : {
+          style: "stripes",
+          colour: "muted",
+          labels: ["released"],
+          lines: [`Nobody holds ${track.name}`],
+        };
+  return trackRow(run, leaseTitle(track.name), track, look, {
+    hint: `The holder of the Lease ${track.name}.`,
+  });
 }
 
 function failoverRows(run) {
@@ -189,35 +252,69 @@ function failoverRows(run) {
     const title = `${leaseTitle(failover.role)}: ${failover.old} to ${failover.new} in ${duration(failover.total)}`;
     const phases = phasesOf(failover);
     const lines = [title, ...phases.map(({ name, seconds }) => `${name}: ${duration(seconds)}`)];
-    const parts = phases.map(({ from, seconds, colour, name }) => (
-      { from, to: from + seconds, style: "solid", colour, labels: [`${name} ${duration(seconds)}`, name, duration(seconds)], lines }
-    ));
+    const parts = phases.map(({ from, seconds, colour, name }) => ({
+      from,
+      to: from + seconds,
+      style: "solid",
+      colour,
+      labels: [`${name} ${duration(seconds)}`, name, duration(seconds)],
+      lines,
+    }));
     const end = failover.start + failover.total;
-    const labels = [`${leaseTitle(failover.role)} ${duration(failover.total)}`, duration(failover.total)];
-    return [...parts, { from: end, to: end, style: "line", colour: "text", beside: true, labels, lines }];
+    const labels = [
+      `${leaseTitle(failover.role)} ${duration(failover.total)}`,
+      duration(failover.total),
+    ];
+    return [
+      ...parts,
+      { from: end, to: end, style: "line", colour: "text", beside: true, labels, lines },
+    ];
   });
   const hint = "From the fault until clients are served again. Zoom in to see the phases.";
-  return bars.length ? [new BarRow("Failovers", () => bars.sort((a, b) => a.from - b.from), { hint })] : [];
+  return bars.length
+    ? [new BarRow("Failovers", () => bars.sort((a, b) => a.from - b.from), { hint })]
+    : [];
 }
 
 function readinessRows(run, label, tracks) {
   if (tracks.size > OWN_ROWS_MAX) return [new CountRow(label, tracks, run)];
   return tracks.sorted.map((track) => {
     const look = ({ state, reason, place }) => {
-      const lines = [`${track.name}: ${state === "ready" ? state : "not ready"}`, reason, place && `In ${place}`];
+      const lines = [
+        `${track.name}: ${state === "ready" ? state : "not ready"}`,
+        reason,
+        place && `In ${place}`,
+      ];
       if (state === "ready") return { style: "line", colour: "pass", lines };
-      return state === "unready" && { style: "stripes", colour: "inconclusive", labels: [reason || "not ready"], lines };
+      return (
+        state === "unready" && {
+          style: "stripes",
+          colour: "inconclusive",
+          labels: [reason || "not ready"],
+          lines,
+        }
+      );
     };
-    return trackRow(run, track.name.split("/").at(-1), track, look, { height: 17, hint: `${track.name}. A line means ready.` });
+    return trackRow(run, track.name.split("/").at(-1), track, look, {
+      height: 17,
+      hint: `${track.name}. A line means ready.`,
+    });
   });
 }
 
 function healthRows(run) {
   const look = ({ problems }) =>
     problems.length
-      ? { style: "stripes", colour: "inconclusive", labels: [problems.join("; ")], lines: ["Not healthy", ...problems.slice(0, 6)] }
+      ? {
+          style: "stripes",
+          colour: "inconclusive",
+          labels: [problems.join("; ")],
+          lines: ["Not healthy", ...problems.slice(0, 6)],
+        }
       : { style: "line", colour: "pass", lines: ["Healthy"] };
-  return run.health.states.length ? [trackRow(run, "Health", run.health, look, { strong: true })] : [];
+  return run.health.states.length
+    ? [trackRow(run, "Health", run.health, look, { strong: true })]
+    : [];
 }
 
 /** Return the rows that a run has data for, from top to bottom. */
@@ -230,7 +327,11 @@ export function rowsOf(run) {
       ...failoverRows(run),
     ],
     ...[...run.loads.values()].map((load) => [new LatencyRow(run, load), new RateRow(run, load)]),
-    [...healthRows(run), ...readinessRows(run, "Nodes", run.nodes), ...readinessRows(run, "Pods", run.pods)],
+    [
+      ...healthRows(run),
+      ...readinessRows(run, "Nodes", run.nodes),
+      ...readinessRows(run, "Pods", run.pods),
+    ],
   ].filter((group) => group.length);
   for (const group of groups.slice(1)) group[0].gap = GROUP_GAP;
   return groups.flat();

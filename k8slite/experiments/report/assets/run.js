@@ -74,12 +74,15 @@ export class Run {
     const { start, end, violations, failovers } = update;
     Object.assign(this, { loads, start, end, violations, failovers });
     if (!update.fresh && !update.records.length) return;
-    this.#records = (update.fresh ? [] : this.#records).concat(update.records).sort((a, b) => a.t - b.t);
+    this.#records = (update.fresh ? [] : this.#records)
+      .concat(update.records)
+      .sort((a, b) => a.t - b.t);
     this.#derive();
   }
 
   #derive() {
-    for (const name of ["roles", "samples", "leases", "nodes", "pods", "components"]) this[name] = new Tracks();
+    for (const name of ["roles", "samples", "leases", "nodes", "pods", "components"])
+      this[name] = new Tracks();
     this.health = new Track("health");
     this.steps = [];
     this.story = [];
@@ -118,7 +121,8 @@ export class Run {
         return this.steps.push(record);
       case "phase":
         // A moment of the time before shows the state in which the first step found the cluster.
-        if (record.name === "steps") this.stepsStart = Math.max(this.start, record.t - 0.02 * (this.end - record.t));
+        if (record.name === "steps")
+          this.stepsStart = Math.max(this.start, record.t - 0.02 * (this.end - record.t));
     }
   }
 
@@ -139,7 +143,8 @@ export class Run {
     if (SILENT.has(role)) term = last?.term ?? 0;
     // A sample may have been answered just before a change that the member has reported since.
     else if (type === "member" && last?.reported && t - last.t < 0.25) return;
-    if (last?.role !== role || last.term !== term) states.push({ t, role, term, reported: type === "roleChanged" });
+    if (last?.role !== role || last.term !== term)
+      states.push({ t, role, term, reported: type === "roleChanged" });
   }
 
   faultsAt(time) {

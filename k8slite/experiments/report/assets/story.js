@@ -3,7 +3,11 @@
 import { duration, some } from "./basics.js";
 import { holderOf, leaseTitle } from "./names.js";
 
-const PHASES = { setup: "The setup begins", steps: "The steps begin", recovery: "All faults are healed; the cluster must recover" };
+const PHASES = {
+  setup: "The setup begins",
+  steps: "The steps begin",
+  recovery: "All faults are healed; the cluster must recover",
+};
 
 /** Name a fault together with what its target stood for, such as "kill raft-leader (raftkv-2)". */
 export function faultTitle({ text, targets = [] }) {
@@ -15,17 +19,24 @@ function readiness({ kind, name, state, reason }, run) {
   if (before ? before.state === state : state === "ready") return null;
   const words = state === "unready" ? "not ready" : state;
   const subject = kind === "pod" ? `Pod ${name}` : name;
-  return { tone: state === "ready" ? "good" : "warning", text: `${subject} is ${words}${reason ? `: ${reason}` : ""}` };
+  return {
+    tone: state === "ready" ? "good" : "warning",
+    text: `${subject} is ${words}${reason ? `: ${reason}` : ""}`,
+  };
 }
 
 function role({ member, role, term }, run) {
   const before = run.roles.get(member)?.states.at(-1);
   if (role === "leader") {
-    const isKnown = run.roles.get(member)?.states.findLast((state) => state.role === role)?.term >= term;
+    const isKnown =
+      run.roles.get(member)?.states.findLast((state) => state.role === role)?.term >= term;
     return !isKnown && { tone: "leader", text: `${member} leads the store in term ${term}` };
   }
-  return before?.role === "leader" && role !== "down" && term >= before.term &&
-    { tone: "warning", text: `${member} no longer leads the store` };
+  return (
+    before?.role === "leader" &&
+    role !== "down" &&
+    term >= before.term && { tone: "warning", text: `${member} no longer leads the store` }
+  );
 }
 
 function aboutFault(tone, sentence) {
@@ -37,14 +48,22 @@ function aboutFault(tone, sentence) {
 
 const SENTENCES = {
   phase: ({ name }) => ({ text: PHASES[name] }),
-  step: ({ text, error }) => (error ? { tone: "fault", text: `${text} failed: ${error}` } : { text }),
-  end: ({ reason = "completed", detail }) => ({ text: `The run ends: ${reason}${detail ? `, ${detail}` : ""}` }),
+  step: ({ text, error }) =>
+    error ? { tone: "fault", text: `${text} failed: ${error}` } : { text },
+  end: ({ reason = "completed", detail }) => ({
+    text: `The run ends: ${reason}${detail ? `, ${detail}` : ""}`,
+  }),
   faultStarted: (record) => ({ tone: "fault", text: faultTitle(record) }),
-  faultEnded: aboutFault("good", ({ t }, fault) => `Healed after ${duration(t - fault.t)}: ${faultTitle(fault)}`),
+  faultEnded: aboutFault(
+    "good",
+    ({ t }, fault) => `Healed after ${duration(t - fault.t)}: ${faultTitle(fault)}`,
+  ),
   faultEvidence: aboutFault(null, ({ text }, fault) => `${fault.text}: ${text}`),
   roleChanged: role,
   member: (record, run) => record.role === "leader" && role(record, run),
-  firstCommit: ({ member, term }) => ({ text: `${member} commits the first entry of term ${term}` }),
+  firstCommit: ({ member, term }) => ({
+    text: `${member} commits the first entry of term ${term}`,
+  }),
   leaseHeld: (record) => ({
     tone: record.holder ? "leader" : "warning",
     text: record.holder
@@ -57,7 +76,10 @@ const SENTENCES = {
       ? { tone: "warning", text: `The cluster is not healthy: ${some(problems, 3)}` }
       : { tone: "good", text: "The cluster is healthy" },
   logLine: ({ source, text }) => ({ tone: "log", text: `${source}: ${text}` }),
-  finding: ({ check, result, text }) => ({ tone: result === "pass" ? "good" : "fault", text: `${check}: ${text}` }),
+  finding: ({ check, result, text }) => ({
+    tone: result === "pass" ? "good" : "fault",
+    text: `${check}: ${text}`,
+  }),
   note: ({ text }) => ({ text }),
 };
 

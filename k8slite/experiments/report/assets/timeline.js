@@ -46,7 +46,11 @@ export class Timeline extends EventTarget {
 
   zoomTo(from, to) {
     const { start, end } = this.run;
-    const width = clamp(to - from, SHORTEST_RANGE, Math.max(end - start, this.followSeconds ?? SHORTEST_RANGE));
+    const width = clamp(
+      to - from,
+      SHORTEST_RANGE,
+      Math.max(end - start, this.followSeconds ?? SHORTEST_RANGE),
+    );
     const first = clamp((from + to - width) / 2, start, Math.max(start, end - width));
     this.zoomed = [first, first + width];
     this.redraw();
@@ -99,7 +103,12 @@ export class Timeline extends EventTarget {
       row.top = height + (row.gap ?? 0);
       height = row.top + row.height;
     }
-    const paint = (this.#painter = new Painter(this.canvas, height + AXIS_HEIGHT + 4, this.range, this.theme));
+    const paint = (this.#painter = new Painter(
+      this.canvas,
+      height + AXIS_HEIGHT + 4,
+      this.range,
+      this.theme,
+    ));
     this.#drawAxis(paint, height + 4);
     for (const row of this.#rows) {
       row.drawLabel(paint);
@@ -126,7 +135,14 @@ export class Timeline extends EventTarget {
     const mark = (time, colour) => {
       const x = Math.round(paint.x(time));
       paint.box(x - 0.5, AXIS_HEIGHT - 4, 1.5, bottom - AXIS_HEIGHT + 4, colour);
-      paint.path([[x - 5, AXIS_HEIGHT - 8], [x + 5.5, AXIS_HEIGHT - 8], [x, AXIS_HEIGHT - 1]], colour);
+      paint.path(
+        [
+          [x - 5, AXIS_HEIGHT - 8],
+          [x + 5.5, AXIS_HEIGHT - 8],
+          [x, AXIS_HEIGHT - 1],
+        ],
+        colour,
+      );
     };
     if (this.cursor != null) mark(this.cursor, "muted");
     for (const violation of this.run.violations) mark(violation, "fail");
@@ -161,11 +177,16 @@ export class Timeline extends EventTarget {
     hairline.style.left = `${Math.min(from, to)}px`;
     hairline.style.width = `${Math.abs(to - from)}px`;
     const row = this.#rows.find((each) => y >= each.top && y < each.top + each.height);
-    const lines = this.#dragFrom != null ? null : x < paint.left ? row?.explain() : row?.describe(paint, x, y);
+    const lines =
+      this.#dragFrom != null ? null : x < paint.left ? row?.explain() : row?.describe(paint, x, y);
     this.tooltip.hidden = !lines;
     if (!lines) return;
     const [title, ...rest] = lines.filter(Boolean);
-    show(this.tooltip, el("strong", {}, title), rest.map((line) => el("div", {}, line)));
+    show(
+      this.tooltip,
+      el("strong", {}, title),
+      rest.map((line) => el("div", {}, line)),
+    );
     const { offsetWidth, offsetHeight } = this.tooltip;
     const below = clientY + 18 + offsetHeight < innerHeight;
     this.tooltip.style.left = `${clamp(clientX + 14, 4, document.body.clientWidth - offsetWidth - 4)}px`;
@@ -201,7 +222,8 @@ export class Timeline extends EventTarget {
   #key(event) {
     const [from, to] = this.range;
     const now = this.cursor ?? (this.followSeconds ? this.run.end : from);
-    const move = (sign) => (event.shiftKey ? this.panBy(sign / 4) : this.setCursor(now + (sign * (to - from)) / 100));
+    const move = (sign) =>
+      event.shiftKey ? this.panBy(sign / 4) : this.setCursor(now + (sign * (to - from)) / 100);
     const jump = (entry) => {
       if (!entry) return;
       this.setCursor(entry.t);

@@ -19,7 +19,8 @@ export class Viewer {
     this.timeline = new Timeline(this.run, controls && FOLLOW_SECONDS);
     this.timeline.addEventListener("cursor", () => this.showMoment());
     this.timeline.addEventListener("zoom", () => this.#showEvents());
-    for (const id of ["event-filter", "event-logs"]) byId(id).addEventListener("input", () => this.#showEvents());
+    for (const id of ["event-filter", "event-logs"])
+      byId(id).addEventListener("input", () => this.#showEvents());
     onPress("reveal", (times) => this.timeline.reveal(...times.split(" ").map(Number)));
   }
 
@@ -29,30 +30,44 @@ export class Viewer {
     showFailovers(this.run);
     this.showMoment();
     if (this.#shownStory !== this.run.story) this.#showEvents();
-    document.body.dataset.requests = [...this.run.loads.values()].reduce((sum, load) => sum + load.size, 0);
+    document.body.dataset.requests = [...this.run.loads.values()].reduce(
+      (sum, load) => sum + load.size,
+      0,
+    );
   }
 
   showMoment() {
     const { cursor } = this.timeline;
-    if (cursor != null) showCluster(this.run, cursor, this.controls && `at ${moment(cursor)}, not now`, null);
+    if (cursor != null)
+      showCluster(this.run, cursor, this.controls && `at ${moment(cursor)}, not now`, null);
     else showCluster(this.run, this.run.end, this.controls ? "now" : "at the end", this.controls);
   }
 
   #showEvents() {
     this.#shownStory = this.run.story;
     const [from, to] = this.timeline.zoomed ?? [-Infinity, Infinity];
-    const [wanted, withLogs] = [byId("event-filter").value.toLowerCase(), byId("event-logs").checked];
+    const [wanted, withLogs] = [
+      byId("event-filter").value.toLowerCase(),
+      byId("event-logs").checked,
+    ];
     const found = this.run.story.filter(
-      ({ t, text, tone }) => t >= from && t <= to && (withLogs || tone !== "log") && text.toLowerCase().includes(wanted),
+      ({ t, text, tone }) =>
+        t >= from && t <= to && (withLogs || tone !== "log") && text.toLowerCase().includes(wanted),
     );
     if (this.controls) found.reverse();
     const item = ({ t, text, tone }) =>
-      el("li", { class: tone }, el("button", { class: "link", tabindex: -1, "data-reveal": `${t} ${t}` }, moment(t)), el("span", {}, text));
+      el(
+        "li",
+        { class: tone },
+        el("button", { class: "link", tabindex: -1, "data-reveal": `${t} ${t}` }, moment(t)),
+        el("span", {}, text),
+      );
     const more = found.length - EVENTS_MAX;
     show(
       byId("event-list"),
       found.slice(0, EVENTS_MAX).map(item),
-      more > 0 && el("li", { class: "more" }, `${count(more)} more: zoom in or filter to see them.`),
+      more > 0 &&
+        el("li", { class: "more" }, `${count(more)} more: zoom in or filter to see them.`),
       !found.length && el("li", { class: "more" }, "None."),
     );
   }
