@@ -2,8 +2,7 @@
 
 function fill(element, attributes, children) {
   for (const [name, value] of Object.entries(attributes)) {
-    if (name.startsWith("on")) element.addEventListener(name.slice(2), value);
-    else if (name === "css")
+    if (name === "css")
       for (const pair of Object.entries(value)) element.style.setProperty(...pair);
     else if (value != null && value !== false)
       element.setAttribute(name, value === true ? "" : value);
@@ -20,6 +19,15 @@ export const el = (name, attributes = {}, ...children) =>
 export const svg = (name, attributes = {}, ...children) =>
   fill(document.createElementNS("http://www.w3.org/2000/svg", name), attributes, children);
 
+function copyAttributes(from, to) {
+  for (const name of to.getAttributeNames()) if (!from.hasAttribute(name)) to.removeAttribute(name);
+  for (const { name, value } of from.attributes) {
+    if (name === "style")
+      to.style.cssText = value; // the page's policy refuses the attribute
+    else if (to.getAttribute(name) !== value) to.setAttribute(name, value);
+  }
+}
+
 /** Update the children of `parent` in place, so that focus and a click under way survive. */
 export function show(parent, ...children) {
   const wanted = present(children).map((child) =>
@@ -30,7 +38,8 @@ export function show(parent, ...children) {
     const old = parent.childNodes[index];
     if (!old) parent.append(next);
     else if (old.isEqualNode(next)) return;
-    else if (old instanceof Element && old.cloneNode().isEqualNode(next.cloneNode())) {
+    else if (old instanceof Element && old.nodeName === next.nodeName) {
+      copyAttributes(next, old);
       show(old, [...next.childNodes]);
     } else old.replaceWith(next);
   });

@@ -171,12 +171,14 @@ export class RateRow extends Row {
     this.first = Math.floor(paint.start / this.width) * this.width;
     this.buckets = Math.ceil((paint.end - this.first) / this.width);
     this.counts = this.load.ended(this.first, this.width, this.buckets);
-    this.most = 1;
-    for (let at = 0; at < this.counts.length; at += 3) {
-      this.most = Math.max(this.most, this.counts[at] + this.counts[at + 1] + this.counts[at + 2]);
-    }
+    this.totals = Array.from({ length: this.buckets }, (_, bucket) =>
+      this.counts.subarray(3 * bucket, 3 * bucket + 3).reduce((sum, number) => sum + number),
+    );
+    // The burst of answers after a stall would flatten all other bars, so it is cut and marked.
+    const sorted = this.totals.filter(Boolean).sort((a, b) => a - b);
+    this.most = Math.min(sorted.at(-1) ?? 1, 2 * (sorted[sorted.length >> 1] ?? 1));
     paint.text(paint.narrow ? "rate" : "answers", 0, this.top + this.height - 10);
-    paint.text(this.#rate(this.most), paint.left - 6, this.top + 9, { align: "right", size: 10 });
+    paint.text(this.#rate(this.most), paint.left - 6, this.top + 12, { align: "right", size: 10 });
   }
 
   #rate(number) {
@@ -185,26 +187,27 @@ export class RateRow extends Row {
 
   draw(paint) {
     shadeFaults(paint, this, this.run);
-    const unit = (this.height - 8) / this.most;
-    for (let bucket = 0; bucket < this.buckets; bucket++) {
-      const [left, right] = [0, 1].map((edge) =>
-        Math.round(paint.x(this.first + (bucket + edge) * this.width)),
-      );
+    this.totals.forEach((total, bucket) => {
+      const edge = (index) => Math.round(paint.x(this.first + index * this.width));
+      const [left, width] = [edge(bucket), edge(bucket + 1) - edge(bucket) - 1];
+      const unit = (this.height - 10) / Math.max(this.most, total);
       let y = this.top + this.height;
       for (const outcome of [OK, UNKNOWN, FAILED]) {
         const number = this.counts[3 * bucket + outcome];
-        if (!number) continue;
-        const height = Math.max(number * unit, 2);
-        paint.box(
-          left,
-          (y -= height),
-          right - left - 1,
-          height,
-          COLOURS[outcome],
-          outcome === OK ? 0.4 : 1,
-        );
+        const height = number && Math.max(number * unit, 2);
+        paint.box(left, (y -= height), width, height, COLOURS[outcome], outcome === OK ? 0.4 : 1);
       }
-    }
+      const middle = left + width / 2;
+      if (total > this.most)
+        paint.path(
+          [
+            [middle - 3, y - 1],
+            [middle + 3, y - 1],
+            [middle, y - 5],
+          ],
+          "muted",
+        );
+    });
   }
 
   describe(paint, x) {

@@ -6,10 +6,11 @@ import { phasesOf } from "./failovers.js";
 import { leaseTitle } from "./names.js";
 import { Row } from "./row.js";
 import { SILENT } from "./run.js";
-import { faultTitle } from "./story.js";
+import { faultTitle, isPause } from "./story.js";
 
 const GROUP_GAP = 10;
 const LANES_MAX = 8;
+const LEASES_MAX = 16;
 /** Above so many, nodes or pods share a row that counts them. */
 const OWN_ROWS_MAX = 8;
 
@@ -168,6 +169,20 @@ function lanes(label, bars) {
   );
 }
 
+/** Return ever shorter names of a fault. Its bar shows how long it lasts. */
+function labelsOf(fault) {
+  const text = fault.text.replace(/ for \d\S*/, "");
+  return [
+    faultTitle({ ...fault, text }),
+    text,
+    `${fault.kind} ${some(
+      fault.targets.map((name) => name.split("/").at(-1)),
+      1,
+    )}`,
+    fault.kind,
+  ];
+}
+
 function faultRows(run) {
   const bars = run.faults.map((fault) => ({
     from: fault.t,
@@ -175,7 +190,7 @@ function faultRows(run) {
     style: "solid",
     colour: "fail",
     beside: true,
-    labels: [faultTitle(fault), fault.text, fault.kind],
+    labels: labelsOf(fault),
     lines: [
       faultTitle(fault),
       fault.targets.length > 3 && some(fault.targets, 12),
@@ -183,7 +198,7 @@ function faultRows(run) {
     ],
   }));
   const steps = run.steps
-    .filter(({ text, error }) => error || !/^wait \d/.test(text))
+    .filter((step) => !isPause(step))
     .map(({ t, end, text, error }) => ({
       from: t,
       to: end,
@@ -247,33 +262,30 @@ function leaseRow(run, track) {
   });
 }
 
-function failoverRows(run) {
-  const bars = run.failovers.flatMap((failover) => {
-    const title = `${leaseTitle(failover.role)}: ${failover.old} to ${failover.new} in ${duration(failover.total)}`;
-    const phases = phasesOf(failover);
-    const lines = [title, ...phases.map(({ name, seconds }) => `${name}: ${duration(seconds)}`)];
-    const parts = phases.map(({ from, seconds, colour, name }) => ({
-      from,
-      to: from + seconds,
-      style: "solid",
-      colour,
-      labels: [`${name} ${duration(seconds)}`, name, duration(seconds)],
-      lines,
-    }));
-    const end = failover.start + failover.total;
-    const labels = [
-      `${leaseTitle(failover.role)} ${duration(failover.total)}`,
-      duration(failover.total),
-    ];
-    return [
-      ...parts,
-      { from: end, to: end, style: "line", colour: "text", beside: true, labels, lines },
-    ];
-  });
+function failoverRows(run, role) {
+  const bars = run.failovers
+    .filter((each) => each.role === role)
+    .flatMap((failover) => {
+      const title = `${leaseTitle(failover.role)}: ${failover.old} to ${failover.new} in ${duration(failover.total)}`;
+      const phases = phasesOf(failover);
+      const lines = [title, ...phases.map(({ name, seconds }) => `${name}: ${duration(seconds)}`)];
+      const parts = phases.map(({ from, seconds, colour, name }) => ({
+        from,
+        to: from + seconds,
+        style: "solid",
+        colour,
+        labels: [`${name} ${duration(seconds)}`, name, duration(seconds)],
+        lines,
+      }));
+      const end = failover.start + failover.total;
+      const labels = [`took ${duration(failover.total)}`, duration(failover.total)];
+      return [
+        ...parts,
+        { from: end, to: end, style: "line", colour: "text", beside: true, labels, lines },
+      ];
+    });
   const hint = "From the fault until clients are served again. Zoom in to see the phases.";
-  return bars.length
-    ? [new BarRow("Failovers", () => bars.sort((a, b) => a.from - b.from), { hint })]
-    : [];
+  return bars.length ? [new BarRow("↳ failover", () => bars, { hint })] : [];
 }
 
 function readinessRows(run, label, tracks) {
@@ -319,12 +331,16 @@ function healthRows(run) {
 
 /** Return the rows that a run has data for, from top to bottom. */
 export function rowsOf(run) {
+  // Of many Leases, those that changed hands are the ones to show.
+  const leases = run.leases.sorted;
+  if (leases.length > LEASES_MAX)
+    leases.sort((a, b) => b.states.length - a.states.length).length = LEASES_MAX;
   const groups = [
     faultRows(run),
     [
       ...run.roles.sorted.map((track) => memberRow(run, track)),
-      ...run.leases.sorted.slice(0, 3 * OWN_ROWS_MAX).map((track) => leaseRow(run, track)),
-      ...failoverRows(run),
+      ...failoverRows(run, "raft"),
+      ...leases.flatMap((track) => [leaseRow(run, track), ...failoverRows(run, track.name)]),
     ],
     ...[...run.loads.values()].map((load) => [new LatencyRow(run, load), new RateRow(run, load)]),
     [

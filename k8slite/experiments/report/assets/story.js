@@ -14,6 +14,9 @@ export function faultTitle({ text, targets = [] }) {
   return targets.every((target) => text.includes(target)) ? text : `${text} (${some(targets, 3)})`;
 }
 
+/** Tell whether a step only lets time pass, which the axis shows anyway. */
+export const isPause = ({ text, error }) => !error && /^wait \d/.test(text);
+
 function readiness({ kind, name, state, reason }, run) {
   const before = run[`${kind}s`].get(name)?.states.at(-1);
   if (before ? before.state === state : state === "ready") return null;
@@ -49,7 +52,7 @@ function aboutFault(tone, sentence) {
 const SENTENCES = {
   phase: ({ name }) => ({ text: PHASES[name] }),
   step: ({ text, error }) =>
-    error ? { tone: "fault", text: `${text} failed: ${error}` } : { text },
+    error ? { tone: "fault", text: `${text} failed: ${error}` } : !isPause({ text }) && { text },
   end: ({ reason = "completed", detail }) => ({
     text: `The run ends: ${reason}${detail ? `, ${detail}` : ""}`,
   }),

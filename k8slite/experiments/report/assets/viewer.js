@@ -45,7 +45,7 @@ export class Viewer {
 
   #showEvents() {
     this.#shownStory = this.run.story;
-    const [from, to] = this.timeline.zoomed ?? [-Infinity, Infinity];
+    const [from, to] = this.timeline.zoomed ?? [this.run.stepsStart || -Infinity, Infinity];
     const [wanted, withLogs] = [
       byId("event-filter").value.toLowerCase(),
       byId("event-logs").checked,
