@@ -22,7 +22,7 @@ from k8slite.chaos.scenario.values import Scenario
 from k8slite.experiments.load import NotReady, open_loads
 from k8slite.experiments.nemesis import open_nemesis
 from k8slite.experiments.objects import Objects, Refused
-from k8slite.experiments.observers import open_observers
+from k8slite.experiments.observers import Observers, open_observers
 from k8slite.experiments.setup import set_up
 from k8slite.experiments.steps import run_steps
 from k8slite.experiments.world import World, WorldError
@@ -54,7 +54,8 @@ async def run(
     started = datetime.fromtimestamp(world.host.now(), UTC).isoformat() if is_real else ""
     header = Run(name=scenario.name, world=world.kind, seed=seed, command=command, started=started)
     expect = [EXPECTATION.write(each) for each in scenario.expect]
-    journal.write(header._replace(scenario=mapping_of(scenario), expect=expect, about=about or {}))
+    written = _without_secrets(mapping_of(scenario))
+    journal.write(header._replace(scenario=written, expect=expect, about=about or {}))
     try:
         await _experiment(scenario, world, journal, seed, keep)
     except BaseException as error:
@@ -74,6 +75,16 @@ async def run(
         journal.write(End(journal.now()))
 
 
+def _without_secrets(value: Any) -> Any:
+    """Leave out the values of Secrets, since reports are passed around."""
+    if isinstance(value, list):
+        return [_without_secrets(each) for each in value]
+    if not isinstance(value, dict):
+        return value
+    hidden = ("data", "stringData") if value.get("kind") == "Secret" else ()
+    return {key: _without_secrets(each) for key, each in value.items() if key not in hidden}
+
+
 def _first(error: BaseException) -> BaseException:
     """The first error of a group. Several tasks often fail for one reason."""
     while isinstance(error, BaseExceptionGroup):
@@ -90,14 +101,11 @@ async def _experiment(
         _open_objects(world, keep) as objects,
         open_observers(world, journal, scenario.expect, directory) as observers,
     ):
-        with trio.move_on_after(HEALTHY_SECONDS) as patience:
-            await observers.healthy()
-        if patience.cancelled_caught:
-            reasons = "; ".join((await world.status())["reasons"])
-            raise NotReady(f"the cluster is unhealthy before the first step: {reasons}")
+        await _wait_healthy(world, observers)
         await set_up(scenario, world, objects, journal)
         async with open_loads(scenario.loads, world, journal, seed, directory) as loads:
             await trio.sleep(MARGIN_SECONDS)
+            await _wait_healthy(world, observers)  # the setup or the load may be too much for it
             await observers.begin()
             journal.write(Phase(journal.now(), "steps"))
             async with open_nemesis(world, journal, seed) as nemesis:
@@ -107,6 +115,14 @@ async def _experiment(
             await observers.recover(scenario.recovery_timeout)
             await trio.sleep(MARGIN_SECONDS)
             await loads.finish()
+
+
+async def _wait_healthy(world: World, observers: Observers) -> None:
+    with trio.move_on_after(HEALTHY_SECONDS):
+        await observers.healthy()
+        return
+    reasons = "; ".join((await world.status())["reasons"])
+    raise NotReady(f"the cluster is unhealthy before the first step: {reasons}")
 
 
 @contextlib.asynccontextmanager

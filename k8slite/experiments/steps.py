@@ -9,7 +9,7 @@ from typing import Final
 import attrs
 import trio
 
-from k8slite.chaos.expectations import Condition
+from k8slite.chaos.expectations import CONDITIONS, Condition
 from k8slite.chaos.fields import duration_text
 from k8slite.chaos.journal import JournalWriter, LogLine, Step
 from k8slite.chaos.scenario import steps as s
@@ -36,7 +36,9 @@ def describe_step(step: s.Step) -> str:
         case s.WaitUntil(until=str(word)):
             return f"wait until {word}"
         case s.WaitUntil(until=Condition() as condition):
-            return f"wait until {condition.name or f'the {condition.kind} condition'} holds"
+            written = CONDITIONS[condition.kind].write(condition)
+            words = written.values() if isinstance(written, dict) else [written]
+            return f"wait until {condition.name or ' '.join(map(str, words))}"
         case s.Heal():
             return f"heal {step.which}"
         case s.Run():

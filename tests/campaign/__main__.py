@@ -1,14 +1,14 @@
-"""A test campaign against real processes: load, faults, and the checkers of the simulation.
+"""A campaign against `raftkv serve`, for what `k8slite chaos run` cannot do.
 
     python -m tests.campaign                    two minutes, in rounds of a fresh cluster each
     python -m tests.campaign --seconds 0        until stopped
     python -m tests.campaign --seed 7           the same faults as in a round that failed
 
-Members run behind relays; for root, each has a small file system that can be filled up. In a round,
-clients write, read, watch and hold leases while members are killed, paused, isolated or out of disk
-space. Then all faults are healed: there must be progress, equal states on all members, and a
+Members take snapshots every few entries, and for root each has a small file system that really
+fills up. Clients read ranges, compact and hold leases while members are killed, paused or out of
+disk space. Then all faults are healed: there must be progress, equal states on all members, and a
 linearizable history. A failure keeps the members' logs and prints the seed. The seed determines the
-faults, but not their timing relative to the load.
+faults, but not their timing relative to the load. `scenarios.py` has the campaign for all else.
 """
 
 from __future__ import annotations

@@ -6,7 +6,6 @@ down or paused at the same time.
 
 from __future__ import annotations
 
-import contextlib
 import random
 import signal
 from collections import Counter
@@ -18,21 +17,16 @@ from tests.campaign.members import Process, RealMembers
 
 __all__ = ["FAULTS", "inflict"]
 
-Fault = Callable[[RealMembers, random.Random, Process], Awaitable[None]]
+Fault = Callable[[random.Random, Process], Awaitable[None]]
 
 
-async def _kill(members: RealMembers, rng: random.Random, victim: Process) -> None:
+async def _kill(rng: random.Random, victim: Process) -> None:
     await victim.end(signal.SIGKILL)
     await trio.sleep(rng.choice((0, 0.5, 3)))
     victim.start()
 
 
-async def _restart(members: RealMembers, rng: random.Random, victim: Process) -> None:
-    await victim.end(signal.SIGTERM)
-    victim.start()
-
-
-async def _pause(members: RealMembers, rng: random.Random, victim: Process) -> None:
+async def _pause(rng: random.Random, victim: Process) -> None:
     victim.send(signal.SIGSTOP)
     try:
         await trio.sleep(rng.choice((0.3, 2, 6)))
@@ -40,32 +34,7 @@ async def _pause(members: RealMembers, rng: random.Random, victim: Process) -> N
         victim.send(signal.SIGCONT)
 
 
-async def _isolate(members: RealMembers, rng: random.Random, victim: Process) -> None:
-    with members.relay.isolate(victim.name):
-        await trio.sleep(rng.choice((1, 4)))
-
-
-async def _one_way(members: RealMembers, rng: random.Random, victim: Process) -> None:
-    """Cut one direction between the member and all others."""
-    others = [name for name in members.names if name != victim.name]
-    ends = (victim.name, others) if rng.random() < 0.5 else (others, victim.name)
-    with members.relay.one_way(*ends):
-        await trio.sleep(rng.choice((1, 4)))
-
-
-async def _slow_links(members: RealMembers, rng: random.Random, victim: Process) -> None:
-    others = [name for name in members.names if name != victim.name]
-    with members.relay.delay(victim.name, others, 0.05, 0.05):
-        await trio.sleep(rng.choice((1, 4)))
-
-
-async def _reset(members: RealMembers, rng: random.Random, victim: Process) -> None:
-    for name in members.names:
-        if name != victim.name:
-            members.relay.reset_connections(victim.name, name)
-
-
-async def _full_disk(members: RealMembers, rng: random.Random, victim: Process) -> None:
+async def _full_disk(rng: random.Random, victim: Process) -> None:
     """The member exits at its next write, and resumes after a restart with free space."""
     victim.fill_disk()
     with trio.move_on_after(5):
@@ -76,18 +45,7 @@ async def _full_disk(members: RealMembers, rng: random.Random, victim: Process) 
     victim.start()
 
 
-FAULTS: dict[str, Fault] = {
-    "kill": _kill,
-    "restart": _restart,
-    "pause": _pause,
-    "isolate": _isolate,
-    "one way": _one_way,
-    "slow links": _slow_links,
-    "reset": _reset,
-    "full disk": _full_disk,
-}
-DOWN = ("kill", "restart", "pause", "full disk")
-"""Those that take the process away."""
+FAULTS: dict[str, Fault] = {"kill": _kill, "pause": _pause, "full disk": _full_disk}
 
 
 async def inflict(
@@ -104,16 +62,13 @@ async def inflict(
 
     async def one() -> None:
         kind, victim = rng.choice(kinds), rng.choice(list(members.processes.values()))
-        takes_away = kind in DOWN
-        if victim.id in down or (takes_away and len(down) >= most):
+        if victim.id in down or len(down) >= most:
             return
-        with contextlib.ExitStack() as stack:
-            if takes_away:
-                down.add(victim.id)
-                stack.callback(down.discard, victim.id)
-            note(f"{kind} {victim.name}")
-            await FAULTS[kind](members, rng, victim)
-            reached[kind] += 1
+        down.add(victim.id)
+        note(f"{kind} {victim.name}")
+        await FAULTS[kind](rng, victim)
+        down.discard(victim.id)
+        reached[kind] += 1
 
     end = trio.current_time() + seconds
     async with trio.open_nursery() as nursery:

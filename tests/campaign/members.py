@@ -1,7 +1,6 @@
-"""Members as real processes behind relays, which can be killed, paused, isolated or filled up.
+"""Members as real processes, which can be killed, paused or filled up.
 
-Owns the processes, their data directories and, for root, a small file system for each of them. A
-member's `--peers` are relays, so every link between two members can be cut separately.
+Owns the processes, their data directories and, for root, a small file system for each of them.
 """
 
 from __future__ import annotations
@@ -13,14 +12,11 @@ import subprocess
 import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
-from typing import Any
 
 import attrs
 import trio
 
-from netsim.relay import Relay, open_relay
 from raftkv.base.host import Address
-from raftkv.base.linux.host import OsHost
 from tests.raftkv.server.support import free_addresses
 
 __all__ = ["Fallen", "Process", "RealMembers", "open_members"]
@@ -114,16 +110,11 @@ class Process:
 @attrs.define
 class RealMembers:
     processes: dict[int, Process]
-    relay: Relay
     small_disks: bool
 
     @property
     def endpoints(self) -> list[Address]:
         return [process.client for process in self.processes.values()]
-
-    @property
-    def names(self) -> list[str]:
-        return [process.name for process in self.processes.values()]
 
     def check(self) -> None:
         for process in self.processes.values():
@@ -132,44 +123,32 @@ class RealMembers:
 
 @contextlib.asynccontextmanager
 async def open_members(
-    directory: Path, seed: int, count: int, options: list[str]
+    directory: Path, count: int, options: list[str]
 ) -> AsyncIterator[RealMembers]:
     """Start `count` members, and end them on exit. Their logs remain."""
     ids = range(1, count + 1)
     addresses = free_addresses(2 * count)
-    peers = {id_: addresses[id_ - 1] for id_ in ids}
+    peers = ",".join(f"m{id_}={addresses[id_ - 1]}" for id_ in ids)
     small_disks = os.geteuid() == 0
-    net: Any = OsHost().net  # the relay has its own type for addresses
-    async with open_relay(seed, net) as relay:
-        processes = {}
-        for id_ in ids:
-            command = [sys.executable, "-m", "raftkv.cli", "serve", "--name", f"m{id_}"]
-            client = addresses[count + id_ - 1]
-            seen = []
-            for other, address in peers.items():
-                through = (
-                    address
-                    if other == id_
-                    else Address(*await relay.route(f"m{id_}", f"m{other}", address))
-                )
-                seen.append(f"m{other}={through}")
-            data = directory / f"m{id_}"
-            data.mkdir()
-            command += ["--data-dir", str(data), "--client-listen", str(client)]
-            command += ["--peers", ",".join(seen), *options]
-            processes[id_] = Process(id_, data, client, command)
-        try:
-            if small_disks:
-                _mount(processes)
+    processes = {}
+    for id_ in ids:
+        client, data = addresses[count + id_ - 1], directory / f"m{id_}"
+        data.mkdir()
+        command = [sys.executable, "-m", "raftkv.cli", "serve", "--name", f"m{id_}"]
+        command += ["--data-dir", str(data), "--client-listen", str(client), "--peers", peers]
+        processes[id_] = Process(id_, data, client, [*command, *options])
+    try:
+        if small_disks:
+            _mount(processes)
+        for process in processes.values():
+            process.start()
+        yield RealMembers(processes, small_disks)
+    finally:
+        with trio.CancelScope(shield=True):
             for process in processes.values():
-                process.start()
-            yield RealMembers(processes, relay, small_disks)
-        finally:
-            with trio.CancelScope(shield=True):
-                for process in processes.values():
-                    await process.end(signal.SIGKILL)
-            if small_disks:
-                _unmount(processes)
+                await process.end(signal.SIGKILL)
+        if small_disks:
+            _unmount(processes)
 
 
 def _mount(processes: dict[int, Process]) -> None:

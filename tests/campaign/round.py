@@ -61,7 +61,7 @@ async def play(seed: int, count: int, seconds: float, directory: Path) -> Counte
     rng = random.Random(seed)
     options = ["--tick", rng.choice(("0.02", "0.05", "0.1"))]
     options += ["--snapshot-entries", rng.choice(("30", "300", "10000"))]
-    async with open_members(directory, seed, count, options) as members:
+    async with open_members(directory, count, options) as members:
         story = Story(members, Here(directory / "story.log"), rng)
         async with AsyncExitStack() as stack:
             await story.open_clients(stack)

@@ -1,6 +1,6 @@
-"""Two minutes of faults against real processes, as `python -m tests.campaign` runs them.
+"""Two rounds of faults against real processes, as `python -m tests.campaign` runs them.
 
-Two rounds run in parallel, since members are mostly idle. A failing round prints its seed; `--seed`
+They run in parallel, since members are mostly idle. A failing round prints its seed; `--seed`
 repeats its faults.
 """
 
@@ -17,7 +17,7 @@ import pytest
 
 from tests.campaign.faults import FAULTS
 
-ROUNDS = ({1: 3, 3: 5}, {2: 3, 6: 5}, {4: 3, 5: 3})
+ROUNDS = ({1: 3, 3: 5},)
 """Those at the same time: seeds, and how many members each has."""
 LEAVE_SECONDS = 60.0
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -14,17 +16,19 @@ def run(*flags: str) -> None:
     done = subprocess.run([*DEMO, *flags], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     assert "All checks succeeded" in done.stdout
+    report = Path(done.stdout.split()[-1])
+    assert report.name == "report.html"
+    assert report.exists()
+    shutil.rmtree(report.parent)
 
 
 @pytest.mark.slow
-@pytest.mark.tool("kubectl")
 def test_with_processes() -> None:
     run("--runtime", "process")
 
 
 @pytest.mark.slow
 @pytest.mark.root
-@pytest.mark.tool("kubectl")
 @pytest.mark.tool("runc")
 @pytest.mark.tool("iptables-restore")
 def test_with_containers() -> None:

@@ -16,6 +16,11 @@ kind: Widget
 metadata: {name: one, namespace: shop}
 ---
 apiVersion: v1
+kind: Secret
+metadata: {name: key, namespace: shop}
+stringData: {password: open-sesame}
+---
+apiVersion: v1
 kind: Namespace
 metadata: {name: shop}
 ---
@@ -65,6 +70,7 @@ def test_several_files_get_a_report_each_and_the_gravest_exit_code(run, tmp_path
     assert summary == [["PASS", "good"], ["FAIL", "strict"], ["INCONCLUSIVE", "idle"]], out
     assert code == 1
     assert "pause raftkv-1 for 1s" in err
+    assert "open-sesame" not in (tmp_path / "out/good/journal.jsonl").read_text()
     written = {path.name for path in (tmp_path / "out/strict").iterdir()}
     assert written == {"report.html", "junit.xml", "trace.json", "journal.jsonl"}
 
