@@ -29,19 +29,10 @@ from k8slite.chaos.options import bounded_duration, options_of
 
 __all__ = ["FOREIGN", "PERTURBATIONS", "ApiFault", "user_name"]
 
-PERTURBATIONS: Final = {
-    "crash-after-write": "commit a write, never answer it, and cut its sender off",
-    "lost-reply": "commit a write, but answer 504 or reset the connection",
-    "refusal": "answer 429, 500 or 503 without carrying out the request",
-    "conflict": "let somebody else change the object just before a write",
-    "lagging-watch": "hold back the events of watches, then send them in order",
-    "coalesced-events": "hold back events, then end the watches with 410, so that it lists again",
-    "absence": "cut it off altogether; what happens meanwhile, it learns only by listing",
-    "time-travel": "answer reads with resourceVersion=0 from the past, and hold back watches",
-    "broken-watch": "end its watches",
-    "silent-watch": "keep its present watches open but silent, and reset them at the end",
-    "zombie-leader": "freeze its requests and watches, then let them continue",
-}
+PERTURBATIONS: Final = (
+    "crash-after-write", "lost-reply", "refusal", "conflict", "lagging-watch", "coalesced-events",
+    "absence", "time-travel", "broken-watch", "silent-watch", "zombie-leader",
+)  # fmt: skip
 FOREIGN: Final = "chaos.k8slite.io/conflict"
 """The label or finalizer that a conflict adds."""
 
@@ -80,9 +71,21 @@ _COUNT: Final = integer(1, 2**53)
 class ApiFault(Fault):
     """Disturb the requests and watches of one identity, such as an operator.
 
-    The fault fires at the request that the options verb, resource, object, subresource, fields,
-    effective and nth describe. Without them it fires at once, or at the next request that it can
-    hit. Writes of Leases and Events count only if `resource` names them.
+      crash-after-write  commit a write, never answer it, and cut its sender off
+      lost-reply         commit a write, but answer 504 or reset the connection
+      refusal            answer 429, 500 or 503 without carrying out the request
+      conflict           let somebody else change the object just before a write
+      lagging-watch      hold back the events of watches, then send them in order
+      coalesced-events   hold back events, then end the watches with 410
+      absence            cut it off; it learns what happened only by listing again
+      time-travel        answer reads with resourceVersion=0 from the past
+      broken-watch       end its watches
+      silent-watch       keep its present watches open but silent, then reset them
+      zombie-leader      freeze its requests and watches, then let them continue
+
+    The options from `verb` to `nth` describe the request at which the fault
+    fires. Without them it fires at once, or at the next request that it can hit.
+    Writes of Leases and Events count only if `resource` names them.
     """
 
     kind = "api"

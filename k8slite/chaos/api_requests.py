@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
@@ -77,8 +76,9 @@ class ApiRequest:
         return f"{words}: {self.message}" if self.message else words
 
     def __str__(self) -> str:
-        clock = time.strftime("%H:%M:%S", time.gmtime(self.time))
-        return f"{clock}.{int(self.time % 1 * 1000):03} {self.action} -> {self.outcome}"
+        minutes, milliseconds = divmod(int(self.time * 1000), 60_000)
+        clock = f"{minutes // 60 % 24:02}:{minutes % 60:02}:{milliseconds / 1000:06.3f}"
+        return f"{clock} {self.action} -> {self.outcome}"
 
 
 def changed_fields(old: Mapping[str, Any], new: Mapping[str, Any]) -> tuple[str, ...]:

@@ -13,6 +13,7 @@ from math import inf
 
 from k8slite.experiments.explorer.differences import Difference, differences, extra_effects
 from k8slite.experiments.explorer.reference import Reference
+from k8slite.experiments.explorer.subject import START_SECONDS
 from k8slite.experiments.explorer.trial import Cancelled, Setting, Trial, open_trial, slowness
 from k8slite.experiments.explorer.views import view_of
 
@@ -73,7 +74,7 @@ class Controls:
     def _reach(self, trial: Trial, step: int, first_request: int) -> None:
         """Wait for the state of the reference. What still differs at rest is noise."""
         reference, history = self._reference, trial.history
-        deadline = time.monotonic() + trial.subject.patience
+        deadline = time.monotonic() + trial.subject.patience + (0 if step else START_SECONDS)
         while time.monotonic() < deadline:
             trial.pause()
             trial.look()

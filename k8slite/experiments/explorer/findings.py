@@ -114,7 +114,11 @@ class Exploration:
         """The bugs, the notes and the verdict, for a terminal."""
         parts = [f"Bug {number}, {bug}\n" for number, bug in enumerate(self.bugs, 1)]
         parts += (f"note: {note}\n" for note in self.notes)
-        checks = [attrs.evolve(each, violation=None) for each in self.verdict.checks]
+        numbers = {bug.sentence: f"see bug {n} above" for n, bug in enumerate(self.bugs, 1)}
+        checks = [
+            attrs.evolve(each, text=numbers.get(each.text, each.text), violation=None)
+            for each in self.verdict.checks
+        ]
         parts.append(show_verdict(attrs.evolve(self.verdict, checks=checks, command=""), color))
         return "\n".join(parts + ([f"Report: {self.report}"] if self.report else []))
 

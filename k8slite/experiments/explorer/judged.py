@@ -12,6 +12,7 @@ from k8slite.experiments.explorer.differences import Difference, differences, ex
 from k8slite.experiments.explorer.oracles import Violated, is_hot, lost_update, violated_by
 from k8slite.experiments.explorer.reference import Reference
 from k8slite.experiments.explorer.slots import Slot
+from k8slite.experiments.explorer.subject import START_SECONDS
 from k8slite.experiments.explorer.trial import Trial, slowness
 from k8slite.experiments.explorer.views import View, view_of
 
@@ -60,7 +61,7 @@ class JudgedRun:
             self._release(only_deleted=True)
         if (code := trial.exit_code()) is not None:
             raise Violated("alive", f"the operator ended with exit code {code}", signature="exit")
-        if trial.quiet_for > IDLE_SECONDS and not self._polls(IDLE_SECONDS):
+        if trial.quiet_for > IDLE_SECONDS and trial.has_begun and not self._polls(IDLE_SECONDS):
             self.slot.lend()
 
     def wait_until(self, is_done: Callable[[], object], seconds: float) -> bool:
@@ -74,6 +75,7 @@ class JudgedRun:
     def wait_until_at_work(self, first_request: int) -> None:
         """Wait until a new process of the operator has read what it works on."""
         requests, patience = self.trial.history.requests, self.trial.subject.patience
+        self.wait_until(lambda: requests[first_request:], START_SECONDS)
         self.wait_until(lambda: self.reference.is_at_work(requests[first_request:]), patience)
         self.trial.changed_at = time.monotonic()
 

@@ -9,6 +9,7 @@ from k8slite.experiments.explorer.activity import Activity
 from k8slite.experiments.explorer.history import LOCKS
 from k8slite.experiments.explorer.oracles import Violated, is_hot, leftovers, violated_by
 from k8slite.experiments.explorer.reference import StepTrace, Trace
+from k8slite.experiments.explorer.subject import START_SECONDS
 from k8slite.experiments.explorer.trial import Setting, Trial, open_trial, slowness
 
 __all__ = ["NoBaseline", "learn"]
@@ -16,8 +17,6 @@ __all__ = ["NoBaseline", "learn"]
 PATIENT_FACTOR: Final = 6
 """One run waits so much longer after the first manifest, to notice what happens late."""
 HOT_LOOP_SECONDS: Final = 10.0
-START_SECONDS: Final = 60.0
-"""The least time that an operator gets for its first request: it may have to be compiled."""
 REVISIONS_APART: Final = 7
 
 
@@ -87,7 +86,7 @@ def _settle(trial: Trial, step: int, first_request: int, quiet: float, reaction:
         if not is_looping and now - max(activity.last, busy_at) >= needed * slowness():
             return activity
         limit = HOT_LOOP_SECONDS if is_looping else max(subject.patience, 5 * needed)
-        if waited > limit:
+        if now - busy_at > limit:
             why = f"it is still writing {waited:.0f} s after {text}"
             raise Violated("settles", why, history.repeated_writes(first_request))
 

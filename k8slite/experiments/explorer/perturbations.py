@@ -8,11 +8,12 @@ from fnmatch import fnmatchcase
 from typing import Any, Final
 
 from k8slite.chaos.api_faults import ApiFault
+from k8slite.experiments.explorer.differences import Difference
 from k8slite.experiments.explorer.history import ref_of
 from k8slite.experiments.explorer.judged import JudgedRun
 from k8slite.experiments.explorer.oracles import Violated
 from k8slite.experiments.explorer.reference import is_incidental
-from k8slite.experiments.explorer.subject import Plan
+from k8slite.experiments.explorer.subject import START_SECONDS, Plan
 from k8slite.experiments.explorer.trial import Refused, slowness
 from k8slite.experiments.explorer.views import EARLIER
 
@@ -101,6 +102,7 @@ def _fire(run: JudgedRun, plan: Plan) -> int:
         is_quiet = trial.quiet_for > 2 * run.reference.quiet * slowness()
         return has_fired() or (is_at_work and is_quiet and not run.compare(plan.step)[0])
 
+    run.wait_until(lambda: trial.has_begun, START_SECONDS)
     run.wait_until(is_over, trial.subject.patience)
     if not has_fired():
         raise NotTriggered
@@ -180,19 +182,26 @@ def _miss_events(run: JudgedRun, plan: Plan) -> None:
 def _time_travel(run: JudgedRun, plan: Plan) -> None:
     """Show a new process the moment before a deletion, when the name is in use again."""
     trial, reference = run.trial, run.reference
-    first_request = len(trial.history.requests)
+    first_request, before = len(trial.history.requests), trial.history.revision
     for step in range(plan.step, plan.last_step + 1):
         _undisturbed(run, step)
     deletions = [each for each in trial.history.writes(first_request) if each.effect == "deleted"]
     if not deletions:
         raise NotTriggered
-    # What an operator makes from old data it also removes again. What it deletes is lost.
     present = {key for key in run.view().objects if "*" not in key.name}
-    run.counts = lambda each: (
-        each.kind != "creations" and (each.kind != "deletions" or each.key in present)
-    )
     trial.kill()
-    travel = trial.inject(_fault("time-travel", revision=deletions[0].revision - 1))
+    since = len(trial.history.requests)
+
+    def counts(each: Difference) -> bool:
+        """What an operator makes from old data, it can remove again. What it deletes is lost."""
+        if each.kind != "deletions":
+            return each.kind != "creations"
+        deleted = {ref_of(r) for r in trial.history.writes(since) if r.effect == "deleted"}
+        return each.key in present & deleted
+
+    run.counts = counts
+    revision = before if plan.before_step else deletions[0].revision - 1
+    travel = trial.inject(_fault("time-travel", revision=revision))
     # The workload catches up first. Against its old state with new children, no cache can win.
     for resource in reference.reads("watch", [0]) - {ref.resource for ref in reference.workload}:
         trial.inject(_fault("lagging-watch", watches=resource))

@@ -219,10 +219,12 @@ class _Planner:
                     continue
                 then, now = (self._subject.steps[each].text for each in (step, later))
                 if takes_any:
-                    text = (
-                        f"after {now}, it restarted and read the state during {then} (time travel)"
-                    )
+                    text = f"following {now}, it restarted and read old data from {then}"
                     yield self._plan(step, text, kind="time-travel", more=later - step)
+                if takes_any and step == self._subject.deletion and self._needs_no_operator(step):
+                    text = f"following {now}, it restarted and heard of {then} once more"
+                    plan = self._plan(step, text, kind="time-travel", more=later - step)
+                    yield attrs.evolve(plan, before_step=True)
                 if again & reference.workload and self._needs_no_operator(self._subject.deletion):
                     text = f"its watches lagged from {then} until after {now}"
                     yield self._plan(step, text, self._fault("lagging-watch"), more=later - step)

@@ -7,7 +7,7 @@ from typing import Final, Literal, NamedTuple
 
 import attrs
 
-from k8slite.chaos.api_faults import PERTURBATIONS, ApiFault
+from k8slite.chaos.api_faults import PERTURBATIONS, ApiFault, user_name
 from k8slite.chaos.fields import (
     BOOLEAN,
     POSITIVE_DURATION,
@@ -20,10 +20,12 @@ from k8slite.chaos.fields import (
 )
 from k8slite.chaos.vocabulary import type_of
 
-__all__ = ["ACCOUNT", "KINDS_OF_PLANS", "Plan", "Step", "Subject"]
+__all__ = ["ACCOUNT", "KINDS_OF_PLANS", "START_SECONDS", "Plan", "Step", "Subject"]
 
 ACCOUNT: Final = "default/k8slite-operator"
 """The service account of an operator that has none of its own. It is a cluster-admin."""
+START_SECONDS: Final = 120.0
+"""How long an operator may take until its first request: it may have to be compiled."""
 KINDS_OF_PLANS: Final = (*PERTURBATIONS, "restart")
 
 
@@ -56,6 +58,8 @@ class Subject:
     def __attrs_post_init__(self) -> None:
         if not self.run.strip():
             raise Invalid("must not be empty", "run")
+        if user_name(self.service_account) == self.service_account:
+            raise Invalid("must be NAMESPACE/NAME", "serviceAccount")
 
     @property
     def steps(self) -> tuple[Step, ...]:
@@ -66,7 +70,7 @@ class Subject:
             Step("start", "the operator's start"),
             *(Step("apply", PurePath(file).name, file) for file in self.workload),
             Step("delete", "the deletion"),
-            Step("apply", f"{PurePath(first).name} after the deletion", first),
+            Step("apply", f"the second {PurePath(first).name}", first),
             Step("restart", "a restart at rest"),
         )
 
@@ -84,6 +88,7 @@ class Plan:
     text: str = option(TEXT, "the same for people")
     step: int = option(integer(0, 1000), "when: 0 is the start, 1 the first manifest, and so on")
     more_steps: int = option(integer(0, 1000), "how many further steps the perturbation spans", 0)
+    before_step: bool = option(BOOLEAN, "a time travel leads to just before the step", False)
     faults: tuple[ApiFault, ...] = option(
         list_of(type_of(ApiFault)), "the faults of the API that are switched on at that step", ()
     )

@@ -6,12 +6,14 @@ import contextlib
 import os
 import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlencode
 
 import attrs
 
+from k8slite.api.encoding import yaml_codec
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
 from k8slite.chaos.api_faults import ApiFault, user_name
@@ -19,17 +21,20 @@ from k8slite.chaos.api_requests import ApiRequest
 from k8slite.chaos.vocabulary import write_step
 from k8slite.experiments.explorer.history import History, Ref
 from k8slite.experiments.explorer.subject import ACCOUNT, Subject
+from k8slite.testing.base.credentials import certificate_of, write_kubeconfig
 from k8slite.testing.base.operators import Operator
-from k8slite.testing.base.rest import UnknownResource
+from k8slite.testing.base.rest import Resource, UnknownResource
 from k8slite.testing.light.cluster import LightCluster, open_light
 
 __all__ = ["Cancelled", "Refused", "Setting", "Trial", "open_trial", "slowness"]
 
-PAUSE_SECONDS: Final = (0.03, 0.4)
+PAUSE_SECONDS: Final = (0.05, 0.4)
 """The shortest and the longest time between two looks at a cluster."""
 SLOWNESS_MAX: Final = 3.0
 OUTPUT_LINES: Final = 12
 ATTEMPTS_MAX: Final = 10
+SUBJECT_LENGTH_MAX: Final = 64
+"""Of a name in a certificate."""
 
 
 class Cancelled(Exception):
@@ -47,6 +52,7 @@ class Setting:
     subject: Subject
     manifests: Mapping[str, Sequence[Obj]]
     """The objects of each file of the setup and the workload."""
+    resources: list[Resource] = attrs.field(factory=list)
     cancelled: threading.Event = attrs.field(factory=threading.Event)
 
 
@@ -78,6 +84,7 @@ class Trial:
         self._setting = setting
         self._cluster = cluster
         self._killed = False
+        self._requests_at_start = 0
         self._own_locks: set[Ref] = set()
 
     def set_up(self) -> None:
@@ -127,6 +134,11 @@ class Trial:
             self.look()
 
     @property
+    def has_begun(self) -> bool:
+        """Whether the latest process has made a request. Until then it needs a processor."""
+        return len(self.history.requests) > self._requests_at_start
+
+    @property
     def quiet_for(self) -> float:
         return time.monotonic() - self.changed_at
 
@@ -135,7 +147,7 @@ class Trial:
     def start(self) -> None:
         """Start one more replica. Raises OSError."""
         subject = self.subject
-        namespace = subject.service_account.rpartition("/")[0] or "default"
+        namespace = subject.service_account.partition("/")[0]
         names = {"POD_NAME": f"operator-{len(self.replicas) + 1}", "POD_NAMESPACE": namespace}
         temporary = self._cluster.layout.root / "run" / "tmp"
         temporary.mkdir(exist_ok=True)
@@ -143,10 +155,24 @@ class Trial:
             subject.run,
             service_account=subject.service_account,
             cwd=subject.directory,
-            env={**names, "TMPDIR": str(temporary)},
+            env={**names, "TMPDIR": str(temporary), "KUBECONFIG": str(self._kubeconfig(namespace))},
         )
         self.replicas.append(operator)
+        self._started()
+
+    def _started(self) -> None:
         self._killed, self.changed_at = False, time.monotonic()
+        self._requests_at_start = len(self.history.requests)
+
+    def _kubeconfig(self, namespace: str) -> Path:
+        """It has a token and a certificate of the account: some clients can use only one of them."""
+        cluster, account = self._cluster, self.subject.service_account
+        token = yaml_codec.load(cluster.kubeconfig_for(account).read_text())["users"][0]["user"]
+        groups = "system:serviceaccounts", f"system:serviceaccounts:{namespace}"
+        user = user_name(account)
+        is_short = max(map(len, (user, *groups))) <= SUBJECT_LENGTH_MAX
+        certificate = certificate_of(cluster.layout, user, groups) if is_short else {}
+        return write_kubeconfig(cluster.layout, {**token, **certificate}, namespace)
 
     def kill(self) -> None:
         self._killed = True
@@ -158,7 +184,7 @@ class Trial:
         self.kill()
         self.expire_locks()
         self.replicas[-1].start()
-        self._killed, self.changed_at = False, time.monotonic()
+        self._started()
 
     def expire_locks(self) -> None:
         """Delete the Leases that the operator has created: its next leader creates them anew."""
@@ -206,23 +232,26 @@ class Trial:
             stored = self._cluster.apply(self._setting.manifests[file])
         except (ApiError, UnknownResource, TimeoutError) as error:
             raise Refused(f"{file}: {error}") from None
-        resources = {
-            (each.api_version, each.kind): f"{each.plural}.{each.group}".rstrip(".")
-            for each in self._cluster.resources()
-        }
-        return {
-            Ref(
-                resources[obj["apiVersion"], obj["kind"]],
-                obj["metadata"].get("namespace", ""),
-                obj["metadata"]["name"],
-            ): obj
-            for obj in stored
-        }
+        return {self._ref(obj): obj for obj in stored}
+
+    def _resource(self, fits: Callable[[Resource], bool]) -> Resource:
+        """All runs have the same resources, so discovery is asked only for a new one."""
+        known = self._setting.resources
+        if not any(map(fits, known)):
+            known.extend(self._cluster.resources())
+        return next(filter(fits, known))
+
+    def _ref(self, obj: Obj) -> Ref:
+        found = self._resource(
+            lambda r: (r.api_version, r.kind) == (obj["apiVersion"], obj["kind"])
+        )
+        resource = f"{found.plural}.{found.group}".rstrip(".")
+        return Ref(resource, obj["metadata"].get("namespace", ""), obj["metadata"]["name"])
 
     def _path(self, ref: Ref) -> str:
         plural, _, group = ref.resource.partition(".")
-        found = (r for r in self._cluster.resources() if (r.plural, r.group) == (plural, group))
-        return next(found).path(ref.namespace, ref.name)
+        found = self._resource(lambda each: (each.plural, each.group) == (plural, group))
+        return found.path(ref.namespace, ref.name)
 
     def label(self, ref: Ref, key: str) -> None:
         """Label an object as another party."""

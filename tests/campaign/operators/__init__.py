@@ -1,0 +1,1 @@
+"""Operators with known mistakes, and the campaign that shows the explorer finding them."""

@@ -1,0 +1,81 @@
+"""The explorer against real operators. `python -m tests.campaign.operators` tries all plans."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from tests.campaign.operators.cases import HERE, PLANTED, PYTHON, explore, is_found
+
+pytestmark = pytest.mark.slow
+
+K8SLITE = Path(sys.executable).with_name("k8slite")
+FILES = "--setup", "crd.yaml", "--workload", "create.yaml", "change.yaml"
+
+
+@pytest.fixture(scope="module")
+def explorations():
+    """They mostly wait, so several run at a time."""
+
+    def run(name, is_mistaken):
+        case = PLANTED[name]
+        command, patience = (case.mistaken, 4) if is_mistaken else (case.corrected, 60)
+        return explore(command, only=case.perturbation, settle=0.3, patience=patience)
+
+    with ThreadPoolExecutor(4) as pool:
+        yield {(n, m): pool.submit(run, n, m) for n in PLANTED for m in (True, False)}
+
+
+@pytest.mark.parametrize("name", PLANTED)
+def test_a_mistake_is_found_and_its_twin_passes(explorations, name):
+    found = explorations[name, True].result()
+    for folder in {bug.file.parent for bug in found.bugs if bug.file}:
+        shutil.rmtree(folder)
+    assert is_found(PLANTED[name], found), found.summary(color=False)
+    with pytest.raises(AssertionError, match="repeat: k8slite chaos run"):
+        found.check()
+    explorations[name, False].result().check()
+
+
+def chaos(*arguments, cwd=HERE):
+    return subprocess.run([K8SLITE, "chaos", *arguments], cwd=cwd, capture_output=True, text=True)
+
+
+def test_the_command_reports_a_bug_and_its_file_repeats_it(tmp_path):
+    operator = "--run", PLANTED["blind-overwrite"].mistaken, "--only", "conflict"
+    done = chaos("operator", *operator, *FILES, "--settle", "300ms", "--report", tmp_path)
+    assert done.returncode == 1, done.stderr
+    assert "+   metadata.labels: lost" in done.stdout
+    assert {path.name for path in tmp_path.iterdir()} == {
+        "bug-1.yaml", "journal.jsonl", "junit.xml", "report.html", "trace.json",
+    }  # fmt: skip
+    again = chaos("run", "bug-1.yaml", "-o", "json", cwd=tmp_path)
+    assert again.returncode == 1, again.stderr
+    (bug,) = json.loads(again.stdout)["bugs"]
+    assert bug["text"] in done.stdout
+
+
+def test_an_operator_that_does_not_start_is_inconclusive():
+    exploration = explore(f"{PYTHON} -c 'import no_such_module'")
+    assert exploration.verdict.exit_code == 3
+    assert "No module named 'no_such_module'" in exploration.summary(color=False)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "words"),
+    [
+        (("--workload", "missing.yaml"), "missing.yaml cannot be read"),
+        (("--only", "lost-replay"), "did you mean 'lost-reply'"),
+        (("--patience", "soon"), "--patience: must be a duration"),
+    ],
+)
+def test_a_mistake_in_the_arguments_is_refused(arguments, words):
+    done = chaos("operator", "--run", "true", *FILES, *arguments)
+    assert done.returncode == 2
+    assert words in done.stderr
