@@ -224,6 +224,15 @@ class FaultMethods(abc.ABC):
         """Set the wall clock of the target ahead, or back if `by` is negative."""
         return self._inject("skew", target=target, by=by, seconds=seconds)
 
+    # --- the API --------------------------------------------------------------------------------
+
+    def api_fault(self, perturbation: str, identity: str, **options: Any) -> ActiveFault:
+        """Disturb the requests and watches of a user, or of a service account ("namespace/name").
+
+        The options are those of `k8slite chaos api`, with `seconds` for --for.
+        """
+        return self._inject("api", perturbation=perturbation, identity=identity, **options)
+
 
 def _dead_for(seconds: Time | None) -> Time | None:
     return None if seconds == "default" else math.inf if seconds is None else seconds

@@ -71,7 +71,7 @@ class ProcessCluster(Cluster, FaultMethods):
         """
         user = identity.user if isinstance(identity, Operator) else identity
         self.record_requests(user)
-        active = self._inject("api", perturbation=perturbation, identity=user, **options)
+        active = super().api_fault(perturbation, user, **options)
         if isinstance(identity, Operator) and perturbation in OF_PROCESSES:
             return OperatorFault(self, active.injection, identity)
         return active

@@ -165,7 +165,7 @@ class Trial:
         self._requests_at_start = len(self.history.requests)
 
     def _kubeconfig(self, namespace: str) -> Path:
-        """It has a token and a certificate of the account: some clients can use only one of them."""
+        """With a token and a certificate of the account: some clients can use only one."""
         cluster, account = self._cluster, self.subject.service_account
         token = yaml_codec.load(cluster.kubeconfig_for(account).read_text())["users"][0]["user"]
         groups = "system:serviceaccounts", f"system:serviceaccounts:{namespace}"
