@@ -36,6 +36,8 @@ def _commands(
         if isinstance(action, argparse._SubParsersAction):
             for choice in action._choices_actions:
                 child, name = action.choices[choice.dest], f"{prefix} {choice.dest}"
+                if deferred := child.get_default("full_parser"):  # Its flags are imported late.
+                    child = deferred()
                 yield from list(_commands(child, name)) or [(name, choice.help or "", child)]
 
 

@@ -19,6 +19,7 @@ from raftkv.cli import (
     hashing,
     locks,
     members,
+    plan,
     recovery,
     serve,
     snapshots,
@@ -80,6 +81,7 @@ def build_parser() -> argparse.ArgumentParser:
     hashing.add_commands(commands)
     snapshots.add_commands(commands)
     recovery.add_command(commands)
+    plan.add_command(commands)
     bench.add_command(commands)
     return parser
 

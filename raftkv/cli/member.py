@@ -27,6 +27,7 @@ from raftkv.cli.etcd_flags import apply_etcd_flags
 from raftkv.cli.flags import address_of, member_id, peers_of, tls_of
 from raftkv.cli.output import UsageError
 from raftkv.client import open_client
+from raftkv.client.priority import claim_leadership
 from raftkv.server import Server, ServerConfig, open_server
 from raftkv.server.compaction import Compactor, Retention
 
@@ -72,6 +73,8 @@ def config_of(arguments: argparse.Namespace) -> ServerConfig:
             snapshot_entries=arguments.snapshot_entries,
             quota_bytes=arguments.quota,
             fsync=not arguments.unsafe_no_fsync,
+            slow_sync_seconds=arguments.slow_sync,
+            priority=arguments.priority,
             campaign_at_start=arguments.campaign,
             memory_bytes=memory_bytes,
             step_back=set_low_priority,
@@ -229,6 +232,8 @@ async def serve(
             async with trio.open_nursery() as nursery:
                 if retention is not None:
                     nursery.start_soon(_compact, server, retention)
+                if config.priority:
+                    nursery.start_soon(_claim, server, host)
                 async for number in signals:
                     log.info("stopping signal=%s", signal.Signals(number).name)
                     break
@@ -258,6 +263,14 @@ async def _open_etcd(
         further_addresses=further_addresses,
     ):
         yield
+
+
+async def _claim(server: Server, host: OsHost) -> None:
+    config = server.config
+    async with open_client(
+        [server.advertised_address], host.net, tls=config.tls, rng=host.rng
+    ) as kv:
+        await claim_leadership(kv, server.status, config.election_seconds)
 
 
 async def _compact(server: Server, retention: Retention) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
+from raftkv.base.cli.parser import seconds
 from raftkv.cli.etcd_flags import add_etcd_flags
 from raftkv.cli.flags import add_tls, at_least
 
@@ -73,10 +74,10 @@ def _add_tuning(group: argparse._ArgumentGroup) -> None:
     add = group.add_argument
     add(
         "--tick",
-        type=at_least(0.001, float),
+        type=_tick,
         default=0.1,
-        metavar="SECONDS",
-        help="length of a tick, the time between heartbeats (default: %(default)s)",
+        metavar="TIME",
+        help="length of a tick, the time between heartbeats (default: 100ms)",
     )
     add(
         "--election-ticks",
@@ -107,7 +108,27 @@ def _add_tuning(group: argparse._ArgumentGroup) -> None:
         action="store_true",
         help="acknowledge writes before they are on disk: a power failure loses them",
     )
+    add(
+        "--priority",
+        type=at_least(0),
+        default=0,
+        metavar="N",
+        help="take leadership over from a member with a lower priority (default: 0)",
+    )
+    add(
+        "--slow-sync",
+        type=seconds,
+        default=0.0,
+        metavar="TIME",
+        help="for experiments: make each sync take this much longer",
+    )
     add("--verbose", action="store_true", help="log more")
+
+
+def _tick(text: str) -> float:
+    if seconds(text) < 0.001:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a time of at least 1ms")
+    return seconds(text)
 
 
 def _add_compaction(group: argparse._ArgumentGroup) -> None:

@@ -48,15 +48,17 @@ class ServerConfig:
     snapshot_entries, snapshot_bytes: log entries and log bytes between two snapshots.
     catch_up_entries: entries kept before a snapshot, so that slow followers need no snapshot.
     progress_seconds: interval of progress notifications for idle watches that requested them.
-    check_seconds: interval at which members compare their states (`comparing`).
+    check_seconds: interval at which members compare their states (`corruption`).
     sweep_seconds: interval at which the leader ages client sessions; ten idle ones end a session.
     connect_seconds: the limit for each attempt to connect to a peer.
     campaign_at_start: start an election at once, for a quick start of a new cluster.
     fsync: False gives up durability for speed; only for tests.
+    slow_sync_seconds: makes each sync take this much longer; only for measurements.
+    priority: shown in the status. The caller of `open_server` runs `raftkv.client.priority`.
     etcd_address: where this member also serves etcd's API. The caller of `open_server` runs that
         service (`raftkv.etcd`). advertise_etcd_address: its address for clients, if different.
     memory_bytes: returns the memory use of the process, for the status.
-    step_back: called with True to let other processes preempt this one (`os_slices`), and with
+    step_back: called with True to let other processes preempt this one (`timeslice`), and with
         False to end that. Used during start and catch-up, when no client waits for this member.
     yield_processor: lets other processes run after an acknowledgement. A simulation has none.
     """
@@ -89,6 +91,8 @@ class ServerConfig:
     connect_seconds: float = 5.0
     campaign_at_start: bool = False
     fsync: bool = True
+    slow_sync_seconds: float = 0.0
+    priority: int = 0
     quota_bytes: int = 2 * 1024 * 1024 * 1024
     memory_bytes: Callable[[], int] | None = None
     step_back: Callable[[bool], None] = _ignore

@@ -47,9 +47,9 @@ from raftkv.server.peers import Peers, Self
 from raftkv.server.reading import range_result
 from raftkv.server.replica import Replica
 from raftkv.server.roster import Roster
+from raftkv.server.slow_disk import log_disk
 from raftkv.server.snapshots import Snapshots
 from raftkv.server.status import status
-from raftkv.server.unsynced import UnsyncedDisk
 from raftkv.storage.replay import Identity, Recovered
 from raftkv.storage.wal import Wal
 from raftkv.wire.protocol import OTHER_LOG, SESSIONS
@@ -462,7 +462,7 @@ async def open_server(config: ServerConfig, host: Host) -> AsyncIterator[Server]
     if config.must_exist:
         require_log(disk)
     config.step_back(True)
-    wal, recovered = await Wal.open(disk if config.fsync else UnsyncedDisk(disk), identity)
+    wal, recovered = await Wal.open(log_disk(disk, config), identity)
     for warning in recovered.warnings:
         log.warning("%s", warning)
     try:

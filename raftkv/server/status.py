@@ -39,6 +39,7 @@ def status(server: _Member) -> dict[str, Any]:
         "id": config.id,
         "name": config.display_name,
         "etcd_address": str(config.advertise_etcd_address or config.etcd_address or ""),
+        "priority": config.priority,
         "role": raft.role.value,
         "term": raft.term,
         "leader": raft.leader,

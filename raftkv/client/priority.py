@@ -1,0 +1,58 @@
+"""Brings leadership back to a member whose priority is higher than the leader's.
+
+The member asks for it like any client, so Raft and the protocol between members know no priorities.
+Elections stay as they are: any member may win, and hands over when a better one is fit to lead.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+from collections.abc import Callable
+from typing import Any, Final
+
+import trio
+
+from raftkv.base.host import parse_address
+from raftkv.client.client import KvClient
+from raftkv.client.router import UNREACHABLE
+from raftkv.errors import KvError
+
+__all__ = ["claim_leadership"]
+
+log = logging.getLogger(__name__)
+
+ROUNDS_MAX: Final = 64
+"""Writes wait during a transfer, so each one doubles the rounds before the next."""
+
+
+async def claim_leadership(
+    kv: KvClient, own_status: Callable[[], dict[str, Any]], round_seconds: float
+) -> None:
+    """Run until cancelled. A round takes an election timeout."""
+    rounds, led = 1, 0
+    while True:
+        await trio.sleep(round_seconds)
+        led = led + 1 if own_status()["role"] == "leader" else 0
+        if led >= ROUNDS_MAX:
+            rounds = 1
+        with trio.move_on_after((rounds + 2) * round_seconds):
+            with contextlib.suppress(KvError, ValueError, *UNREACHABLE):
+                if await _is_due(kv, own_status, rounds * round_seconds):
+                    log.info("asking for leadership priority=%d", own_status()["priority"])
+                    rounds = min(2 * rounds, ROUNDS_MAX)
+                    await kv.move_leader(own_status()["id"])
+
+
+async def _is_due(kv: KvClient, own_status: Callable[[], dict[str, Any]], seconds: float) -> bool:
+    """Whether this voter outranks the leader, and has kept up with it for so long."""
+    own = own_status()
+    if own["role"] != "follower" or not own["leader"] or own["id"] not in own["members"]:
+        return False
+    leader = await kv.status(parse_address(own["leader_address"]))
+    if leader.get("priority", 0) >= own["priority"]:
+        return False
+    await trio.sleep(seconds)
+    now = own_status()
+    same = (now["term"], now["leader"]) == (own["term"], own["leader"])
+    return same and bool(now["raft_applied"] >= leader["raft_commit"])

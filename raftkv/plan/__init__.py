@@ -1,0 +1,1 @@
+"""`raftkv plan`: how many members, in which sites, and with which timeouts."""

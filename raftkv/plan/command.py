@@ -1,0 +1,216 @@
+"""Compare sizes and placements of a quorum: latency, the loss of each site, failover and downtime.
+
+Each figure comes from a formula, and beside it from the real members in a simulation. --measure
+adds real processes on this machine, with delayed links.
+
+examples:
+  raftkv plan                                   3 and 5 members in the zones of one region
+  raftkv plan --sites washington=2,london=2,frankfurt=1 --client-sites london
+  raftkv plan --sizes 3,5 --sites washington,london --sites washington,london,frankfurt
+  raftkv plan --sites berlin,paris,oslo --round-trips ours.csv --report plan.html
+
+Built-in sites: washington, dallas, toronto, london, frankfurt, sao-paulo, tokyo, sydney; and
+zone-a to zone-e, which are 2 ms apart.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import logging
+import os
+import shlex
+import statistics
+import sys
+import tempfile
+import time
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from raftkv.base.cli.parser import UsageError, check_writable, seconds
+from raftkv.base.cli.progress import open_progress
+from raftkv.bench.command import conclude, numbers
+from raftkv.bench.sites.flags import MEMBERS_MAX, add_placement_flags, counts, placements_of
+from raftkv.bench.sites.processes import open_placed
+from raftkv.client import connect
+from raftkv.plan import views
+from raftkv.plan.assessment import Assessment, assess, recommend, spreads
+from raftkv.plan.formulas import Conditions
+from raftkv.plan.probe import probe
+from raftkv.plan.simulation import simulate
+
+__all__ = ["add_arguments", "run"]
+
+DEFAULT: Final = Conditions()
+ZONES: Final = {"zone-a": 0, "zone-b": 0, "zone-c": 0}
+SITES_MAX: Final = 12
+PROBE_SECONDS: Final = 1.0
+START_SECONDS: Final = 3.0
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument
+    add(
+        "--sites",
+        type=counts,
+        action="append",
+        metavar="SITE[=N],...",
+        help="a candidate (may be repeated); without numbers, --sizes are spread over the sites",
+    )
+    add("--sizes", default="3,5", metavar="N,...", help="numbers of voters (default: 3,5)")
+    add("--client-sites", type=counts, default={}, metavar="SITE,...", help="default: the leader's")
+    add_placement_flags(parser)
+    add(
+        "--sync",
+        type=_short,
+        metavar="TIME",
+        help="time of a disk's sync (default: 1ms; with --measure, this machine's)",
+    )
+    add("--election-timeout", type=_timeout, metavar="TIME", help="default: a safe one")
+    for what, default in (
+        ("member", DEFAULT.member_availability),
+        ("site", DEFAULT.site_availability),
+    ):
+        words = f"share of the time that a {what} is up (default: {default * 100:g}%%)"
+        add(f"--{what}-availability", type=_share, default=default, metavar="PERCENT", help=words)
+    add(
+        "--failovers",
+        type=int,
+        default=12,
+        metavar="N",
+        help="failures of the leader in a year (default: 12)",
+    )
+    add(
+        "--measure", action="store_true", help="also time real processes: some seconds for each row"
+    )
+    add("--report", metavar="FILE", help="also write an HTML page, which needs no network")
+    add("--dir", metavar="DIR", help="directory for the members of --measure")
+    add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
+
+
+def _short(text: str) -> float:
+    if text.replace(".", "").isdigit() or seconds(text) > 1:
+        raise argparse.ArgumentTypeError(
+            f"{text!r} is not a time of up to 1s with its unit, as in 2ms"
+        )
+    return seconds(text)
+
+
+def _timeout(text: str) -> float:
+    if not 0.05 <= seconds(text) <= 50:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a time from 50ms to 50s")
+    return seconds(text)
+
+
+def _share(text: str) -> float:
+    """`99.9%`, `99.9` and `0.999` are the same."""
+    try:
+        value = float(text.strip().removesuffix("%").replace(",", "."))
+    except ValueError:
+        value = -1
+    if not 0 < value <= 100:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a percentage such as 99.9%")
+    return value if value <= 1 and "%" not in text else value / 100
+
+
+def run(given: argparse.Namespace) -> int:
+    """Returns the exit code. Raises UsageError."""
+    try:
+        check_writable(given.report, given.dir)
+        conditions = _conditions(given)
+        assessments = _candidates(given, conditions)
+    except ValueError as error:
+        raise UsageError(str(error)) from None
+    logging.getLogger("raftkv").setLevel(logging.CRITICAL)  # The simulated members are not news.
+    for each in assessments:
+        pairs = [(route.leader, route.client) for route in each.routes]
+        found = simulate(each.placement, conditions, pairs, each.placement.leader_in(each.leader))
+        each.simulated_outage = found.outage
+        for route in each.routes:
+            route.simulated = found.latencies.get((route.leader, route.client))
+    code = 0
+    if given.measure:  # If that fails, the other figures are still shown.
+        code = conclude("plan", lambda: _measure(assessments, given.dir), lambda _: "", "table")
+    if given.output == "json":
+        sys.stdout.write(json.dumps(views.as_json(assessments, conditions), indent=2) + "\n")
+    else:
+        sys.stdout.write(views.as_text(assessments, conditions))
+    if given.report:
+        command = shlex.join(["raftkv", "plan", *given.words])
+        Path(given.report).write_text(views.as_html(assessments, conditions, command), "utf-8")
+    return code
+
+
+def _conditions(given: argparse.Namespace) -> Conditions:
+    if given.failovers < 0:
+        raise ValueError("--failovers cannot be negative")
+    return Conditions(
+        clients=tuple(given.client_sites),
+        sync_seconds=given.sync
+        or (_sync_seconds(given.dir) if given.measure else DEFAULT.sync_seconds),
+        member_availability=given.member_availability,
+        site_availability=given.site_availability,
+        failovers=given.failovers,
+        election_seconds=given.election_timeout,
+    )
+
+
+def _candidates(given: argparse.Namespace, conditions: Conditions) -> list[Assessment]:
+    """Each explicit placement, and the best spread for each size. Raises ValueError."""
+    sizes, groups = numbers(given.sizes), []
+    if max(sizes) > MEMBERS_MAX:
+        raise ValueError(f"--sizes: at most {MEMBERS_MAX} members")
+    for sites in given.sites or [ZONES]:
+        if len(sites) > SITES_MAX:
+            raise ValueError(f"--sites: at most {SITES_MAX} sites at once")
+        if any(sites.values()):
+            groups.append([{site: count or 1 for site, count in sites.items()}])
+        else:
+            groups += [list(spreads(size, list(sites))) for size in sizes]
+    placements = placements_of(
+        given, [each for group in groups for each in group], conditions.clients
+    )
+    found = {}
+    for group in groups:
+        if assessed := [
+            assess(p, conditions, given.leader) for p in placements if p.sites in group
+        ]:
+            found[str(recommend(assessed).placement)] = recommend(assessed)
+    return list(found.values())
+
+
+def _sync_seconds(directory: str | None) -> float:
+    """The median time of a small write with its sync, into space that the file has already."""
+    times = []
+    with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
+        for _ in range(21):
+            began = time.perf_counter()
+            os.pwrite(file.fileno(), bytes(4096), 0)
+            os.fdatasync(file.fileno())
+            times.append(time.perf_counter() - began)
+    return statistics.median(times)
+
+
+async def _measure(assessments: list[Assessment], directory: str | None) -> dict[str, Any]:
+    planned = sum(START_SECONDS + 2 * PROBE_SECONDS * len(each.routes) for each in assessments)
+    async with open_progress(planned) as progress:
+        for each in assessments:
+            placement, options = each.placement, ("--tick", f"{each.heartbeat:f}")
+            first = placement.leader_in(each.routes[0].leader)
+            with progress.step(
+                str(placement), START_SECONDS + 2 * PROBE_SECONDS * len(each.routes)
+            ):
+                async with open_placed(
+                    placement, first, parent=directory, options=options
+                ) as placed:
+                    for route in each.routes:
+                        leader = placement.leader_in(route.leader)
+                        await placed.lead(leader)
+                        with trio.fail_after(60 + 100 * route.formula.commit):
+                            async with connect(
+                                await placed.address_for(route.client, leader)
+                            ) as kv:
+                                route.measured = await probe(kv, 200, PROBE_SECONDS)
+    return {}

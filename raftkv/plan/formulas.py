@@ -1,0 +1,138 @@
+"""What a placement gives, by formula. Pure. All times are in seconds."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Sequence
+from statistics import fmean
+from typing import Final
+
+import attrs
+
+from raftkv.bench.sites.placement import Member, Placement
+
+__all__ = [
+    "Conditions", "Latency", "best_site", "downtime", "heartbeat", "latency", "outage", "survivors",
+]  # fmt: skip
+
+YEAR: Final = 365.25 * 86_400
+ELECTION_TICKS: Final = 10
+"""An election timeout is ten heartbeats, and so at least ten round trips."""
+
+
+@attrs.frozen(kw_only=True)
+class Conditions:
+    """What is assumed, whatever the placement.
+
+    `clients`: their sites; none means beside the leader. `sync_seconds`: of a disk that is not
+    slow. `work_seconds`: the processing of one request, by all members. `failovers`: how often in a
+    year the leader fails.
+    """
+
+    clients: Sequence[str] = ()
+    sync_seconds: float = 0.001
+    work_seconds: float = 0.0006
+    member_availability: float = 0.999
+    site_availability: float = 0.9999
+    failovers: float = 12.0
+    election_seconds: float | None = None
+
+
+@attrs.frozen
+class Latency:
+    """What a client waits for a write, and for a linearizable read."""
+
+    commit: float
+    read: float
+
+
+def latency(
+    placement: Placement,
+    conditions: Conditions,
+    leader: Member,
+    client: str,
+    voters: Collection[Member],
+) -> Latency:
+    """The leader waits for the quickest majority among these voters, of which it is one.
+
+    A write needs their disks too. The leader's own syncs while the entry travels, but the next
+    write waits for it.
+    """
+    between, last = placement.round_trips.between, placement.quorum - 1
+    trips = {voter: between(leader.site, voter.site) * (voter != leader) for voter in voters}
+    stored = sorted(trip + voter.slow_seconds for voter, trip in trips.items())
+    there_and_back = between(client, leader.site)
+    commit = max(there_and_back + stored[last], leader.slow_seconds) + conditions.sync_seconds
+    read = there_and_back + sorted(trips.values())[last]
+    return Latency(commit + conditions.work_seconds, read + conditions.work_seconds)
+
+
+def best_site(
+    placement: Placement, conditions: Conditions, voters: Collection[Member], only: str = ""
+) -> tuple[str, float]:
+    """The site of the leader with the quickest writes, and their mean over the clients' sites."""
+
+    def commit(site: str) -> float:
+        leader = placement.leader_in(site)
+        return fmean(
+            latency(placement, conditions, leader, client, voters).commit
+            for client in conditions.clients or (site,)
+        )
+
+    sites = dict.fromkeys(voter.site for voter in voters)
+    best = only if only in sites else min(sites, key=commit)
+    return best, commit(best)
+
+
+def survivors(placement: Placement, lost_site: str) -> list[Member]:
+    """The voters outside of a site; none if they are no quorum."""
+    left = [voter for voter in placement.voters if voter.site != lost_site]
+    return left if len(left) >= placement.quorum else []
+
+
+def heartbeat(placement: Placement, conditions: Conditions) -> float:
+    """The interval that covers the longest round trip and the slowest sync; at least 0.1."""
+    if conditions.election_seconds is not None:
+        return conditions.election_seconds / ELECTION_TICKS
+    sites = placement.sites
+    longest = max(placement.round_trips.between(a, b) for a in sites for b in sites)
+    slowest = conditions.sync_seconds + max(voter.slow_seconds for voter in placement.voters)
+    return max(0.1, math.ceil(round((longest + slowest) * 100, 6)) / 100)
+
+
+def outage(placement: Placement, conditions: Conditions, leader: Member) -> float | None:
+    """From the moment that the leader falls silent until the next commit; None if there is none.
+
+    Each of k followers waits between one and two election timeouts, so the first one waits
+    1 + 1/(k+1) on average, from the last heartbeat. It then needs a round trip for pre-votes, and a
+    round trip with a sync for votes, for its first entry and for the write.
+    """
+    others = [voter for voter in placement.voters if voter != leader]
+    if len(others) < placement.quorum:
+        return None
+    tick = heartbeat(placement, conditions)
+    detection = ELECTION_TICKS * tick * (1 + 1 / (len(others) + 1)) - tick
+    rounds = (latency(placement, conditions, each, each.site, others) for each in others)
+    return detection + fmean(each.read + 3 * each.commit for each in rounds)
+
+
+def downtime(placement: Placement, conditions: Conditions, leader: Member) -> float:
+    """The expected time in a year without a quorum, or in a failover.
+
+    Sites fail independently of each other, and so do the members of a site that is up.
+    """
+    chances = [1.0]  # of each number of voters that are up
+    member, site = conditions.member_availability, conditions.site_availability
+    for count in placement.sites.values():
+        here = [
+            site * math.comb(count, up) * member**up * (1 - member) ** (count - up)
+            for up in range(count + 1)
+        ]
+        here[0] += 1 - site
+        together = [0.0] * (len(chances) + count)
+        for before, chance in enumerate(chances):
+            for up, other in enumerate(here):
+                together[before + up] += chance * other
+        chances = together
+    failovers = conditions.failovers * (outage(placement, conditions, leader) or 0.0)
+    return YEAR * sum(chances[: placement.quorum]) + failovers

@@ -1,0 +1,189 @@
+"""Shows assessments as text, as JSON and as an HTML page. Pure."""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+import attrs
+
+from raftkv.base import page
+from raftkv.base.cli.table import format_table
+from raftkv.plan.assessment import Assessment, Route, recommend
+from raftkv.plan.formulas import ELECTION_TICKS, Conditions
+
+__all__ = ["as_html", "as_json", "as_text"]
+
+JSON_VERSION = 1
+STYLE = """
+.bar { width: 160px; height: 10px; fill: var(--series-0); vertical-align: middle; }
+.card .warning { color: var(--inconclusive); }
+"""
+
+
+class Table(NamedTuple):
+    headings: Sequence[str]
+    rows: Sequence[Sequence[str]]
+
+
+def _time(seconds: float | None) -> str:
+    if seconds is None:
+        return "-"
+    for unit, length, below in (("ms", 0.001, 1), ("s", 1, 120), ("min", 60, 7200)):
+        if seconds < below:
+            value = seconds / length
+            return f"{value:.{0 if value >= 100 else 1}f} {unit}"
+    return f"{seconds / 3600:.1f} h"
+
+
+def _recommendation(assessments: Sequence[Assessment]) -> str:
+    best = recommend(assessments)
+    size, fatal = len(best.placement.voters), best.fatal_sites
+    survives = (
+        f"the loss of {' or '.join(fatal)} stops it"
+        if fatal
+        else "it survives the loss of any site"
+    )
+    return (
+        f"Run {size} member{'s' * (size > 1)} as {best.placement}, with the leader in "
+        f"{best.leader}: a write takes {_time(best.commit)}, {survives}, and it is down for about "
+        f"{_time(best.downtime)} a year."
+    )
+
+
+def _assumptions(conditions: Conditions) -> str:
+    member, site = 100 * conditions.member_availability, 100 * conditions.site_availability
+    return (
+        f"Assumed: a sync takes {_time(conditions.sync_seconds)} and the processing of a request "
+        f"{_time(conditions.work_seconds)}; a member is up {member:g}% of the time and a site "
+        f"{site:g}%, each by itself; the leader falls silent {conditions.failovers:g} times a year."
+    )
+
+
+def _overview(assessments: Sequence[Assessment]) -> Table:
+    headings = ["Placement", "Members", "May fail", "Leader", "Write", "Any site may fail"]
+    rows = [
+        [
+            str(each.placement),
+            str(len(each.placement.voters)),
+            str(len(each.placement.voters) - each.placement.quorum),
+            each.leader,
+            _time(each.commit),
+            "no" if each.fatal_sites else "yes",
+            _time(each.outage),
+            _time(each.downtime),
+        ]
+        for each in assessments
+    ]
+    return Table([*headings, "Failover", "Down a year"], rows)
+
+
+def _latencies(routes: Sequence[Route]) -> Table:
+    sources = ["formula", "simulated", *["measured"] * any(route.measured for route in routes)]
+    columns = [(kind, source) for kind in ("commit", "read") for source in sources]
+    headings = [
+        f"{'Write' if kind == 'commit' else 'Read'}: formula" if source == "formula" else source
+        for kind, source in columns
+    ]
+    rows = [
+        [route.leader, route.client]
+        + [_time(getattr(getattr(route, source), kind, None)) for kind, source in columns]
+        for route in routes
+    ]
+    return Table(["Leader in", "Client in", *headings], rows)
+
+
+def _notes(each: Assessment) -> list[str]:
+    notes = [
+        f"Without {site}: no quorum is left."
+        if after is None
+        else f"Without {site}: a write takes {_time(after[1])}, with the leader in {after[0]}."
+        for site, after in each.losses.items()
+    ]
+    if each.outage is not None:
+        notes.append(
+            f"Failover from a silent leader: {_time(each.outage)} by formula, "
+            f"{_time(each.simulated_outage)} simulated."
+        )
+    notes.append(
+        f"Timeouts: --tick {each.heartbeat:g}s --election-ticks {ELECTION_TICKS}; "
+        f"and --priority 1 for the members in {each.leader}."
+    )
+    return notes
+
+
+def as_text(assessments: Sequence[Assessment], conditions: Conditions) -> str:
+    def shown(table: Table) -> str:
+        return format_table([heading.upper() for heading in table.headings], table.rows)
+
+    parts = []
+    for each in assessments:
+        lines = [*_notes(each), *(f"Warning: {warning}" for warning in each.warnings), ""]
+        body = shown(_latencies(each.routes)) + "\n".join(lines)
+        parts.append(f"{each.placement}\n{textwrap.indent(body, '  ')}")
+    closing = (_assumptions(conditions), _recommendation(assessments))
+    parts += [shown(_overview(assessments)), *(textwrap.fill(text, 100) + "\n" for text in closing)]
+    return "\n".join(parts)
+
+
+def as_json(assessments: Sequence[Assessment], conditions: Conditions) -> dict[str, Any]:
+    """All times are in seconds."""
+    return {
+        "version": JSON_VERSION,
+        "conditions": attrs.asdict(conditions),
+        "recommended": str(recommend(assessments).placement),
+        "recommendation": _recommendation(assessments),
+        "placements": [
+            attrs.asdict(each, filter=lambda field, _: field.name != "placement")
+            | {
+                "placement": str(each.placement),
+                "members": [attrs.asdict(member) for member in each.placement.members],
+                "losses": {
+                    site: after and {"leader": after[0], "commit": after[1]}
+                    for site, after in each.losses.items()
+                },
+            }
+            for each in assessments
+        ],
+    }
+
+
+def as_html(assessments: Sequence[Assessment], conditions: Conditions, command: str) -> str:
+    longest = max(route.formula.commit for each in assessments for route in each.routes)
+
+    def table(shown: Table, writes: Sequence[float], numbers_from: int) -> page.Html:
+        rows: list[list[page.Child]] = [
+            [*row, _bar(write / longest)] for row, write in zip(shown.rows, writes, strict=True)
+        ]
+        return page.table(
+            [*shown.headings, "Time of a write"], rows, numeric=shown.headings[numbers_from:]
+        )
+
+    cards = [
+        page.section(
+            str(each.placement),
+            table(_latencies(each.routes), [route.formula.commit for route in each.routes], 2),
+            [page.tag("p", note) for note in _notes(each)],
+            [page.tag("p", f"Warning: {warning}", class_="warning") for warning in each.warnings],
+            note=page.badge("pass", "recommended") if each is recommend(assessments) else None,
+        )
+        for each in assessments
+    ]
+    overview = table(_overview(assessments), [each.commit for each in assessments], 4)
+    return page.page(
+        "raftkv plan",
+        page.banner(None, "Size and placement of the quorum", _recommendation(assessments)),
+        page.section(
+            "Candidates", overview, page.tag("p", _assumptions(conditions), class_="muted")
+        ),
+        cards,
+        page.section("Repeat", page.command(command)),
+        product="raftkv",
+        style=STYLE,
+    )
+
+
+def _bar(share: float) -> page.Html:
+    bar = page.tag("rect", width=f"{max(share * 100, 0.5):.1f}%", height="100%", rx=2)
+    return page.tag("svg", bar, class_="bar", aria_hidden="true")
