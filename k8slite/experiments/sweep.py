@@ -10,7 +10,7 @@ import shlex
 import shutil
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -118,13 +118,13 @@ class Sweep:
         best, runs = (attrs.evolve(scenario, seed=failure.seed, steps=steps), failure), 0
         _say(f"shrinking seed {failure.seed}, which has {_several(len(faults_of(steps)), 'fault')}")
 
-        def judge(candidate: Scenario) -> Verdict:
-            return attrs.evolve(experiment, scenario=candidate).run().verdict
+        def judge(candidate: Scenario) -> tuple[Scenario, Verdict]:
+            return candidate, attrs.evolve(experiment, scenario=candidate).run().verdict
 
-        def first_failing(candidates: Sequence[Scenario]) -> Scenario | None:
+        def first_failing(candidates: Iterator[Scenario]) -> Scenario | None:
             nonlocal best, runs
-            with contextlib.closing(in_parallel(judge, candidates)) as verdicts:
-                for candidate, verdict in zip(candidates, verdicts, strict=True):
+            with contextlib.closing(in_parallel(judge, candidates)) as results:
+                for candidate, verdict in results:
                     runs += 1
                     _show(f"{runs} runs, {_several(len(faults_of(best[0].steps)), 'fault')} left")
                     if any(c.name == check and c.result is Result.FAIL for c in verdict.checks):

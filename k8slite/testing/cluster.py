@@ -17,7 +17,7 @@ in every process. `simulated/` has the parts.
 from __future__ import annotations
 
 import random
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager
 from functools import partial
 from typing import Any, Literal, TypeVar
@@ -31,11 +31,11 @@ from k8slite.chaos.resolution import NotNow, Snapshot, resolve_target
 from k8slite.chaos.targets import TargetLike, parse_target, parts_of
 from k8slite.client.client import Client, ClientConfig, open_client
 from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.testing.simulated.awaitable import AwaitableFault, RestartUnlessAwaited
 from k8slite.testing.simulated.components import Components
 from k8slite.testing.simulated.config import ADMIN, BALANCER_HOST, USER_HOST, ClusterConfig
 from k8slite.testing.simulated.explanation import chosen_seed, open_explanation
 from k8slite.testing.simulated.injector import Injector
-from k8slite.testing.simulated.restart import RestartUnlessAwaited
 from k8slite.testing.simulated.routes import Routes, balance_apiservers
 from k8slite.testing.simulated.status import snapshot_of, status_of
 from netsim import Outcome, SimHost, World, open_world, run
@@ -161,6 +161,9 @@ class SimCluster(FaultMethods):
     def end_fault(self, id: int) -> Injection:  # noqa: A002
         return self._injector.end(id)
 
+    def inject(self, fault: faults.Fault | Mapping[str, Any]) -> AwaitableFault:
+        return AwaitableFault(self, super().inject(fault).injection)
+
     def active_faults(self) -> list[Injection]:
         """The faults that have not ended."""
         return self._injector.active
@@ -228,7 +231,9 @@ class SimCluster(FaultMethods):
         return super().partition(target, peers, **options)
 
     def _inject(self, kind: str, **values: Any) -> ActiveFault:
-        ends = {key: self._qualified(values.get(key)) for key in ("target", "peers", "groups")}
+        ends = {
+            key: self._qualified(values[key]) for key in {"target", "peers", "groups"} & {*values}
+        }
         return super()._inject(kind, **{**values, **ends})
 
     def _qualified(self, target: Any) -> Any:

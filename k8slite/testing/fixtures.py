@@ -18,6 +18,7 @@ import pytest
 import trio.testing
 
 from k8slite.testing.cluster import ClusterConfig, SimCluster, open_cluster
+from k8slite.testing.simulated.explanation import chosen_seed
 from netsim.determinism import seeded_scheduler
 
 __all__ = ["cluster", "cluster_config", "cluster_seed", "seeded_trio"]
@@ -38,12 +39,13 @@ def cluster_config() -> ClusterConfig:
 @pytest.fixture
 def seeded_trio(cluster_seed: int) -> Iterator[None]:
     """Makes trio run tasks in an order that the seed decides."""
-    with seeded_scheduler(cluster_seed):
+    with seeded_scheduler(chosen_seed(cluster_seed)):
         yield
 
 
 @pytest.fixture
 async def cluster(
+    request: pytest.FixtureRequest,
     seeded_trio: None,
     cluster_seed: int,
     cluster_config: ClusterConfig,
@@ -51,4 +53,7 @@ async def cluster(
 ) -> AsyncIterator[SimCluster]:
     """A running simulated cluster."""
     async with open_cluster(cluster_seed, cluster_config) as opened:
-        yield opened
+        try:
+            yield opened
+        finally:  # the test's error does not pass here, and pytest shows this only if there is one
+            request.node.add_report_section("call", "simulation", "\n".join(opened.world.explain()))

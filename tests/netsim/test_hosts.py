@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
+import netsim
 from netsim.hosts import SimHost
 from netsim.world import EPOCH, World, open_world, run
 from raftkv.base.host import Address, Disk, File, Host, Listener, Net
@@ -193,3 +194,29 @@ async def test_a_world_works_under_a_test_s_own_clock(autojump_clock: object) ->
         await client.send_all(b"x")
         assert await (await listener.accept()).receive_some() == b"x"
         assert 100 < world.time() < 101
+
+
+def test_a_further_process_shares_the_network_and_the_fate_of_its_host() -> None:
+    async def scenario(world: World) -> None:
+        machine, client = world.host("machine"), world.host("client")
+        process = world.process("process", on=machine)
+        process.start(process.net.listen, Address("", 80))
+        await trio.sleep(1)
+        stream = await client.net.open_stream(Address("machine", 80))
+        with world.partition("client", "process"):
+            assert world.fabric.link("client", "machine").blocks == 1
+        world.crash(process, power=False)
+        assert machine.alive
+        with pytest.raises(trio.BrokenResourceError):
+            await stream.receive_some()
+        await world.restart(machine)
+        world.pause(machine)
+        assert process.paused
+        world.crash(machine)
+        assert not process.alive
+        with pytest.raises(netsim.HostDown):
+            process.start(trio.sleep_forever)
+        with pytest.raises(netsim.UnknownHost, match="there are machine, client"):
+            world.crash("mashine")
+
+    run(0, scenario)

@@ -7,19 +7,20 @@ in that it passes, or fails in another way, without any one of its faults.
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator
+from functools import partial
 
 import attrs
 
 from k8slite.chaos.fields import Invalid
 from k8slite.chaos.scenario import steps as s
-from k8slite.chaos.scenario.format import mapping_of, scenario_from
+from k8slite.chaos.scenario.references import check_references
 from k8slite.chaos.scenario.values import Scenario
 
 __all__ = ["FirstFailing", "faults_of", "shrink"]
 
 Steps = tuple[s.Step, ...]
-FirstFailing = Callable[[Sequence[Scenario]], Scenario | None]
+FirstFailing = Callable[[Iterator[Scenario]], Scenario | None]
 """Runs scenarios, and returns the first one that fails like the original."""
 
 
@@ -32,8 +33,7 @@ def shrink(scenario: Scenario, seed: int, first_failing: FirstFailing) -> Scenar
     """The smallest variant that was found to fail with this seed, which it contains."""
     best = attrs.evolve(scenario, seed=seed, steps=s.expand(scenario.steps, seed))
     while True:
-        candidates = [each for steps in _smaller(best.steps) if (each := _valid(best, steps))]
-        found = first_failing(candidates) if candidates else None
+        found = first_failing(filter(None, map(partial(_valid, best), _smaller(best.steps))))
         if found is None:
             return best
         best = found
@@ -45,13 +45,16 @@ def _smaller(steps: Steps) -> Iterator[Steps]:
     count = size = len(faults_of(steps))
     while size:
         for start in reversed(range(0, count, size)):  # late faults are the least likely causes
-            yield _without(steps, range(start, start + size))
+            yield _without(steps, range(start, start + size)) or (s.Wait(1.0),)
         size = (size + 1) // 2 if size > 1 else 0
     joined = _joined(steps)
     is_wait = [isinstance(step, s.Wait) for step in joined]
     first, last = int(is_wait[:1] == [True]), len(joined) - (is_wait[-1:] == [True])
-    trimmed = (joined[first:last], joined[first:], joined[:last], joined)
-    yield from (each for index, each in enumerate(trimmed) if each not in (steps, *trimmed[:index]))
+    tried = [(), steps]
+    for each in (joined[first:last], joined[first:], joined[:last], joined):
+        if each not in tried:
+            tried.append(each)
+            yield each
 
 
 def _without(steps: Steps, removed: Collection[int]) -> Steps:
@@ -84,9 +87,10 @@ def _joined(steps: Steps) -> Steps:
 
 
 def _valid(scenario: Scenario, steps: Steps) -> Scenario | None:
-    """The scenario with these steps, as it would be read from its file. None if that is invalid, as
-    when a window of `expect` names a fault that is gone."""
+    """The scenario with these steps. None if a window of `expect` names a fault that is gone."""
     try:
-        return scenario_from(mapping_of(attrs.evolve(scenario, steps=steps)))
+        changed = attrs.evolve(scenario, steps=steps)
+        check_references(changed)
     except Invalid:
         return None
+    return changed

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from collections.abc import Sequence
+from typing import Any, Final, NamedTuple
 
 from attrs import frozen
 
@@ -51,6 +52,12 @@ class Case(NamedTuple):
         if self.fault == "partition-store":
             return roles == ("apiserver",)
         return self.fault != "fill" or "raft" in roles
+
+    def step(self, hit: Sequence[str]) -> dict[str, Any]:
+        """Its fault on these components, as the step of a scenario."""
+        if self.fault == "partition-store":
+            return {"partition": {"target": hit, "peers": "raft-all"}}
+        return {self.fault: {"target": hit}}
 
     @property
     def table(self) -> Timings:

@@ -9,7 +9,6 @@ could endanger would have expired.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import ExitStack
 from functools import partial
 from typing import Final, cast
 
@@ -17,24 +16,15 @@ import trio
 
 from k8slite.api.kinds import CONFIG_MAPS, DEPLOYMENTS, LEASES
 from k8slite.api.meta import Obj
-from k8slite.testing.cluster import (
-    ClusterConfig,
-    Role,
-    SimCluster,
-    run_cluster,
-)
+from k8slite.testing.cluster import ClusterConfig, Role, SimCluster, run_cluster
 from k8slite.testing.matrix.branches import Branches
 from k8slite.testing.matrix.cases import TARGETS, Case, Result
 from k8slite.testing.matrix.checks import open_checks
-from k8slite.testing.simulated.config import BALANCER_HOST, USER_HOST
 
 __all__ = ["run_case", "run_row"]
 
 PLANES: Final = 3
 REPLICAS: Final = 2
-LOSS: Final = 0.2
-DELAY_SECONDS: Final = 0.1
-"""The defaults of `chaos drop` and `chaos delay`."""
 LOOK_SECONDS: Final = 0.25
 SETUP_SECONDS: Final = 120.0
 
@@ -75,8 +65,7 @@ async def _run(cluster: SimCluster, case: Case, hit: Sequence[str], long: bool) 
     timings = case.table
     async with open_checks(cluster, hit) as checks:
         await trio.sleep(cluster.world.rng("matrix").uniform(0, timings.election[2]))
-        with ExitStack() as fault:
-            _inject(cluster, fault, case.fault, hit)
+        with cluster.inject(case.step(hit)):
             checks.begin()
             ends_at = trio.current_time() + _duration(case, long)
             with trio.move_on_after(_scaling_seconds(case)) as scaling:
@@ -86,9 +75,6 @@ async def _run(cluster: SimCluster, case: Case, hit: Sequence[str], long: bool) 
             await trio.sleep_until(ends_at)
             if scaling.cancelled_caught:
                 checks.fail(f"no new pod ran within {_scaling_seconds(case):g} s")
-        for host in hit:
-            cluster.resume(host)
-            await cluster.restart(host)
         # The return of a component must do no harm either.
         await trio.sleep(timings.recovery if long else 2 * timings.raft_election)
     checks.expect_pods(REPLICAS + 1)
@@ -111,27 +97,6 @@ def _scaling_seconds(case: Case) -> float:
     timings = case.table
     seconds = 2 * timings.recovery + (timings.takeover if TARGETS[case.target].leads else 0)
     return seconds + (60 if case.fault == "drop" else 0)
-
-
-def _inject(cluster: SimCluster, stack: ExitStack, fault: str, hit: Sequence[str]) -> None:
-    """Begin the fault. As in a real cluster, network faults do not apply to users."""
-    world = cluster.world
-    others = [name for name in world.hosts if name not in (*hit, USER_HOST, BALANCER_HOST)]
-    members = [name for name in world.hosts if name.startswith("raft-")]
-    if fault in ("partition", "partition-store"):
-        stack.enter_context(world.partition(hit, others if fault == "partition" else members))
-    for source, target in ((hit, others), (others, hit)):
-        if fault == "drop":
-            stack.enter_context(world.drop(source, target, LOSS))
-        elif fault == "delay":
-            stack.enter_context(world.delay(source, target, DELAY_SECONDS))
-    for host in hit:
-        if fault == "kill":
-            cluster.crash(host, power=False)
-        elif fault == "pause":
-            cluster.pause(host)
-        elif fault == "fill" and host in members:
-            stack.enter_context(world.full_disk(host))
 
 
 async def _choose(cluster: SimCluster, case: Case) -> list[str]:

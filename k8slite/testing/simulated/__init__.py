@@ -7,6 +7,6 @@ nodes.py       fake containers, and pods that answer HTTP
 routes.py      the addresses of Services and pods, and the load balancer
 status.py      the cluster's health, and the snapshot in which targets are found
 injector.py    begins and ends faults, with effects.py, links.py, pod_effects.py and mesh.py
-    restart.py     the two meanings of `restart`
+    awaitable.py   what the methods for faults return
 explanation.py what a failing test shows
 """

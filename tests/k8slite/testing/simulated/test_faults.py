@@ -293,10 +293,28 @@ async def a_delay_reaches_pods_that_start_later_through_their_service(cluster):
     assert (await fetch(cluster))[1] < 0.01
 
 
+def mesh(kind, **spec):
+    selector = {"labelSelectors": {"app": "web"}}
+    header = {"apiVersion": "chaos-mesh.org/v1alpha1", "kind": kind, "metadata": {"name": "x"}}
+    return {"chaos-mesh": {"manifest": {**header, "spec": {"selector": selector, **spec}}}}
+
+
+@story
+async def manifests_of_chaos_mesh_work(cluster):
+    delay = mesh("NetworkChaos", action="delay", mode="all", delay={"latency": "100ms"})
+    with cluster.inject(delay):
+        assert 0.2 < (await fetch(cluster))[1] < 0.22
+    fault = await cluster.inject(mesh("PodChaos", action="pod-kill", mode="one"))
+    await trio.sleep(1)
+    assert fault.evidence.text == f"deleted {fault[0]}"
+    assert fault[0] not in [f"default/{pod['metadata']['name']}" for pod in await web_pods(cluster)]
+
+
 @story
 async def impossible_faults_are_refused(cluster):
     for begin, words in (
         (lambda: cluster.fail_dns(WEB), "no DNS queries"),
+        (lambda: cluster.inject(mesh("DNSChaos", action="error", mode="all")), "no DNSChaos"),
         (lambda: cluster.fill("node-1"), "no disk"),
         (lambda: cluster.kill("raftkv-9"), "there are raftkv-1"),
     ):

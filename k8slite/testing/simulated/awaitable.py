@@ -1,9 +1,9 @@
-"""Lets `SimCluster.restart` have two meanings: the graceful restart, and `await restart(host)`."""
+"""The faults that `SimCluster` returns. They can be awaited, as its callers are asynchronous."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Generator
-from typing import Any
+from typing import Any, Self
 
 import trio
 
@@ -11,10 +11,18 @@ from k8slite.chaos.injection import Injection
 from k8slite.chaos.methods import ActiveFault, FaultMethods
 from netsim import SimHost
 
-__all__ = ["RestartUnlessAwaited"]
+__all__ = ["AwaitableFault", "RestartUnlessAwaited"]
 
 
-class RestartUnlessAwaited(ActiveFault):
+class AwaitableFault(ActiveFault):
+    """A fault that has begun. Awaiting it only lets other tasks run, and gives the fault."""
+
+    def __await__(self) -> Generator[Any, None, Self]:
+        yield from trio.lowlevel.checkpoint().__await__()  # noqa: ASYNC105
+        return self
+
+
+class RestartUnlessAwaited(AwaitableFault):
     """A graceful restart that begins when it is first used, or when the caller next waits.
 
     If the caller awaits it instead, it asked to start a host that already runs: nothing happens.
@@ -43,6 +51,6 @@ class RestartUnlessAwaited(ActiveFault):
     async def _begin_soon(self) -> Injection | None:
         return None if self._is_awaited else self.injection
 
-    def __await__(self) -> Generator[Any, None, None]:
+    def __await__(self) -> Generator[Any, None, Self]:
         self._is_awaited = True
-        return trio.lowlevel.checkpoint().__await__()  # noqa: ASYNC105
+        return super().__await__()
