@@ -11,7 +11,7 @@ import attrs
 import trio
 
 from k8slite.cluster import tuning
-from k8slite.cluster.chaos.full_disk import FullableHost
+from k8slite.cluster.chaos.faulty_host import FaultyHost
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import CONTROL_PLANES_MAX, ClusterSpec, Component, Place
 from k8slite.cluster.timings import Timings, timings_of
@@ -60,7 +60,7 @@ class Context:
     spec: ClusterSpec
     place: Place
     layout: Layout
-    host: FullableHost
+    host: FaultyHost
     abroad: NetnsThread | None = None
     """For nodes in a user namespace: the machine's network for components on a node, the nodes'
     network for API servers.

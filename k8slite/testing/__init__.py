@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     from k8slite.api.status import ApiError
+    from k8slite.chaos.methods import ActiveFault
     from k8slite.testing.base.cluster import Cluster, CommandError
     from k8slite.testing.base.objects import WaitFailed
     from k8slite.testing.base.operators import Operator
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
     from k8slite.testing.processes import ProcessCluster, open_processes
 
 __all__ = [
+    "ActiveFault",
     "ApiError",
     "Cluster",
     "ClusterConfig",
@@ -36,6 +38,7 @@ __all__ = [
 
 _MODULES: Final = {
     "k8slite.api.status": ("ApiError",),
+    "k8slite.chaos.methods": ("ActiveFault",),
     "k8slite.testing.base.cluster": ("Cluster", "CommandError"),
     "k8slite.testing.base.objects": ("WaitFailed",),
     "k8slite.testing.base.operators": ("Operator",),

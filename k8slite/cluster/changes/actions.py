@@ -22,7 +22,7 @@ from k8slite.cluster.changes import steps
 from k8slite.cluster.changes.node_plan import DRAINING, node_of, pod_of
 from k8slite.cluster.changes.runner import NotChanged, NotYet
 from k8slite.cluster.changes.view import View, view_of
-from k8slite.cluster.chaos.full_disk import FullableHost
+from k8slite.cluster.chaos.faulty_host import FaultyHost
 from k8slite.cluster.context import Context
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import Component
@@ -213,7 +213,7 @@ async def _for_each(request: Callable[[T], Awaitable[object]], items: Iterable[T
 async def open_cluster(layout: Layout, damage: Mapping[int, str]) -> AsyncIterator[LiveCluster]:
     """`damage`: why members must be replaced, by id. Raises NoSuchCluster, OSError."""
     spec, place = layout.read()
-    context = Context(Component("apiserver", 1), spec, place, layout, FullableHost("k8slite"))
+    context = Context(Component("apiserver", 1), spec, place, layout, FaultyHost("k8slite"))
     config = attrs.evolve(context.client("admin"), endpoints=(place.api,), user_agent="k8slite")
     async with open_client(config, context.host) as api:
         yield LiveCluster(context, api, damage)

@@ -25,7 +25,7 @@ from k8slite.chaos.resolution import (
 from k8slite.chaos.targets import LeaseHolder, Pods, Target, parse_target, parts_of
 from k8slite.chaos.vocabulary import targets_of
 from k8slite.cluster.chaos.active import Cluster
-from k8slite.cluster.chaos.full_disk import FullableHost
+from k8slite.cluster.chaos.faulty_host import FaultyHost
 from k8slite.cluster.context import Context
 from k8slite.cluster.nodes.machines import zone_of
 from k8slite.cluster.processes.supervised import SupervisedProcess
@@ -124,7 +124,7 @@ async def observe_processes(
 
 def admin_context(cluster: Cluster) -> Context:
     """The context for clients of the API and the store that no fault affects."""
-    host = FullableHost("k8slite")
+    host = FaultyHost("k8slite")
     return Context(Component("apiserver", 1), cluster.spec, cluster.place, cluster.layout, host)
 
 

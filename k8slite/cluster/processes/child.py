@@ -23,8 +23,8 @@ from typing import Any, Final
 import attrs
 import trio
 
+from k8slite.cluster.chaos.faulty_host import FaultyHost
 from k8slite.cluster.chaos.faulty_net import FaultyNet
-from k8slite.cluster.chaos.full_disk import FullableHost
 from k8slite.cluster.context import Running
 from k8slite.cluster.processes import components
 from k8slite.cluster.processes.jobs import JOBS
@@ -126,7 +126,7 @@ class _Life:
                     break
             os._exit(0)
 
-    async def answer(self, stream: trio.SocketStream, host: FullableHost, net: FaultyNet) -> None:
+    async def answer(self, stream: trio.SocketStream, host: FaultyHost, net: FaultyNet) -> None:
         """Handle messages of the supervisor until it closes the channel: faults and status
         requests.
         """
@@ -160,7 +160,7 @@ class _Life:
                 await stream.send_all(reply)
 
 
-def take_faults(faults: dict[str, Any], host: FullableHost, net: FaultyNet) -> None:
+def take_faults(faults: dict[str, Any], host: FaultyHost, net: FaultyNet) -> None:
     """Replace all faults by those of a message (see `chaos/settings.py`)."""
     host.disk_is_full = faults.get("disk_full", False)
     host.set_syncs(faults.get("sync_delay", 0.0), faults.get("syncs_hang", False))
@@ -168,9 +168,7 @@ def take_faults(faults: dict[str, Any], host: FullableHost, net: FaultyNet) -> N
     net.set_links(faults.get("links", {}))
 
 
-def _answer_on_faults(
-    message: dict[str, Any], host: FullableHost, net: FaultyNet
-) -> dict[str, Any]:
+def _answer_on_faults(message: dict[str, Any], host: FaultyHost, net: FaultyNet) -> dict[str, Any]:
     """The response to `{"reset": PEERS}` or `{"counters": true}`; {} for other requests."""
     if "reset" in message:
         return {"connections": net.reset(message["reset"])}

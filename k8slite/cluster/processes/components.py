@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from k8slite.cluster import control_plane
-from k8slite.cluster.chaos.full_disk import FullableHost
+from k8slite.cluster.chaos.faulty_host import FaultyHost
 from k8slite.cluster.context import Context, Running
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.nodes import kubelet, network
@@ -68,7 +68,7 @@ def make_context(request: dict[str, Any], abroad: NetnsThread | None = None) -> 
     place = Place.from_json(request["place"])
     component = Component(request["role"], request["number"])
     root = Layout(Path(request["root"]))
-    return Context(component, spec, place, root, FullableHost(component.name), abroad)
+    return Context(component, spec, place, root, FaultyHost(component.name), abroad)
 
 
 def open_component(context: Context) -> AbstractAsyncContextManager[Running]:

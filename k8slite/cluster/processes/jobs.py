@@ -18,7 +18,7 @@ import attrs
 import trio
 
 from k8slite.cluster.changes import jobs as changes
-from k8slite.cluster.chaos.full_disk import FullableHost
+from k8slite.cluster.chaos.faulty_host import FaultyHost
 from k8slite.cluster.context import Context
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec, Component, Place
@@ -103,7 +103,7 @@ def _ready(arguments: dict[str, Any]) -> dict[str, Any]:
         spec,
         place,
         Layout(Path(arguments["root"])),
-        FullableHost("ready"),
+        FaultyHost("ready"),
     )
     trio.run(_wait_ready, context, arguments["nodes"])
     return {}
@@ -172,7 +172,7 @@ def _pod_faults(arguments: dict[str, Any]) -> dict[str, Any]:
     spec, place = ClusterSpec.from_json(arguments["spec"]), Place.from_json(arguments["place"])
     # In a user namespace, jobs reach the API servers at the same addresses as nodes do.
     component = Component("kubelet" if spec.bridged else "apiserver", 1)
-    layout, host = Layout(Path(arguments["root"])), FullableHost("pod-faults")
+    layout, host = Layout(Path(arguments["root"])), FaultyHost("pod-faults")
     trio.run(run_injector, Context(component, spec, place, layout, host))
     return {}
 

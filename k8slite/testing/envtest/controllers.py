@@ -13,7 +13,7 @@ import attrs
 from k8slite.apiserver.config import ApiserverConfig
 from k8slite.apiserver.server import Apiserver
 from k8slite.cloud.volumes import LocalVolumes
-from k8slite.cluster.chaos.full_disk import FullableHost
+from k8slite.cluster.chaos.faulty_host import FaultyHost
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec, Component, components
 from k8slite.controllers.manager import ControllerManagerConfig, open_controller_manager
@@ -61,7 +61,7 @@ async def open_with_controllers(
         name="envtest", control_planes=1, nodes=choice.nodes, runtime="fake", proxy="none"
     )
     layout, place = Layout(directory / "k8slite"), place_of(spec, config.listen[0].port)
-    host = FullableHost()
+    host = FaultyHost()
     host.net = LightNet(inner_addresses(spec, place))
     manager = Component("controller-manager", 1)
     context = LightContext(manager, spec, place, layout, host, secret=secrets.token_hex(16))

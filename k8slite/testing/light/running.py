@@ -17,7 +17,7 @@ import trio
 
 from k8slite.apiserver.server import Apiserver
 from k8slite.apiserver.store.memory import MemoryStore
-from k8slite.cluster.chaos.full_disk import FullableHost
+from k8slite.cluster.chaos.faulty_host import FaultyHost
 from k8slite.cluster.context import Running
 from k8slite.cluster.health.probe import probe
 from k8slite.cluster.layout import Layout
@@ -85,7 +85,7 @@ class Members:
         self._store = store
         self._secret = secrets.token_hex(16)
         self._net = LightNet(inner_addresses(spec, place), api)
-        self._host = FullableHost(spec.name, clock=clock.now)
+        self._host = FaultyHost(spec.name, clock=clock.now)
         self._host.net = self._net
 
     async def advance(self, seconds: float, step: float | None = None) -> None:

@@ -30,8 +30,9 @@ def commands(parser: argparse.ArgumentParser, *path: str) -> Iterator[tuple[str,
     for action in parser._actions:
         if isinstance(action, argparse._SubParsersAction):
             for name, each in action.choices.items():
-                yield (*path, name)
-                yield from commands(each, *path, name)
+                if each.prog.endswith(f" {name}"):  # else it is an alias
+                    yield (*path, name)
+                    yield from commands(each, *path, name)
 
 
 @pytest.mark.parametrize("path", list(commands(program.parser())), ids=" ".join)

@@ -6,7 +6,7 @@ import pytest
 import trio
 from trio.testing import memory_stream_pair
 
-from k8slite.cluster.chaos.full_disk import FullableHost
+from k8slite.cluster.chaos.faulty_host import FaultyHost
 from k8slite.cluster.chaos.shaping import Shaper, relay
 
 
@@ -62,7 +62,7 @@ async def test_connections_share_a_rate_and_healing_delivers_the_backlog(autojum
 
 
 async def test_a_sync_that_hangs_returns_when_it_is_healed(autojump_clock):
-    host, synced = FullableHost(), []
+    host, synced = FaultyHost(), []
 
     async def sync():
         synced.append(trio.current_time())
@@ -79,7 +79,7 @@ async def test_a_sync_that_hangs_returns_when_it_is_healed(autojump_clock):
 
 
 def test_a_skewed_clock_is_also_seen_by_those_who_had_it_before():
-    host = FullableHost(clock=lambda: 1000.0)
+    host = FaultyHost(clock=lambda: 1000.0)
     now = host.now
     host.clock_offset = -30
     assert now() == 970

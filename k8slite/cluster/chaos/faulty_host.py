@@ -15,10 +15,10 @@ import trio
 from raftkv.base.host import Disk, File
 from raftkv.base.linux.host import OsDisk, OsHost
 
-__all__ = ["FullableHost"]
+__all__ = ["FaultyHost"]
 
 
-class FullableHost(OsHost):
+class FaultyHost(OsHost):
     """The faults apply to all disks opened here. `counters` says how often each has acted."""
 
     def __init__(self, name: str = "", *, clock: Callable[[], float] = time.time) -> None:
@@ -73,7 +73,7 @@ class FullableHost(OsHost):
 
 
 class _Disk(OsDisk):
-    def __init__(self, directory: str, host: FullableHost) -> None:
+    def __init__(self, directory: str, host: FaultyHost) -> None:
         super().__init__(directory)
         self._host = host
 
@@ -89,7 +89,7 @@ class _Disk(OsDisk):
 
 
 class _File:
-    def __init__(self, file: File, host: FullableHost) -> None:
+    def __init__(self, file: File, host: FaultyHost) -> None:
         self._file = file
         self._host = host
         self.begin_sync = file.begin_sync
