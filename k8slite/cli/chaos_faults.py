@@ -248,7 +248,7 @@ def _print_injected(arguments: argparse.Namespace, fault: Fault, answer: dict[st
     for note in answer.get("notes", ()):
         print(f"note: {note}")
     own = answer.get("injection", {}).get("id")
-    if any(each.get("id") != own for each in answer["faults"]):
+    if any(each.get("id") != own for each in answer.get("faults", ())):
         _print_active(answer)
 
 
@@ -266,7 +266,7 @@ def _process_words(action: str, component: str, pid: int, seconds: float | None)
 
 
 def _print_active(answer: dict[str, Any]) -> None:
-    lines = {fault_words(each): _left(each["seconds"]) for each in answer["faults"]}
+    lines = {fault_words(each): _left(each["seconds"]) for each in answer.get("faults", ())}
     if lines:
         print("Now in effect:")
     for words, left in lines.items():

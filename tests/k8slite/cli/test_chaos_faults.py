@@ -1,0 +1,92 @@
+"""What the fault commands ask of a supervisor, and what they print of its answers."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from k8slite.cli import chaos_faults, command
+
+ENTRY = {"host": "node-1", "others": [], "loss": 1.0, "delay": 0.0, "disk_full": False}
+KILLED = {"done": [{"component": "raftkv-2", "pid": 7}], "seconds": 8}
+
+
+@pytest.fixture
+def supervisor(monkeypatch, tmp_path):
+    fake = SimpleNamespace(requests=[], answers=[])
+
+    def ask(name, request):
+        fake.requests.append(request)
+        return fake.answers.pop(0)
+
+    monkeypatch.setattr(chaos_faults, "ask", ask)
+    monkeypatch.setattr(chaos_faults, "running", lambda name: SimpleNamespace(socket=tmp_path))
+    return fake
+
+
+@pytest.mark.parametrize(
+    ("line", "asked", "answer", "printed"),
+    [
+        (
+            "kill raft-leader --for 8",
+            {"op": "kill", "target": "raft-leader", "seconds": 8},
+            KILLED,
+            "raftkv-2 (pid 7) is killed; it restarts after 8 s\n",
+        ),
+        (
+            "partition node-1",
+            {"op": "break", "targets": ["node-1"], "loss": 1.0},
+            {"done": [ENTRY], "seconds": None, "notes": []},
+            "node-1 is cut off from all others\nThis lasts until `k8slite chaos heal`.\n",
+        ),
+        (
+            "heal",
+            {"op": "heal", "targets": []},
+            {"done": [ENTRY]},
+            "healed: node-1 is cut off from all others\n",
+        ),
+    ],
+)
+def test_a_cluster_of_the_last_release_is_still_served(
+    supervisor, capsys, line, asked, answer, printed
+):
+    supervisor.answers = [answer]
+    assert command.main(["chaos", *line.split()]) == 0
+    assert supervisor.requests[0].items() >= asked.items()
+    assert capsys.readouterr().out == printed
+
+
+@pytest.mark.parametrize(
+    "flags",
+    ["delay node-1 --jitter 5ms", "partition node-1 --direction to", "partition --shape ring"],
+)
+def test_an_older_cluster_gets_no_request_that_it_would_misread(supervisor, flags):
+    supervisor.answers = [{"done": [ENTRY], "seconds": None}]
+    command.main(["chaos", *flags.split()])
+    assert supervisor.requests[0]["op"] == "inject"
+
+
+def test_a_kill_names_the_successor_unless_told_not_to_wait(supervisor, capsys):
+    killed = {**KILLED, "injection": {"id": 1}, "faults": []}
+    takeover = {"role": "raft-leader", "from": "raftkv-2", "to": "raftkv-3", "term": 4}
+    supervisor.answers = [dict(killed), {"takeovers": [{**takeover, "seconds": 0.1524}]}, killed]
+    assert command.main(["chaos", "kill", "raftkv-2"]) == 0
+    assert "raftkv-3 took over as raft-leader after 152 ms (term 4)" in capsys.readouterr().out
+    assert command.main(["chaos", "kill", "raftkv-2", "--no-wait"]) == 0
+    assert [each["op"] for each in supervisor.requests] == ["kill", "takeovers", "kill"]
+
+
+@pytest.mark.parametrize(
+    ("line", "code", "words"),
+    [
+        ("kill raft-laeder", 1, "did you mean 'raft-leader'?"),
+        ("drop node-1 --percent 0", 2, "--percent 0: must be above 0 and at most 100"),
+        ("delay node-1 --by inf", 2, "--by inf: must be a duration"),
+        ("bandwidth node-1 --rate fast", 2, "--rate fast: must be a rate such as 1mbit"),
+        ("partition", 2, "needs a target, groups or a shape"),
+        ("partition node-1 --group node-2 --group node-3", 2, "--group: groups say everything"),
+    ],
+)
+def test_a_mistake_is_refused_before_anything_is_asked(supervisor, capsys, line, code, words):
+    assert command.main(["chaos", *line.split()]) == code
+    assert words in capsys.readouterr().err
+    assert supervisor.requests == []
