@@ -8,7 +8,7 @@ previous value of each event.
 
 from __future__ import annotations
 
-from collections.abc import Container, Sequence
+from collections.abc import Container, Iterable, Sequence
 
 from k8slite.chaos.checkers.replayed import Change
 
@@ -20,7 +20,7 @@ class WatchViolation(AssertionError):
 
 
 def check_watch(
-    batches: Sequence[Sequence[Change]],
+    batches: Iterable[Sequence[Change]],
     changes: Sequence[Change],
     *,
     start: int,

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+import contextlib
+import gc
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeVar
@@ -18,10 +20,22 @@ from k8slite.chaos.journal.records import (
     Run,
 )
 
-__all__ = ["Damage", "FaultSpan", "Journal"]
+__all__ = ["Damage", "FaultSpan", "Journal", "without_collector"]
 
 MOMENT_SECONDS: Final = 0.25
 R = TypeVar("R", bound=Record)
+
+
+@contextlib.contextmanager
+def without_collector() -> Iterator[None]:
+    """Pause the garbage collector, which would visit millions of records again and again."""
+    collecting = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if collecting:
+            gc.enable()
 
 
 class Damage(NamedTuple):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import codecs
-import gc
 import gzip
 import io
 import zlib
@@ -12,7 +11,7 @@ from pathlib import Path
 from typing import IO, Final
 
 from k8slite.chaos.journal.codec import decode, encode
-from k8slite.chaos.journal.contents import Damage, Journal
+from k8slite.chaos.journal.contents import Damage, Journal, without_collector
 from k8slite.chaos.journal.records import VERSION, Op, Record, Run, WatchEvent
 
 __all__ = ["JournalError", "JournalWriter", "read_journal", "read_records"]
@@ -99,9 +98,7 @@ def _header(line: bytes) -> Run:
 
 def read_journal(source: str | Path | Iterable[bytes]) -> Journal:
     """Read a file, which may be compressed by gzip, or lines. Raises JournalError and OSError."""
-    collecting = gc.isenabled()
-    gc.disable()  # records form no cycles, and the collector would visit millions again and again
-    try:
+    with without_collector():
         if not isinstance(source, str | Path):
             return Journal(read_records(source))
         with open(source, "rb") as file:
@@ -110,9 +107,6 @@ def read_journal(source: str | Path | Iterable[bytes]) -> Journal:
                     return Journal(read_records(line.encode() for line in text))
             packed = file.peek(2).startswith(GZIP)
             return Journal(read_records(_lines(gzip.GzipFile(fileobj=file) if packed else file)))
-    finally:
-        if collecting:
-            gc.enable()
 
 
 def _lines(file: IO[bytes] | gzip.GzipFile) -> Iterator[bytes]:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import lru_cache
+from typing import Final
 
 from k8slite.chaos.checkers.linearizable import SearchTooLong
 from k8slite.chaos.checkers.replayed import Change
@@ -21,6 +23,10 @@ from k8slite.chaos.judging.outcomes import conclude
 from k8slite.chaos.verdict import Check, Measurement, Violation
 
 __all__ = ["check_consistency"]
+
+
+_encoded: Final = lru_cache(maxsize=4096)(str.encode)
+"""The changes of a key share its bytes."""
 
 
 def check_consistency(journal: Journal) -> list[Check]:
@@ -104,7 +110,7 @@ def _watches(journal: Journal, loads: Sequence[Changes]) -> Check:
 
 def _change(seen: Sighting) -> Change:
     value = None if seen.value is None else seen.value.encode()
-    return Change(seen.revision, seen.key.encode(), value)
+    return Change(seen.revision, _encoded(seen.key), value)
 
 
 def _watch(
@@ -121,7 +127,7 @@ def _watch(
         events = [event for event in events if not _follows(event, again)]
     elif load.final is not None and journal.complete:
         complete_to = max((item[2] for item in load.final.items), default=0)
-    batches = [(_change(event),) for event in events]
+    batches = ((_change(event),) for event in events)
     try:
         check_watch(batches, changes, start=start.revision + 1, complete_to=complete_to)
     except WatchViolation:

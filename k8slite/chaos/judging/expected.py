@@ -93,7 +93,7 @@ def _condition(journal: Journal, index: int, condition: Condition, outages: list
     looks = [each for each in probes if any(a <= each.t < b for a, b in parts)]
     what = f"{condition.subject}{window_text(window)}"
     if not looks:
-        return conclude("", "", doubt=f"there was no look at {what}; shorten `every`")
+        return conclude("", "", doubt=f"there was no look at {what}")
     bad = [each for each in looks if not each.ok]
     if condition.sometimes:
         measured = [Measurement("good looks", len(looks) - len(bad), limit=1, at_least=True)]

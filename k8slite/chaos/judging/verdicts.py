@@ -12,6 +12,7 @@ from attrs import evolve
 
 from k8slite.chaos.failovers import failovers
 from k8slite.chaos.journal import Finding, Journal, LogLine
+from k8slite.chaos.journal.contents import without_collector
 from k8slite.chaos.judging.cluster import check_cluster
 from k8slite.chaos.judging.consistency import check_consistency
 from k8slite.chaos.judging.expected import check_expectations
@@ -27,6 +28,7 @@ FAULT_LINGERS: Final = 60.0
 """For how long a healed fault is named as a possible cause."""
 
 
+@without_collector()
 def judge(journal: Journal) -> Verdict:
     """The verdict on a run. The same journal always gives the same one."""
     run, changes = journal.run, failovers(journal)
@@ -41,6 +43,10 @@ def judge(journal: Journal) -> Verdict:
             why = "the system was unhealthy before"
             always = [_doubted(c, why) if c.name == "healthy" else c for c in always]
             expected = [_doubted(check, why) for check in expected]
+        if journal.phase("steps") is None:
+            # Nothing was tried, and a list of all that is missing would hide why.
+            trust, expected = trust[:2], []
+            always = [check for check in always if check.result is Result.FAIL]
     if journal.holes:
         # These checks conclude from what is missing.
         why = "the journal is damaged"
@@ -48,7 +54,7 @@ def judge(journal: Journal) -> Verdict:
         expected = [_doubted(check, why) for check in expected]
     checks = [*(evolve(check, group="run") for check in trust), *always, *expected]
     checks += map(_found, journal.of(Finding))
-    if all(check.group == "run" for check in checks):
+    if all(check.group == "run" and check.result is Result.PASS for check in checks):
         checks.append(Check("checks", Result.INCONCLUSIVE, "nothing was checked", group="run"))
     checks = [_in_context(journal, check) for check in _named_apart(checks)]
     return Verdict(run.name, checks, changes, journal.duration, run.world, run.seed, run.command)

@@ -22,6 +22,7 @@ COLOURS: Final = {
 UNPRINTABLE: Final = re.compile(
     "[\x00-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff\ufffe\uffff]"
 )
+TROUBLES: Final = (Result.FAIL, Result.ERROR, Result.INCONCLUSIVE)
 FAILOVERS_MAX: Final = 8
 CHECKS_MAX: Final = 30
 """Of more checks, those that passed are only counted."""
@@ -50,8 +51,8 @@ def show_verdict(verdict: Verdict, color: bool = True) -> str:
 
 
 def _checks(checks: Sequence[Check], color: bool) -> str:
-    shown = [c for c in checks if c.group != "run" or c.measurements or c.result in _TROUBLES]
-    notable = shown if len(shown) <= CHECKS_MAX else [c for c in shown if c.result in _TROUBLES]
+    shown = [c for c in checks if c.group != "run" or c.measurements or c.result in TROUBLES]
+    notable = shown if len(shown) <= CHECKS_MAX else [c for c in shown if c.result in TROUBLES]
     rows = [(printable(c.name), c.result.value, printable(_measured(c))) for c in notable]
     if len(notable) < len(shown):
         rows.append((f"{len(shown) - len(notable)} more", "pass", ""))
@@ -60,12 +61,9 @@ def _checks(checks: Sequence[Check], color: bool) -> str:
     )
 
 
-_TROUBLES: Final = (Result.FAIL, Result.ERROR, Result.INCONCLUSIVE)
-
-
 def _measured(check: Check) -> str:
     values = ", ".join(map(str, check.measurements))
-    if values and check.result in _TROUBLES:
+    if values and check.result in TROUBLES:
         return f"{values}: {check.text}"
     return values or check.text
 
@@ -76,6 +74,7 @@ def _failovers(failovers: Sequence[Failover]) -> str:
     longest = sorted(failovers, key=lambda each: -each.total)[:FAILOVERS_MAX]
     rows = [
         (
+            printable(each.role.removeprefix("kube-system/")),
             printable(f"{each.old} -> {each.new}"),
             f"{each.start:.2f}s",
             *("-" if span is None else seconds(span) for span in _phases(each)),
@@ -83,7 +82,7 @@ def _failovers(failovers: Sequence[Failover]) -> str:
         )
         for each in sorted(longest, key=lambda each: each.start)
     ]
-    headings = ("FAILOVER", "AT", "DETECTION", "ELECTION", "FIRST COMMIT", "CLIENTS", "TOTAL")
+    headings = ("FAILOVER", "LEADER", "AT", "DETECTION", "ELECTION", "COMMIT", "CLIENTS", "TOTAL")
     more = len(failovers) - len(longest)
     return format_table(headings, rows) + (f"and {more} shorter ones\n" if more else "")
 

@@ -140,6 +140,11 @@ def test_a_system_that_was_unhealthy_before_neither_passes_nor_fails_a_limit():
     assert troubles(refused) == {"baseline": "inconclusive"}
 
 
+def test_a_run_whose_steps_never_began_says_only_why():
+    records = [Run(expect=[{"writeGap": "1s"}]), Health(0.1, ("no API server",)), End(30.0)]
+    assert troubles(judge(Journal(records))) == {"baseline": "inconclusive"}
+
+
 def test_too_little_load_is_inconclusive():
     verdict = judged(drop=lambda r: isinstance(r, Op | WatchEvent | Listing))
     assert verdict.result == "inconclusive"
