@@ -13,7 +13,7 @@ from k8slite.api.kinds import KIND, Kind, by_name
 from k8slite.api.status import ApiError
 from k8slite.chaos.expectations import CommandProbe, Condition, HttpProbe, ObjectState
 from k8slite.chaos.fields import duration_text
-from k8slite.chaos.object_states import state_of
+from k8slite.chaos.judging.object_states import state_of
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.experiments.world import World, WorldError

@@ -26,7 +26,7 @@ from k8slite.chaos.journal import (
 )
 from k8slite.chaos.journal.sample import LEASE
 from k8slite.chaos.judging import check_references, judge
-from k8slite.chaos.object_states import state_of
+from k8slite.chaos.judging.object_states import state_of
 from tests.k8slite.chaos.journals import judged, troubles
 
 

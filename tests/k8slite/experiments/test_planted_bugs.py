@@ -43,7 +43,7 @@ def chaos_run(tmp_path, capsys):
             "cluster": {"nodes": 1},
             "load": [{load: {"rate": 20}}],
             "steps": [*steps],
-            "recoveryTimeout": "10s",
+            "recoveryTimeout": "2s",
         }
         header = {"apiVersion": "k8slite.io/v1", "kind": "Scenario", "metadata": {"name": "bug"}}
         (tmp_path / "bug.yaml").write_text(json.dumps({**header, "spec": spec | more}))
@@ -74,6 +74,7 @@ def test_without_a_bug_the_faults_of_these_tests_pass(chaos_run):
         {"kill": {"target": "scheduler-leader", "for": "4s"}},
         {"wait": "5s"},
         expect=[{"object": {"ref": "deployment/web", "condition": "Available"}}],
+        recoveryTimeout="1m",
     )
     assert code == 0, verdict["reason"]
     assert {check["result"] for check in verdict["checks"]} == {"pass"}
@@ -179,5 +180,6 @@ def test_a_candidate_that_does_not_wait_takes_a_valid_lease(chaos_run, monkeypat
 def test_candidates_that_never_take_over_leave_the_cluster_unhealthy(chaos_run, monkeypatch):
     decide, take, wait = leader.decide, leader.Decision.TAKE, leader.Decision.WAIT
     monkeypatch.setattr(leader, "decide", lambda *a: wait if decide(*a) is take else decide(*a))
-    outcome = chaos_run({"kill": {"target": "scheduler-leader", "for": "1s"}}, {"wait": "1s"})
-    assert "scheduler" in violation(outcome, "healthy")["text"]
+    kill = {"kill": {"target": "scheduler-leader", "for": "1s"}}
+    outcome = chaos_run(kill, {"wait": "1s"}, recoveryTimeout="8s")
+    assert "no scheduler leads" in violation(outcome, "healthy")["text"]
