@@ -15,7 +15,7 @@ from typing import Any, Final
 import trio
 
 from k8slite.chaos.expectations import EXPECTATION
-from k8slite.chaos.journal import End, Finding, JournalWriter, Phase, Run
+from k8slite.chaos.journal import End, JournalWriter, Phase, Run, Step
 from k8slite.chaos.scenario.format import mapping_of
 from k8slite.chaos.scenario.steps import expand
 from k8slite.chaos.scenario.values import Scenario
@@ -61,7 +61,7 @@ async def run(
     except BaseException as error:
         cause = _first(error)
         if isinstance(cause, NotReady):
-            journal.write(Finding(journal.now(), "setup", "inconclusive", str(cause)))
+            journal.write(Step(0.0, journal.now(), "not ready", str(cause)))
             journal.write(End(journal.now()))
         elif isinstance(cause, WorldError):
             journal.write(End(journal.now(), "error", str(cause)))

@@ -73,4 +73,4 @@ async def set_up(
     except Refused as error:
         raise Invalid(f"the API refuses {error}", "spec", "setup", index) from None
     limit = duration_text(scenario.setup_timeout)
-    raise NotReady(f"not ready within {limit} (setupTimeout): {await waiting.why()}")
+    raise NotReady(f"{await waiting.why()}, after {limit} (setupTimeout)")

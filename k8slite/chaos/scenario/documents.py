@@ -105,6 +105,11 @@ def _syntax_error(file: str, text: str, error: yaml.MarkedYAMLError) -> BadFile:
     written = text.split("\n")[line - 1]
     if "\t" in written[: len(written) - len(written.lstrip())]:
         message += ": indent with spaces, not with tabs"
+    elif written.startswith("```"):
+        message += ": remove the fences of Markdown"
+    elif "\xa0" in text:
+        first = text[: text.index("\xa0")].count("\n") + 1
+        message += f": line {first} has a no-break space, which YAML does not take for a space"
     return _bad(file, text, line, message)
 
 

@@ -121,6 +121,7 @@ STEP = "  steps:\n  - wait: 1s\n"
         (f"{STEP}  - apply: mop.yaml", 7, "did you mean 'map.yaml'", False),
         (f"{STEP}  steps: []", 7, "'steps' is given twice", False),
         (f"{STEP}\t- wait: 1s", 7, "not with tabs", False),
+        (f"{STEP}  load:\xa0[]\n  seed: 1", 8, "line 7 has a no-break space", False),
         (f"{STEP}  - wait: *nowhere", 7, "alias", False),
         (f"{STEP}  expect:\n  - latency: {{load: apy, p99: 1s}}", 8, "mean 'api'", False),
         (f"{STEP}  expects: []", 7, "did you mean 'expect'", True),
