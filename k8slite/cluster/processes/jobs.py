@@ -179,14 +179,17 @@ def _pod_faults(arguments: dict[str, Any]) -> dict[str, Any]:
 
 def _node_pods(arguments: dict[str, Any]) -> dict[str, Any]:
     """Kill, pause or resume the pods of a node, together with its machine."""
+    from k8slite.cluster.chaos.pods.channel import stopped_processes
     from k8slite.kubelet.cleanup import cleanup, processes_of
 
-    root = Layout(Path(arguments["root"])).node(arguments["node"])
+    layout = Layout(Path(arguments["root"]))
+    root = layout.node(arguments["node"])
     if arguments["action"] == "kill":
         cleanup(root)
         return {}
     number = signal.SIGSTOP if arguments["action"] == "pause" else signal.SIGCONT
-    for pid in processes_of(root):
+    still_paused = stopped_processes(layout)  # by faults of their own
+    for pid in (each for each in processes_of(root) if each not in still_paused):
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, number)
     return {}

@@ -9,8 +9,9 @@ from pathlib import Path
 from k8slite.api.meta import Obj
 from k8slite.cluster import control
 from k8slite.cluster.layout import Layout
+from k8slite.kubelet.runtime.local.records import alive, read_json
 
-__all__ = ["injector_socket", "relay_socket", "state_file", "wait_for_faults"]
+__all__ = ["injector_socket", "relay_socket", "state_file", "stopped_processes", "wait_for_faults"]
 
 
 def injector_socket(layout: Layout) -> Path:
@@ -20,6 +21,12 @@ def injector_socket(layout: Layout) -> Path:
 def state_file(layout: Layout) -> Path:
     """Where the injector keeps its faults for the case that it is restarted."""
     return layout.socket.with_name("pod-faults.json")
+
+
+def stopped_processes(layout: Layout) -> dict[int, int]:
+    """The start times of the processes that faults of pods keep stopped, by pid."""
+    stored = read_json(state_file(layout)) or {"stopped": []}
+    return {pid: start for pid, start in stored["stopped"] if alive(pid, start)}
 
 
 def relay_socket(layout: Layout, node: str) -> Path:

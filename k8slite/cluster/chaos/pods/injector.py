@@ -37,7 +37,7 @@ from k8slite.cluster.chaos.pods.processes import Container, ProcessTable, send
 from k8slite.cluster.chaos.pods.relays import Relays
 from k8slite.cluster.chaos.pods.traffic import Traffic
 from k8slite.cluster.context import Context
-from k8slite.kubelet.runtime.local.records import read_json, write_json
+from k8slite.kubelet.runtime.local.records import read_json, start_time, write_json
 
 __all__ = ["run_injector"]
 
@@ -45,7 +45,7 @@ log = logging.getLogger(__name__)
 
 API_SECONDS: Final = 10.0
 RECONCILE_SECONDS: Final = 0.5
-"""Finds what has no event, such as the processes that a resumed node has continued."""
+"""Finds what has no event, such as a proxy that has restarted."""
 GATHER_SECONDS: Final = 0.02
 SIGNAL_SECONDS: Final = 2.0
 SIGNAL_POLL_SECONDS: Final = 0.01
@@ -73,6 +73,7 @@ class _Injector:
     ) -> None:
         layout, spec = context.layout, context.spec
         self._layout = layout
+        self._state_file = channel.state_file(layout)
         self._is_fake = spec.runtime == "fake"
         self._client = client
         self._informer = informer
@@ -85,8 +86,8 @@ class _Injector:
             else Relays(layout.socket.parent, self._traffic)
         )
         self._faults: dict[int, Aimed] = {}
-        self._stopped: dict[int, None] = {}
-        """The processes that we have stopped, parents first."""
+        self._stopped = channel.stopped_processes(layout)
+        """The start times of the processes that we have stopped, by pid, parents first."""
         self._counted: dict[int, set[str]] = {}
         """The containers that each fault has been counted for."""
         self._turn = trio.Lock()
@@ -126,6 +127,7 @@ class _Injector:
             await self._reconcile()
             for part in aimed.parts:
                 await self._strike(fault_id, part, aimed.pods)
+            self._save()
         except (NoTarget, OSError, trio.TooSlowError, *REQUEST_ERRORS) as error:
             await self._end(fault_id)
             is_api = not isinstance(error, NoTarget | OSError)
@@ -194,6 +196,7 @@ class _Injector:
             self._dirty = trio.Event()
             if self._faults or self._stopped:
                 await self._try_to_reconcile()
+                self._save()
             await trio.sleep(GATHER_SECONDS)
             with trio.move_on_after(RECONCILE_SECONDS):
                 await self._dirty.wait()
@@ -282,18 +285,21 @@ class _Injector:
 
     def _remember_stopped(self, pids: Sequence[int]) -> None:
         if self._stopped.keys() != set(pids):
-            self._stopped = dict.fromkeys(pids)
+            self._stopped = {pid: start_time(pid) or 0 for pid in pids}
             self._save()
 
     def _save(self) -> None:
-        faults = [[i, attrs.asdict(each), self._counters[i]] for i, each in self._faults.items()]
-        write_json(
-            channel.state_file(self._layout), {"faults": faults, "stopped": [*self._stopped]}
-        )
+        faults = [
+            (each, attrs.asdict(aimed), self._counters[each], sorted(self._counted.get(each, ())))
+            for each, aimed in self._faults.items()
+        ]
+        try:
+            write_json(self._state_file, {"faults": faults, "stopped": [*self._stopped.items()]})
+        except OSError as error:  # healing must also work on a full disk
+            log.error("cannot save the faults of pods: %s", error)
 
     def _load(self) -> None:
-        stored = read_json(channel.state_file(self._layout)) or {"faults": [], "stopped": []}
-        self._stopped = dict.fromkeys(stored["stopped"])
-        for fault_id, aimed, counters in stored["faults"]:
+        stored = read_json(self._state_file) or {"faults": []}
+        for fault_id, aimed, counters, counted in stored["faults"]:
             self._faults[fault_id] = Aimed.from_json(aimed)
-            self._counters[fault_id] = Counter(counters)
+            self._counters[fault_id], self._counted[fault_id] = Counter(counters), set(counted)

@@ -2,18 +2,28 @@
 
 from __future__ import annotations
 
+import contextlib
 import heapq
 import itertools
 import math
+import socket
 import subprocess
 from collections.abc import Collection, Mapping, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 import trio
 
 from k8slite.cluster.chaos.pods import packets
 from k8slite.cluster.chaos.pods.packet_queue import PacketQueue, verdict
-from k8slite.cluster.chaos.pods.traffic import CHAINS, QUEUES, Filter, Traffic, points_of, rules_of
+from k8slite.cluster.chaos.pods.traffic import (
+    CHAINS,
+    MARK,
+    QUEUES,
+    Filter,
+    Traffic,
+    points_of,
+    rules_of,
+)
 from k8slite.network import namespaces
 from k8slite.network.addresses import namespace_name
 
@@ -66,14 +76,24 @@ class NodeNetworks:
                 self._nodes.pop(name).close()
 
 
+class _Judged(NamedTuple):
+    """A packet whose verdict is sent when it is due."""
+
+    due: float
+    order: int
+    held_by: frozenset[int]
+    verdict: bytes
+    replacement: bytes
+
+
 class _Node:
     def __init__(self, netns: str, traffic: Traffic) -> None:
         self.local: Collection[bytes] = ()
         self._netns = netns
         self._traffic = traffic
         self._written: dict[int, list[str]] = {}
-        self._held: list[tuple[float, int, frozenset[int], bytes]] = []
-        """A heap of delayed packets: when each is due, its faults, and its verdict."""
+        self._held: list[_Judged] = []
+        """A heap."""
         self._order = itertools.count()
         self._running = trio.CancelScope()
         with namespaces.inside(netns):
@@ -83,13 +103,13 @@ class _Node:
         """Judge packets until `close`."""
         with self._queue.socket, self._running:
             while True:
-                with trio.move_on_at(self._held[0][0] if self._held else math.inf):
+                with trio.move_on_at(self._held[0].due if self._held else math.inf):
                     await trio.lowlevel.wait_readable(self._queue.socket)
                 self._judge_arrived()
                 now, due = trio.current_time(), []
-                while self._held and self._held[0][0] <= now:
-                    due.append(heapq.heappop(self._held)[-1])
-                self._queue.send(due)
+                while self._held and self._held[0].due <= now:
+                    due.append(heapq.heappop(self._held))
+                self._release(due)
 
     def _judge_arrived(self) -> None:
         now = trio.current_time()
@@ -97,23 +117,41 @@ class _Node:
             packet = packets.parse(queued.data, queued.size)
             points = points_of(queued.hook, queued.queue)
             delay, held_by, replacement = self._traffic.judge(packet, points, self.local, now)
-            message = verdict(queued, accept=delay is not None, replacement=replacement)
-            heapq.heappush(self._held, (now + (delay or 0.0), next(self._order), held_by, message))
+            message = verdict(queued, accept=delay is not None and not replacement)
+            due = now + (delay or 0.0)
+            heapq.heappush(
+                self._held, _Judged(due, next(self._order), held_by, message, replacement)
+            )
+
+    def _release(self, judged: Sequence[_Judged]) -> None:
+        self._queue.send([each.verdict for each in judged])
+        for each in judged:
+            if each.replacement:
+                with contextlib.suppress(OSError):  # the pod or its node is gone
+                    self._send(each.replacement)
+
+    def _send(self, data: bytes) -> None:
+        """Send a whole IP packet. In a user namespace, a verdict may not change the queued one."""
+        destination = packets.parse(data, len(data)).destination
+        family = socket.AF_INET if len(destination) == 4 else socket.AF_INET6
+        with namespaces.inside(self._netns):
+            raw = socket.socket(family, socket.SOCK_RAW, socket.IPPROTO_RAW)
+        with raw:
+            raw.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, MARK)
+            raw.sendto(data, socket.MSG_DONTWAIT, (socket.inet_ntop(family, destination), 0))
 
     def release_healed(self) -> None:
         """Release the packets whose faults have all ended."""
         ids = self._traffic.ids
-        healed = [each for each in self._held if ids.isdisjoint(each[2])]
-        if healed:
-            self._held = sorted(each for each in self._held if not ids.isdisjoint(each[2]))
-            self._queue.send([each[-1] for each in sorted(healed)])
+        if healed := sorted(each for each in self._held if ids.isdisjoint(each.held_by)):
+            self._held = sorted(each for each in self._held if not ids.isdisjoint(each.held_by))
+            self._release(healed)
 
     def close(self) -> None:
         """Release every packet, and stop."""
-        waiting = [each[-1] for each in sorted(self._held)]
-        waiting += [verdict(queued, accept=True) for queued in self._queue.receive()]
-        self._held = []
-        self._queue.send(waiting)
+        held, self._held = self._held, []
+        self._release(sorted(held))
+        self._queue.send([verdict(queued, accept=True) for queued in self._queue.receive()])
         self._running.cancel()
 
     async def write(self, rules: Mapping[int, list[str]]) -> None:

@@ -53,12 +53,10 @@ def _message(kind: int, queue: int, attributes: dict[int, bytes], flags: int = 0
     return MESSAGE_HEADER.pack(MESSAGE_HEADER.size + len(body), kind, REQUEST | flags, 0, 0) + body
 
 
-def verdict(packet: Queued, *, accept: bool, replacement: bytes = b"") -> bytes:
+def verdict(packet: Queued, *, accept: bool) -> bytes:
     """The message that releases or drops a packet."""
-    attributes = {VERDICT_HEADER: struct.pack("!II", ACCEPT if accept else DROP, packet.id)}
-    if replacement:
-        attributes[PAYLOAD] = replacement
-    return _message(VERDICT, packet.queue, attributes)
+    header = struct.pack("!II", ACCEPT if accept else DROP, packet.id)
+    return _message(VERDICT, packet.queue, {VERDICT_HEADER: header})
 
 
 def _parse(message: bytes) -> Queued:

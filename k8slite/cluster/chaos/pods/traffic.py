@@ -28,6 +28,7 @@ from k8slite.cluster.chaos.pods.shaping import Shaper
 
 __all__ = [
     "CHAINS",
+    "MARK",
     "QUEUES",
     "Filter",
     "Network",
@@ -43,6 +44,9 @@ PREROUTING, FORWARD, POSTROUTING = 0, 2, 4
 CHAINS: Final = {hook: f"K8SLITE-CHAOS-{hook}" for hook in ("PREROUTING", "FORWARD", "POSTROUTING")}
 REQUESTS, OTHERS = QUEUES = (4100, 4101)
 """The queue's number tells what only conntrack knows: whether the sender is the client."""
+MARK: Final = 0x20_0000
+"""On the packets that the injector sends in place of others. They have been judged already."""
+SKIP_OURS: Final = f"-A {CHAINS['POSTROUTING']} -m mark --mark {MARK}/{MARK} -j RETURN"
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
@@ -114,12 +118,13 @@ def rules_of(filters: Iterable[Filter], local: Collection[bytes]) -> dict[int, l
                 found.add((1, pod, "POSTROUTING", "-d", OTHERS))
         for pod in (each.own | each.peers).intersection(local) if each.peers else ():
             # A packet is queued once at each hook, so the rule that tells more comes first.
-            found.add((0, pod, "POSTROUTING", "-m conntrack ! --ctdir REPLY -s", REQUESTS))
+            found.add((0, pod, "POSTROUTING", "-m conntrack --ctdir ORIGINAL -s", REQUESTS))
+            found.add((0, pod, "POSTROUTING", "-m conntrack --ctstate INVALID -s", REQUESTS))
             found.add((1, pod, "FORWARD", "-m conntrack --ctdir REPLY -d", OTHERS))
     rules: dict[int, list[str]] = {}
     for _, pod, hook, match, queue in sorted(found):
         address = ipaddress.ip_address(pod)
-        rules.setdefault(address.version, []).append(
+        rules.setdefault(address.version, [SKIP_OURS]).append(
             f"-A {CHAINS[hook]} {match} {address} -j NFQUEUE --queue-num {queue} --queue-bypass"
         )
     return rules
@@ -132,6 +137,7 @@ class Verdict(NamedTuple):
     """None if it is dropped."""
     held_by: frozenset[int] = frozenset()
     replacement: bytes = b""
+    """A packet to send in its place."""
 
 
 class Traffic:
