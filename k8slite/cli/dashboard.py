@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import errno
 import json
+import logging
 import signal
 import sys
 from collections.abc import Sequence
@@ -88,6 +89,7 @@ def _run(arguments: argparse.Namespace) -> int:
     if not 0 <= arguments.port <= 65535:
         raise UsageError(f"--port {arguments.port}: must be from 0 to 65535")
     loads = _loads(arguments)
+    logging.disable(logging.WARNING)  # clients complain about the faults, which the page shows
     try:
         trio.run(_serve, arguments, running(arguments.name), loads)
     except WorldError as error:

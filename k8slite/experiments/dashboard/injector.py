@@ -37,6 +37,7 @@ class Injector:
         self._world, self._list_active, self._journal = world, list_active, journal
         self.active: dict[int, Injection] = {}
         self._own: set[int] = set()
+        self._injecting = trio.Lock()
         self._episodes: dict[int, Episode] = {}
 
     @property
@@ -45,8 +46,9 @@ class Injector:
 
     async def inject(self, fault: Fault) -> Injection:
         """Raises CannotInject, WorldError."""
-        injection = await self._world.inject(fault, random.getrandbits(32))
-        self._own.add(injection.id)
+        async with self._injecting:
+            injection = await self._world.inject(fault, random.getrandbits(32))
+            self._own.add(injection.id)
         self._started(injection)
         if not injection.active:
             self._ended(injection, self._journal.now())
@@ -61,7 +63,8 @@ class Injector:
 
     async def heal_own(self) -> int:
         """Heal the faults that this session has injected, and return their number."""
-        own = [injection for number, injection in self.active.items() if number in self._own]
+        async with self._injecting:  # a fault that is just beginning must not be missed
+            own = [injection for number, injection in self.active.items() if number in self._own]
 
         async def heal(injection: Injection) -> None:
             with contextlib.suppress(WorldError):  # they end with their owner in any case

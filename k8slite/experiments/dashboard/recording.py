@@ -13,7 +13,8 @@ from k8slite.chaos.scenario.steps import Inject, Step, Wait
 
 __all__ = ["Episode", "steps_of"]
 
-FIRST_WAIT: Final = 2.0
+MARGIN_SECONDS: Final = 2.0
+"""The wait before the first fault and after the last."""
 QUIET_SECONDS_MAX: Final = 15.0
 """A longer time without any fault is shortened: it was the user who waited, not the cluster."""
 
@@ -39,7 +40,7 @@ def steps_of(episodes: Sequence[Episode], now: float) -> tuple[Step, ...]:
     quiet_from = -math.inf
     for episode in sorted(episodes, key=lambda each: each.start):
         if previous is None:
-            steps.append(Wait(FIRST_WAIT))
+            steps.append(Wait(MARGIN_SECONDS))
         else:
             skipped = max(0.0, episode.start - quiet_from - QUIET_SECONDS_MAX)
             steps.append(Wait(_rounded(episode.start - previous - skipped)))
@@ -51,5 +52,5 @@ def steps_of(episodes: Sequence[Episode], now: float) -> tuple[Step, ...]:
         steps.append(Inject(fault))
         previous, quiet_from = episode.start, max(quiet_from, episode.start + lasted)
     if previous is not None:
-        steps.append(Wait(_rounded(quiet_from - previous + FIRST_WAIT)))
+        steps.append(Wait(_rounded(quiet_from - previous + MARGIN_SECONDS)))
     return tuple(steps)

@@ -146,8 +146,13 @@ def _scenario(group: _Group, journal: Journal, verdict: Verdict) -> Iterator[Eve
 def _leaders(group: _Group, journal: Journal, verdict: Verdict) -> Iterator[Event]:
     tracks: dict[str, list[tuple[float, str]]] = {}
     roles: list[RoleChanged | Member] = [*journal.of(RoleChanged), *journal.of(Member)]
+    reported: dict[str, RoleChanged] = {}
     for each in sorted(roles, key=lambda each: each.t):
-        state = each.role if each.role == "down" else f"{each.role}, term {each.term}"
+        if isinstance(each, RoleChanged):
+            reported[each.member] = each
+        # A sample may be seconds old when it arrives, so the member's own reports come first.
+        best = max(reported.get(each.member, each), each, key=lambda known: known.term)
+        state = each.role if each.role == "down" else f"{best.role}, term {best.term}"
         tracks.setdefault(each.member, []).append((each.t, state))
     for held in journal.of(LeaseHeld):
         tracks.setdefault(held.lease, []).append((held.t, held.component or held.holder))

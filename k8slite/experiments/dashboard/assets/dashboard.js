@@ -131,7 +131,7 @@ async function follow() {
       if (problems)
         showHealth(
           ...(problems.length
-            ? ["inconclusive", "not healthy", some(problems, 2)]
+            ? ["inconclusive", "not healthy", problems.join("; ")]
             : ["pass", "healthy"]),
         );
       byId("heal-all").disabled = !run.faultsAt(run.end).length;

@@ -8,7 +8,7 @@ import { faultTitle } from "./story.js";
 
 const CARD = { width: 196, height: 92 };
 const PARTS = { apiserver: "API", scheduler: "scheduler", "controller-manager": "controllers" };
-const [NODES_MAX, PODS_MAX, LINKS_MAX] = [24, 24, 8];
+const [NODES_MAX, PODS_MAX, LINKS_MAX] = [24, 24, 6];
 
 /** Return the links of a fault, where "*" is each of the `hosts` that the fault does not aim at. */
 function linksOf({ links }, hosts) {
@@ -58,7 +58,8 @@ class Snapshot {
     this.aimedAt = new Set(
       this.faults.flatMap((fault) => fault.targets.map((name) => name.replace(/^pod\//, ""))),
     );
-    this.holders = new Set(this.present(run.leases).map((state) => state.holder));
+    const leaderOf = (role) => run.leases.get(`kube-system/kube-${role}`)?.at(time)?.holder;
+    this.holders = new Set(Object.keys(PARTS).map(leaderOf));
   }
 
   present(tracks) {
@@ -256,7 +257,17 @@ class Snapshot {
         el("span", { class: "muted" }, leaseTitle(name)),
         holder ? this.chip(`lease:${name}`, [], `★ ${holder}`) : muted("nobody"),
       ]);
-    return rows.length > 0 && group("Leases", el("div", { class: "pairs" }, rows));
+    return (
+      rows.length > 0 &&
+      group(
+        "Leases",
+        el(
+          "div",
+          { class: "pairs" },
+          rows.map((row) => el("div", {}, row)),
+        ),
+      )
+    );
   }
 
   nodes() {

@@ -2,6 +2,7 @@
 
 const LEASE_TITLES = {
   raft: "store",
+  "kube-system/cloud-controller-manager": "cloud-controller",
   "kube-system/kube-scheduler": "scheduler",
   "kube-system/kube-controller-manager": "controller-manager",
 };

@@ -89,6 +89,7 @@ export class Run {
     this.stepsStart = this.start;
     this.faultById = new Map();
     this.stopped = new Map();
+    this.reported = new Map();
     for (const record of this.#records) {
       const entry = tell(record, this);
       if (entry) this.story.push({ t: record.t, ...entry });
@@ -141,10 +142,12 @@ export class Run {
     const fault = this.stopped.get(member);
     if (fault?.end > t && type !== "roleChanged") role = STOPS[fault.kind];
     if (SILENT.has(role)) term = last?.term ?? 0;
-    // A sample may have been answered just before a change that the member has reported since.
-    else if (type === "member" && last?.reported && t - last.t < 0.25) return;
-    if (last?.role !== role || last.term !== term)
-      states.push({ t, role, term, reported: type === "roleChanged" });
+    // A sample may be seconds old when it arrives, so the member's own reports come first.
+    const reported = this.reported.get(member);
+    if (type === "roleChanged") this.reported.set(member, { role, term });
+    else if (role === "killed") this.reported.delete(member);
+    else if (!SILENT.has(role) && reported?.term >= term) ({ role, term } = reported);
+    if (last?.role !== role || last.term !== term) states.push({ t, role, term });
   }
 
   faultsAt(time) {

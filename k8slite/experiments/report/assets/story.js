@@ -1,7 +1,7 @@
 // One sentence for each record that a reader cares about.
 
 import { duration, some } from "./basics.js";
-import { holderOf, leaseTitle } from "./names.js";
+import { holderOf, leaseTitle, machineOf } from "./names.js";
 
 const PHASES = {
   setup: "The setup begins",
@@ -11,7 +11,9 @@ const PHASES = {
 
 /** Name a fault together with what its target stood for, such as "kill raft-leader (raftkv-2)". */
 export function faultTitle({ text, targets = [] }) {
-  return targets.every((target) => text.includes(target)) ? text : `${text} (${some(targets, 3)})`;
+  const isNamed = (target) => text.includes(target) || text.includes(machineOf(target));
+  const title = text.replace(/ for inf\b/, "");
+  return targets.every(isNamed) ? title : `${title} (${some(targets, 3)})`;
 }
 
 /** Tell whether a step only lets time pass, which the axis shows anyway. */
@@ -76,7 +78,7 @@ const SENTENCES = {
   readiness,
   health: ({ problems = [] }) =>
     problems.length
-      ? { tone: "warning", text: `The cluster is not healthy: ${some(problems, 3)}` }
+      ? { tone: "warning", text: `The cluster is not healthy: ${problems.join("; ")}` }
       : { tone: "good", text: "The cluster is healthy" },
   logLine: ({ source, text }) => ({ tone: "log", text: `${source}: ${text}` }),
   finding: ({ check, result, text }) => ({

@@ -132,6 +132,12 @@ def test_the_margin_of_the_quorum_follows_the_links(browser, show, links, margin
     assert "lag 15" in browser.evaluate("document.querySelector('.diagram').textContent")
 
 
+def test_a_late_sample_does_not_undo_what_a_member_has_reported(browser, show):
+    won = r.RoleChanged(1, "raftkv-1", "leader", 3)
+    show([r.Run(), won, r.Member(4, "raftkv-1", "candidate", 3), r.End(5)])
+    assert "leader" in browser.evaluate("document.querySelector('.member').textContent")
+
+
 def test_names_and_log_lines_stay_text(browser, show):
     text = MARKUP
     show(
