@@ -153,4 +153,4 @@ def _outcome(run: JudgedRun, plan: Plan) -> Outcome:
         telling = (r for r in history.requests if r.faults or r.effect or r.status >= 400)
         requests = [str(each) for each in telling if history.is_work(each)][-REQUESTS_SHOWN:]
         return Outcome(plan, "fail", 0.0, violated.text, violated, requests, run.trial.output())
-    return Outcome(plan, "pass", 0.0)
+    return Outcome(plan, "pass", 0.0, note=run.note)

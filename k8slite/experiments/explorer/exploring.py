@@ -180,6 +180,8 @@ def _find_bugs(
     if not plans:
         why = "none of these perturbations can reach this operator"
         journal.write(j.Finding(journal.now(), "triggered", "inconclusive", why))
+    for note in dict.fromkeys(each.note for each in outcomes if each.note):
+        journal.write(j.Note(journal.now(), note))
     outcomes.sort(key=lambda each: plans.index(each.plan))
     return bugs_of(outcomes), outcomes
 

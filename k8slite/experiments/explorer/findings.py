@@ -35,6 +35,7 @@ class Outcome:
     requests: Sequence[str] = ()
     output: Sequence[str] = ()
     """The last requests and lines of output of the operator, if it has failed."""
+    note: str = ""
 
 
 @attrs.frozen

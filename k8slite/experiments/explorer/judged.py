@@ -39,6 +39,8 @@ class JudgedRun:
         """Which differences count. Some perturbations make differences that are nobody's fault."""
         self.effects_oracle = "same-effects"
         self.is_disturbed = False
+        self.note = ""
+        """What the user should know, though it is no bug."""
         self.healed_in: int | None = None
         """The step during which the perturbation ended."""
         self._controls = controls

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable
 from fnmatch import fnmatchcase
@@ -24,6 +25,14 @@ RETRY_SECONDS: Final = 6.0
 GARBAGE_SECONDS: Final = 0.3
 """The time that the cluster's own controllers get between two steps."""
 LEASE_SECONDS: Final = 15
+KOPF_LOSES_STATUS: Final = (
+    "kopf marks a change as handled before it writes the handler's status, and a crash in between "
+    "loses that status. No handler of changes can avoid it, so it is not counted as a bug; a "
+    "handler of @kopf.on.resume can write the status again."
+)
+_KOPFS_RECORD: Final = re.compile(
+    r"metadata\.annotations\.(kopf\..*|.*/last-handled-configuration)"
+)
 
 
 class NotTriggered(Exception):
@@ -130,11 +139,17 @@ def _triggered(run: JudgedRun, plan: Plan) -> None:
 
 
 def _crash(run: JudgedRun, plan: Plan) -> None:
-    _fire(run, plan)
+    trigger = run.trial.history.requests[_fire(run, plan)]
     run.trial.kill()
     run.trial.heal()
+    if is_kopfs := any(map(_KOPFS_RECORD.fullmatch, trigger.changes)):
+        run.counts = lambda each: (
+            not (each.key[:3] == ref_of(trigger)[:3] and each.path.startswith("status."))
+        )
     _restart(run)
     _recover(run, plan, restarted=True)
+    if is_kopfs and any(each.kind == "field" for each in run.compare(plan.step)[0]):
+        run.note = KOPF_LOSES_STATUS
 
 
 def _idle_restart(run: JudgedRun, plan: Plan) -> None:
