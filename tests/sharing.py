@@ -28,6 +28,7 @@ MACHINE: Final = (
     "tests/k8slite/proxy/",
     "tests/k8slite/streaming/",
     "tests/test_virtual_machine.py",
+    "tests/k8slite/testing/base/test_api_faults.py",
     "tests/k8slite/testing/test_processes.py",
 )
 """Namespaces, mounts, rules, control groups, processes that are looked for by name."""

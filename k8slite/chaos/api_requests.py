@@ -42,6 +42,8 @@ class ApiRequest:
     subresource: str = ""
     any_version: bool = False
     """Whether it is a read that accepts old data: `resourceVersion=0`."""
+    unconditional: bool = False
+    """Whether it is an update without a resourceVersion."""
     status: int = 0
     """The status that the client got; 0 if it got none."""
     message: str = ""

@@ -122,6 +122,7 @@ def _say(line: str) -> None:
 
 
 def _explore(subject: Subject, output: str, **options: Any) -> int:
+    from k8slite.api.status import ApiError
     from k8slite.chaos.fields import Invalid
     from k8slite.cluster.launcher.start import CannotStart
     from k8slite.experiments.explorer.exploring import Options, explore
@@ -133,7 +134,7 @@ def _explore(subject: Subject, output: str, **options: Any) -> int:
         raise UsageError(f"--{error}") from None
     except ValueError as error:
         raise UsageError(str(error)) from None
-    except (CannotStart, OSError) as error:
+    except (CannotStart, ApiError, OSError) as error:
         _say(f"error: {error}")
         return TOOL_ERROR
     if output == "json":

@@ -42,7 +42,7 @@ def _metadata(body: bytes, content_type: str, kind: Kind | None) -> Obj:
 def described(request: Request, info: RequestInfo, kind: Kind | None, user: User) -> ApiRequest:
     """The record of a request that has just arrived."""
     metadata: Obj = {}
-    if info.verb == "create" and not info.name:
+    if info.verb == "update" or (info.verb == "create" and not info.name):
         metadata = _metadata(request.body, request.header(b"content-type"), kind)
     is_stream = is_upgrade(request.headers) or info.subresource == "proxy"
     return ApiRequest(
@@ -57,6 +57,7 @@ def described(request: Request, info: RequestInfo, kind: Kind | None, user: User
         generate_name=str(metadata.get("generateName") or ""),
         subresource=info.subresource,
         any_version=request.param("resourceVersion") == "0",
+        unconditional=info.verb == "update" and not metadata.get("resourceVersion"),
     )
 
 

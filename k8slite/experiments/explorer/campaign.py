@@ -27,7 +27,6 @@ from k8slite.experiments.explorer.trial import Cancelled, Setting, open_trial
 __all__ = ["Campaign", "default_jobs"]
 
 LEARNING_RUNS: Final = 3
-LEARNING_ROUNDS: Final = 2
 ATTEMPTS: Final = 3
 """How often a plan is tried whose trigger does not fire."""
 WAITING_PER_JOB: Final = 8
@@ -73,14 +72,14 @@ class Campaign:
     def learn(self) -> Reference:
         """Raises NoBaseline, Violated, Refused."""
         quiet = self.setting.subject.settle
-        for _ in range(LEARNING_ROUNDS):
-            reference = self._learn(quiet)
-            pause = reference.longest_pause
-            if reference.is_consistent and pause < reference.quiet * 0.9:
-                break
-            quiet = max(2 * quiet, 1.5 * pause)
-            self.say(f"the operator pauses for {pause:.1f}s, so it gets {quiet:.1f}s to settle")
-        return reference
+        reference = self._learn(quiet)
+        if reference.is_consistent and reference.longest_pause < 0.9 * quiet:
+            return reference
+        quiet = max(2 * quiet, 1.5 * reference.longest_pause)
+        self.say(
+            f"the operator pauses, or its runs differ: learning again with {quiet:.1f}s to settle"
+        )
+        return self._learn(quiet)
 
     def _learn(self, quiet: float) -> Reference:
         try:

@@ -11,10 +11,19 @@ import threading
 import time
 from math import inf
 
+from k8slite.api.status import ApiError
+from k8slite.cluster.launcher.start import CannotStart
 from k8slite.experiments.explorer.differences import Difference, differences, extra_effects
 from k8slite.experiments.explorer.reference import Reference
 from k8slite.experiments.explorer.subject import START_SECONDS
-from k8slite.experiments.explorer.trial import Cancelled, Setting, Trial, open_trial, slowness
+from k8slite.experiments.explorer.trial import (
+    Cancelled,
+    Refused,
+    Setting,
+    Trial,
+    open_trial,
+    slowness,
+)
 from k8slite.experiments.explorer.views import view_of
 
 __all__ = ["Controls"]
@@ -62,9 +71,8 @@ class Controls:
                 self._linger(trial, last)
         except Cancelled:
             pass
-        except Exception:
-            self._rested[last] = inf  # the plans must not wait for it
-            raise
+        except (Refused, CannotStart, ApiError, OSError):
+            self._rested[last] = inf  # the plans are judged without it
 
     def _compare(self, trial: Trial, step: int) -> list[Difference]:
         reference = self._reference

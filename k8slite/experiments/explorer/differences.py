@@ -129,9 +129,11 @@ def _of_fields(
         )
         if wanted == seen or is_ignored(reference.subject.ignore, key, path):
             continue
+        if (key, path) in reference.noise:
+            continue
         if _is_progress_of_kopf(path, seen):
             yield Difference(key, "unfinished", path, wanted, seen)
-        elif (key, path) not in reference.noise and not _is_harmless(path, wanted, seen):
+        elif not _is_harmless(path, wanted, seen):
             yield Difference(key, "field", path, wanted, seen)
 
 

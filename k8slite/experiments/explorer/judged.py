@@ -23,6 +23,7 @@ HOLD_SECONDS: Final = 0.15
 IDLE_SECONDS: Final = 2.5
 """After so long without a change, a run lends its slot, and asks for a control run."""
 CONTROL_HEAD_START: Final = 15.0
+RESTLESS_WRITES: Final = 20
 POLLS_MIN: Final = 6
 POLLER_PATIENCE: Final = 15.0
 """An operator that polls has had its chances when it has listed so often, and for so long."""
@@ -112,7 +113,7 @@ class JudgedRun:
             extra = [each for each in effects if self.counts(each)]
             unfinished = any(each.kind == "unfinished" for each in state)
             is_looping = is_hot(trial.history, time.time())
-            patience = self._patience(unfinished=unfinished and bool(wrong))
+            patience = self._patience()
             is_late = now - begun > patience
             if not (wrong or extra or is_looping or (unfinished and not is_late)):
                 right_since = right_since or now
@@ -142,19 +143,18 @@ class JudgedRun:
         recent = self.trial.history.requests[-500:]
         return sum(r.verb == "list" and r.resource in ours and r.time > since for r in recent)
 
-    def _patience(self, *, unfinished: bool) -> float:
+    def _patience(self) -> float:
         patience = self.trial.subject.patience
         if self.trial.quiet_for > POLLER_PATIENCE and self._polls(POLLER_PATIENCE) >= POLLS_MIN:
             return min(patience, POLLER_PATIENCE)
-        # A second failure of a handler of kopf's, which the first may cause, is another minute.
-        return 2 * patience if unfinished and self.trial.quiet_for < patience / 2 else patience
+        return patience
 
     def _violation(
         self, step: int, wrong: list[Difference], extra: list[Difference], *, is_looping: bool
     ) -> Violated:
         trial = self.trial
-        is_restless = trial.quiet_for < self.reference.quiet and not (wrong or extra)
-        if is_looping or is_restless:
+        is_busy = len(trial.history.writes(self._step_began)) > RESTLESS_WRITES
+        if is_looping or (is_busy and trial.quiet_for < self.reference.quiet):
             repeated = trial.history.repeated_writes(self._step_began)
             return Violated("settles", "it keeps writing", repeated, "restless")
         if extra:

@@ -59,14 +59,12 @@ def _settle(trial: Trial, step: int, first_request: int, quiet: float, reaction:
     history, subject = trial.history, trial.subject
     action, text, _ = subject.steps[step]
     is_start = action in ("start", "restart")
-    activity, first_change = Activity(time.monotonic()), len(history.changes)
+    activity = trial.activity
     kinds_of_requests, busy_at = 0, time.monotonic()
     while True:
         trial.pause()
         trial.look()
         now = time.monotonic()
-        activity.add(history.changes[first_change:], now)
-        first_change = len(history.changes)
         if (code := trial.exit_code()) is not None:
             why = f"the operator ended with exit code {code} during {text}"
             if step == 0:

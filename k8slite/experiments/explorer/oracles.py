@@ -67,7 +67,8 @@ def lost_update(history: History) -> Violated | None:
     """Whether the operator has undone the other party's change of a conflict.
 
     An operator may own all labels of its objects, and remove the new one after it has seen it. It
-    has not seen it if the write of the conflict itself removes it, or if it keeps an older one.
+    has not seen it if the write is that of the conflict, has no resourceVersion, or keeps an older
+    label of the other party.
     """
     writes = {each.revision: each for each in history.writes()}
     for change in history.changes:
@@ -76,7 +77,9 @@ def lost_update(history: History) -> Violated | None:
             continue
         kept = _marks(change.new)
         for mark in (f"finalizer {FOREIGN}", f"label {FOREIGN}"):
-            is_blind = "conflict" in write.faults or f"label {EARLIER}" in kept
+            is_blind = (
+                "conflict" in write.faults or write.unconditional or f"label {EARLIER}" in kept
+            )
             if mark in _marks(change.old) - kept and (is_blind or mark.startswith("finalizer")):
                 what = mark.split()[0]
                 return Violated(

@@ -49,11 +49,12 @@ def carry_out(run: JudgedRun, plan: Plan) -> None:
     for step in range(plan.step):
         _undisturbed(run, step)
     run.is_disturbed = True
+    run.trial.may_exit |= plan.step == 0  # a start that fails is repeated, as by a kubelet
     try:
         _PERTURBATIONS.get(plan.perturbation, _triggered)(run, plan)
     except Refused as error:  # by a webhook of the operator, which is away
         raise NoEffect(str(error)) from None
-    run.effects_oracle = "same-effects"
+    run.effects_oracle, run.trial.may_exit = "same-effects", subject.may_exit
     end = min(max(subject.deletion, plan.last_step + 1), subject.deletion + 1)
     for step in range(plan.last_step + 1, end + 1):
         _undisturbed(run, step)
@@ -89,7 +90,7 @@ def _fire(run: JudgedRun, plan: Plan) -> int:
     """Do the plan's step until its faults have fired. Returns the index of the last trigger."""
     trial, requests = run.trial, run.trial.history.requests
     for fault in plan.faults:
-        if fault.perturbation == "conflict" and fault.verb == "update":
+        if (fault.perturbation, fault.change, fault.verb) == ("conflict", "label", "update"):
             for ref in list(trial.history.objects):
                 path = "/".join(filter(None, (ref.namespace, ref.name)))
                 if ref.resource == fault.resource and fnmatchcase(path, fault.object):

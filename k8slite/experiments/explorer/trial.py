@@ -19,6 +19,7 @@ from k8slite.api.status import ApiError
 from k8slite.chaos.api_faults import ApiFault, user_name
 from k8slite.chaos.api_requests import ApiRequest
 from k8slite.chaos.vocabulary import write_step
+from k8slite.experiments.explorer.activity import Activity
 from k8slite.experiments.explorer.history import History, Ref
 from k8slite.experiments.explorer.subject import ACCOUNT, Subject
 from k8slite.testing.base.credentials import certificate_of, write_kubeconfig
@@ -80,7 +81,10 @@ class Trial:
         self.replicas: list[Operator] = []
         """The processes of the operator; the last one is in charge."""
         self.changed_at = time.monotonic()
-        """When an object last changed, or the explorer did something."""
+        """When an object last changed, apart from timers, or the explorer did something."""
+        self.activity = Activity(self.changed_at)
+        """That of the present step."""
+        self.may_exit = setting.subject.may_exit
         self._setting = setting
         self._cluster = cluster
         self._killed = False
@@ -117,9 +121,9 @@ class Trial:
         answer = request("GET", f"/k8slite/changes?after={history.revision}")
         before = len(history.changes)
         history.add_changes(answer["changes"], answer["revision"])
-        if has_changed := len(history.changes) > before:
-            self.changed_at = time.monotonic()
-        return has_changed
+        self.activity.add(history.changes[before:], time.monotonic())
+        self.changed_at = max(self.changed_at, self.activity.last)
+        return len(history.changes) > before
 
     def pause(self) -> None:
         """Wait a moment, the longer the longer nothing has happened. Raises Cancelled."""
@@ -197,7 +201,7 @@ class Trial:
     def exit_code(self) -> int | None:
         """The exit code of the operator, if it has ended by itself and must not."""
         code = self.replicas[-1].returncode if self.replicas and not self._killed else None
-        if code is not None and self.subject.may_exit:
+        if code is not None and self.may_exit:
             self.watch_for(1.0)
             changed_at = self.changed_at
             self.restart()
@@ -214,6 +218,7 @@ class Trial:
     def act(self, number: int) -> None:
         """Do a step of the subject. Raises Refused."""
         step, workload = self.subject.steps[number], self.history.workload
+        self.activity = Activity(time.monotonic())
         if step.action == "start":
             self.start()
         elif step.action == "restart":
