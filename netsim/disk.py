@@ -121,7 +121,8 @@ class SimDisk:
         self.hangs = 0
         """The number of faults that keep `hung` set."""
         self.syncs = 0
-        self.syncs_begun = 0
+        self.held_up = 0
+        """How often a fault has made a sync wait."""
         self.refused = 0
         """How many appends have failed with ENOSPC."""
 
@@ -180,7 +181,6 @@ class SimDisk:
         """Make a file (None: the directory) durable in its state at the time of the call."""
         size = len(inode.content) if inode is not None else len(self._journal)
         epoch = self._machine.boots
-        self.syncs_begun += 1
         await self._take_time()
         if not life.kernel_alive or epoch != self._machine.boots:
             raise OSError(errno.EIO, os.strerror(errno.EIO), self._label)
@@ -200,8 +200,10 @@ class SimDisk:
 
     async def _take_time(self) -> None:
         low, high = self.settings.sync_seconds_min, self.settings.sync_seconds_max
+        self.held_up += self.slowdown > 0
         await self._fabric.sleep(self._rng.uniform(low, high) + self.slowdown)
         while self.hung is not None:
+            self.held_up += 1
             await self.hung.wait()
 
     # Faults

@@ -185,7 +185,7 @@ def _disk(components: Components, resolved: Resolved) -> Iterator[Observe]:
     disks = [disk for host in hosts for disk in host.platters()]
 
     def count() -> int:
-        return sum(d.refused if isinstance(fault, faults.Fill) else d.syncs_begun for d in disks)
+        return sum(d.refused if isinstance(fault, faults.Fill) else d.held_up for d in disks)
 
     before = count()
     with ExitStack() as stack:
