@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from k8slite.chaos.expectations import CommandProbe, HttpProbe
-from k8slite.chaos.faults import Fault, Fill, NetworkFault, Partition
+from k8slite.chaos.faults import Fault, Fill, LoseDisk, NetworkFault, Partition
 from k8slite.chaos.fields import Invalid, Key
 from k8slite.chaos.mesh import ChaosMesh
 from k8slite.chaos.resolution import Process, Snapshot
@@ -26,6 +26,7 @@ from k8slite.chaos.targets import (
 )
 from k8slite.chaos.vocabulary import targets_of
 from k8slite.testing.simulated.config import ClusterConfig
+from k8slite.testing.simulated.effects import TOO_FEW_MEMBERS
 from k8slite.testing.simulated.injector import why_not
 
 __all__ = ["check", "config_of"]
@@ -55,6 +56,9 @@ def check(scenario: Scenario) -> None:
     if scenario.cluster.nodes > NODES_MAX:
         raise Invalid(f"a simulation has at most {NODES_MAX} nodes", "spec", "cluster", "nodes")
     for path, part in _parts(scenario):
+        is_loss = isinstance(part, Inject) and isinstance(part.fault, LoseDisk)
+        if is_loss and scenario.cluster.control_planes < 3:
+            raise Invalid(f"{TOO_FEW_MEMBERS}, or its data would be lost", *path)
         if reason := _why_not(part, scenario.cluster):
             raise Invalid(f"{reason}: {REMEDY}", *path)
     check_targets(scenario, _snapshot_of(config_of(scenario.cluster)))

@@ -24,11 +24,12 @@ from k8slite.testing.simulated.links import Carries, ShapedLinks, carries_of, en
 from k8slite.testing.simulated.nodes import SimNode
 from k8slite.testing.simulated.process import SimProcess
 
-__all__ = ["EFFECTS", "Effect", "Observe", "counted", "named", "shape"]
+__all__ = ["EFFECTS", "TOO_FEW_MEMBERS", "Effect", "Observe", "counted", "named", "shape"]
 
 Observe = Callable[[], Evidence]
 Effect = AbstractContextManager[Observe]
 
+TOO_FEW_MEMBERS: Final = "lose-disk needs a store of at least three members"
 STOPPED_SECONDS: Final = 0.05
 DOWN: Final = Evidence(False, "it was down")
 
@@ -204,6 +205,8 @@ def _disk(components: Components, resolved: Resolved) -> Iterator[Observe]:
 @contextmanager
 def _lose_disk(components: Components, resolved: Resolved) -> Iterator[Observe]:
     processes, erased = _processes(components, resolved), 0
+    if components.config.raft_members < 3 and any(each.role == "raftkv" for each in processes):
+        raise NoTarget(TOO_FEW_MEMBERS)
     for process in processes:
         process.kill()
         for disk in process.host.platters():

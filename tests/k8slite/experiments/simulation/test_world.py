@@ -42,6 +42,7 @@ LOSS = {"action": "loss", "mode": "all", "selector": {}, "loss": {"loss": "5", "
         ({"steps": [{"kill": "lease:default/mine"}]}, "nothing holds"),
         ({"steps": [{"partition": {"target": WEB, "peers": "pod:db"}}]}, "no traffic"),
         ({"steps": [{**MESH, "spec": LOSS}]}, "has no correlation"),
+        ({"cluster": SMALL, "steps": [{"lose-disk": "raft-1"}]}, "at least three"),
         ({"steps": [{"kill": "raftkv-4"}]}, "there is no target"),
         ({"steps": [{"partition": {"shape": "ring"}}]}, "at least 4"),
     ],
