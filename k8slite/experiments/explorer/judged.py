@@ -21,7 +21,7 @@ __all__ = ["JudgedRun"]
 HOLD_SECONDS: Final = 0.15
 """How long the right state must last at least."""
 IDLE_SECONDS: Final = 2.5
-"""After so long without a change, a run lends its slot, and asks for a control run."""
+"""After so long without a change, a run gives up its slot, and asks for a control run."""
 CONTROL_HEAD_START: Final = 15.0
 RESTLESS_WRITES: Final = 20
 POLLS_MIN: Final = 6
@@ -50,7 +50,6 @@ class JudgedRun:
         self._step_began = 0
 
     def act(self, step: int) -> None:
-        self.slot.take()
         self._step_began = len(self.trial.history.requests)
         self.trial.act(step)
 
@@ -64,8 +63,6 @@ class JudgedRun:
             self._release(only_deleted=True)
         if (code := trial.exit_code()) is not None:
             raise Violated("alive", f"the operator ended with exit code {code}", signature="exit")
-        if trial.quiet_for > IDLE_SECONDS and trial.has_begun and not self._polls(IDLE_SECONDS):
-            self.slot.lend()
 
     def wait_until(self, is_done: Callable[[], object], seconds: float) -> bool:
         deadline = time.monotonic() + seconds
@@ -123,8 +120,11 @@ class JudgedRun:
                     return
                 continue
             right_since = None
+            is_idle = min(trial.quiet_for, now - begun) > IDLE_SECONDS * slowness()
+            if is_idle and not self._polls(IDLE_SECONDS):
+                self.slot.give_up()
             is_over = is_late or (extra and trial.quiet_for > quiet)
-            if is_over or (wrong and now - begun > IDLE_SECONDS):
+            if is_over or (wrong and now - begun > IDLE_SECONDS * slowness()):
                 wanted = (min(now - begun, patience) if extra else patience) - CONTROL_HEAD_START
                 if self._is_vouched(step, max(0.0, wanted)) and is_over:
                     raise self._violation(step, wrong, extra, is_looping=is_looping)

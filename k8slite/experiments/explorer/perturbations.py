@@ -75,7 +75,6 @@ def _recover(run: JudgedRun, plan: Plan, *, restarted: bool = False) -> None:
 
 
 def _restart(run: JudgedRun) -> None:
-    run.slot.take()
     run.trial.kill()
     first_request = len(run.trial.history.requests)
     run.trial.restart()

@@ -21,7 +21,8 @@ class Slot:
             self._free.acquire()
             self._is_held = True
 
-    def lend(self) -> None:
+    def give_up(self) -> None:
+        """Let another plan begin. This one has little left to do, and does it without a slot."""
         if not self.exclusive:
             self.release()
 
