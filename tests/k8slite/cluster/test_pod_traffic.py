@@ -110,6 +110,14 @@ def test_partitions_between_sets_of_pods():
     assert sorted(senders.values()) == [1, 1, 2]
 
 
+def test_a_peer_that_is_drawn_is_another_pod():
+    one = (Pods(labels="app=db", count=1),)
+    for seed in range(20):
+        fault = PodFault(action="network", pods=one, peers=one)
+        (part,) = aiming.aim([fault], PODS, random.Random(seed)).parts
+        assert part.pods != part.peers
+
+
 def test_a_share_of_no_pods_does_not_stand_for_all():
     nobody = Pods(labels="app=db", max_percent=0.5)
     for ends in ({"pods": (nobody,)}, {"pods": (Pods(),), "peers": (nobody,)}):

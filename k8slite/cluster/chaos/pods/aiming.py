@@ -47,7 +47,7 @@ def aim(parts: Iterable[PodFault], pods: Sequence[PodInfo], rng: random.Random) 
     aimed, hit = [], set[str]()
     for part in parts:
         own = _pinned(part, part.pods, pods, rng, notes)
-        peers = _pinned(part, part.peers, pods, rng, notes)
+        peers = _pinned(part, part.peers, pods, rng, notes, besides=own)
         if own and (peers or part.addresses or not part.has_peers):
             aimed.append(attrs.evolve(part, pods=own, peers=peers))
             found = [pod for pod in matching(own, pods) if _can_hit(part, own[0], pod)]
@@ -62,13 +62,19 @@ def _pinned(
     pods: Sequence[PodInfo],
     rng: random.Random,
     notes: list[str],
+    besides: Sequence[Pods] = (),
 ) -> tuple[Pods, ...]:
+    """The targets, with names in place of those that are drawn once. Raises NoTarget."""
     pinned = []
     for target in targets:
         found = matching([target], pods)
         candidates = [pod for pod in found if _can_hit(part, target, pod)]
-        if any(pod.is_active and pod not in candidates for pod in found) and targets is part.pods:
+        if any(pod.is_active and pod not in candidates for pod in found):
             notes.append("pods with hostNetwork are not affected: aim at their node instead")
+        # A pod has no network to itself, so the peers that are drawn are others if possible.
+        others = [pod for pod in candidates if not matching(besides, [pod])]
+        if target.count and len(others) >= target.count:
+            candidates = others
         if target.follows:
             pinned.append(target)
             if not candidates and not target.nodes:
