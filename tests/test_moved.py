@@ -63,6 +63,17 @@ def test_a_users_own_bench_folder_is_not_hidden(file, tmp_path):
 def test_a_benchmark_and_its_children_import_nothing_from_the_working_directory(tmp_path):
     for name in ("bench", "raftkv", "trio", "json"):
         (tmp_path / f"{name}.py").write_text(f"raise SystemExit('the user has a {name}.py')")
-    flags = ("--sizes", "1", "--clients", "1", "--seconds", "0.2", "--dir", str(tmp_path))
+    flags = (
+        "--sizes",
+        "1",
+        "--clients",
+        "1",
+        "--seconds",
+        "0.2",
+        "--rounds",
+        "1",
+        "--dir",
+        str(tmp_path),
+    )
     ran = run(SCRIPTS / "raftkv", "bench", *flags, cwd=tmp_path)
     assert ran.returncode == 0, ran.stderr

@@ -20,6 +20,7 @@ from k8slite.bench.clusters import Cluster
 from k8slite.bench.connections import PROTOBUF
 from k8slite.bench.rounds import K8SLITE, KUBERNETES, medians
 from k8slite.bench.servers import find_program, open_apiserver, open_kubernetes
+from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.progress import open_progress
 from raftkv.bench.children import Child, open_child
 from raftkv.bench.command import conclude, names_among, numbers, table
@@ -52,7 +53,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--store", choices=("raftkv", "etcd"), default="raftkv", help="default: %(default)s")
     add("--compare", choices=(KUBERNETES,), help="alternate with kube-apiserver from the PATH")
     add("--etcd-members", type=int, default=1, metavar="N", help="for kube-apiserver (default: 1)")
-    add("--seconds", type=float, default=5.0, metavar="S", help="length of each load (default: 5)")
+    add(
+        "--seconds",
+        type=time_argument,
+        default=5.0,
+        metavar="S",
+        help="length of each load (default: 5)",
+    )
     add("--rounds", type=int, default=1, metavar="N", help="report medians of N (default: 1)")
     add(
         "--only",

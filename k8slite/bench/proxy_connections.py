@@ -25,6 +25,7 @@ import trio
 from k8slite.bench.proxy_rules import make_objects
 from k8slite.proxy.table import build_table
 from k8slite.proxy.writer import WriteFailed, Writer
+from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.python import module_command
 
 __all__ = ["MODES", "main"]
@@ -180,7 +181,7 @@ def main() -> int:
     parser.add_argument("--mode", choices=MODES, default="none")
     parser.add_argument("--services", type=int, default=1000)
     parser.add_argument("--endpoints", type=int, default=5)
-    parser.add_argument("--seconds", type=float, default=3)
+    parser.add_argument("--seconds", type=time_argument, default=3)
     parser.add_argument("--clients", type=int, default=min(4, os.cpu_count() or 1))
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--address", default="")

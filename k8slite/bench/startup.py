@@ -19,6 +19,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.python import module_command
 from raftkv.bench.processes import BenchFailed
 
@@ -34,7 +35,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--control-planes", type=int, default=3, metavar="N", help="default: %(default)s")
     add("--nodes", type=int, default=2, metavar="N", help="default: %(default)s")
     add("--runtime", default="auto", help="default: %(default)s")
-    add("--idle", type=float, default=5.0, metavar="SECONDS", help="wait before measuring memory")
+    add(
+        "--idle",
+        type=time_argument,
+        default=5.0,
+        metavar="SECONDS",
+        help="wait before measuring memory",
+    )
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
 
 

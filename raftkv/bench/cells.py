@@ -9,6 +9,7 @@ import contextlib
 import os
 import time
 from collections.abc import Sequence
+from statistics import fmean
 from typing import Any
 
 import attrs
@@ -18,7 +19,7 @@ from raftkv.bench.children import open_child
 from raftkv.bench.latency import merged, quantiles_ms
 from raftkv.bench.load.closed_loop import WARM_UP_SECONDS
 from raftkv.bench.load.sources import KEY_BYTES, count_of, key_of
-from raftkv.bench.processes import BenchFailed, Running
+from raftkv.bench.processes import START_SECONDS, BenchFailed, Running
 from raftkv.bench.stores.members import read_all
 from raftkv.bench.stores.table import leader_of
 
@@ -47,6 +48,11 @@ class LoadOptions:
     kill_leader: bool = False
     skip: int = 0
     """With `everywhere`: the first connection goes to this member, counted from the leader."""
+    rate: int = 0
+    """Requests per second on a schedule, in place of clients that wait for their responses."""
+    reads: float = 0.0
+    """The share of requests that are gets, whatever `op` is."""
+    watchers: int = 0
 
 
 @attrs.frozen
@@ -58,7 +64,7 @@ class Cell:
     clients: int
     options: LoadOptions
     requests: int
-    histogram_us: dict[int, int]
+    histogram_us: str
     cpu_us: list[float]
     memory_mb: list[float]
     run_queue: float
@@ -66,14 +72,18 @@ class Cell:
     """How often the load was restarted because the leader changed, as on a busy machine."""
     gap_seconds: float | None
     """Time from killing the leader to the first acknowledged put."""
+    leader_cpu_us: float = 0.0
+    leader_bytes: float = 0.0
+    """What the leader has written to sockets and files, for each request."""
 
 
 async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
     """Run the load. Raises BenchFailed, also if an acknowledged put was lost."""
     queue = run_queue()
     for attempt in range(1, ATTEMPTS + 1):
-        leader = await leader_of(running)
-        before = running.cpu_seconds()
+        with trio.fail_after(START_SECONDS):
+            leader = await leader_of(running)
+        before, written = running.cpu_seconds(), running.written_bytes()
         killed_at, summaries = await _generate(running, leader, clients, options)
         errors = [error for each in summaries for error in each["errors"]]
         if not errors:
@@ -82,9 +92,8 @@ async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
             raise BenchFailed(f"requests to {running.store} failed: {errors[0]}")
     asked = max(sum(each["requests_in_all"] for each in summaries), 1)
     spent = zip(before, running.cpu_seconds(), strict=True)
-    counts = merged(
-        {int(value): count for value, count in each["histogram_us"].items()} for each in summaries
-    )
+    cpu_us = [round(1e6 * max(end - begin, 0) / asked, 1) for begin, end in spent]
+    counts = merged(each["histogram_us"] for each in summaries)
     if options.kill_leader:
         await check_nothing_lost(running, summaries[0]["acknowledged"])
     return Cell(
@@ -94,11 +103,13 @@ async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
         options,
         sum(each["requests"] for each in summaries),
         counts,
-        [round(1e6 * max(end - begin, 0) / asked, 1) for begin, end in spent],
+        cpu_us,
         [round(each / 1e6, 1) for each in running.memory_bytes()],
         queue,
         attempt - 1,
         gap(summaries[0]["pauses"], killed_at) if options.kill_leader else None,
+        cpu_us[leader] if cpu_us else 0.0,
+        max(running.written_bytes()[leader] - written[leader], 0) / asked if written else 0.0,
     )
 
 
@@ -116,19 +127,38 @@ def figures(cells: Sequence[Cell]) -> dict[str, Any]:
         "clients": first.clients,
         "op": first.options.op,
         "value_bytes": first.options.value_bytes,
+        "rate": first.options.rate,
+        "reads_percent": round(100 * first.options.reads),
         "seconds": seconds,
         "requests": requests,
         "per_second": round(requests / seconds, 1),
         **quantiles_ms(merged(cell.histogram_us for cell in cells)),
         "cpu_us": round(sum(by_member), 1),
         "cpu_us_by_member": [round(each, 1) for each in by_member],
-        "memory_mb": max(memory),
+        "memory_mb": max(memory, default=0.0),
         "memory_mb_by_member": memory,
         "per_second_by_round": [round(cell.requests * rounds / seconds, 1) for cell in cells],
+        **_by_round(cells),
         "run_queue": max(cell.run_queue for cell in cells),
         "repeated": sum(cell.repeated for cell in cells),
         **({"gap_ms": gaps[len(gaps) // 2], "gaps_ms": gaps, "lost": 0} if gaps else {}),
     }
+
+
+def _by_round(cells: Sequence[Cell]) -> dict[str, Any]:
+    """The values of each round beside a figure, and the leader's figures."""
+    quantiles = [quantiles_ms(cell.histogram_us) for cell in cells]
+    found: dict[str, Any] = {
+        f"{name}_by_round": [each[name] for each in quantiles] for name in quantiles[0]
+    }
+    if cells[0].cpu_us:
+        found["cpu_us_by_round"] = [round(sum(cell.cpu_us), 1) for cell in cells]
+        found["memory_mb_by_round"] = [max(cell.memory_mb) for cell in cells]
+    if cells[0].cpu_us and not cells[0].options.kill_leader:
+        for name in ("leader_cpu_us", "leader_bytes"):
+            rounds = found[f"{name}_by_round"] = [round(getattr(cell, name), 1) for cell in cells]
+            found[name] = round(fmean(rounds), 1)
+    return found
 
 
 async def _generate(
@@ -136,10 +166,11 @@ async def _generate(
 ) -> tuple[float, list[dict[str, Any]]]:
     """Run the load processes. Returns when the leader was killed, and their summaries."""
     first = (leader + options.skip) % len(running.endpoints)
-    endpoints = running.endpoints[first:] + running.endpoints[:first]
+    routes = running.routes or running.endpoints
+    endpoints = watched = routes[first:] + routes[:first]
     if not options.kill_leader and (running.store == "raftkv" or not options.everywhere):
         endpoints = endpoints[:1]
-    processes = 1 if options.kill_leader else min(options.processes, clients)
+    processes = 1 if options.kill_leader or options.rate else min(options.processes, clients)
     killed_at = 0.0
     async with contextlib.AsyncExitStack() as stack:
         stack.enter_context(trio.fail_after(2 * (options.seconds + WARM_UP_SECONDS) + 60))
@@ -152,6 +183,14 @@ async def _generate(
             arguments += ["--connections", str(max(options.connections // processes, 1))]
             arguments += ["--value-bytes", str(options.value_bytes)]
             arguments += ["--key-bytes", str(options.key_bytes)]
+            arguments += ["--rate", str(options.rate), "--reads", str(options.reads)]
+            arguments += [
+                "--prefix",
+                running.prefix,
+                *(["--tls", *running.tls] if running.tls else []),
+            ]
+            for watcher in range(0 if number else options.watchers):
+                arguments += ["--watch", watched[watcher % len(watched)]]
             arguments += ["--follow"] if options.kill_leader else []
             children.append(
                 await stack.enter_async_context(

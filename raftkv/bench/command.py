@@ -18,6 +18,7 @@ from typing import Any
 
 import trio
 
+from raftkv.base.cli.parser import check_writable
 from raftkv.base.cli.table import format_table
 from raftkv.base.streams import only_error
 from raftkv.bench.processes import BenchFailed
@@ -32,14 +33,28 @@ TOLD = (BenchFailed, OSError, trio.TooSlowError)
 
 def add_output(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
-    add("--dir", default=None, metavar="DIR", help="directory for the members' temporary data")
+    add(
+        "--dir",
+        type=_directory,
+        default=None,
+        metavar="DIR",
+        help="directory for the members' temporary data",
+    )
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
+
+
+def _directory(text: str) -> str:
+    try:
+        check_writable(None, text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+    return text
 
 
 def numbers(text: str, least: int = 1) -> list[int]:
     """Parse `1,3,5` as a list. Raises ValueError with a message for users."""
     parts = text.split(",")
-    found = [int(each) for each in parts if each.strip().isdigit()]
+    found = [int(each) for each in parts if each.isascii() and each.strip().isdigit()]
     if len(found) != len(parts) or min(found) < least:
         raise ValueError(f"{text!r} is not a list of numbers like 1,3,5")
     return found
@@ -62,14 +77,26 @@ def conclude(
     show: Callable[[Results], str],
     output: str,
     verdict: Callable[[Results], int] = lambda results: 0,
+    so_far: Callable[[], Results] | None = None,
 ) -> int:
     """Run a benchmark and print its results as a table or JSON. Returns the exit code, which is
-    that of `verdict` after a successful measurement."""
+    that of `verdict` after a successful measurement.
+
+    After an error or Ctrl-C, what `so_far` returns is printed, marked as `incomplete`.
+    """
+
+    def write(found: Results) -> Results:
+        found = {"bench": name, "machine": machine(), **found}
+        sys.stdout.write(json.dumps(found) + "\n" if output == "json" else show(found))
+        return found
+
     try:
         with _terminated_like_interrupted():
             results = trio.run(measure)
     except (*TOLD, KeyboardInterrupt, BaseExceptionGroup) as raised:
         error = only_error(raised) if isinstance(raised, BaseExceptionGroup) else raised
+        if so_far is not None and so_far()["results"]:
+            write(so_far() | {"incomplete": True})
         if isinstance(error, KeyboardInterrupt):
             return 130
         if not isinstance(error, TOLD):
@@ -77,9 +104,7 @@ def conclude(
         words = str(error) or "timed out; the machine may be busy"
         sys.stderr.write(f"bench {name}: {words}\n")
         return 1
-    results = {"bench": name, "machine": machine(), **results}
-    sys.stdout.write(json.dumps(results) + "\n" if output == "json" else show(results))
-    return verdict(results)
+    return verdict(write(results))
 
 
 @contextmanager

@@ -1,17 +1,18 @@
-"""Latency histograms, which are small enough to pass between processes.
+"""Latency histograms, which pass between processes as text and are merged without loss. Pure.
 
-Pure. A histogram maps microseconds, rounded to three digits, to counts. Those of several load
-processes can be added. Percentiles have an error of at most 0.5%.
+They are HdrHistograms of microseconds with three digits, so percentiles are within 0.1%.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
 
 __all__ = ["histogram", "merged", "percentile", "quantiles_ms", "summary"]
 
-SHARES = {"p50_ms": 0.50, "p90_ms": 0.90, "p99_ms": 0.99}
+PERCENTILES: Final = {"p50_ms": 50, "p90_ms": 90, "p99_ms": 99, "p999_ms": 99.9}
+MICROSECONDS_MAX: Final = 3_600_000_000
 
 
 def percentile(ordered: Sequence[float], share: float) -> float:
@@ -31,31 +32,27 @@ def summary(latencies: list[float], seconds: float) -> dict[str, float]:
     }
 
 
-def histogram(seconds: Iterable[float]) -> dict[int, int]:
-    return dict(Counter(_rounded(round(each * 1e6)) for each in seconds))
+def histogram(seconds: Iterable[float]) -> str:
+    found = _sum(())
+    for value, count in Counter(round(each * 1e6) for each in seconds).items():
+        found.record_value(min(max(value, 0), MICROSECONDS_MAX), count)
+    return str(found.encode(), "ascii")
 
 
-def _rounded(microseconds: int) -> int:
-    step = int(10 ** max(len(str(microseconds)) - 3, 0))
-    return (microseconds + step // 2) // step * step
+def merged(histograms: Iterable[str]) -> str:
+    return str(_sum(histograms).encode(), "ascii")
 
 
-def merged(histograms: Iterable[Mapping[int, int]]) -> dict[int, int]:
-    together: Counter[int] = Counter()
-    for each in histograms:
-        together.update(each)
-    return dict(together)
+def quantiles_ms(encoded: str) -> dict[str, float]:
+    """The percentiles by the names in `PERCENTILES`; 0 without values."""
+    found = _sum([encoded])
+    return {name: found.get_value_at_percentile(at) / 1000 for name, at in PERCENTILES.items()}
 
 
-def quantiles_ms(counts: Mapping[int, int]) -> dict[str, float]:
-    """`p50_ms`, `p90_ms` and `p99_ms`; 0 without values."""
-    total = sum(counts.values())
-    return {name: _at(counts, min(int(share * total), total - 1)) for name, share in SHARES.items()}
+def _sum(histograms: Iterable[str]) -> Any:
+    from hdrh.histogram import HdrHistogram
 
-
-def _at(counts: Mapping[int, int], rank: int) -> float:
-    for value, count in sorted(counts.items()):
-        rank -= count
-        if rank < 0:
-            return value / 1000
-    return 0.0
+    together = HdrHistogram(1, MICROSECONDS_MAX, 3)
+    for encoded in histograms:
+        together.decode_and_add(encoded)
+    return together

@@ -15,15 +15,18 @@ import socket
 import subprocess
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 import attrs
 import trio
 
-from raftkv.base.host import Address, parse_address
+from raftkv.base.host import Address, Tls, parse_address
+from raftkv.base.linux.host import load_tls
 
 __all__ = [
     "BenchFailed",
     "Running",
+    "TlsFiles",
     "environment",
     "free_ports",
     "last_line",
@@ -44,9 +47,25 @@ class BenchFailed(Exception):
     """A server or the load failed. The message is for users."""
 
 
+class TlsFiles(NamedTuple):
+    ca: str
+    certificate: str
+    key: str
+
+    def load(self, store: str) -> Tls:
+        """Raises OSError."""
+        tls = load_tls(ca=self.ca, certificate=self.certificate, key=self.key)
+        if store != "raftkv":
+            tls.client.set_alpn_protocols(["h2"])
+        return tls
+
+
 @attrs.define(eq=False)
 class Running:
-    """The members of a store: their client addresses and their resource use."""
+    """The members of a store: their client addresses and their resource use.
+
+    A cluster that others run has no processes.
+    """
 
     store: str
     endpoints: list[str]
@@ -55,6 +74,18 @@ class Running:
     _commands: list[list[str]]
     _directory: Path
     _may_be_dead: set[int] = attrs.field(factory=set)
+    routes: list[str] = attrs.field(factory=list)
+    """Where the load reaches each member, if not at its endpoint."""
+    prefix: str = ""
+    """Of all keys of the load."""
+    tls: TlsFiles | None = None
+
+    def contexts(self) -> Tls | None:
+        return self.tls.load(self.store) if self.tls else None
+
+    def written_bytes(self) -> list[int]:
+        """What each member has written to its sockets and files."""
+        return [_written_bytes(process.pid) for process in self.processes]
 
     @property
     def addresses(self) -> list[Address]:
@@ -154,6 +185,13 @@ def _stop(processes: list[subprocess.Popen[bytes]]) -> None:
     for process in processes:
         with contextlib.suppress(subprocess.TimeoutExpired):
             process.wait(STOP_SECONDS)
+
+
+def _written_bytes(pid: int) -> int:
+    try:
+        return int(Path(f"/proc/{pid}/io").read_text().partition("wchar:")[2].split()[0])
+    except (OSError, IndexError):
+        return 0
 
 
 def free_ports(count: int) -> list[int]:

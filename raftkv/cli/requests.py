@@ -13,8 +13,9 @@ from typing import Any
 
 import trio
 
+from raftkv.base.cli.parser import seconds
 from raftkv.base.linux.host import OsHost
-from raftkv.cli.flags import add_tls, address_of, at_least, tls_of
+from raftkv.cli.flags import add_tls, address_of, tls_of
 from raftkv.cli.output import UsageError
 from raftkv.client import KvClient, open_client, prefix_end
 from raftkv.client.types import FROM_KEY
@@ -49,7 +50,7 @@ def add_request(
     )
     connection.add_argument(
         "--timeout",
-        type=at_least(0, float),
+        type=seconds,
         default=5.0,
         metavar="SECONDS",
         help="how long to wait for an answer (default: 5)",

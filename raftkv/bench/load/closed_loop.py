@@ -1,4 +1,4 @@
-"""A closed-loop load generator: each virtual client always has one request in flight.
+"""The load generator. Each virtual client always has one request in flight, or see `open_loop`.
 
 Runs as a separate process (`python -m raftkv.bench.load.closed_loop`), so that it shares no
 interpreter with what is measured. It uses the protocols directly (`raftkv.bench.load.protocols`),
@@ -12,9 +12,10 @@ that end during the warm-up or after the measured time are not counted.
 from __future__ import annotations
 
 import argparse
+import contextlib
 import itertools
 import selectors
-import socket
+import ssl
 import sys
 import time
 from collections import deque
@@ -26,12 +27,14 @@ import attrs
 from raftkv.base.host import Address, parse_address
 from raftkv.bench.children import tell
 from raftkv.bench.latency import histogram
+from raftkv.bench.load.open_loop import Schedule
 from raftkv.bench.load.protocols import DIALECTS, Refused
-from raftkv.bench.load.sources import KEY_BYTES, CheckedSource, Source, values
+from raftkv.bench.load.sockets import LoadSocket
+from raftkv.bench.load.sources import KEY_BYTES, CheckedSource, Source, key_of, values
+from raftkv.bench.processes import TlsFiles
 
 __all__ = ["Load", "Plan", "generate", "pauses"]
 
-CHUNK_BYTES = 64 * 1024
 WARM_UP_SECONDS = 1.0
 RETRY_SECONDS = 0.002
 PAUSE_SECONDS = 0.002
@@ -53,6 +56,12 @@ class Plan:
     seed: int
     follow: bool = False
     key_bytes: int = KEY_BYTES
+    rate: int = 0
+    reads: float = 0.0
+    prefix: str = ""
+    tls: ssl.SSLContext | None = None
+    watch: Sequence[Address] = ()
+    """A member for each watcher."""
 
 
 @attrs.define
@@ -64,6 +73,8 @@ class Load:
     counting_from: float
     latencies: list[float] = attrs.field(factory=list)
     asked: int = 0
+    answered: int | None = None
+    """On a schedule: the responses within the measured time."""
     errors: list[str] = attrs.field(factory=list)
     moments: list[float] = attrs.field(factory=list)
     acknowledged: dict[bytes, int] = attrs.field(factory=dict)
@@ -74,7 +85,7 @@ class Load:
 
     def summary(self) -> dict[str, Any]:
         return {
-            "requests": len(self.latencies),
+            "requests": len(self.latencies) if self.answered is None else self.answered,
             "requests_in_all": self.asked,
             "errors": self.errors[:3],
             "histogram_us": histogram(self.latencies),
@@ -101,98 +112,114 @@ class LoadConnection:
         self._share = share
         self._number = number  # number of the next endpoint
         self._sent_at = [0.0] * share
-        self.socket = socket.socket()
+        self.socket: LoadSocket | None = None
 
-    def begin(self) -> None:
+    def begin(self) -> LoadSocket:
         """Connect to the next endpoint, and send each client's first request. Raises OSError."""
-        endpoints = self._load.plan.endpoints
-        address = endpoints[self._number % len(endpoints)]
+        plan = self._load.plan
+        address = plan.endpoints[self._number % len(plan.endpoints)]
         self._number += 1
-        self.socket.close()
-        self.socket = socket.create_connection((address.host, address.port))
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self._dialect = DIALECTS[self._load.plan.store]()
-        self._ask(self._dialect.begin(), list(range(self._share)), time.monotonic())
+        self.socket = LoadSocket(address, plan.store, plan.tls)
+        self._ask(self.socket, list(range(self._share)), time.monotonic())
+        return self.socket
 
-    def _ask(self, back: bytes, clients: list[int], moment: float) -> None:
+    def _ask(self, socket: LoadSocket, clients: list[int], moment: float) -> None:
         if clients:
             sent_at = self._sent_at
             for client in clients:
                 sent_at[client] = moment
             self._load.asked += len(clients)
-            back += self._dialect.ask(self._source.ask(clients))
-        if back:
-            self.socket.sendall(back)
+            socket.ask(self._source.ask(clients))
 
     def go_on(self) -> None:
         """Handle received data. Answered clients send their next request. Raises Refused."""
-        data = self.socket.recv(CHUNK_BYTES)
-        if not data:
-            raise Refused("the server closed the connection")
-        moment = time.monotonic()
-        answered, back = self._dialect.take(data)
+        assert self.socket is not None
+        answered, moment = self.socket.receive(), time.monotonic()
         self._source.answered(answered, moment)
         load, sent_at = self._load, self._sent_at
         if load.counting_from <= moment < load.counting_to:
             load.latencies.extend([moment - sent_at[client] for client in answered])
-        self._ask(back, answered, moment)
+        self._ask(self.socket, answered, moment)
+
+    def close(self) -> None:
+        if self.socket is not None:
+            self.socket.close()
 
 
 def generate(load: Load) -> None:
     """Run the load until its time is over.
 
-    This is a simple loop over sockets, as an event loop would cost more than the requests. With
-    `follow`, connections that fail are opened to one member after the other until one answers.
+    This is a simple loop over sockets, as an event loop would cost more than the requests.
     """
-    with selectors.DefaultSelector() as selector:
-        beginning = deque(_conversations(load))
-        try:
-            while (now := time.monotonic()) < load.counting_to:
-                for _ in range(len(beginning)):
-                    conversation = beginning.popleft()
-                    try:
-                        conversation.begin()
-                        selector.register(conversation.socket, selectors.EVENT_READ, conversation)
-                    except OSError as error:
-                        _lost(load, conversation, beginning, error)
-                for key, _ in selector.select(
-                    RETRY_SECONDS if beginning else load.counting_to - now
-                ):
-                    try:
-                        key.data.go_on()
-                    except (Refused, OSError) as error:
-                        selector.unregister(key.fileobj)
-                        _lost(load, key.data, beginning, error)
-                if not (beginning or selector.get_map()):
-                    return  # all have failed
-        finally:
-            for key in selector.get_map().values():
-                key.data.socket.close()
-
-
-def _conversations(load: Load) -> Iterator[LoadConnection]:
     plan = load.plan
-    content = values(plan.value_bytes, plan.seed) if plan.op == "put" else [b""]
+    with contextlib.ExitStack() as stack:
+
+        def connect(address: Address) -> LoadSocket:
+            return stack.enter_context(
+                contextlib.closing(LoadSocket(address, plan.store, plan.tls))
+            )
+
+        try:
+            watchers = [connect(address) for address in plan.watch]
+            for watcher in watchers:
+                watcher.watch(plan.prefix.encode() + key_of(0)[:6])
+            if plan.rate:
+                sockets = map(connect, itertools.cycle(plan.endpoints))
+                sources = [_source(plan, n, plan.connections) for n in range(plan.connections)]
+                schedule = Schedule(plan.rate, load.counting_from, load.counting_to)
+                schedule.run([(next(sockets), source) for source in sources], watchers)
+                load.latencies, load.asked = schedule.latencies, schedule.asked
+                load.answered = schedule.answered_in_time
+            else:
+                _closed_loop(load, watchers, stack)
+        except (Refused, OSError) as error:
+            load.errors.append(str(error))
+
+
+def _closed_loop(load: Load, watchers: Sequence[LoadSocket], stack: contextlib.ExitStack) -> None:
+    """With `follow`, a connection that fails is opened to one member after the other."""
+    selector = stack.enter_context(selectors.DefaultSelector())
+    for watcher in watchers:
+        selector.register(watcher, selectors.EVENT_READ, watcher)
+    beginning = deque(stack.enter_context(contextlib.closing(each)) for each in _connections(load))
+
+    def lost(connection: LoadConnection, error: Exception) -> None:
+        if not load.plan.follow:
+            raise error
+        connection.close()
+        beginning.append(connection)
+
+    while (now := time.monotonic()) < load.counting_to:
+        for connection in [beginning.popleft() for _ in range(len(beginning))]:
+            try:
+                selector.register(connection.begin(), selectors.EVENT_READ, connection)
+            except OSError as error:
+                lost(connection, error)
+        for key, _ in selector.select(RETRY_SECONDS if beginning else load.counting_to - now):
+            try:
+                key.data.go_on() if isinstance(key.data, LoadConnection) else key.data.receive()
+            except (Refused, OSError) as error:
+                selector.unregister(key.fileobj)
+                lost(key.data, error)
+
+
+def _connections(load: Load) -> Iterator[LoadConnection]:
+    plan = load.plan
     connections = min(plan.connections, plan.clients)
     for number in range(connections):
         share = plan.clients // connections + (number < plan.clients % connections)
-        keys = range(number, plan.keys, connections)
         if plan.follow:  # all connections go to the leader first
+            keys = range(number, plan.keys, connections)
             checked = CheckedSource(keys, plan.value_bytes, load.acknowledged, load.moments)
             yield LoadConnection(load, checked, share, 0)
         else:
-            source = Source(plan.op, keys, content, number, plan.key_bytes)
-            yield LoadConnection(load, source, share, number)
+            yield LoadConnection(load, _source(plan, number, connections), share, number)
 
 
-def _lost(
-    load: Load, conversation: LoadConnection, beginning: deque[LoadConnection], error: Exception
-) -> None:
-    conversation.socket.close()
-    if load.plan.follow:
-        beginning.append(conversation)
-    else:
-        load.errors.append(str(error))
+def _source(plan: Plan, number: int, connections: int) -> Source:
+    content = [b""] if plan.op == "get" else values(plan.value_bytes, plan.seed)
+    keys = range(number, plan.keys, connections)
+    return Source(plan.op, keys, content, number, plan.key_bytes, plan.prefix.encode(), plan.reads)
 
 
 def main() -> int:
@@ -201,7 +228,7 @@ def main() -> int:
     )
     add = parser.add_argument
     add("--store", choices=sorted(DIALECTS), default="raftkv")
-    add("--op", choices=("put", "get"), default="put")
+    add("--op", choices=("put", "get", "kubernetes"), default="put")
     add(
         "--endpoints", required=True, metavar="HOST:PORT,...", help="the leader, or several members"
     )
@@ -213,7 +240,14 @@ def main() -> int:
     add("--keys", type=int, default=100_000)
     add("--seed", type=int, default=1)
     add("--follow", action="store_true", help="after a lost connection, try the next member")
+    add("--rate", type=int, default=0)
+    add("--reads", type=float, default=0.0)
+    add("--prefix", default="")
+    add("--tls", nargs=3, metavar=("CA", "CERTIFICATE", "KEY"))
+    add("--watch", type=parse_address, action="append", default=[], metavar="HOST:PORT")
     arguments = vars(parser.parse_args())
+    if arguments["tls"]:
+        arguments["tls"] = TlsFiles(*arguments["tls"]).load(arguments["store"]).client
     endpoints = [parse_address(each) for each in arguments.pop("endpoints").split(",")]
     plan = Plan(endpoints=endpoints, **arguments)
     load = Load(plan, time.monotonic() + WARM_UP_SECONDS)

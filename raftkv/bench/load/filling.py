@@ -2,45 +2,54 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 import trio
 
 from raftkv.base.linux.host import OsHost
-from raftkv.bench.load.closed_loop import CHUNK_BYTES
-from raftkv.bench.load.protocols import DIALECTS, Refused
+from raftkv.base.streams import GONE, secured
+from raftkv.bench.load.protocols import DIALECTS, Dialect, Refused, Request
+from raftkv.bench.load.sockets import CHUNK_BYTES
 from raftkv.bench.load.sources import key_of, values
 from raftkv.bench.processes import BenchFailed, Running
 from raftkv.bench.stores.table import leader_of
 
-__all__ = ["fill"]
+__all__ = ["exchange", "fill"]
 
 IN_FLIGHT = 256
 
 
 async def fill(running: Running, keys: int, value_bytes: int, in_flight: int = IN_FLIGHT) -> None:
     """Put the keys `key_of(0)` to `key_of(keys - 1)` with random values. Raises BenchFailed."""
-    address = running.addresses[await leader_of(running)]
-    stream = await OsHost().net.open_stream(address)
-    async with stream:
-        try:
-            await _fill(stream, running.store, keys, value_bytes, in_flight)
-        except (Refused, trio.BrokenResourceError) as error:
-            raise BenchFailed(f"could not fill {running.store}: {error}") from error
+    content, prefix = values(value_bytes, seed=keys), running.prefix.encode()
+    puts = (("put", prefix + key_of(n), content[n % len(content)]) for n in range(keys))
+    await exchange(running, puts, in_flight)
 
 
-async def _fill(
-    stream: trio.abc.Stream, store: str, keys: int, value_bytes: int, in_flight: int
+async def exchange(running: Running, requests: Iterable[Request], in_flight: int = 1) -> None:
+    """Send requests to the leader, and wait for all responses. Raises BenchFailed."""
+    address, tls = running.addresses[await leader_of(running)], running.contexts()
+    try:
+        plain = await OsHost().net.open_stream(address)
+        async with secured(plain, tls and tls.client, address.host) as stream:
+            await _exchange(stream, DIALECTS[running.store](), requests, in_flight)
+    except (Refused, *GONE) as error:
+        raise BenchFailed(f"{running.store} at {address} took no writes: {error}") from error
+
+
+async def _exchange(
+    stream: trio.abc.Stream, dialect: Dialect, requests: Iterable[Request], in_flight: int
 ) -> None:
-    content = values(value_bytes, seed=keys)
-    rest = (("put", key_of(number), content[number % len(content)]) for number in range(keys))
-    dialect = DIALECTS[store]()
-    await stream.send_all(dialect.begin())
-    free, back, answered = list(range(in_flight)), b"", 0
-    while answered < keys:
+    rest, free, back, waiting = iter(requests), list(range(in_flight)), dialect.begin(), 0
+    while True:
         asking = list(zip(free, rest, strict=False))
+        waiting += len(asking)
+        if not waiting:
+            return
         if asking or back:
             await stream.send_all(back + (dialect.ask(asking) if asking else b""))
         data = await stream.receive_some(CHUNK_BYTES)
         if not data:
             raise Refused("the server closed the connection")
         free, back = dialect.take(bytes(data))
-        answered += len(free)
+        waiting -= len(free)

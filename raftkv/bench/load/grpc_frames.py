@@ -21,6 +21,7 @@ INITIAL_WINDOW_SIZE = 4
 WINDOW_BYTES_MAX = (1 << 31) - 1
 DEFAULT_WINDOW_BYTES = 65535
 FRAME_HEADER_BYTES = 9
+FRAME_BYTES_MAX = 16_384
 
 FRAME = Struct(">HBBBI")  # length in two parts, kind, flags, stream
 PREFIX = Struct(">BI")  # of a gRPC message: compressed?, length
@@ -75,6 +76,9 @@ class Connection:
             self._window -= len(message) + PREFIX.size
             body = PREFIX.pack(0, len(message)) + message
             parts.append(frame(HEADERS, END_HEADERS, stream, self._headers.encode(path)))
+            while len(body) > FRAME_BYTES_MAX:
+                parts.append(frame(DATA, 0, stream, body[:FRAME_BYTES_MAX]))
+                body = body[FRAME_BYTES_MAX:]
             parts.append(frame(DATA, END_STREAM, stream, body))
         return parts
 

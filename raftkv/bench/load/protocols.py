@@ -11,13 +11,18 @@ from collections.abc import Callable, Sequence
 from typing import Any, Protocol
 
 from raftkv.bench.load import grpc_frames, protobuf
+from raftkv.client import compare, delete_op, get_op, prefix_end, put_op
 from raftkv.wire.framing import FrameReader, encode, flatten
 from raftkv.wire.protocol import MAX_FRAME_FROM_MEMBER, VERSION, is_error
 
 __all__ = ["DIALECTS", "Dialect", "Refused", "Request"]
 
 Request = tuple[str, bytes, bytes]
-"""`("put", key, value)`, or `("get", key, b"")`: a linearizable read."""
+"""An operation, a key and a value: put; get, a linearizable read; update and remove, a put and a
+delete on a condition that holds; clear, which deletes all keys with that prefix.
+"""
+FAR = 1 << 62
+"""A revision that no key has. Comparing with it costs the store the same as with the real one."""
 
 
 class Refused(Exception):
@@ -33,6 +38,10 @@ class Dialect(Protocol):
         """Encode the requests of some clients."""
         ...
 
+    def watch(self, prefix: bytes) -> bytes:
+        """Encode a watch. The connection then takes no requests."""
+        ...
+
     def take(self, data: bytes) -> tuple[list[int], bytes]:
         """Decode received data. Returns the answered clients, and data to send. Raises Refused."""
         ...
@@ -43,6 +52,7 @@ class Raftkv:
 
     def __init__(self) -> None:
         self._reader = FrameReader(MAX_FRAME_FROM_MEMBER)
+        self._watching = False
 
     def begin(self) -> bytes:
         return encode([[1 << 40, "hello", VERSION]])
@@ -50,9 +60,13 @@ class Raftkv:
     def ask(self, asking: Sequence[tuple[int, Request]]) -> bytes:
         return encode([_RAFTKV[request[0]](client, request) for client, request in asking])
 
+    def watch(self, prefix: bytes) -> bytes:
+        self._watching = True
+        return encode([[1, "watch", 1, prefix, prefix_end(prefix), 0, 0]])
+
     def take(self, data: bytes) -> tuple[list[int], bytes]:
         answered = []
-        for request_id, result in flatten(self._reader.feed(data)):
+        for request_id, result in () if self._watching else flatten(self._reader.feed(data)):
             if is_error(result):
                 raise Refused(f"{result[1]}: {result[2]}")
             if request_id < 1 << 40:
@@ -70,13 +84,25 @@ def _raftkv_get(client: int, request: Request) -> list[Any]:
     return [client + 1, "range", request[1], None, 0, 0, 0]
 
 
-_RAFTKV = {"put": _raftkv_put, "get": _raftkv_get}
+def _raftkv_conditional(client: int, request: Request) -> list[Any]:
+    op, key, value = request
+    change = put_op(key, value) if op == "update" else delete_op(key)
+    return [client + 1, "txn", [compare(key, "mod", "<", FAR)], [change], [get_op(key)]]
+
+
+_RAFTKV: dict[str, Callable[[int, Request], list[Any]]] = {
+    "put": _raftkv_put,
+    "get": _raftkv_get,
+    "update": _raftkv_conditional,
+    "remove": _raftkv_conditional,
+    "clear": lambda client, request: [client + 1, *delete_op(request[1], prefix_end(request[1]))],
+}
 
 
 class Etcd:
     """etcd's gRPC. Each request has its own stream, as with etcd's clients."""
 
-    SMALLEST_FOUND = 100
+    SMALLEST_FOUND = 45
     """The response to a get without a result is smaller than this (bytes)."""
 
     def __init__(self) -> None:
@@ -92,6 +118,10 @@ class Etcd:
             path, message = _ETCD[op](key, value)
             calls.append((client, path, message))
         return self._grpc.call(calls)
+
+    def watch(self, prefix: bytes) -> bytes:
+        create = protobuf.field(1, _etcd_range(prefix))
+        return self._grpc.call([(0, b"/etcdserverpb.Watch/Watch", create)])
 
     def take(self, data: bytes) -> tuple[list[int], bytes]:
         try:
@@ -115,6 +145,25 @@ def _etcd_get(key: bytes, _: bytes) -> tuple[bytes, bytes]:
     return GET_PATH, protobuf.field(1, key)
 
 
-_ETCD = {"put": _etcd_put, "get": _etcd_get}
+def _etcd_range(prefix: bytes) -> bytes:
+    return protobuf.field(1, prefix) + protobuf.field(2, prefix_end(prefix))
+
+
+def _etcd_conditional(key: bytes, change: bytes) -> tuple[bytes, bytes]:
+    field = protobuf.field
+    mod_is_less = b"\x08\x02\x10\x02" + field(3, key) + b"\x30" + protobuf.varint(FAR)
+    message = field(1, mod_is_less) + field(2, change) + field(3, field(1, field(1, key)))
+    return b"/etcdserverpb.KV/Txn", message
+
+
+_ETCD: dict[str, Callable[[bytes, bytes], tuple[bytes, bytes]]] = {
+    "put": _etcd_put,
+    "get": _etcd_get,
+    "update": lambda key, value: _etcd_conditional(
+        key, protobuf.field(2, _etcd_put(key, value)[1])
+    ),
+    "remove": lambda key, _: _etcd_conditional(key, protobuf.field(3, protobuf.field(1, key))),
+    "clear": lambda prefix, _: (b"/etcdserverpb.KV/DeleteRange", _etcd_range(prefix)),
+}
 
 DIALECTS: dict[str, Callable[[], Dialect]] = {"raftkv": Raftkv, "etcd": Etcd, "raftkv-grpc": Etcd}

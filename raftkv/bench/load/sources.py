@@ -28,7 +28,11 @@ def values(size: int, seed: int) -> list[bytes]:
 
 
 class Source:
-    """Puts or gets of a subset of the keys, one after the other."""
+    """Requests for a subset of the keys, one after the other.
+
+    The writes of `kubernetes` are conditional: of twenty, one creates a key, one deletes it again,
+    and the others are updates. These shares are those of etcd's own robustness tests.
+    """
 
     def __init__(
         self,
@@ -37,6 +41,8 @@ class Source:
         values: Sequence[bytes],
         number: int,
         key_bytes: int = KEY_BYTES,
+        prefix: bytes = b"",
+        reads: float = 0.0,
     ) -> None:
         """`number`: of the connection. Connections begin at different keys."""
         self._op = op
@@ -44,14 +50,30 @@ class Source:
         self._values = values
         self._next = number * STRIDE
         self._key_bytes = key_bytes
+        self._prefix = prefix
+        self._reads, self._reads_due = reads, 0.0
+        self._writes = 0
+        self._created = b""
 
     def ask(self, clients: Sequence[int]) -> list[tuple[int, Request]]:
         return [(client, self._request()) for client in clients]
 
     def _request(self) -> Request:
         self._next += 1
-        key = self._keys[self._next % len(self._keys)]
-        return self._op, key_of(key, self._key_bytes), self._values[self._next % len(self._values)]
+        key = self._prefix + key_of(self._keys[self._next % len(self._keys)], self._key_bytes)
+        self._reads_due += self._reads
+        if self._reads_due >= 1:
+            self._reads_due -= 1
+            return "get", key, b""
+        value = self._values[self._next % len(self._values)]
+        return (self._op, key, value) if self._op != "kubernetes" else self._conditional(key, value)
+
+    def _conditional(self, key: bytes, value: bytes) -> Request:
+        self._writes += 1
+        if self._writes % 20 == 1:
+            self._created = b"%b/%d" % (key, self._writes)
+            return "update", self._created, value
+        return ("remove", self._created, b"") if self._writes % 20 == 0 else ("update", key, value)
 
     def answered(self, clients: Sequence[int], moment: float) -> None:
         """Nothing to record."""

@@ -19,8 +19,8 @@ from raftkv.base.host import Address, parse_address
 from raftkv.base.linux.host import OsHost
 from raftkv.base.streams import only_error
 from raftkv.bench.children import tell
-from raftkv.bench.load.closed_loop import CHUNK_BYTES
 from raftkv.bench.load.protocols import DIALECTS, Refused
+from raftkv.bench.load.sockets import CHUNK_BYTES
 from raftkv.bench.load.sources import Source, values
 
 __all__ = ["main"]

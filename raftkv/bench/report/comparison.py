@@ -1,21 +1,52 @@
-"""Ratios between raftkv's results and those of another store. Pure."""
+"""Compares rows of results: with those of another store, and of the previous cluster. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from typing import Any
 
-__all__ = ["add_ratios"]
+from raftkv.bench.report.spread import difference
+
+__all__ = ["add_differences", "add_ratios", "load_of"]
+
+Row = dict[str, Any]
 
 
-def add_ratios(results: Sequence[dict[str, Any]]) -> None:
+def add_ratios(results: Sequence[Row]) -> None:
     """Add `ratio` (of requests per second) to raftkv's results that have a counterpart."""
-    others = {_place(each): each for each in results if each["store"] != "raftkv"}
-    for each in results:
-        other = others.get(_place(each))
-        if each["store"] == "raftkv" and other is not None and other["per_second"]:
-            each["ratio"] = round(each["per_second"] / other["per_second"], 2)
+    for ours, theirs in _counterparts(results):
+        if theirs["per_second"]:
+            ours["ratio"] = round(ours["per_second"] / theirs["per_second"], 2)
 
 
-def _place(result: dict[str, Any]) -> tuple[Any, ...]:
-    return result["op"], result["members"], result["clients"]
+def add_differences(results: Sequence[Row]) -> None:
+    """Add `versus_store` and `versus_previous`: see `difference`."""
+    for ours, theirs in _counterparts(results):
+        ours["versus_store"] = difference(_rounds(ours), _rounds(theirs))
+    previous: dict[tuple[Any, ...], Row] = {}
+    for row in results:
+        series = (row["store"], *load_of(row))
+        if series in previous:
+            row["versus_previous"] = difference(_rounds(row), _rounds(previous[series]))
+        previous[series] = row
+
+
+def load_of(row: Row) -> tuple[Any, ...]:
+    return tuple(
+        row.get(name) for name in ("op", "clients", "rate", "reads_percent", "value_bytes")
+    )
+
+
+def _counterparts(results: Sequence[Row]) -> list[tuple[Row, Row]]:
+    others = {(row["members"], load_of(row)): row for row in results if row["store"] != "raftkv"}
+    return [
+        (row, others[row["members"], load_of(row)])
+        for row in results
+        if row["store"] == "raftkv" and (row["members"], load_of(row)) in others
+    ]
+
+
+def _rounds(row: Row) -> list[float]:
+    """At a given rate, stores differ by their latency."""
+    found: list[float] = row["p50_ms_by_round" if row["rate"] else "per_second_by_round"]
+    return found

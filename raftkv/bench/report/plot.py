@@ -25,6 +25,7 @@ BASE = """
   svg { font: 12px system-ui, -apple-system, "Segoe UI", "DejaVu Sans", sans-serif }
   .title { font-size: 18px; font-weight: 600 } .heading { font-size: 13px; font-weight: 600 }
   .line { fill: none; stroke-width: 2.25; stroke-linejoin: round } .dot { stroke-width: 1.75 }
+  .range { fill: none; stroke-width: 1 }
   .second .line { stroke-dasharray: 5 4; stroke-width: 1.75 }
 """
 LIGHT = {"paper": "#ffffff", "ink": "#1f2328", "soft": "#59636e", "grid": "#d8dee4"}
@@ -41,7 +42,7 @@ def _colours(names: dict[str, str], lines: Sequence[str]) -> str:
     rules += [f"  .grid {{ stroke: {names['grid']} }} .axis {{ stroke: {names['soft']} }}"]
     for number, colour in enumerate(lines):
         mark = f".c{number}"
-        rules.append(f"  {mark} .line, {mark} .dot {{ stroke: {colour} }}")
+        rules.append(f"  {mark} .line, {mark} .dot, {mark} .range {{ stroke: {colour} }}")
         rules.append(f"  {mark} .dot, text{mark} {{ fill: {colour} }}")
     rules.append(f"  .second .dot {{ fill: {names['paper']} }}")
     return "\n".join(rules)
@@ -56,13 +57,14 @@ STYLE = (
 @attrs.frozen
 class Series:
     """One line. `values`: one per category, None if missing. `colour`: 0 to 5. `second`: use a
-    dashed line and open dots."""
+    dashed line and open dots. `rounds`: for each category, the values whose range gets a bar."""
 
     name: str
     values: Sequence[float | None]
     colour: int
     label: str = ""
     second: bool = False
+    rounds: Sequence[Sequence[float]] = ()
 
 
 @attrs.frozen
@@ -139,6 +141,9 @@ def _legend(legend: Sequence[tuple[str, bool]]) -> Iterator[str]:
 def _range(panel: Panel) -> tuple[float, float]:
     """Limits of the axis: the nearest 1, 2 or 5 times a power of ten around all values."""
     values = [value for series in panel.series for value in series.values if value]
+    values += [
+        value for series in panel.series for each in series.rounds for value in each if value
+    ]
     low, high = min(values, default=1.0), max(values, default=10.0)
     steps = list(_steps(low / 10, high * 10))
     low = max(each for each in steps if each <= low)
@@ -181,6 +186,11 @@ def _lines(area: _Area, panel: Panel) -> Iterator[str]:
         path = "L".join(f"{x:.1f} {y:.1f}" for x, y, _ in points)
         yield f'<g class="series {classes}" data-series={quoteattr(series.name)}>'
         yield f'<path class="line" d="M{path}"/>'
+        for place, rounds in enumerate(series.rounds):
+            if len(rounds) > 1 and min(rounds):
+                x, top, bottom = area.x(place), area.y(max(rounds)), area.y(min(rounds))
+                bar = f"M{x - 4:.1f} {top:.1f}h8m-4 0V{bottom:.1f}m-4 0h8"
+                yield f'<path class="range" d="{bar}"/>'
         for x, y, value in points:
             tip = f"<title>{escape(series.name)}: {value:,.10g}</title>"
             yield f'<circle class="dot" cx="{x:.1f}" cy="{y:.1f}" r="3.5">{tip}</circle>'

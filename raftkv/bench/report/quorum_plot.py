@@ -1,49 +1,64 @@
-"""Draws the results of the quorum benchmark. Pure.
+"""Draws the results of the quorum benchmark, with a bar for the range of the rounds. Pure.
 
-On the left, writes per second; on the right, the latency of a write. Below each size are its
-majority and the number of members that may fail.
+For clients: requests per second and their latency by size, with the majority and the number of
+members that may fail below it. For rates: latency against the offered load.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from raftkv.bench.report.plot import Panel, Series, render
 
 __all__ = ["conditions", "draw"]
 
-TITLE = "What a larger quorum costs"
+Row = dict[str, Any]
 
 
 def draw(results: dict[str, Any]) -> str:
-    """Create an SVG file from the result of `raftkv.bench.scenarios.quorum.measure`."""
-    rows: list[dict[str, Any]] = results["results"]
-    sizes = sorted({row["members"] for row in rows})
+    """Create an SVG file from the result of `raftkv.bench.scenarios.grid.measure`."""
+    rows: list[Row] = results["results"]
     stores = list(dict.fromkeys(row["store"] for row in rows))
+    legend = [(store, store != stores[0]) for store in stores]
+    median = ("median latency in ms, less is better", "p50_ms")
+    if rows[0].get("rate"):
+        rates = sorted({row["rate"] for row in rows})
+        panels = [
+            Panel(heading, _series(rows, rates, lambda row: row["rate"], _cluster, field))
+            for heading, field in (median, ("99th percentile in ms", "p99_ms"))
+        ]
+        offered = {
+            "offered/s": [f"{rate / 1000:g}k" if rate > 999 else str(rate) for rate in rates]
+        }
+        return render("Latency against offered load", conditions(results), offered, panels, legend)
+    clusters = {_cluster(row): row for row in rows}
+    sizes = [row["members"] for row in clusters.values()]
     categories = {
-        "members": [str(size) for size in sizes],
+        "members": [row.get("placement") or str(row["members"]) for row in clusters.values()],
         "majority": [str(size // 2 + 1) for size in sizes],
         "may fail": [str((size - 1) // 2) for size in sizes],
     }
+    what = "requests" if any(row.get("reads_percent") for row in rows) else "writes"
     panels = [
-        Panel("writes per second, more is better", _series(rows, sizes, stores, "per_second")),
-        Panel(
-            "median latency in ms, less is better",
-            _series(rows, sizes, stores, "p50_ms"),
-        ),
+        Panel(heading, _series(rows, list(clusters), _cluster, _clients, field))
+        for heading, field in ((f"{what} per second, more is better", "per_second"), median)
     ]
-    legend = [(store, store != stores[0]) for store in stores]
-    return render(TITLE, conditions(results), categories, panels, legend)
+    return render("What a larger quorum costs", conditions(results), categories, panels, legend)
 
 
 def conditions(results: dict[str, Any]) -> str:
-    """The conditions of the measurement: value size, durability, latency, machine."""
-    rows = results["results"]
-    parts = [
-        f"{rows[0]['value_bytes']}-byte values",
-        "every write synced by a majority" if results["fsync"] else "WITHOUT fsync",
-    ]
+    """The conditions of the measurement: value size, mix, durability, latency, machine."""
+    rows, parts = results["results"], []
+    if len({row["value_bytes"] for row in rows}) == 1:
+        parts.append(f"{rows[0]['value_bytes']}-byte values")
+    if rows[0].get("op") == "kubernetes":
+        parts.append("writes like Kubernetes'")
+    if len({row.get("reads_percent") for row in rows}) == 1 and rows[0].get("reads_percent"):
+        parts.append(f"{rows[0]['reads_percent']}% reads")
+    if "endpoints" in results:
+        return ", ".join([*parts, f"the cluster at {', '.join(results['endpoints'])}"])
+    parts.append("every write synced by a majority" if results["fsync"] else "WITHOUT fsync")
     if results["latency_ms"] or results["jitter_ms"]:
         latest = results["latency_ms"] + results["jitter_ms"]
         parts.append(f"{results['latency_ms']:g} to {latest:g} ms one way between members")
@@ -52,22 +67,39 @@ def conditions(results: dict[str, Any]) -> str:
 
 
 def _series(
-    rows: Sequence[dict[str, Any]], sizes: Sequence[int], stores: Sequence[str], field: str
+    rows: Sequence[Row],
+    places: Sequence[Any],
+    place_of: Callable[[Row], Any],
+    name_of: Callable[[Row], str],
+    field: str,
 ) -> list[Series]:
-    clients = sorted({row["clients"] for row in rows})
-    found = {(row["store"], row["clients"], row["members"]): row[field] for row in rows}
+    """A line for each store, name and mix."""
+    varied = [
+        (name, unit)
+        for name, unit in (("value_bytes", " B"), ("reads_percent", "% reads"))
+        if len({row.get(name) for row in rows}) > 1
+    ]
+    lines: dict[tuple[str, str], dict[Any, Row]] = {}
+    for row in rows:
+        label = ", ".join([name_of(row), *(f"{row[name]}{unit}" for name, unit in varied)])
+        lines.setdefault((row["store"], label), {})[place_of(row)] = row
+    labels = list(dict.fromkeys(label for _, label in lines))
     return [
         Series(
-            f"{store}, {_clients(count)}",
-            [found.get((store, count, size)) for size in sizes],
-            colour=number,
-            label=_clients(count) if store == stores[0] else "",
-            second=store != stores[0],
+            f"{store}, {label}",
+            [line.get(place, {}).get(field) for place in places],
+            colour=labels.index(label),
+            label=label if store == rows[0]["store"] else "",
+            second=store != rows[0]["store"],
+            rounds=[line.get(place, {}).get(f"{field}_by_round", ()) for place in places],
         )
-        for store in stores
-        for number, count in enumerate(clients)
+        for (store, label), line in lines.items()
     ]
 
 
-def _clients(count: int) -> str:
-    return "1 client" if count == 1 else f"{count} clients"
+def _cluster(row: Row) -> str:
+    return row.get("placement") or f"{row['members']} member{'s' * (row['members'] > 1)}"
+
+
+def _clients(row: Row) -> str:
+    return "1 client" if row["clients"] == 1 else f"{row['clients']} clients"

@@ -20,6 +20,7 @@ from typing import Any
 import attrs
 import trio
 
+from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.progress import Progress, open_progress
 from raftkv.base.linux.host import OsHost
 from raftkv.bench.cells import POSITIVE, run_queue
@@ -72,7 +73,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--rate", type=float, default=1000.0, help="steady puts per second (default: 1000)")
     add("--clients", type=int, default=16, help="clients of the steady load (default: %(default)s)")
     add("--value-bytes", type=int, default=256, help="size of each value (default: 256)")
-    add("--seconds", type=float, default=5.0, help="length of each other phase (default: 5)")
+    add(
+        "--seconds", type=time_argument, default=5.0, help="length of each other phase (default: 5)"
+    )
     add("--runs", type=int, default=1, metavar="N", help="runs, each on new members (default: 1)")
     add(
         "--in-flight",

@@ -22,6 +22,7 @@ from typing import Any
 import attrs
 import trio
 
+from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.progress import open_progress
 from raftkv.bench.cells import POSITIVE, LoadOptions, figures, load
 from raftkv.bench.command import add_output, conclude, table
@@ -57,7 +58,12 @@ class Check:
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--members", type=int, default=3, help="default: %(default)s")
-    add("--seconds", type=float, default=10.0, help="length of our load per store (default: 10)")
+    add(
+        "--seconds",
+        type=time_argument,
+        default=10.0,
+        help="length of our load per store (default: 10)",
+    )
     add_output(parser)
 
 

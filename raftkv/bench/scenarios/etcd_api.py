@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 
 import attrs
 
+from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.progress import Progress, open_progress
 from raftkv.bench.cells import LoadOptions, figures, load
 from raftkv.bench.command import add_output, conclude, table
@@ -63,7 +64,7 @@ COLUMNS: Final = {
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
-    add("--seconds", type=float, default=4.0, help="measured time per load (default: 4)")
+    add("--seconds", type=time_argument, default=4.0, help="measured time per load (default: 4)")
     add("--rounds", type=int, default=3, metavar="N", help="default: %(default)s")
     add_output(parser)
     parser.set_defaults(refuse=parser.error)

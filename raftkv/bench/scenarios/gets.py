@@ -14,6 +14,7 @@ from typing import Any
 
 import attrs
 
+from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.progress import Progress, open_progress
 from raftkv.bench.cells import POSITIVE, Cell, LoadOptions, figures, load
 from raftkv.bench.command import add_output, conclude, numbers, table
@@ -58,7 +59,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--members", default="3", metavar="N,...", help="cluster sizes (default: %(default)s)")
     add("--clients", default="64", metavar="N,...", help="gets in flight (default: %(default)s)")
-    add("--seconds", type=float, default=5.0, help="measured time per cell (default: 5)")
+    add("--seconds", type=time_argument, default=5.0, help="measured time per cell (default: 5)")
     add("--connections", type=int, default=8, help="connections of the load (default: 8)")
     add("--keys", type=int, default=10_000, help="number of existing keys (default: 10000)")
     add("--value-bytes", type=int, default=256, help="size of each value (default: 256)")

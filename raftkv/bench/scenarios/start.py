@@ -19,6 +19,7 @@ from typing import Any
 import attrs
 import trio
 
+from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.progress import Progress, open_progress
 from raftkv.base.linux.host import OsHost
 from raftkv.bench.cells import POSITIVE, run_queue
@@ -65,7 +66,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--members", type=int, default=1, help="default: %(default)s")
     add("--value-bytes", type=int, default=256, help="size of each value (default: 256)")
     add("--runs", type=int, default=3, metavar="N", help="restarts per number of keys (default: 3)")
-    add("--idle", type=float, default=2.0, metavar="SECONDS", help="wait before measuring memory")
+    add(
+        "--idle",
+        type=time_argument,
+        default=2.0,
+        metavar="SECONDS",
+        help="wait before measuring memory",
+    )
     add_output(parser)
 
 

@@ -18,6 +18,7 @@ from typing import Any, Final
 
 import attrs
 
+from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.bench.cells import POSITIVE, LoadOptions, run_queue
 from raftkv.bench.command import TOLD, add_output, conclude, table
 from raftkv.bench.scenarios import catchup, failover, gets, quorum, start, watch
@@ -183,7 +184,9 @@ PARTS: Final[dict[str, Callable[[Effort], Awaitable[list[Row]]]]] = {
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--only", default=",".join(PARTS), metavar="PART,...", help="default: %(default)s")
-    add("--seconds", type=float, default=5.0, help="measured time of each cell (default: 5)")
+    add(
+        "--seconds", type=time_argument, default=5.0, help="measured time of each cell (default: 5)"
+    )
     add("--rounds", type=int, default=3, help="measure each cell N times (default: 3)")
     add("--kills", type=int, default=30, help="default: %(default)s")
     add_output(parser)

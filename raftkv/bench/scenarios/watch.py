@@ -19,6 +19,7 @@ from typing import Any
 import attrs
 import trio
 
+from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.progress import Progress, open_progress
 from raftkv.base.linux.host import OsHost
 from raftkv.bench.cells import run_queue
@@ -72,7 +73,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--watchers", type=int, default=1000, help="default: %(default)s")
     add("--connections", type=int, default=12, help="connections of all watchers (default: 12)")
     add("--receivers", type=int, default=2, help="receiving processes (default: %(default)s)")
-    add("--seconds", type=float, default=10.0, help="how long to write (default: 10)")
+    add("--seconds", type=time_argument, default=10.0, help="how long to write (default: 10)")
     add("--rate", type=float, default=0.0, help="puts per second (default: no limit)")
     add("--value-bytes", type=int, default=256, help="size of each value (default: 256)")
     add("--at-leader", action="store_true", help="watch only the leader, not all members")
@@ -127,9 +128,7 @@ async def _watch(crowd: Crowd, running: Running, progress: Progress) -> dict[str
     if events != puts * crowd.watchers:
         raise BenchFailed(f"{events} events of {puts} puts for {crowd.watchers} watchers")
     last_at = max(each["last_at"] for each in found)
-    counts = merged(
-        {int(value): count for value, count in each["histogram_us"].items()} for each in found
-    )
+    counts = merged(each["histogram_us"] for each in found)
     return {
         "members": crowd.members,
         "watchers": crowd.watchers,

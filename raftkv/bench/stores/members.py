@@ -18,6 +18,7 @@ from raftkv.client.router import UNREACHABLE
 __all__ = ["BenchFailed", "environment", "leader_of", "open_members", "read_all"]
 
 LOOK_AGAIN_SECONDS = 0.005
+ANSWER_SECONDS = 3.0
 PAGE_KEYS = 10_000
 
 
@@ -60,11 +61,12 @@ async def open_members(
 async def leader_of(running: Running) -> int:
     """Wait for a leader. Returns its number (from 0)."""
     host = OsHost()
-    async with open_client(running.addresses, host.net, rng=host.rng) as kv:
+    tls = running.tls.load("raftkv") if running.tls else None
+    async with open_client(running.addresses, host.net, tls=tls, rng=host.rng) as kv:
         while True:
             running.check()
             for number, address in enumerate(running.addresses):
-                with contextlib.suppress(*UNREACHABLE):
+                with trio.move_on_after(ANSWER_SECONDS), contextlib.suppress(*UNREACHABLE):
                     if (await kv.status(address))["role"] == "leader":
                         return number
             await trio.sleep(LOOK_AGAIN_SECONDS)

@@ -47,6 +47,8 @@ async def open_store(
 
 async def leader_of(running: Running) -> int:
     """Wait for a leader. Returns its number (from 0)."""
+    if running.store == "etcd" and not running.processes:
+        return 0  # Any member of etcd passes requests on.
     _, leader_of = STORES[running.store]
     running.check()
     return await leader_of(running)

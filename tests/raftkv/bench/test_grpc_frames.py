@@ -67,9 +67,9 @@ def test_settings_and_pings_are_acknowledged() -> None:
 def test_what_the_server_has_no_room_for_waits() -> None:
     connection = Connection()
     message = b"x" * 40_000
-    assert len(frames(connection.call([(0, PATH, message), (1, PATH, message)]))) == 2
+    assert len(frames(connection.call([(0, PATH, message), (1, PATH, message)]))) == 1 + 3
     room = frame(WINDOW_UPDATE, 0, 0, (40_000).to_bytes(4, "big"))
-    assert [each[2] for each in frames(connection.take(room)[1])] == [3, 3]
+    assert [each[2] for each in frames(connection.take(room)[1])] == [3] * 4
 
 
 @pytest.mark.parametrize(

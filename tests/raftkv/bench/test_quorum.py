@@ -176,7 +176,19 @@ def test_what_makes_no_sense_is_refused(
 
 def test_raftkv_bench_is_this(tmp_path: Path) -> None:
     picture = tmp_path / "quorum.svg"
-    words = ["--sizes", "1", "--clients", "2", "--seconds", "0.2", "-o", "json", "--svg"]
+    words = [
+        "--sizes",
+        "1",
+        "--clients",
+        "2",
+        "--seconds",
+        "0.2",
+        "--rounds",
+        "1",
+        "-o",
+        "json",
+        "--svg",
+    ]
     ran = subprocess.run(
         [*COMMAND, *words, str(picture)], env=environment(), capture_output=True, check=True
     )

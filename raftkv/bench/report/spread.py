@@ -1,0 +1,35 @@
+"""How much the rounds of a measurement differ, and whether two measurements really do. Pure."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from statistics import fmean, variance
+from typing import Final
+
+__all__ = ["NOISE", "difference", "with_spread"]
+
+NOISE: Final = "within noise"
+_STUDENT: Final = (12.71, 4.3, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26, 2.23)
+"""Student's t for 95%, by degrees of freedom from 1 on. The last one stands for all further."""
+
+
+def with_spread(value: float, rounds: Sequence[float]) -> str:
+    """A figure, and how far the furthest round is from it: `27,488 ±4%`."""
+    shown = f"{value:,.{0 if value >= 100 else 1 if value >= 10 else 2}f}"
+    if len(rounds) < 2 or not value:
+        return shown
+    return f"{shown} ±{max(abs(each / value - 1) for each in rounds):.0%}"
+
+
+def difference(rounds: Sequence[float], others: Sequence[float]) -> str:
+    """The change from the others, such as `-37%`, if Welch's test finds one; else NOISE."""
+    if min(len(rounds), len(others)) < 2 or not fmean(others):
+        return "unknown"
+    parts = [(variance(each) / len(each), len(each) - 1) for each in (rounds, others)]
+    total = sum(part for part, _ in parts)
+    freedom = total**2 / sum(part**2 / n for part, n in parts) if total else math.inf
+    student = _STUDENT[max(int(min(freedom + 1e-9, len(_STUDENT))), 1) - 1]
+    if abs(fmean(rounds) - fmean(others)) <= student * math.sqrt(total):
+        return NOISE
+    return f"{fmean(rounds) / fmean(others) - 1:+.0%}"
