@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -21,7 +21,7 @@ from k8slite.cluster.chaos.active import Active, Cluster
 from k8slite.cluster.chaos.settings import Settings
 from k8slite.cluster.chaos.takeover import wait_for_successor
 from k8slite.cluster.processes.link import Spawned
-from k8slite.cluster.processes.supervised import SupervisedProcess, how_ended
+from k8slite.cluster.processes.supervised import StartFailed, SupervisedProcess, how_ended
 
 __all__ = ["ProcessFaults", "summary_of"]
 
@@ -68,6 +68,30 @@ class ProcessFaults:
             await self._kill(list(held.values()), active.hit.nodes)
             _observe_ends(active, processes)
         await self.settle()
+        self._nursery.start_soon(self._follow, active)
+
+    async def _follow(self, active: Active) -> None:
+        """Notice at once when others start a component, so that its node is not left silent."""
+
+        async def follow(kept: SupervisedProcess) -> None:
+            while True:
+                changed = kept.changed
+                self.forget_undone()
+                if kept.name not in active.held:
+                    break
+                await changed.wait()
+            if active.held:  # otherwise the fault ends
+                self._nursery.start_soon(self._try_to_settle)
+
+        async with trio.open_nursery() as nursery:
+            for kept in active.held.values():
+                nursery.start_soon(follow, kept)
+            await active.ended.wait()
+            nursery.cancel_scope.cancel()
+
+    async def _try_to_settle(self) -> None:
+        with suppress(StartFailed):  # the end of the fault tries again
+            await self.settle()
 
     async def end(self, active: Active) -> None:
         if active.id in self._shut_down:

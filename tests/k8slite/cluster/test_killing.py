@@ -160,3 +160,16 @@ async def test_a_kill_that_takes_too_long_is_told_and_the_node_comes_back(
         monkeypatch.setitem(DYING, "kubelet-1", math.inf)
         with pytest.raises(Refused, match=r"^kubelet-1 did not end within 30 s of SIGKILL"):
             await kill(made)
+
+
+async def test_a_kill_ends_when_something_else_starts_its_components(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    async with node(tmp_path, monkeypatch, cleaning=2) as (made, _):
+        fault = await made.faults.begin(make_fault("kill", target="node-1", seconds="inf"))
+        made.kept["kubelet-1"].start_afresh()  # as `k8slite restart` does
+        await trio.sleep(1)
+        assert list(fault.held) == ["proxy-1"]
+        made.kept["proxy-1"].start_afresh()
+        with trio.fail_after(1):
+            await fault.ended.wait()
