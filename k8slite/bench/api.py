@@ -70,7 +70,18 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     add("--watchers", type=numbers, default="100,500", metavar="N,...", help="default: %(default)s")
     add("--writers", type=numbers, default="1,32", metavar="N,...", help="default: %(default)s")
+    add(
+        "--write-rate",
+        type=_rate,
+        default=20,
+        metavar="N",
+        help="writes a second in the part `events` (default: 20)",
+    )
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
+
+
+def _rate(text: str) -> int:
+    return numbers(text)[0]
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -158,16 +169,28 @@ async def _read(session: Session) -> None:
 
 
 async def _watch(session: Session) -> None:
+    """As many events as the writers can make."""
+    for writers in session.options.writers:
+        await _deliver(session, f"{writers} writer{'s' * (writers > 1)}", "write", writers=writers)
+
+
+async def _events(session: Session) -> None:
+    """The same events for both servers, which then differ in processor time and latency."""
+    rate = session.options.write_rate
+    await _deliver(session, f"{rate} writes/s", "write_at", rate=rate)
+
+
+async def _deliver(session: Session, writing: str, run: str, **arguments: Any) -> None:
     """Writers and watchers run in separate processes, so neither waits for the other."""
     async with open_child(LOAD, [json.dumps(session.cluster.api.target)]) as receiver:
-        for writers, watchers in product(session.options.writers, session.options.watchers):
+        for watchers in session.options.watchers:
             namespace = f"w{len(session.rows)}"
             await session.ask("enter", namespace=namespace)
             wanted = {"namespace": namespace, "watchers": watchers}
             await receiver.send(json.dumps(["watch", wanted]))
             await receiver.said()
-            load = f"events to {watchers} watchers, {writers} writer{'s' * (writers > 1)}"
-            await session.measure(load, "write", receiver, writers=writers)
+            load = f"events to {watchers} watchers, {writing}"
+            await session.measure(load, run, receiver, **arguments)
 
 
 async def _nodes(session: Session) -> None:
@@ -187,6 +210,7 @@ PARTS: dict[str, Callable[[Session], Awaitable[None]]] = {
     "create": _create,
     "read": _read,
     "watch": _watch,
+    "events": _events,
     "nodes": _nodes,
     "memory": _memory,
 }

@@ -92,6 +92,21 @@ class Load:
         self._post(self._pods, pod(f"w-end-{found['requests']}"))
         return found
 
+    def write_at(self, rate: float, seconds: float) -> Results:
+        """Like `write`, on a schedule. The name of each pod contains the time when it was due."""
+        began, count = time.monotonic(), max(round(rate * seconds), 1)
+
+        def following(_: Client, number: int) -> bytes | None:
+            if number >= count:
+                return None
+            due = began + number / rate
+            time.sleep(max(due - time.monotonic(), 0))
+            return self._create(f"w-{number}-{int(due * 1e9)}")
+
+        found = closed_loop(self._target, 1, following)
+        self._post(self._pods, pod(f"w-end-{count}"))
+        return found
+
     def watch(self, namespace: str, watchers: int) -> Results:
         """Watch the pods of another process's `write`. Reports once when all watches have begun."""
         path = f"/api/v1/namespaces/{namespace}/pods?watch=1&resourceVersion=0"

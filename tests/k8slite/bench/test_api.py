@@ -25,6 +25,13 @@ def test_watchers_get_the_pods_of_writers(capsys: pytest.CaptureFixture[str]) ->
     assert row["requests"] >= 6
 
 
+def test_at_a_fixed_rate_each_write_reaches_each_watcher(capsys):
+    few = ("--members", "1", "--watchers", "3", "--write-rate", "50", "--seconds", "200ms")
+    assert run("--only", "events", *few, "-o", "json") == 0
+    [row] = json.loads(capsys.readouterr().out)["results"]
+    assert (row["requests"], "apiserver_us" in row) == (3 * 10, True)
+
+
 def test_a_missing_peer_is_named(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
