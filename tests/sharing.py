@@ -27,23 +27,38 @@ MACHINE: Final = (
     "tests/k8slite/network/",
     "tests/k8slite/proxy/",
     "tests/k8slite/streaming/",
-    "tests/test_virtual_machine.py",
     "tests/k8slite/testing/base/test_api_faults.py",
     "tests/k8slite/testing/test_processes.py",
 )
 """Namespaces, mounts, rules, control groups, processes that are looked for by name."""
 
-
-NOT_QUICK: Final = (
-    "tests/differential/",
-    "tests/hostile/",
-    "tests/sim/",
+QUICK: Final = (
+    "tests/netsim/",
+    *(
+        f"tests/raftkv/{name}/"
+        for name in ("base", "client", "mvcc", "plan", "raft", "server", "storage", "wire")
+    ),
+    *(
+        f"tests/k8slite/{name}/"
+        for name in ("api", "apiserver", "chaos", "client", "cloud", "controllers", "scheduler")
+    ),
+    *(
+        f"tests/k8slite/kubelet/test_{name}.py"
+        for name in ("admission", "golden", "plan", "pure_functions", "restarts", "with_apiserver")
+    ),
+    *(
+        f"tests/k8slite/proxy/test_{name}.py"
+        for name in ("golden", "ipvs", "nft_rules", "proxy", "rules", "table")
+    ),
+    "tests/k8slite/dns/test_server.py",
+    "tests/k8slite/network/test_policy_plan.py",
+    "tests/test_floors.py",
 )
-"""Beside MACHINE: files that start processes or compute for long, which `make quick` leaves out."""
+"""What `make quick` runs, except for the tests in there that are slow or need root or a tool."""
 
 
 def is_quick(file: str) -> bool:
-    return not file.startswith(MACHINE + NOT_QUICK)
+    return file.startswith(QUICK)
 
 
 def lane_of(test: str) -> str:
@@ -53,7 +68,8 @@ def lane_of(test: str) -> str:
 
 def turn_of(test: str) -> int:
     """Sort key: the slowest tests come first, so that both workers end at about the same time."""
-    return 0 if test.startswith(MACHINE) else 1 if test.startswith("tests/sim/") else 2
+    long = ("tests/sim/", "tests/test_virtual_machine.py")
+    return 0 if test.startswith(MACHINE) else 1 if test.startswith(long) else 2
 
 
 class Lanes(LoadScopeScheduling):  # type: ignore[misc]  # xdist has no types

@@ -82,6 +82,7 @@ def test_the_scheduler_is_given_back_as_it_was() -> None:
     assert _run._r.getstate() == before
 
 
+@pytest.mark.slow
 def test_two_processes_with_different_hash_seeds_write_one_trace() -> None:
     hashes = []
     for hash_seed in ("1", "2"):

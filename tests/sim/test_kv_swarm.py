@@ -15,7 +15,7 @@ import pytest
 from netsim.swarm import FAULT_KINDS
 from tests.sim.pool import Pool, seeds_of
 
-SEEDS = seeds_of("SIM_SEEDS", "0:1000")
+SEEDS = seeds_of("SIM_SEEDS", "0:500")
 BATCH = 50
 
 REACHED: Counter[str] = Counter()

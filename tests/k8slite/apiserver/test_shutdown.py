@@ -111,6 +111,7 @@ async def test_the_connection_of_an_ended_watch_takes_one_more_request() -> None
                 assert (await session.call("POST", MAPS, config_map("a")))[0] == 201
 
 
+@pytest.mark.slow
 def test_sigterm_finishes_what_is_at_work(tmp_path: Path) -> None:
     """In a separate process: an open watch ends with its last chunk, and the exit code is 0."""
     tokens = tmp_path / "tokens.csv"

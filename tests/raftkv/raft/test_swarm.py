@@ -78,6 +78,7 @@ def trace_hash(seed: int) -> str:
     return digest.hexdigest()
 
 
+@pytest.mark.slow
 def test_one_seed_one_trace() -> None:
     """The trace is the same in a process with another hash seed: nothing depends on set order."""
     code = "from tests.raftkv.raft.test_swarm import trace_hash; print(trace_hash(17))"
