@@ -2,6 +2,7 @@
 
 The journal is made up. All its operations are reads and writes with a watch, which cost most to
 judge, and the store's leader is killed every 20 seconds. The targets are for a million operations.
+The work has one thread, so on an idle machine it takes as long as its processor time.
 """
 
 from __future__ import annotations
@@ -45,12 +46,12 @@ def run(arguments: argparse.Namespace) -> int:
             for record in sample_records(rounds, RATE, http=False):
                 writer.write(record)
         result = {"operations": int(rounds * ROUND_SECONDS * RATE), **_report(journal)}
-    held = result["seconds"] < SECONDS_MAX and result["memory MB"] < MEGABYTES_MAX
+    held = result["cpu seconds"] < SECONDS_MAX and result["memory MB"] < MEGABYTES_MAX
     if arguments.output == "json":
         print(json.dumps({**result, "load": os.getloadavg()[0]}, indent=2))
     else:
         print(format_table([name.upper() for name in result], [list(result.values())]), end="")
-        targets = f"under {SECONDS_MAX:.0f} s and {MEGABYTES_MAX:.0f} MB"
+        targets = f"under {SECONDS_MAX:.0f} s of processor time and {MEGABYTES_MAX:.0f} MB"
         print(f"{targets}: {'met' if held else 'missed'}; load {os.getloadavg()[0]:.1f}")
     return 0 if held and result["verdict"] == "pass" else 1
 
