@@ -38,7 +38,7 @@ from k8slite.chaos.targets import (
 
 __all__ = [
     "OTHERS", "Flow", "Hit", "NoTarget", "NotNow", "PodInfo", "Process", "Resolved", "Snapshot",
-    "resolve", "resolve_target",
+    "known_targets", "resolve", "resolve_target",
 ]  # fmt: skip
 
 OTHERS: Final = ("*",)
@@ -177,6 +177,15 @@ def resolve_target(target: Target, snapshot: Snapshot, rng: random.Random) -> Hi
     return _Resolver(snapshot, rng).find(target)
 
 
+def known_targets(processes: Sequence[Process]) -> str:
+    """A clause that lists the leaders, components, control planes and nodes of a cluster."""
+    roles = {process.role for process in processes}
+    names = [str(Role(role, "leader")) for role in CONTROL_ROLES if role in roles - {"apiserver"}]
+    names += [process.name for process in processes]
+    names += [*(p.control_plane for p in processes), *(p.node for p in processes)]
+    return f"there are {', '.join(filter(None, dict.fromkeys(names)))}"
+
+
 def _union(hits: Sequence[Hit]) -> Hit:
     return Hit(
         tuple(dict.fromkeys(process for hit in hits for process in hit.processes)),
@@ -271,9 +280,7 @@ class _Resolver:
         role = name.rpartition("-")[0]
         if hit := self._units(role).get(name) or self._units("host").get(name):
             return hit
-        known = [process.name for process in self.snapshot.processes]
-        known += [*self._units("control-plane"), *self._units("node")]
-        raise NoTarget(f"there is no target {name!r}; there are {', '.join(known)}")
+        raise NoTarget(f"there is no target {name!r}; {known_targets(self.snapshot.processes)}")
 
     def _role(self, target: Role, besides: Hit) -> Hit:
         units = list(self._units(target.role).values())

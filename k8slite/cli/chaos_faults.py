@@ -154,8 +154,7 @@ def fault_of(arguments: argparse.Namespace) -> Fault:
         return make_fault(arguments.action, **values)
     except Invalid as error:
         key = str(error.path[1]) if len(error.path) > 1 else ""
-        if error.message.startswith("unknown target"):
-            raise CommandFailed(_no_target(error)) from None
+        _fail_if_unknown_target(arguments, error)
         if key not in options or key in POSITIONAL:
             raise UsageError(f"{arguments.action}: {error.message}") from None
         flag, value = flag_of(options[key]), given[key]
@@ -168,8 +167,12 @@ def fault_of(arguments: argparse.Namespace) -> Fault:
         raise UsageError(f"{shown}: {error.message}") from None
 
 
-def _no_target(error: Invalid) -> str:
-    return error.message.replace("unknown target", "there is no target", 1)
+def _fail_if_unknown_target(arguments: argparse.Namespace, error: Invalid) -> None:
+    from k8slite.cluster.chaos.remote import is_unknown_target, no_such_target
+
+    if is_unknown_target(error):
+        status = _ask(arguments, "status", memory=False)
+        raise CommandFailed(no_such_target(error, status)) from None
 
 
 def _inject(arguments: argparse.Namespace) -> int:
@@ -303,16 +306,17 @@ def _list(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def _target(text: str) -> str:
+def _target(arguments: argparse.Namespace) -> str:
     try:
-        parse_target(text)
+        parse_target(arguments.target)
     except Invalid as error:
-        raise CommandFailed(_no_target(error)) from None
-    return text
+        _fail_if_unknown_target(arguments, error)
+        raise UsageError(error.message) from None
+    return str(arguments.target)
 
 
 def _resume(arguments: argparse.Namespace) -> int:
-    answer = _ask(arguments, "resume", target=_target(arguments.target))
+    answer = _ask(arguments, "resume", target=_target(arguments))
     if arguments.output == "json":
         print_json(answer)
         return 0
@@ -327,7 +331,7 @@ def _resume(arguments: argparse.Namespace) -> int:
 
 
 def _heal(arguments: argparse.Namespace) -> int:
-    target = arguments.target and _target(arguments.target)
+    target = arguments.target and _target(arguments)
     if arguments.id is not None:
         _ask(arguments, "inspect", id=arguments.id)  # an earlier release would heal everything
     which = (

@@ -27,7 +27,7 @@ from k8slite.chaos.fields import Invalid
 from k8slite.chaos.injection import Injection
 from k8slite.chaos.methods import ActiveFault, FaultMethods
 from k8slite.chaos.targets import TargetLike
-from k8slite.cluster.chaos.remote import RemoteFaults
+from k8slite.cluster.chaos.remote import RemoteFaults, is_unknown_target, no_such_target
 from k8slite.cluster.control import Refused
 from k8slite.cluster.launcher import start, stop
 from k8slite.testing.base.api_faults import OF_PROCESSES, OperatorFault, recorded_requests
@@ -57,11 +57,13 @@ class ProcessCluster(Cluster, FaultMethods):
 
     def heal(self, target: TargetLike | None = None) -> None:
         """Undo the faults of a target, or all faults."""
-        self._faults.heal(target)
+        with self._refusing():
+            self._faults.heal(target)
 
     def resume(self, target: TargetLike) -> list[str]:
         """Continue what is paused, and start what is kept dead."""
-        return self._faults.resume(target)
+        with self._refusing():
+            return self._faults.resume(target)
 
     def api_fault(self, perturbation: str, identity: str | Operator, **options: Any) -> ActiveFault:
         """Disturb the requests of a user, a service account ("namespace/name") or an operator.
@@ -110,9 +112,16 @@ class ProcessCluster(Cluster, FaultMethods):
         return self._faults.end_fault(id)
 
     def _inject(self, kind: str, **values: Any) -> ActiveFault:
-        try:
+        with self._refusing():
             return super()._inject(kind, **values)
+
+    @contextmanager
+    def _refusing(self) -> Iterator[None]:
+        try:
+            yield
         except Invalid as error:
+            if is_unknown_target(error):
+                raise InvalidArgument(no_such_target(error, self.status())) from None
             raise InvalidArgument(error.message, *error.path) from None
 
 

@@ -9,13 +9,15 @@ from typing import Any, Final
 
 from k8slite.chaos.effects import combine
 from k8slite.chaos.faults import Delay, Drop, Fault, Fill, Kill, NetworkFault, Partition, Pause
+from k8slite.chaos.fields import Invalid
 from k8slite.chaos.injection import Injection
 from k8slite.chaos.methods import FaultMethods
+from k8slite.chaos.resolution import Process, known_targets
 from k8slite.chaos.targets import TargetLike, parse_target, parts_of, write_target
 from k8slite.chaos.vocabulary import write_step
 from k8slite.cluster import control
 
-__all__ = ["RemoteFaults", "request_for"]
+__all__ = ["RemoteFaults", "is_unknown_target", "no_such_target", "request_for"]
 
 ASK_SECONDS: Final = 150.0
 """Ending a restart waits for the component, which may take 90 s to shut down."""
@@ -40,6 +42,19 @@ def request_for(fault: Fault) -> dict[str, Any]:
         ends, link = [str(fault.target), *map(str, parts_of(fault.peers))], combine([fault])
         return {**request, "op": "break", "targets": ends, "loss": link.loss, "delay": link.delay}
     return request
+
+
+def is_unknown_target(error: Invalid) -> bool:
+    return error.message.startswith("unknown target")
+
+
+def no_such_target(error: Invalid, status: dict[str, Any]) -> str:
+    """The message for a misspelled target, with those of the cluster that has this status."""
+    processes = [Process(n, row["role"], row["node"]) for n, row in status["components"].items()]
+    name, _, hint = error.message.partition(" Valid:")[0].rpartition(": did you mean ")
+    name = (name or hint.removesuffix(".")).removeprefix("unknown target ")
+    guess = f" (did you mean {hint.removesuffix('?')}?)" if hint.endswith("?") else ""
+    return f"there is no target {name}{guess}; {known_targets(processes)}"
 
 
 class RemoteFaults(FaultMethods):

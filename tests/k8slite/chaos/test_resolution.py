@@ -82,7 +82,7 @@ def test_a_deposed_leader_that_does_not_know_it_is_not_the_leader():
 @pytest.mark.parametrize(
     ("kind", "target", "options", "words"),
     [
-        ("kill", "node-7", {}, "there is no target 'node-7'; there are raftkv-1"),
+        ("kill", "node-7", {}, "there is no target 'node-7'; there are raft-leader"),
         ("kill", "zone:c", {}, "there are local-a, local-b"),
         ("partition", "kubelet-1", {}, "use node-1 instead"),
         ("partition", "raftkv-1", {"peers": "control-plane-1"}, "and itself"),

@@ -78,7 +78,6 @@ def test_a_kill_names_the_successor_unless_told_not_to_wait(supervisor, capsys):
 @pytest.mark.parametrize(
     ("line", "code", "words"),
     [
-        ("kill raft-laeder", 1, "did you mean 'raft-leader'?"),
         ("drop node-1 --percent 0", 2, "--percent 0: must be above 0 and at most 100"),
         ("delay node-1 --by inf", 2, "--by inf: must be a duration"),
         ("bandwidth node-1 --rate fast", 2, "--rate fast: must be a rate such as 1mbit"),
@@ -90,3 +89,20 @@ def test_a_mistake_is_refused_before_anything_is_asked(supervisor, capsys, line,
     assert command.main(["chaos", *line.split()]) == code
     assert words in capsys.readouterr().err
     assert supervisor.requests == []
+
+
+@pytest.mark.parametrize("action", ["kill", "resume", "heal"])
+@pytest.mark.parametrize(
+    ("target", "guess"), [("raft-laeder", " (did you mean 'raft-leader'?)"), ("xyz", "")]
+)
+def test_an_unknown_target_is_refused_with_those_of_the_cluster(
+    supervisor, capsys, action, target, guess
+):
+    rows = {"raftkv-1": ("raftkv", ""), "kubelet-2": ("kubelet", "node-2")}
+    rows = {name: {"role": role, "node": node} for name, (role, node) in rows.items()}
+    supervisor.answers = [{"components": rows}]
+    assert command.main(["chaos", action, target]) == 1
+    assert capsys.readouterr().err == (
+        f"error: there is no target '{target}'{guess}; "
+        "there are raft-leader, raftkv-1, kubelet-2, control-plane-1, node-2\n"
+    )

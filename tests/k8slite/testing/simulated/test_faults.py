@@ -316,7 +316,7 @@ async def impossible_faults_are_refused(cluster):
         (lambda: cluster.fail_dns(WEB), "no DNS queries"),
         (lambda: cluster.inject(mesh("DNSChaos", action="error", mode="all")), "no DNSChaos"),
         (lambda: cluster.fill("node-1"), "no disk"),
-        (lambda: cluster.kill("raftkv-9"), "there are raftkv-1"),
+        (lambda: cluster.kill("raftkv-9"), "there are raft-leader, .*raftkv-1"),
     ):
         with pytest.raises(NoTarget, match=words):
             begin()
