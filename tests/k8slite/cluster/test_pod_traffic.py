@@ -15,6 +15,7 @@ from k8slite.chaos.pod_targets import PodInfo, Pods
 from k8slite.chaos.pods import translate, why_not
 from k8slite.chaos.vocabulary import make_fault, parse_step, write_step
 from k8slite.cluster.chaos.pods import aiming, packets
+from k8slite.cluster.chaos.pods.processes import ProcessTable
 from k8slite.cluster.chaos.pods.shaping import Shaper
 from k8slite.cluster.chaos.pods.traffic import Point, Traffic
 
@@ -162,3 +163,10 @@ def test_what_a_runtime_cannot_do_is_refused_with_a_remedy(step, runtime, words)
     reason = why_not(parse_step(step), runtime, 3)
     assert words in reason
     assert bool(reason) == bool(words)
+
+
+@pytest.mark.parametrize("container_id", ["containerd://", "containerd://0", "a://:"])
+def test_a_forged_container_id_finds_no_process(container_id, tmp_path):
+    status = {"name": "main", "containerID": container_id, "state": {"running": {}}}
+    (forged,) = PodInfo.of([{**pod(1, "db"), "status": {"containerStatuses": [status]}}])
+    assert ProcessTable(tmp_path, "cri").containers_of(forged) == []

@@ -7,6 +7,7 @@ order, and reach pods that start later.
 
 from __future__ import annotations
 
+import functools
 import logging
 import random
 import signal
@@ -72,7 +73,7 @@ class _Injector:
         self, context: Context, client: Client, informer: Informer, nursery: trio.Nursery
     ) -> None:
         layout, spec = context.layout, context.spec
-        self._layout = layout
+        self._list_processes = functools.partial(ProcessTable, layout.nodes, spec.runtime)
         self._state_file = channel.state_file(layout)
         self._is_fake = spec.runtime == "fake"
         self._client = client
@@ -246,7 +247,7 @@ class _Injector:
         found: list[tuple[int, Container]] = []
         deadline = trio.current_time() + SIGNAL_SECONDS
         while hits:
-            table = ProcessTable(self._layout.nodes)
+            table = self._list_processes()
             if not found or number == signal.SIGSTOP:  # one that restarts is not killed again
                 found = [
                     (fault_id, container)
@@ -275,7 +276,7 @@ class _Injector:
     def _continue_others(self, paused: Sequence[int]) -> None:
         """Continue the processes that we have stopped and that no fault holds any more."""
         if healed := [pid for pid in self._stopped if pid not in paused]:
-            table = ProcessTable(self._layout.nodes)
+            table = self._list_processes()
             # Those of a paused node continue with it.
             free = [pid for pid in healed if not table.is_below_stopped(pid, self._stopped)]
             send(signal.SIGCONT, reversed(free))

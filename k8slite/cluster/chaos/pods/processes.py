@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import signal
 from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from k8slite.chaos.pod_targets import PodInfo
 from k8slite.kubelet.runtime.local.records import alive, read_json
 
 __all__ = ["Container", "ProcessTable", "send"]
+
+CRI_ID: Final = re.compile(r"[\w-]+://[0-9a-f]{64}")
+"""Anybody can write a pod's status, and a shorter id could match the cgroups of other programs."""
 
 
 class Container(NamedTuple):
@@ -26,8 +30,9 @@ class Container(NamedTuple):
 class ProcessTable:
     """The processes of the machine at one moment. `nodes` has the directories of the nodes."""
 
-    def __init__(self, nodes: Path) -> None:
+    def __init__(self, nodes: Path, runtime: str) -> None:
         self._nodes = nodes
+        self._runtime = runtime
         self._states: dict[int, bytes] = {}
         self._parents: dict[int, int] = {}
         self._children: dict[int, list[int]] = {}
@@ -53,16 +58,14 @@ class ProcessTable:
 
     def containers_of(self, pod: PodInfo) -> list[Container]:
         """The running containers of a pod."""
-        runtime = self._nodes / pod.node / "runtime"
+        found = self._by_cgroup(pod) if self._runtime == "cri" else self._by_shim(pod)
+        return [each for each in found if each.pids]
+
+    def _by_shim(self, pod: PodInfo) -> list[Container]:
         if pod.node not in self._shims:
-            self._shims[pod.node] = _shims_of(runtime)
-        found = [
-            Container(container_id, name, tuple(self._descendants(shim)))
-            for container_id, name, shim in self._shims[pod.node].get(
-                pod.obj["metadata"]["uid"], ()
-            )
-        ]
-        return [each for each in found or self._by_cgroup(pod) if each.pids]
+            self._shims[pod.node] = _shims_of(self._nodes / pod.node / "runtime")
+        shims = self._shims[pod.node].get(pod.obj["metadata"]["uid"], ())
+        return [Container(key, name, tuple(self._descendants(pid))) for key, name, pid in shims]
 
     def _descendants(self, pid: int) -> Iterator[int]:
         for child in self._children.get(pid, ()):
@@ -76,7 +79,7 @@ class ProcessTable:
             each["containerID"].rpartition("/")[2]: each["name"]
             for kind in ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
             for each in status.get(kind) or ()
-            if "running" in each.get("state", {}) and each.get("containerID")
+            if "running" in each.get("state", {}) and CRI_ID.fullmatch(each.get("containerID", ""))
         }
         groups = {pid: _read(pid, "cgroup") for pid in sorted(self._states)} if running else {}
         return [
