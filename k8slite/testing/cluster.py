@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from contextlib import AbstractContextManager, asynccontextmanager
+from contextlib import AbstractContextManager, asynccontextmanager, suppress
 from functools import partial
 from typing import Any, Literal, TypeVar
 
@@ -29,6 +29,7 @@ from k8slite.chaos.injection import Injection
 from k8slite.chaos.methods import ActiveFault, FaultMethods, Time
 from k8slite.chaos.resolution import NotNow, Snapshot, resolve_target
 from k8slite.chaos.targets import TargetLike, parse_target, parts_of
+from k8slite.chaos.vocabulary import targets_of
 from k8slite.client.client import Client, ClientConfig, open_client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.testing.simulated.awaitable import AwaitableFault, RestartUnlessAwaited
@@ -172,11 +173,14 @@ class SimCluster(FaultMethods):
         """End all faults, or those that have hit the target. A role stands for all its members."""
         self._end_faults(faults.Fault, target)
 
-    def resume(self, host: TargetLike) -> None:
-        """Continue what is paused, and start what `kill` has ended."""
-        self._end_faults(faults.Pause | faults.Kill | faults.PowerLoss, host)
-        if isinstance(host, str) and host in self.world.hosts:
-            self.world.resume(host)
+    def resume(self, target: TargetLike = "", *, host: str = "") -> list[str]:
+        """Continue what is paused, and start what `kill` has ended. Returns these components.
+        `host` is the former name of `target`."""
+        target = target or host
+        ended = self._end_faults(faults.Pause | faults.Kill | faults.PowerLoss, target)
+        if isinstance(target, str) and target in self.world.hosts:
+            self.world.resume(target)
+        return [name for each in ended for name in each.components]
 
     async def find(self, target: TargetLike) -> list[str]:
         """What a target stands for. Waits while it does not exist, as between two leaders."""
@@ -231,10 +235,10 @@ class SimCluster(FaultMethods):
         return super().partition(target, peers, **options)
 
     def _inject(self, kind: str, **values: Any) -> ActiveFault:
-        ends = {
-            key: self._qualified(values[key]) for key in {"target", "peers", "groups"} & {*values}
-        }
-        return super()._inject(kind, **{**values, **ends})
+        for key in ("target", "peers", "groups"):
+            if key in values:
+                values[key] = self._qualified(values[key])
+        return super()._inject(kind, **values)
 
     def _qualified(self, target: Any) -> Any:
         """The target with `host:` before the names of the user's hosts."""
@@ -248,17 +252,23 @@ class SimCluster(FaultMethods):
         servers = [self.running[name] for name in self.config.hosts_of("apiserver")]
         return snapshot_of(self.components, servers)
 
-    def _end_faults(self, kinds: Any, target: TargetLike | None) -> None:
+    def _end_faults(self, kinds: Any, target: TargetLike | None) -> list[Injection]:
+        """End the faults that were aimed at the target, or have hit what it stands for now."""
+        parts = [] if target is None else [*parts_of(parse_target(self._qualified(target)))]
         names: set[str] = set()
-        for part in parts_of(None if target is None else parse_target(self._qualified(target))):
+        for part in parts:
             # The leader may have changed since it was hit.
             whole = targets.Role(part.role, "all") if isinstance(part, targets.Role) else part
-            hit = resolve_target(whole, self._snapshot(), self._rng)
-            names.update(hit.components, hit.pods)
-        for each in self._injector.active:
-            is_hit = target is None or not names.isdisjoint((*each.components, *each.targets))
-            if is_hit and isinstance(each.fault, kinds):
-                self.end_fault(each.id)
+            with suppress(NotNow):
+                hit = resolve_target(whole, self._snapshot(), self._rng)
+                names.update(hit.components, hit.pods)
+
+        def is_meant(each: Injection) -> bool:
+            is_aimed = any(part in parts for part in targets_of(each.fault))
+            return is_aimed or not names.isdisjoint((*each.components, *each.targets))
+
+        active = [each for each in self._injector.active if isinstance(each.fault, kinds)]
+        return [self.end_fault(each.id) for each in active if target is None or is_meant(each)]
 
     # Hosts
 

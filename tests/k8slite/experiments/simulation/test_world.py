@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 import yaml
@@ -19,6 +20,7 @@ from k8slite.kubelet.kubelet import Kubelet
 from tests.k8slite.experiments.simulation import campaign
 
 HEADER = {"apiVersion": "k8slite.io/v1", "kind": "Scenario", "metadata": {"name": "mine"}}
+K8SLITE = Path(sys.executable).with_name("k8slite")
 SMALL = {"controlPlanes": 1, "nodes": 1}
 WEB = campaign.WEB
 MESH = {"apiVersion": "chaos-mesh.org/v1alpha1", "kind": "NetworkChaos", "metadata": {"name": "x"}}
@@ -76,7 +78,7 @@ def test_a_seed_gives_the_same_journal_in_every_process(tmp_path):
     spec = {"cluster": {"nodes": 1}, "setup": campaign.web(), "load": load, "steps": steps}
     file = tmp_path / "mine.yaml"
     file.write_text(yaml.safe_dump({**HEADER, "spec": spec}))
-    command = [sys.executable, "-m", "k8slite", "chaos", "run", file, "--simulate", "--seed", "3"]
+    command = [K8SLITE, "chaos", "run", file, "--simulate", "--seed", "3"]
     environment = {**os.environ, "PYTHONHASHSEED": "12345", "TZ": "Asia/Tokyo"}
     with subprocess.Popen([*command, "--report", tmp_path / "a"], env=environment) as other:
         assert run_scenario(file, simulate=True, seed=3, report=tmp_path / "b")

@@ -134,6 +134,16 @@ async def overlapping_kills_end_with_the_last(cluster):
 
 
 @story
+async def healing_a_target_leaves_other_faults_and_needs_no_pod(cluster):
+    cluster.pause("raft-leader")
+    cluster.skew("scheduler-1", by="1s")
+    cluster.heal("pod:default/gone")
+    assert len(cluster.active_faults()) == 2
+    cluster.heal("raft-leader")
+    assert [each.fault.kind for each in cluster.active_faults()] == ["skew"]
+
+
+@story
 async def pods_outlive_their_kubelet_but_not_their_node(cluster):
     pod = (await web_pods(cluster))[0]
     node, name = pod["spec"]["nodeName"], pod["metadata"]["name"]
