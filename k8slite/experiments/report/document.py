@@ -95,7 +95,11 @@ def _overview(checks: Sequence[Check]) -> Html:
     def label(check: Check) -> str:
         limited = [each for each in check.measurements if each.limit is not None]
         shown = [each for each in limited if check.group == "expect" or not each.holds]
-        return f"{check.name}: {', '.join(map(str, shown))}" if shown else check.name
+        values = [
+            str(each).removeprefix(f"{each.name} " if check.name.startswith(each.name) else "")
+            for each in shown
+        ]
+        return f"{check.name}: {', '.join(values)}" if values else check.name
 
     telling = [
         check

@@ -1,6 +1,6 @@
 // The rows of the timeline. Each draws itself, and describes what is under the pointer.
 
-import { count, duration, moment, some } from "./basics.js";
+import { byName, count, duration, moment, some } from "./basics.js";
 import { LatencyRow, RateRow } from "./charts.js";
 import { phasesOf } from "./failovers.js";
 import { leaseTitle } from "./names.js";
@@ -342,7 +342,9 @@ export function rowsOf(run) {
       ...failoverRows(run, "raft"),
       ...leases.flatMap((track) => [leaseRow(run, track), ...failoverRows(run, track.name)]),
     ],
-    ...[...run.loads.values()].map((load) => [new LatencyRow(run, load), new RateRow(run, load)]),
+    ...[...run.loads.values()]
+      .sort((a, b) => byName(a.name, b.name))
+      .map((load) => [new LatencyRow(run, load), new RateRow(run, load)]),
     [
       ...healthRows(run),
       ...readinessRows(run, "Nodes", run.nodes),

@@ -16,8 +16,9 @@ export function faultTitle({ text, targets = [] }) {
   return targets.every(isNamed) ? title : `${title} (${some(targets, 3)})`;
 }
 
-/** Tell whether a step only lets time pass, which the axis shows anyway. */
-export const isPause = ({ text, error }) => !error && /^wait \d/.test(text);
+/** Tell whether a step only lets time pass, or waits for what was nearly true already. */
+export const isPause = ({ t, end, text, error }) =>
+  !error && (/^wait \d/.test(text) || (text.startsWith("wait ") && end - t < 0.5));
 
 function readiness({ kind, name, state, reason }, run) {
   const before = run[`${kind}s`].get(name)?.states.at(-1);
@@ -53,8 +54,10 @@ function aboutFault(tone, sentence) {
 
 const SENTENCES = {
   phase: ({ name }) => ({ text: PHASES[name] }),
-  step: ({ text, error }) =>
-    error ? { tone: "fault", text: `${text} failed: ${error}` } : !isPause({ text }) && { text },
+  step: ({ t, end, text, error }) =>
+    error
+      ? { tone: "fault", text: `${text} failed: ${error}` }
+      : !isPause({ t, end, text }) && { text },
   end: ({ reason = "completed", detail }) => ({
     text: `The run ends: ${reason}${detail ? `, ${detail}` : ""}`,
   }),

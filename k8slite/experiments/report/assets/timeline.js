@@ -8,6 +8,19 @@ const AXIS_HEIGHT = 24;
 const SHORTEST_RANGE = 0.002;
 const DRAG_PIXELS = 5;
 
+function drawMark(paint, time, colour, bottom) {
+  const [x, y] = [Math.round(paint.x(time)), AXIS_HEIGHT];
+  paint.box(x - 0.5, y - 4, colour === "fail" ? 2 : 1, bottom - y + 4, colour);
+  paint.path(
+    [
+      [x - 5, y - 8],
+      [x + 5, y - 8],
+      [x, y - 1],
+    ],
+    colour,
+  );
+}
+
 export class Timeline extends EventTarget {
   /** The range that the user chose. Without one, the run from its first step or its newest part is shown. */
   zoomed = null;
@@ -110,11 +123,13 @@ export class Timeline extends EventTarget {
       this.theme,
     ));
     this.#drawAxis(paint, height + 4);
+    const mark = (time, colour) => paint.inPlot(() => drawMark(paint, time, colour, height + 4));
+    if (this.cursor != null) mark(this.cursor, "muted");
     for (const row of this.#rows) {
       row.drawLabel(paint);
       paint.inPlot(() => row.draw(paint));
     }
-    paint.inPlot(() => this.#drawMarks(paint, height + 4));
+    for (const violation of this.run.violations) mark(violation, "fail");
     this.canvas.dataset.range = this.range.join(" ");
     byId("zoom-reset").disabled = !this.zoomed && (!this.followSeconds || this.cursor == null);
   }
@@ -129,23 +144,6 @@ export class Timeline extends EventTarget {
       const align = x > paint.right - 24 ? "right" : "center";
       for (const y of [10, bottom + 12]) paint.text(moment(index * step, digits), x, y, { align });
     }
-  }
-
-  #drawMarks(paint, bottom) {
-    const mark = (time, colour) => {
-      const x = Math.round(paint.x(time));
-      paint.box(x - 0.5, AXIS_HEIGHT - 4, 1.5, bottom - AXIS_HEIGHT + 4, colour);
-      paint.path(
-        [
-          [x - 5, AXIS_HEIGHT - 8],
-          [x + 5.5, AXIS_HEIGHT - 8],
-          [x, AXIS_HEIGHT - 1],
-        ],
-        colour,
-      );
-    };
-    if (this.cursor != null) mark(this.cursor, "muted");
-    for (const violation of this.run.violations) mark(violation, "fail");
   }
 
   #listen() {
