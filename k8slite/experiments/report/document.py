@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import yaml
@@ -210,7 +210,7 @@ def _repeat(journal: Journal, verdict: Verdict) -> Html:
     about: dict[str, Any] = {"started": run.started, **run.about}
     scenario = None
     if run.scenario:
-        text = yaml.dump(_plain(run.scenario), sort_keys=False, allow_unicode=True)
+        text = _scenario_text(run.scenario)
         scenario = tag("details", tag("summary", "The scenario"), code(text))
     return section(
         "Repeat this run",
@@ -221,6 +221,14 @@ def _repeat(journal: Journal, verdict: Verdict) -> Html:
     )
 
 
-def _plain(value: Any) -> Any:
-    """Turn what a journal in memory may hold into what a file would have given."""
-    return json.loads(json.dumps(value, default=dict))
+def _scenario_text(scenario: Mapping[str, Any]) -> str:
+    """Write a scenario as YAML, without the values of Secrets: reports are passed around."""
+
+    def hide(obj: dict[str, Any]) -> dict[str, Any]:
+        for field in ("data", "stringData") if obj.get("kind") == "Secret" else ():
+            if isinstance(obj.get(field), dict):
+                obj[field] = dict.fromkeys(obj[field], "(hidden)")
+        return obj
+
+    plain = json.loads(json.dumps(scenario, default=dict), object_hook=hide)
+    return yaml.safe_dump(plain, sort_keys=False, allow_unicode=True)

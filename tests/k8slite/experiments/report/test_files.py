@@ -80,6 +80,14 @@ def test_a_long_run_keeps_changes_of_role_and_errors_in_its_page(monkeypatch):
     assert {("member", 503), ("member", 504), ("logLine", 700), ("note", 0)} <= set(kept)
 
 
+def test_the_scenario_is_shown_without_the_values_of_secrets(tmp_path):
+    secret = {"kind": "Secret", "stringData": {"password": "hunter2"}}
+    journal = r.Journal([r.Run(scenario={"spec": {"setup": [secret]}})])
+    text = write_report(journal, judge(journal), tmp_path).read_text()
+    assert "password: (hidden)" in text
+    assert "hunter2" not in text
+
+
 def test_a_report_that_cannot_be_finished_leaves_the_earlier_one(tmp_path, monkeypatch):
     journal = r.Journal(sample_records(rate=1))
     write_report(journal, judge(journal), tmp_path)
