@@ -89,25 +89,26 @@ def open_new_cluster(
             tell(step)
 
     try:
-        with deleted_if_killed(spec.name, layout):
+        with deleted_if_killed(spec.name, layout), contextlib.ExitStack() as deletion:
             started = start.start(spec.name, layout, spec)
-            is_deleted = True
+            deletion.callback(_delete, started)
             try:
                 for notice in started.wait_ready(tell_if_slow):
                     tell(f"note: {notice}")
-                is_deleted = not keep
-                if not keep:
-                    yield layout
             except start.CannotStart:
-                is_deleted = False  # only its logs are left, to which the message points
+                deletion.pop_all()  # only its logs are left, to which the message points
                 raise
-            finally:
-                if is_deleted:
-                    started.stop()
-                    if layout.is_ours():
-                        stop.delete(spec.name, layout)
+            if not keep:
+                yield layout
+                return
+            deletion.pop_all()
+            started.detach()
     except (start.CannotStart, stop.CannotEnd) as error:
         raise WorldError(str(error)) from error
-    if keep:
-        started.detach()
-        yield layout
+    yield layout
+
+
+def _delete(started: start.Started) -> None:
+    started.stop()
+    if started.layout.is_ours():
+        stop.delete(started.name, started.layout)

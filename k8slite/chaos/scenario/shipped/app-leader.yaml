@@ -6,8 +6,9 @@ spec:
   cluster: {controlPlanes: 1, nodes: 2, fast: true}
   setup:
   - run: |
-      k8slite image build-python elector:1 --entrypoint python3 --name "$K8SLITE_CLUSTER" \
-        --python "$(python3 -c 'import os, sys; print(os.path.realpath(sys.executable))')"
+      # build an image of this machine's Python, without its packages
+      bare=$(mktemp -d) && trap 'rm -r "$bare"' EXIT && python3 -m venv --without-pip "$bare" &&
+      k8slite image build-python elector:1 --entrypoint python3 --python "$bare" --name "$K8SLITE_CLUSTER"
   - shipped:elector
   steps:
   - wait: {until: {object: {ref: lease/elector, jsonPath: .spec.holderIdentity}}}
