@@ -15,12 +15,11 @@ import attrs
 
 from k8slite.experiments.explorer.controls import Controls
 from k8slite.experiments.explorer.findings import Outcome
-from k8slite.experiments.explorer.judged import JudgedRun
+from k8slite.experiments.explorer.judged import JudgedRun, Slot
 from k8slite.experiments.explorer.learning import NoBaseline, learn
 from k8slite.experiments.explorer.oracles import Violated
 from k8slite.experiments.explorer.perturbations import NoEffect, NotTriggered, carry_out
 from k8slite.experiments.explorer.reference import Reference
-from k8slite.experiments.explorer.slots import Slot
 from k8slite.experiments.explorer.subject import Plan
 from k8slite.experiments.explorer.trial import Cancelled, Setting, open_trial
 

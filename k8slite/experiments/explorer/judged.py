@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 import time
 from collections.abc import Callable
 from typing import Final
@@ -11,12 +12,11 @@ from k8slite.experiments.explorer.controls import Controls
 from k8slite.experiments.explorer.differences import Difference, differences, extra_effects
 from k8slite.experiments.explorer.oracles import Violated, is_hot, lost_update, violated_by
 from k8slite.experiments.explorer.reference import Reference
-from k8slite.experiments.explorer.slots import Slot
 from k8slite.experiments.explorer.subject import START_SECONDS
 from k8slite.experiments.explorer.trial import Trial, slowness
 from k8slite.experiments.explorer.views import View, view_of
 
-__all__ = ["JudgedRun"]
+__all__ = ["JudgedRun", "Slot"]
 
 HOLD_SECONDS: Final = 0.15
 """How long the right state must last at least."""
@@ -27,6 +27,31 @@ RESTLESS_WRITES: Final = 20
 POLLS_MIN: Final = 6
 POLLER_PATIENCE: Final = 15.0
 """An operator that polls has had its chances when it has listed so often, and for so long."""
+
+
+class Slot:
+    """The claim of one plan on a processor. It limits how many plans work at a time."""
+
+    def __init__(self, free: threading.Semaphore, *, exclusive: bool) -> None:
+        """`exclusive`: two processes of the operator cannot run side by side."""
+        self.exclusive = exclusive
+        self._free = free
+        self._is_held = False
+
+    def take(self) -> None:
+        if not self._is_held:
+            self._free.acquire()
+            self._is_held = True
+
+    def give_up(self) -> None:
+        """Let another plan begin. This one has little left to do, and does it without a slot."""
+        if not self.exclusive:
+            self.release()
+
+    def release(self) -> None:
+        if self._is_held:
+            self._is_held = False
+            self._free.release()
 
 
 class JudgedRun:

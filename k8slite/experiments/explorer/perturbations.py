@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import time
 from collections.abc import Callable
 from fnmatch import fnmatchcase
@@ -10,6 +9,11 @@ from typing import Any, Final
 
 from k8slite.chaos.api_faults import ApiFault
 from k8slite.experiments.explorer.differences import Difference
+from k8slite.experiments.explorer.frameworks import (
+    LOSES_STATUS,
+    excuse_lost_status,
+    wake_if_stalled,
+)
 from k8slite.experiments.explorer.history import ref_of
 from k8slite.experiments.explorer.judged import JudgedRun
 from k8slite.experiments.explorer.oracles import Violated
@@ -25,14 +29,6 @@ RETRY_SECONDS: Final = 6.0
 GARBAGE_SECONDS: Final = 0.3
 """The time that the cluster's own controllers get between two steps."""
 LEASE_SECONDS: Final = 15
-KOPF_LOSES_STATUS: Final = (
-    "kopf marks a change as handled before it writes the handler's status, and a crash in between "
-    "loses that status. No handler of changes can avoid it, so it is not counted as a bug; a "
-    "handler of @kopf.on.resume can write the status again."
-)
-_KOPFS_RECORD: Final = re.compile(
-    r"metadata\.annotations\.(kopf\..*|.*/last-handled-configuration)"
-)
 
 
 class NotTriggered(Exception):
@@ -93,7 +89,7 @@ def _fire(run: JudgedRun, plan: Plan) -> int:
             for ref in list(trial.history.objects):
                 path = "/".join(filter(None, (ref.namespace, ref.name)))
                 if ref.resource == fault.resource and fnmatchcase(path, fault.object):
-                    trial.label(ref, EARLIER)
+                    trial.mark(ref, "labels", EARLIER)
             trial.watch_for(GARBAGE_SECONDS)
     awaited = {fault.perturbation for fault in plan.faults if fault.has_trigger}
     first_request = len(requests)
@@ -130,6 +126,8 @@ def _triggered(run: JudgedRun, plan: Plan) -> None:
     if plan.perturbation in ("lost-reply", "refusal"):
         is_work = trial.history.is_work
         run.wait_until(lambda: any(map(is_work, requests[trigger + 1 :])), RETRY_SECONDS)
+    if plan.perturbation == "lost-reply":
+        wake_if_stalled(run, trigger, plan.step)
     if plan.step == 0:
         run.wait_until_at_work(0)
     _recover(run, plan)
@@ -142,14 +140,11 @@ def _crash(run: JudgedRun, plan: Plan) -> None:
     trigger = run.trial.history.requests[_fire(run, plan)]
     run.trial.kill()
     run.trial.heal()
-    if is_kopfs := any(map(_KOPFS_RECORD.fullmatch, trigger.changes)):
-        run.counts = lambda each: (
-            not (each.key[:3] == ref_of(trigger)[:3] and each.path.startswith("status."))
-        )
+    is_excused = excuse_lost_status(run, trigger)
     _restart(run)
     _recover(run, plan, restarted=True)
-    if is_kopfs and any(each.kind == "field" for each in run.compare(plan.step)[0]):
-        run.note = KOPF_LOSES_STATUS
+    if is_excused and any(each.kind == "field" for each in run.compare(plan.step)[0]):
+        run.note = LOSES_STATUS
 
 
 def _idle_restart(run: JudgedRun, plan: Plan) -> None:

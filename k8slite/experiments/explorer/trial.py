@@ -258,10 +258,10 @@ class Trial:
         found = self._resource(lambda each: (each.plural, each.group) == (plural, group))
         return found.path(ref.namespace, ref.name)
 
-    def label(self, ref: Ref, key: str) -> None:
-        """Label an object as another party."""
+    def mark(self, ref: Ref, field: str, key: str) -> None:
+        """Add one of the `labels` or `annotations` of an object, as another party."""
         with contextlib.suppress(ApiError):
-            self._cluster.request("PATCH", self._path(ref), {"metadata": {"labels": {key: "1"}}})
+            self._cluster.request("PATCH", self._path(ref), {"metadata": {field: {key: "1"}}})
 
     def remove_finalizer(self, ref: Ref, finalizer: str) -> None:
         path = self._path(ref)
