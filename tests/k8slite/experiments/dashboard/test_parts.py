@@ -9,6 +9,7 @@ import pytest
 import yaml
 
 from k8slite.chaos import journal as r
+from k8slite.chaos.failovers import failovers
 from k8slite.chaos.fields import Invalid
 from k8slite.chaos.journal.sample import sample_records
 from k8slite.chaos.scenario.format import scenario_from, yaml_of
@@ -80,11 +81,13 @@ def test_forgetting_keeps_the_state_and_the_faults_that_last():
 
 
 def test_a_failover_is_timed_once_and_completed_as_records_arrive():
-    feed, totals = Feed(), []
-    for record in sorted(sample_records(), key=lambda each: getattr(each, "end", each.t)):
+    feed, update = Feed(), {"position": ""}
+    for record in sorted(sample_records(rate=20), key=lambda each: getattr(each, "end", each.t)):
         feed.add(record)
-        totals = [each["total"] for each in feed.update("", record.t)["failovers"]]
-    assert totals == [pytest.approx(0.31, abs=0.02)]
+        update = feed.update(update["position"], record.t)
+    (whole,) = failovers(r.Journal(sample_records(rate=20)))
+    assert whole.recovery is not None
+    assert [each["total"] for each in update["failovers"]] == [pytest.approx(whole.total, abs=1e-5)]
 
 
 @pytest.mark.parametrize(
