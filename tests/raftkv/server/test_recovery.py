@@ -189,7 +189,9 @@ async def test_elections_say_why_they_began(tmp_path, caplog):
     async with open_cluster(tmp_path, 3, election_ticks=25, campaign_at_start=True) as cluster:
         first = await cluster.wait_leader()
         assert "reason=this member has started and knows no leader" in caplog.text
-        await until(lambda: all(each.leader for each in cluster.servers.values()))
+        await until(
+            lambda: all(each.match for each in first.replica.node.status().progress.values())
+        )
         await cluster.wait_applied()
         await first.hand_over()
         second = await cluster.wait_leader(besides=first.id)
