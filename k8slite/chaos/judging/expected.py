@@ -22,7 +22,7 @@ from k8slite.chaos.journal import Journal, Probe
 from k8slite.chaos.judging.changes import register_loads
 from k8slite.chaos.judging.limits import LEASES, LIMITS, Scope, check_failover, excused, loads_named
 from k8slite.chaos.judging.outcomes import conclude
-from k8slite.chaos.judging.windows import intervals, window_text, without
+from k8slite.chaos.judging.windows import Interval, intervals, window_text, without
 from k8slite.chaos.verdict import Check, Failover, Measurement, Result, Violation
 
 __all__ = ["check_expectations", "check_references"]
@@ -86,6 +86,8 @@ def _limit(journal: Journal, name: str, limit: Limit, outages: list[Outage]) -> 
 
 def _condition(journal: Journal, index: int, condition: Condition, outages: list[Outage]) -> Check:
     parts, window = intervals(journal, condition.window), condition.window
+    if window in ("before", "always") and parts:
+        parts = [Interval(0.0, parts[0].stop)]  # the first look precedes the steps
     for outage in outages if window != "after" else ():
         if not outage.load:
             parts = without(parts, excused(journal, outage))

@@ -6,13 +6,16 @@ import math
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from operator import itemgetter
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from k8slite.chaos.expectations import Window
 from k8slite.chaos.fields import duration_text
 from k8slite.chaos.journal import FaultSpan, Journal, Op
 
 __all__ = ["Interval", "due_in", "intervals", "merged", "window_text", "without"]
+
+LEAD_SECONDS: Final = 1.0
+"""So much of the load before the first step counts. Earlier, the cluster may still be settling."""
 
 
 class Interval(NamedTuple):
@@ -33,10 +36,10 @@ def intervals(journal: Journal, window: Window) -> list[Interval]:
     last = max((span.stop for span in spans), default=recovery)
     if isinstance(window, str):
         bounds = {
-            "before": (0.0, first),
+            "before": (begin - LEAD_SECONDS, first),
             "during": (first if spans else begin, last),
             "after": (last, math.inf),
-            "always": (0.0, math.inf),
+            "always": (begin - LEAD_SECONDS, math.inf),
         }
         return merged([Interval(*bounds[window])])
     if window.fault:

@@ -125,6 +125,11 @@ def test_conditions_are_judged_by_the_looks_in_their_windows(fields, looks, resu
     assert judged(*probes, expect=[{"http": {"service": "web", **fields}}]).result == result
 
 
+def test_requests_long_before_the_first_step_do_not_count():
+    early = Op(-5.0, -5.0, -2.0, "http", "request", "ok")
+    assert judged(early, expect=[{"latency": {"load": "http", "max": "1s"}}]).result == "pass"
+
+
 def test_a_fault_without_evidence_is_inconclusive():
     assert troubles(judged(drop=of(FaultEvidence, id=1))) == {"faults": "inconclusive"}
     denied = FaultEvidence(15.0, 1, "no packet was delayed", effective=False)
