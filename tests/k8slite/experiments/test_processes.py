@@ -1,9 +1,11 @@
 """On real processes, a run leaves no fault, command or cluster behind, however it ends."""
 
+import errno
 import json
 import os
 import signal
 import subprocess
+import sys
 import time
 from contextlib import contextmanager
 from pathlib import Path
@@ -14,6 +16,7 @@ from k8slite.cluster.launcher.cleanup import leftovers
 from k8slite.cluster.layout import find
 from k8slite.testing import open_processes
 from raftkv.base.python import module_command
+from tests.ordinary import as_user
 
 pytestmark = pytest.mark.slow
 
@@ -94,3 +97,25 @@ def test_sigkill_deletes_the_cluster_of_the_run(tmp_path):
         os.killpg(runner.pid, signal.SIGKILL)
         eventually(lambda: not layout.root.exists())
     assert leftovers(name, layout) == []
+
+
+FROM_A_NODE = """
+import socket, subprocess
+from k8slite.experiments.processes.node_sockets import open_node_sockets
+node = ["unshare", "--user", "--map-root-user", "--net", "sh", "-c", "echo made; read end"]
+with subprocess.Popen(node, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+    if not process.stdout.readline():
+        raise SystemExit(77)
+    with open_node_sockets([process.pid]) as sockets:
+        print({sockets.take(0, socket.AF_INET).connect_ex(("127.0.0.1", 1)) for _ in range(40)})
+"""
+
+
+@pytest.mark.tool("unshare")
+def test_an_ordinary_user_gets_sockets_in_the_network_of_a_node():
+    command = [*as_user(), sys.executable, "-c", FROM_A_NODE]
+    ran = subprocess.run(command, cwd="/", capture_output=True, text=True, check=False)
+    if ran.returncode == 77:
+        pytest.skip("ordinary users have no user namespaces here")
+    # Only in the new network is the loopback interface down.
+    assert ran.stdout == f"{{{errno.ENETUNREACH}}}\n", ran.stderr
