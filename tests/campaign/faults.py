@@ -6,6 +6,7 @@ down or paused at the same time.
 
 from __future__ import annotations
 
+import itertools
 import random
 import signal
 from collections import Counter
@@ -59,11 +60,13 @@ async def inflict(
     down: set[int] = set()
     most = (len(members.processes) - 1) // 2
     kinds = [kind for kind in FAULTS if kind != "full disk" or members.small_disks]
+    turns = itertools.cycle(rng.sample(kinds, len(kinds)))  # so that a short round has them all
 
     async def one() -> None:
-        kind, victim = rng.choice(kinds), rng.choice(list(members.processes.values()))
+        victim = rng.choice(list(members.processes.values()))
         if victim.id in down or len(down) >= most:
             return
+        kind = next(turns)
         down.add(victim.id)
         note(f"{kind} {victim.name}")
         await FAULTS[kind](rng, victim)
