@@ -78,7 +78,7 @@ def test_what_a_page_names_exists(page: Path) -> None:
 def commands() -> dict[str, None]:
     """Every command in an indented example, once."""
     found = [text for page in pages() for text in COMMAND.findall(page.read_text())]
-    found = [text.replace("\\\n", " ") for text in found]
+    found = [text.replace("\\\n", " ").partition(" > ")[0] for text in found]
     return dict.fromkeys(shlex.join(shlex.split(text, comments=True)) for text in found)
 
 

@@ -30,7 +30,9 @@ def add_command(actions: Any) -> None:
     parser.add_argument(
         "--long", action="store_true", help="keep each fault until every Lease would have expired"
     )
-    parser.add_argument("-o", "--output", choices=("text", "json"), default="text")
+    parser.add_argument(
+        "-o", "--output", choices=("text", "json"), default="text", help="default: text"
+    )
     parser.set_defaults(run=_run)
 
 
