@@ -205,7 +205,7 @@ def describe(fault: Fault) -> str:
         written = each.type.write(value)
         if each.key == "groups":
             words.append(" | ".join(map(str, value)))
-        elif each.key == "target":
+        elif each.key in ("target", "fault", "identity"):
             words.append(str(value))
         elif each.key == "manifest":
             words = [value.name]

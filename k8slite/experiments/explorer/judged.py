@@ -72,11 +72,13 @@ class JudgedRun:
         self._controls = controls
         self._view: tuple[tuple[int, int], View] | None = None
         self._compared: tuple[object, list[Difference], list[Difference]] = (None, [], [])
-        self._step_began = 0
+        self._step, self._step_began = -1, 0
 
     def act(self, step: int) -> None:
-        self._step_began = len(self.trial.history.requests)
-        self.trial.act(step)
+        """Do a step, unless a perturbation has just done it."""
+        if step != self._step:
+            self._step, self._step_began = step, len(self.trial.history.requests)
+            self.trial.act(step)
 
     def look(self) -> None:
         """Wait a moment, look at the cluster, and check what must hold at all times."""

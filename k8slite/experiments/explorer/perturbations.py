@@ -258,7 +258,7 @@ def _check_stepped_down(run: JudgedRun, step: int, credential: str) -> None:
     first_request = len(history.requests)
     trial.replicas[-1].pause()
     run.act(step)
-    trial.watch_for(1.0)
+    trial.watch_for(min(slowness(), 2.0))
     trial.replicas[-1].resume()
     woke = [each for each in history.requests if each.credential == credential and each.effect]
     leads = any(

@@ -233,7 +233,10 @@ class _Planner:
     def of_leaders(self) -> Iterator[Plan]:
         if self._reference.elects_leader:
             text = "the leader was frozen during {during}, and woke up after another took over"
-            yield self._plan(self._subject.deletion - 1, text, kind="zombie-leader")
+            # The step after it must need writes: they show whether the zombie has stepped down.
+            steps = range(1, self._subject.deletion + 1)
+            step = next((each for each in steps if self._writes(each + 1)), 1)
+            yield self._plan(step, text, kind="zombie-leader")
 
 
 def _count(probe: ApiFault, requests: Sequence[ApiRequest]) -> int:
