@@ -21,7 +21,7 @@ import random
 import trio
 
 from netsim.fabric import Fabric
-from netsim.life import CURRENT_LIFE, Life, Machine
+from netsim.life import CURRENT_LIFE, Incarnation, Machine
 
 __all__ = ["DiskSettings", "SimDisk", "SimFile"]
 
@@ -128,7 +128,7 @@ class SimDisk:
 
     # The Disk protocol, for one incarnation of the process
 
-    def opened_by(self, life: Life) -> LifeDisk:
+    def opened_by(self, life: Incarnation) -> LifeDisk:
         return LifeDisk(self, life)
 
     def names(self) -> list[str]:
@@ -177,7 +177,7 @@ class SimDisk:
         """Bytes in named files."""
         return sum(len(inode.content) for inode in self._names.values())
 
-    async def sync(self, inode: _Inode | None, life: Life) -> None:
+    async def sync(self, inode: _Inode | None, life: Incarnation) -> None:
         """Make a file (None: the directory) durable in its state at the time of the call."""
         size = len(inode.content) if inode is not None else len(self._journal)
         epoch = self._machine.boots
@@ -263,7 +263,7 @@ class SimFile:
 
     __slots__ = ("_closed", "_disk", "_inode", "_life")
 
-    def __init__(self, disk: SimDisk, life: Life, inode: _Inode) -> None:
+    def __init__(self, disk: SimDisk, life: Incarnation, inode: _Inode) -> None:
         self._disk = disk
         self._life = life
         self._inode = inode
@@ -304,7 +304,7 @@ class LifeDisk:
 
     __slots__ = ("_disk", "_life")
 
-    def __init__(self, disk: SimDisk, life: Life) -> None:
+    def __init__(self, disk: SimDisk, life: Incarnation) -> None:
         self._disk = disk
         self._life = life
 

@@ -21,7 +21,7 @@ from netsim.determinism import run_queue
 from netsim.disk import DiskSettings, LifeDisk, SimDisk
 from netsim.errors import HostDown
 from netsim.fabric import Fabric
-from netsim.life import CURRENT_LIFE, Life, Machine
+from netsim.life import CURRENT_LIFE, Incarnation, Machine
 from netsim.net import SimNet
 
 __all__ = ["SimHost"]
@@ -97,7 +97,7 @@ class SimHost:
     # For scenarios
 
     @property
-    def life(self) -> Life:
+    def life(self) -> Incarnation:
         """The current incarnation of its process, or the last one."""
         return self._machine.life
 
@@ -156,7 +156,7 @@ class SimHost:
         return handles[0]
 
     def _spawn(
-        self, life: Life, program: Callable[..., Awaitable[object]], args: tuple[Any, ...]
+        self, life: Incarnation, program: Callable[..., Awaitable[object]], args: tuple[Any, ...]
     ) -> None:
         async def run() -> None:
             CURRENT_LIFE.set(life)
@@ -165,7 +165,7 @@ class SimHost:
         if life.nursery is not None:
             life.nursery.start_soon(run, name=f"{life} {program!r}")
 
-    async def live(self, life: Life) -> None:
+    async def live(self, life: Incarnation) -> None:
         """Run one incarnation until it ends. Started by the world."""
         try:
             async with trio.open_nursery() as nursery:
@@ -181,7 +181,7 @@ class SimHost:
         finally:
             life.nursery = None
 
-    def _judge(self, life: Life, group: BaseExceptionGroup[BaseException]) -> None:
+    def _judge(self, life: Incarnation, group: BaseExceptionGroup[BaseException]) -> None:
         """Decide whether an error ends only the process or the whole simulation."""
         cancelled, rest = group.split((trio.Cancelled, GeneratorExit))
         if rest is None:

@@ -14,7 +14,7 @@ from typing import Any, Protocol
 
 import trio
 
-__all__ = ["CURRENT_LIFE", "Life", "Machine", "Program"]
+__all__ = ["CURRENT_LIFE", "Incarnation", "Life", "Machine", "Program"]
 
 Program = tuple[Callable[..., Awaitable[object]], tuple[Any, ...]]
 
@@ -53,11 +53,11 @@ class Machine:
         self.boots = 1
         self.powered = True
         self.paused = False
-        self.life = Life(self, 1, [])
+        self.life = Incarnation(self, 1, [])
         """The current incarnation of its process, or the last one."""
 
 
-class Life:
+class Incarnation:
     """One incarnation of the process on a machine."""
 
     __slots__ = (
@@ -94,6 +94,9 @@ class Life:
         return self.machine.powered and self.machine.boots == self.boot
 
 
-CURRENT_LIFE: contextvars.ContextVar[Life | None] = contextvars.ContextVar(
+Life = Incarnation
+"""Its former name."""
+
+CURRENT_LIFE: contextvars.ContextVar[Incarnation | None] = contextvars.ContextVar(
     "netsim_current_life", default=None
 )

@@ -16,7 +16,7 @@ from typing import Any, Generic, NoReturn, Protocol, TypeVar
 import trio
 
 from netsim.fabric import Fabric
-from netsim.life import CURRENT_LIFE, Life, Machine, Port
+from netsim.life import CURRENT_LIFE, Incarnation, Machine, Port
 from netsim.streams import SimStream, connect_streams
 
 __all__ = ["SimListener", "SimNet"]
@@ -48,7 +48,7 @@ def _fail(number: int, what: str) -> NoReturn:
 class SimListener(Generic[A]):
     """A bound server socket of a simulated host."""
 
-    def __init__(self, life: Life, key: tuple[str, int], address: A) -> None:
+    def __init__(self, life: Incarnation, key: tuple[str, int], address: A) -> None:
         self._life = life
         self._key = key
         self._address = address
@@ -112,7 +112,7 @@ class SimNet:
         self.translate: Callable[[Any], Awaitable[AddressLike]] | None = None
         """Replaces the destination of each new connection, as NAT does. It may raise OSError."""
 
-    def _life(self) -> Life:
+    def _life(self) -> Incarnation:
         """The caller's life. Callers from outside the simulation get the host's current one."""
         life = CURRENT_LIFE.get()
         if life is None or life.machine is not self._machine:
@@ -145,7 +145,7 @@ class SimNet:
         return listener
 
     @staticmethod
-    def _taken(life: Life, where: str, port: int) -> bool:
+    def _taken(life: Incarnation, where: str, port: int) -> bool:
         """Whether the address conflicts with an existing listener."""
         return any(
             taken == port and (where == other or "*" in (where, other))
@@ -183,7 +183,9 @@ class SimNet:
             _fail(errno.ENETDOWN, f"{life} has ended")
         _fail(errno.ETIMEDOUT, f"{address.host} port {address.port} from {source}")
 
-    def _connect(self, life: Life, target: str, where: str, address: AddressLike) -> SimStream:
+    def _connect(
+        self, life: Incarnation, target: str, where: str, address: AddressLike
+    ) -> SimStream:
         found = self._find(target, where, address.port)
         if found is None:
             self._fabric.note_detail(f"{life} refused {address.host} {address.port}")
@@ -197,7 +199,7 @@ class SimNet:
         listener.arrive(far)
         return near
 
-    def _find(self, target: str, where: str, port: int) -> tuple[Life, Port] | None:
+    def _find(self, target: str, where: str, port: int) -> tuple[Incarnation, Port] | None:
         for machine in self._fabric.machines[target].sharing:
             life = machine.life
             listener = life.listeners.get((where, port)) or life.listeners.get(("*", port))

@@ -16,7 +16,7 @@ import random
 import trio
 
 from netsim.fabric import Fabric
-from netsim.life import Life
+from netsim.life import Incarnation
 from netsim.link import RETRANSMIT_MIN, Link
 
 __all__ = ["SimStream", "connect_streams"]
@@ -123,7 +123,7 @@ class _Pipe:
 class SimStream(trio.abc.HalfCloseableStream):
     """One end of a simulated TCP connection."""
 
-    def __init__(self, fabric: Fabric, life: Life, incoming: _Pipe, outgoing: _Pipe) -> None:
+    def __init__(self, fabric: Fabric, life: Incarnation, incoming: _Pipe, outgoing: _Pipe) -> None:
         self._fabric = fabric
         self._life = life
         self._in = incoming
@@ -406,7 +406,7 @@ class SimStream(trio.abc.HalfCloseableStream):
 
 
 def connect_streams(
-    fabric: Fabric, client: Life, server: Life, window: int
+    fabric: Fabric, client: Incarnation, server: Incarnation, window: int
 ) -> tuple[SimStream, SimStream]:
     """Create a connection. Returns (client's end, server's end)."""
     number = fabric.next_connection()

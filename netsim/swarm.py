@@ -20,9 +20,10 @@ import trio
 
 from netsim.world import World
 
-__all__ = ["CHIEF", "FAULT_KINDS", "Fault", "carry_out", "core_only", "draw_plan"]
+__all__ = ["CHIEF", "FAULT_KINDS", "LEADER", "Fault", "carry_out", "core_only", "draw_plan"]
 
-CHIEF = "*"
+LEADER = "*"
+CHIEF = LEADER  # its former name
 """Placeholder for a host: the most important one when the fault begins, such as the leader."""
 
 
@@ -175,7 +176,7 @@ def draw_plan(
 ) -> list[Fault]:
     """Random faults on `hosts` within `seconds`, ordered by time. `others` are sometimes
     partitioned from them, but have no other faults. `chief`: the share of the faults that affect
-    CHIEF."""
+    LEADER."""
     enabled = rng.sample(list(kinds), rng.randrange(1, len(kinds) + 1))
     plan = []
     for _ in range(rng.randrange(1, faults_max + 1)):
@@ -185,7 +186,7 @@ def draw_plan(
         if rng.random() < 0.5 or not rest:
             rest += others
         if chief and rng.random() < chief:
-            struck, rest = [CHIEF], [*hosts, *others]
+            struck, rest = [LEADER], [*hosts, *others]
         length = rng.choice((0.0, rng.random(), rng.random() * seconds / 2))
         fault = Fault(
             kind,
@@ -207,13 +208,13 @@ def _how_many(rng: random.Random, hosts: int) -> int:
 async def carry_out(
     world: World, plan: Sequence[Fault], chief: Callable[[], str | None] = lambda: None
 ) -> None:
-    """Execute a plan. Returns when the last fault has ended. `chief` returns the host for CHIEF; if
-    it returns None, the fault is skipped."""
+    """Execute a plan. Returns when the last fault has ended. `chief` returns the host for LEADER;
+    if it returns None, the fault is skipped."""
     begin = trio.current_time()
 
     async def happen(fault: Fault) -> None:
         await trio.sleep_until(begin + fault.at)
-        if CHIEF in fault.hosts:
+        if LEADER in fault.hosts:
             host = chief()
             if host is None:
                 return

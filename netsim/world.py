@@ -30,7 +30,7 @@ from netsim.errors import UnknownHost
 from netsim.fabric import Fabric
 from netsim.faults import Faults
 from netsim.hosts import Freezer, SimHost
-from netsim.life import Life
+from netsim.life import Incarnation
 from netsim.link import LinkSettings
 from netsim.trace import Trace
 
@@ -162,7 +162,9 @@ class World(Faults):
             machine.powered = True
             machine.boots += 1
         previous = host.life
-        machine.life = Life(machine, previous.number + 1, previous.programs if programs else [])
+        machine.life = Incarnation(
+            machine, previous.number + 1, previous.programs if programs else []
+        )
         self.note(f"restart {host.life}")
         self._live(host)
 

@@ -43,7 +43,10 @@ NAMES: Final[dict[str, dict[str, str]]] = {
     "raftkv.bench.load.watch_receiver": {"Unsound": "WatchViolation"},
     "raftkv.bench.scenarios.catchup": {"Absence": "CatchupScenario"},
     "raftkv.server.batching": {"CommitNews": "CommitNotifier"},
+    "raftkv.server.catch_up": {"CatchUp.look": "check"},
     "raftkv.server.corruption": {"Comparing": "CorruptionChecker"},
+    "raftkv.server.incarnations": {"Incarnations.look": "observe"},
     "raftkv.server.leases": {"Leasing": "LeaseManager"},
+    "raftkv.server.reporting": {"Reporter.look": "check"},
 }
 """By present module, the present name for each former one."""

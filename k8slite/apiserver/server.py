@@ -32,7 +32,7 @@ from k8slite.apiserver.controllers.token_secrets import run_account_secrets
 from k8slite.apiserver.controllers.token_usage import run_token_uses
 from k8slite.apiserver.core import Core
 from k8slite.apiserver.faults.hook import FaultHook
-from k8slite.apiserver.faults.parts import Parts
+from k8slite.apiserver.faults.server_access import Parts
 from k8slite.apiserver.flow.control import FlowControl
 from k8slite.apiserver.flow.dangling import run_dangling
 from k8slite.apiserver.http.connection_tracker import ConnectionTracker

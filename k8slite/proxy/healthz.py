@@ -83,12 +83,12 @@ class OwnHealth:
             return respond(404, b"404 page not found\n", TEXT)
         now, stays = self._host.now(), is_staying(self._node())
         times = [str(datetime.fromtimestamp(each, UTC)) for each in (self._written_at, now)]
-        said = {"lastUpdated": times[0], "currentTime": times[1], "nodeEligible": stays}
+        response = {"lastUpdated": times[0], "currentTime": times[1], "nodeEligible": stays}
         is_well = now - self._written_at < LATE_SECONDS and (stays or path == "/livez")
-        return respond(200 if is_well else 503, json.dumps(said).encode())
+        return respond(200 if is_well else 503, json.dumps(response).encode())
 
     def _status_response(self, path: str) -> Answer:
-        said = {"/healthz": "ok", "/proxyMode": self._mode}.get(path)
-        if said is None:
+        response = {"/healthz": "ok", "/proxyMode": self._mode}.get(path)
+        if response is None:
             return respond(404, b"404 page not found\n", TEXT)
-        return respond(200, said.encode(), TEXT)
+        return respond(200, response.encode(), TEXT)

@@ -106,7 +106,7 @@ class Proxy:
             with trio.move_on_after(again) as patience:
                 await self._dirty.wait()
             if patience.cancelled_caught or trio.current_time() - looked >= config.look_seconds:
-                await self._writer.look()
+                await self._writer.check()
                 self._compare()
                 looked = trio.current_time()
 

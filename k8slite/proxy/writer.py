@@ -24,7 +24,7 @@ class Writer(Protocol):
         """
         ...
 
-    async def look(self) -> None:
+    async def check(self) -> None:
         """Check whether the rules still exist. If not, the next `sync` writes everything again.
         Cheap, and raises nothing.
         """

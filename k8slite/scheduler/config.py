@@ -295,25 +295,27 @@ def build_profile(
     points: dict[str, list[Plugin]] = {}
     weights: dict[str, int] = {}
     for point, kind in EXTENSION_POINTS.items():
-        said = config.points.get(point) or PluginSet()
+        configured = config.points.get(point) or PluginSet()
         at = f"{where}.plugins.{point}"
-        for own in said.enabled:
+        for own in configured.enabled:
             if not isinstance(plugin(own, at), kind):
                 raise InvalidConfiguration(f'{at}: plugin "{own}" does not extend {point}')
         from_all = [
             own
             for own in everywhere
-            if "*" not in said.disabled
-            and own not in said.disabled
-            and own not in said.enabled
+            if "*" not in configured.disabled
+            and own not in configured.disabled
+            and own not in configured.enabled
             and isinstance(plugin(own, f"{where}.plugins.multiPoint"), kind)
         ]
-        overridden = [own for own in said.enabled if own in everywhere]
-        others = [own for own in said.enabled if own not in everywhere]
+        overridden = [own for own in configured.enabled if own in everywhere]
+        others = [own for own in configured.enabled if own not in everywhere]
         order = [*overridden, *from_all, *others]
         points[point] = [made[own] for own in order]
         if point == "score":
-            weights = {own: said.enabled.get(own) or everywhere.get(own) or 1 for own in order}
+            weights = {
+                own: configured.enabled.get(own) or everywhere.get(own) or 1 for own in order
+            }
     unused = [own for own in config.args if own not in made and registry(own) is None]
     for own in unused:
         raise InvalidConfiguration(f'{where}.pluginConfig: plugin "{own}" does not exist')

@@ -223,10 +223,10 @@ def _agreed(
 ) -> list[Candidate]:
     left = []
     for each in found:
-        said = answer.get(each.node)
-        if said is None:
+        reported = answer.get(each.node)
+        if reported is None:
             continue
-        told = _lower(said)
+        told = _lower(reported)
         uids = [_lower(pod).get("uid", "") for pod in told.get("pods") or ()]
         node = snapshot.node(each.node)
         there = {} if node is None else node.pods

@@ -152,13 +152,13 @@ class Watchers:
     def _on_waiting(self, old: Obj | None, new: Obj) -> None:
         info = pod_info(new)
         before = self._queue.get(info.uid)
-        said = (new.get("status") or {}).get("nominatedNodeName") or ""
+        nominated_name = (new.get("status") or {}).get("nominatedNodeName") or ""
         was_said = ((old or {}).get("status") or {}).get("nominatedNodeName") or ""
         hoped = before.nominated if before is not None else ""
         if before is not None and before.nominated:
             self._snapshot.withdraw(before)
         # Until our own status write arrives, the local nomination is newer than that in the status.
-        nominated = said or (hoped if not was_said else "")
+        nominated = nominated_name or (hoped if not was_said else "")
         self._queue.add(info, trio.current_time())
         if nominated:
             self._snapshot.nominate(info, nominated)

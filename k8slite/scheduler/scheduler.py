@@ -105,8 +105,8 @@ async def open_scheduler(config: SchedulerConfig, host: Host) -> AsyncIterator[S
 async def run_replica(api: Api, config: SchedulerConfig, host: Host, scheduler: Scheduler) -> None:
     """Wait for leadership, lead, and wait again, until cancelled."""
 
-    said = config.configuration.election
-    if not said.get("leaderElect", config.leader_elect):
+    configured = config.configuration.election
+    if not configured.get("leaderElect", config.leader_elect):
         scheduler.leader.leading = True
         await run_scheduling(api, config, host, scheduler)
         return
@@ -115,11 +115,11 @@ async def run_replica(api: Api, config: SchedulerConfig, host: Host, scheduler: 
         await run_scheduling(fenced, config, host, scheduler)
 
     election = LeaderElectionConfig(
-        name=said.get("resourceName", config.lease_name),
+        name=configured.get("resourceName", config.lease_name),
         identity=config.identity,
-        lease_seconds=said.get("leaseDuration", config.lease_seconds),
-        renew_seconds=said.get("renewDeadline", config.renew_seconds),
-        retry_seconds=said.get("retryPeriod", config.retry_seconds),
+        lease_seconds=configured.get("leaseDuration", config.lease_seconds),
+        renew_seconds=configured.get("renewDeadline", config.renew_seconds),
+        retry_seconds=configured.get("retryPeriod", config.retry_seconds),
     )
     while True:
         await run_leader_elected(api, host, election, lead, scheduler.leader)

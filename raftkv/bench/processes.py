@@ -114,8 +114,8 @@ class Running:
         """Raise BenchFailed if a member has ended that was not killed."""
         for number, process in enumerate(self.processes):
             if process.poll() is not None and number not in self._may_be_dead:
-                said = last_line(self._log(number).read_bytes())
-                raise BenchFailed(f"member {number + 1} of {self.store} ended: {said}")
+                message = last_line(self._log(number).read_bytes())
+                raise BenchFailed(f"member {number + 1} of {self.store} ended: {message}")
 
     def _log(self, number: int) -> Path:
         return self._directory / f"m{number + 1}.log"

@@ -42,7 +42,7 @@ class CatchUp:
         self.behind = False
         self._rest_left = 0.0
 
-    def look(self) -> None:
+    def check(self) -> None:
         """Update `behind`, after messages from the leader."""
         missing = self._node.known_commit - self._node.last_index
         if (missing > 0) != self.behind:

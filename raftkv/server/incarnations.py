@@ -31,7 +31,7 @@ class Incarnations:
         self._known = read_incarnations(disk)
         self._writing = trio.Lock()
 
-    def look(self, peer: int, incarnation: int) -> None:
+    def observe(self, peer: int, incarnation: int) -> None:
         """Raise WrongCluster if the peer has another incarnation than recorded."""
         known = self._known.get(peer) or self._published(peer) or incarnation
         if known != incarnation:
@@ -42,11 +42,11 @@ class Incarnations:
             )
 
     async def check(self, peer: int, incarnation: int) -> None:
-        """Like `look`, and record the incarnation of a new peer. Raises WrongCluster."""
-        self.look(peer, incarnation)
+        """Like `observe`, and record the incarnation of a new peer. Raises WrongCluster."""
+        self.observe(peer, incarnation)
         if peer in self._known:
             return
         async with self._writing:
-            self.look(peer, incarnation)
+            self.observe(peer, incarnation)
             self._known[peer] = incarnation
             await write_incarnations(self._disk, self._known)

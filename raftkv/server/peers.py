@@ -386,7 +386,7 @@ class Peers:
             address = parse_address(hello[9])
             known = self.peers.get(sender)
             if known is None:
-                self._incarnations.look(sender, incarnation)
+                self._incarnations.observe(sender, incarnation)
                 if sum(peer.guest for peer in self.peers.values()) >= GUESTS_MAX:
                     return None, ["refused", f"member {sender} is not in this cluster"]
             else:

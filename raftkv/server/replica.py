@@ -174,7 +174,7 @@ class Replica(ReplyTo):
         if inbox.messages:
             for message in inbox.take_messages(behind=self._catch_up.behind):
                 node.step(message)
-            self._catch_up.look()
+            self._catch_up.check()
         if inbox.ticks:
             ticks, inbox.ticks = inbox.ticks, 0
             for _ in range(ticks):
@@ -414,7 +414,7 @@ class Replica(ReplyTo):
 
     def _look_at_leadership(self) -> None:
         node = self.node
-        self._reporter.look()
+        self._reporter.check()
         if node.role is self._role and node.leader == self._leader:
             return
         now = trio.current_time()

@@ -29,7 +29,7 @@ class Reporter:
         self._first_commit_due = 0
         """The term that this member leads without having committed in it, or 0."""
 
-    def look(self) -> None:
+    def check(self) -> None:
         """Called after the core may have changed its role."""
         node = self._node
         role, term = node.role, node.term

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from netsim.seeds import stream
-from netsim.swarm import CHIEF, FAULT_KINDS, carry_out, core_only, draw_plan
+from netsim.swarm import FAULT_KINDS, LEADER, carry_out, core_only, draw_plan
 from netsim.world import World, run
 
 HOSTS = ["a", "b", "c", "d", "e"]
@@ -68,7 +68,7 @@ def test_faults_hit_the_chief_of_the_moment() -> None:
         plan = draw_plan(
             world.rng("plan"), HOSTS, ["user"], 10.0, kinds=["power_loss"], faults_max=4, chief=1.0
         )
-        assert {fault.hosts for fault in plan} == {(CHIEF,)}
+        assert {fault.hosts for fault in plan} == {(LEADER,)}
         world.host("user")
         asked = []
 

@@ -102,7 +102,7 @@ PLANTED: dict[str, Bug] = {
     "a snapshot comes without its leases": (Machine, "restore", _restore_without_leases),
     "the client repeats writes of unknown outcome": (Router, "write", _try_again),
     "progress is told too early": (WatchHub, "progress", _promise_the_next),
-    "a wiped member is listened to": (Incarnations, "look", _listen_to_anybody),
+    "a wiped member is listened to": (Incarnations, "observe", _listen_to_anybody),
     "damage is cut off as a torn tail is": (records, "_damage", _call_it_torn),
 }
 

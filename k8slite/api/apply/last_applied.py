@@ -27,13 +27,13 @@ def last_applied_fields(shape: Shape, kind: Kind, live: Obj) -> Paths:
     """Fields that client-side apply has set and that have not changed since."""
     text = (live["metadata"].get("annotations") or {}).get(ANNOTATION) or ""
     try:
-        said = orjson.loads(text)
+        applied = orjson.loads(text)
     except orjson.JSONDecodeError:
         return set()
-    if not isinstance(said, dict) or said.get("apiVersion") != kind.api_version:
+    if not isinstance(applied, dict) or applied.get("apiVersion") != kind.api_version:
         return set()
-    changed = compare(shape, said, live)
-    return paths_of(shape, said) - changed.modified - changed.added - changed.removed
+    changed = compare(shape, applied, live)
+    return paths_of(shape, applied) - changed.modified - changed.added - changed.removed
 
 
 def say(obj: Obj, configuration: Obj) -> None:

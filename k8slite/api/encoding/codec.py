@@ -378,8 +378,8 @@ def _decode_protobuf(body: bytes, expected: Kind | Expected) -> Decoded:
 
     try:
         envelope = protobuf_reader.read_envelope(body)
-        said: Obj = {"apiVersion": envelope.api_version, "kind": envelope.kind}
-        _check_kind(said, expected, body)
+        type_meta: Obj = {"apiVersion": envelope.api_version, "kind": envelope.kind}
+        _check_kind(type_meta, expected, body)
         type_ = type_of_gvk(expected.group, expected.version, expected.kind)
         if type_ is None:
             raise unknown_format((JSON, YAML))
@@ -388,6 +388,6 @@ def _decode_protobuf(body: bytes, expected: Kind | Expected) -> Decoded:
         raise bad_request(f"the object provided is unrecognized: {error}") from None
     except UnicodeDecodeError as error:
         raise bad_request(f"the object provided holds text that is not UTF-8: {error}") from None
-    obj = _normalised(type_, {**raw, **said}, expected, None)
+    obj = _normalised(type_, {**raw, **type_meta}, expected, None)
     _fill_kind(obj, expected)
     return Decoded(obj, [])

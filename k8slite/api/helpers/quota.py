@@ -110,13 +110,13 @@ def missing_requests(pod: Obj, resources: Iterable[str]) -> str:
     given_for_all = spec.get("resources") or {}
     silent: dict[str, list[str]] = {}
     for container in [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]:
-        said = container.get("resources") or {}
+        declared = container.get("resources") or {}
         for resource in resources:
             if resource not in _DEMANDED:
                 continue
             part, _, what = resource.rpartition(".")
             part = part or "requests"
-            if what in (said.get(part) or {}) or what in (given_for_all.get(part) or {}):
+            if what in (declared.get(part) or {}) or what in (given_for_all.get(part) or {}):
                 continue
             silent.setdefault(resource, []).append(container["name"])
     told = (f"{resource} for: {','.join(sorted(names))}" for resource, names in silent.items())
@@ -134,8 +134,8 @@ def selects(quota: Obj, kind: Kind, obj: Obj) -> bool:
 def scopes_of(quota: Obj) -> list[Obj]:
     """The scopes as selector terms, from either field."""
     spec = quota["spec"]
-    said = [{"scopeName": scope, "operator": "Exists"} for scope in spec.get("scopes") or ()]
-    return [*said, *((spec.get("scopeSelector") or {}).get("matchExpressions") or ())]
+    declared = [{"scopeName": scope, "operator": "Exists"} for scope in spec.get("scopes") or ()]
+    return [*declared, *((spec.get("scopeSelector") or {}).get("matchExpressions") or ())]
 
 
 def in_scope(term: Obj, kind: Kind, obj: Obj) -> bool:
@@ -239,16 +239,16 @@ def pod_total(spec: Obj, part: str) -> Amounts:
 def container_total(spec: Obj, part: str) -> Amounts:
     """The sum over containers and sidecars, or the largest init container if it needs more."""
 
-    def said(container: Obj) -> Amounts:
+    def declared(container: Obj) -> Amounts:
         return dict((container.get("resources") or {}).get(part) or {})
 
     total: Amounts = {}
     for container in spec.get("containers") or ():
-        total = added(total, said(container))
+        total = added(total, declared(container))
     sidecars: Amounts = {}
     peak: Amounts = {}
     for container in spec.get("initContainers") or ():
-        wanted = added(said(container), sidecars)
+        wanted = added(declared(container), sidecars)
         if container.get("restartPolicy") == "Always":
             sidecars = wanted
         peak = _at_least(peak, wanted)

@@ -68,11 +68,13 @@ class Schemas:
         name = type_.open_api_name
         if name not in self.by_name:
             schema = self.by_name[name] = {}  # first, as a type may contain itself
-            said = describe(name)
+            described = describe(name)
             fields = type_.fields.items()
-            properties = {n: _described(self._property(f), said.fields.get(n)) for n, f in fields}
+            properties = {
+                n: _described(self._property(f), described.fields.get(n)) for n, f in fields
+            }
             parts = {
-                "description": said.text,
+                "description": described.text,
                 "type": "object",
                 "required": list(type_.required),
                 "properties": properties,
@@ -109,13 +111,15 @@ class Schemas:
         """The lists of a kind that has been added."""
         item = schema_name(kind)
         name = item.removesuffix(kind.kind) + kind.list_kind
-        said = describe(name)
-        items = _described({"type": "array", "items": _reference(item)}, said.fields.get("items"))
+        described = describe(name)
+        items = _described(
+            {"type": "array", "items": _reference(item)}, described.fields.get("items")
+        )
         properties = {**self._head("ListMeta"), "items": items}
         if type_of(kind) is not None:
             properties["metadata"]["default"] = {}
         schema = {"type": "object", "required": ["items"], "properties": properties}
-        self.by_name[name] = _described(schema | _tags(kind, kind.list_kind), said.text)
+        self.by_name[name] = _described(schema | _tags(kind, kind.list_kind), described.text)
         return _reference(name)
 
     def _property(self, field: Field) -> Obj:
@@ -159,13 +163,13 @@ class Schemas:
 
     def _head(self, metadata: str) -> dict[str, Obj]:
         """The fields that every object has, or every list."""
-        said = describe("io.k8s.api.core.v1.Pod").fields  # the same for all kinds
+        described = describe("io.k8s.api.core.v1.Pod").fields  # the same for all kinds
         fields: dict[str, Obj] = {
             "apiVersion": {"type": "string"},
             "kind": {"type": "string"},
             "metadata": {"allOf": [self.of_meta(metadata)]},
         }
-        return {name: _described(schema, said.get(name)) for name, schema in fields.items()}
+        return {name: _described(schema, described.get(name)) for name, schema in fields.items()}
 
     def _unfolded(self, schema: Any) -> Any:
         """Spell out what Kubernetes' extensions imply, for clients that know only OpenAPI.

@@ -37,12 +37,14 @@ def _capabilities(pod: Pod) -> Found | None:
         for name, context in pod.contexts()
         if "ALL" not in ((context.get("capabilities") or {}).get("drop") or ())
     ]
-    said = []
+    violations = []
     if keeping:
-        said.append(f'{containers(keeping)} must set securityContext.capabilities.drop=["ALL"]')
+        violations.append(
+            f'{containers(keeping)} must set securityContext.capabilities.drop=["ALL"]'
+        )
     if more := baseline.added(pod, frozenset(("NET_BIND_SERVICE",))):
-        said.append(more)
-    return Found("unrestricted capabilities", "; ".join(said)) if said else None
+        violations.append(more)
+    return Found("unrestricted capabilities", "; ".join(violations)) if violations else None
 
 
 def _volumes(pod: Pod) -> Found | None:

@@ -356,9 +356,9 @@ def _modes(modes: list[str] | None) -> str:
 
 
 def _class_of_storage(o: Obj) -> str:
-    notes, said = o["metadata"].get("annotations") or {}, (o.get("spec") or {})
+    notes, claim_spec = o["metadata"].get("annotations") or {}, (o.get("spec") or {})
     old = notes.get("volume.beta.kubernetes.io/storage-class")
-    return (said.get("storageClassName") or "") if old is None else str(old)
+    return (claim_spec.get("storageClassName") or "") if old is None else str(old)
 
 
 def _claim(o: Obj, now: float) -> list[Any]:

@@ -15,7 +15,7 @@ import attrs
 import trio
 
 from k8slite.api.status import ApiError
-from k8slite.apiserver.faults.parts import Parts
+from k8slite.apiserver.faults.server_access import Parts
 from k8slite.apiserver.objects import FAULTS_RESOURCE, encode, resource_prefix
 from k8slite.apiserver.request.errors import store_unavailable
 from k8slite.apiserver.store.base import ANY, Changed, Write

@@ -24,7 +24,7 @@ from k8slite.api.status import ApiError, bad_request, method_not_supported
 from k8slite.apiserver.auth.authorize import MASTERS
 from k8slite.apiserver.faults.board import Aimed, Board
 from k8slite.apiserver.faults.identities import names_of
-from k8slite.apiserver.faults.parts import CONTROL_PATH, Parts
+from k8slite.apiserver.faults.server_access import CONTROL_PATH, Parts
 from k8slite.apiserver.http.message import Request
 from k8slite.apiserver.objects import storage_kind
 from k8slite.apiserver.watching.events import Event

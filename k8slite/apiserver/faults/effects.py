@@ -14,7 +14,7 @@ from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
 from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.faults.identities import credential_of
-from k8slite.apiserver.faults.parts import Answer, Parts
+from k8slite.apiserver.faults.server_access import Answer, Parts
 from k8slite.apiserver.http.message import Request, Response, UpgradeResponse
 from k8slite.apiserver.request.info import RequestInfo
 from k8slite.apiserver.watching.events import ADDED, DELETED, Event

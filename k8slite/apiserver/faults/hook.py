@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from k8slite.apiserver.faults.gate import Gate
-from k8slite.apiserver.faults.parts import CONTROL_PATH, Answer, Parts
+from k8slite.apiserver.faults.server_access import CONTROL_PATH, Answer, Parts
 from k8slite.apiserver.http.message import Request, StreamResponse, Writer
 from k8slite.apiserver.objects import FAULTS_RESOURCE
 from k8slite.apiserver.request.info import request_info

@@ -8,7 +8,7 @@ from k8slite.apiserver.auth.accounts import CREDENTIAL
 from k8slite.apiserver.auth.authorize import attributes_of
 from k8slite.apiserver.auth.impersonation import Impersonator, wanted_user
 from k8slite.apiserver.auth.user import ANONYMOUS, User
-from k8slite.apiserver.faults.parts import Parts
+from k8slite.apiserver.faults.server_access import Parts
 from k8slite.apiserver.http.message import Request
 from k8slite.apiserver.request.info import RequestInfo
 

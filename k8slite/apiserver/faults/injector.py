@@ -20,8 +20,8 @@ from k8slite.apiserver.faults.control import Control
 from k8slite.apiserver.faults.effects import answered, described, previewed
 from k8slite.apiserver.faults.gate import Gate
 from k8slite.apiserver.faults.identities import identify, kind_of, names_of
-from k8slite.apiserver.faults.parts import CONTROL_PATH, Answer, Parts
 from k8slite.apiserver.faults.past import read_past
+from k8slite.apiserver.faults.server_access import CONTROL_PATH, Answer, Parts
 from k8slite.apiserver.faults.watches import Watches, reaches
 from k8slite.apiserver.http.message import Request, Response, json_response
 from k8slite.apiserver.request.info import RequestInfo, request_info

@@ -12,7 +12,7 @@ from k8slite.api.encoding.protobuf_writer import encode
 from k8slite.api.kinds import Kind
 from k8slite.api.status import not_found
 from k8slite.apiserver.faults.gate import Gate
-from k8slite.apiserver.faults.parts import Answer, Parts
+from k8slite.apiserver.faults.server_access import Answer, Parts
 from k8slite.apiserver.faults.watches import frame
 from k8slite.apiserver.http.message import Request, Response, StreamResponse, Writer, json_response
 from k8slite.apiserver.request.accept import PROTOBUF_TYPE

@@ -13,7 +13,7 @@ from k8slite.api.status import too_old_resource_version
 from k8slite.apiserver.faults.board import Aimed, Board
 from k8slite.apiserver.faults.gate import Gate
 from k8slite.apiserver.faults.identities import credential_of, identify, kind_of, names_of
-from k8slite.apiserver.faults.parts import Parts
+from k8slite.apiserver.faults.server_access import Parts
 from k8slite.apiserver.http.message import Writer, chunk
 from k8slite.apiserver.request.accept import PROTOBUF_TYPE
 from k8slite.apiserver.request.info import request_info

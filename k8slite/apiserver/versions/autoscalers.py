@@ -76,13 +76,13 @@ def from_v2(obj: Obj) -> Obj:
         utilization = (resource.get("current") or {}).get("averageUtilization")
         if resource.get("name") == "cpu" and utilization is not None:
             status["currentCPUUtilizationPercentage"] = utilization
-    said = {
+    carried = {
         METRICS_OF_V2: [_old_metric(each, "target") for each in metrics if not _is_cpu(each)],
         _CURRENT: [_old_metric(each, "current") for each in current],
         _CONDITIONS: given.get("conditions"),
         _BEHAVIOR: _capitalised(behavior),
     }
-    added = {name: orjson.dumps(value).decode() for name, value in said.items() if value}
+    added = {name: orjson.dumps(value).decode() for name, value in carried.items() if value}
     return _annotated({**obj, "spec": spec, "status": status}, added)
 
 
@@ -90,26 +90,26 @@ def to_v2(obj: Obj) -> Obj:
     """Convert from v1 to v2."""
     spec: Obj = dict(obj.get("spec") or {})
     percentage = spec.pop("targetCPUUtilizationPercentage", None)
-    said = (obj.get("metadata") or {}).get("annotations") or {}
+    carried = (obj.get("metadata") or {}).get("annotations") or {}
     metrics: list[Obj] = []
     if percentage is not None:
         target = {"type": "Utilization", "averageUtilization": percentage}
         metrics.append({"type": "Resource", "resource": {"name": "cpu", "target": target}})
-    metrics += [_new_metric(each, "target") for each in _read(said, METRICS_OF_V2, list)]
+    metrics += [_new_metric(each, "target") for each in _read(carried, METRICS_OF_V2, list)]
     if metrics:
         spec["metrics"] = metrics
-    behavior = _uncapitalised(_read(said, _BEHAVIOR, dict))
+    behavior = _uncapitalised(_read(carried, _BEHAVIOR, dict))
     if behavior:
         spec["behavior"] = behavior
     status: Obj = dict(obj.get("status") or {})
     utilization = status.pop("currentCPUUtilizationPercentage", None)
-    current = [_new_metric(each, "current") for each in _read(said, _CURRENT, list)]
+    current = [_new_metric(each, "current") for each in _read(carried, _CURRENT, list)]
     if not current and utilization is not None:
         resource = {"name": "cpu", "current": {"averageUtilization": utilization}}
         current = [{"type": "Resource", "resource": resource}]
     for name, value in (
         ("currentMetrics", current),
-        ("conditions", _read(said, _CONDITIONS, list)),
+        ("conditions", _read(carried, _CONDITIONS, list)),
     ):
         if value:
             status[name] = value

@@ -227,7 +227,7 @@ class FaultInjector:
                 released = [kept for name, kept in active.held.items() if name in components]
                 active.release(components)
                 if active.mechanism is self.processes:
-                    await self.processes.let_go(active, released)
+                    await self.processes.release(active, released)
             else:
                 whole.append(active)
         await self.end(whole)

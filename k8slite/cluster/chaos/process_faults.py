@@ -98,14 +98,14 @@ class ProcessFaults:
             await self._shut_down[active.id].wait()
             del self._shut_down[active.id]
         self._active.remove(active)
-        await self.let_go(active, list(active.held.values()))
+        await self.release(active, list(active.held.values()))
 
     async def evidence(self, active: Active) -> Evidence:
         counters = {COUNTERS[active.fault.kind]: len(active.observed)}
         nothing = "it is shutting down" if active.id in self._shut_down else "it was not running"
         return Evidence(bool(active.observed), "; ".join(active.observed) or nothing, counters)
 
-    async def let_go(self, active: Active, components: Collection[SupervisedProcess]) -> None:
+    async def release(self, active: Active, components: Collection[SupervisedProcess]) -> None:
         """Undo a fault for components that it no longer holds, unless another fault does."""
         if isinstance(active.fault, Pause):
             for kept in components:

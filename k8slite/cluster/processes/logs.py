@@ -78,8 +78,8 @@ def last_error(path: Path, since: int = 0, levels: tuple[str, ...] = ("error", "
             if record["level"] in levels:
                 text = str(record["message"])
                 if record.get("error"):  # tracebacks of exception groups end with frames
-                    said = (line.strip(" |+-") for line in record["error"].splitlines())
-                    text += f": {[line for line in said if line][-1]}"
+                    error_lines = (line.strip(" |+-") for line in record["error"].splitlines())
+                    text += f": {[line for line in error_lines if line][-1]}"
                 return text
         except (ValueError, LookupError, TypeError):
             continue  # output of the interpreter, or a partial line

@@ -67,11 +67,11 @@ class Decision:
 def tolerance_of(spec: Obj) -> Tolerance:
     behavior = spec.get("behavior") or {}
 
-    def said(direction: str) -> float:
+    def recommended(direction: str) -> float:
         text = (behavior.get(direction) or {}).get("tolerance")
         return 0.1 if text is None else float(quantity.parse(str(text)))
 
-    return Tolerance(said("scaleUp"), said("scaleDown"))
+    return Tolerance(recommended("scaleUp"), recommended("scaleDown"))
 
 
 def plan(

@@ -40,10 +40,10 @@ def addresses_of(service: Obj) -> list[str]:
 
 def allocation(address: str, service: Obj) -> Obj:
     """The IPAddress for a Service's cluster IP."""
-    said = {FAMILY: family_of(address), MANAGED_BY: ALLOCATOR}
+    wanted_labels = {FAMILY: family_of(address), MANAGED_BY: ALLOCATOR}
     parent = {"group": "", "resource": "services"}
     parent |= {"namespace": namespace(service), "name": name(service)}
-    return {"metadata": {"name": address, "labels": said}, "spec": {"parentRef": parent}}
+    return {"metadata": {"name": address, "labels": wanted_labels}, "spec": {"parentRef": parent}}
 
 
 def _parent(address: Obj) -> tuple[str, str, str, str]:

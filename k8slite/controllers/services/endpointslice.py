@@ -91,9 +91,9 @@ def hints_of(service: Obj, endpoint: Obj) -> Obj:
 
 def families_of(service: Obj, pods: Sequence[Obj]) -> list[str]:
     """The Service's IP families, or those of its pods if it does not specify any."""
-    said = service["spec"].get("ipFamilies")
-    if said:
-        return [*said]
+    declared = service["spec"].get("ipFamilies")
+    if declared:
+        return [*declared]
     found = dict.fromkeys(family_of(pod_address(pod)) for pod in pods)
     return [*found] or ["IPv4"]
 

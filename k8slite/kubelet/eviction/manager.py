@@ -68,10 +68,10 @@ class EvictionManager:
     async def run(self) -> None:
         """Run forever."""
         while True:
-            await self.look()
+            await self.check()
             await trio.sleep(self.config.timings.eviction)
 
-    async def look(self) -> None:
+    async def check(self) -> None:
         """Check once, and act if necessary."""
         await self._end_greedy()
         observations = observe(await self.machine())

@@ -74,10 +74,10 @@ class PluginRegistry:
         """Check for new and removed plugins. Run forever."""
         self.paths.plugin_sockets.mkdir(parents=True, exist_ok=True)
         while True:
-            await self.look()
+            await self.check()
             await trio.sleep(POLL_SECONDS)
 
-    async def look(self) -> None:
+    async def check(self) -> None:
         """Check the directory once."""
         sockets = _sockets(self.paths.plugin_sockets)
         for left in [each for each in self._found if each not in sockets or is_dead(each[0])]:

@@ -91,8 +91,8 @@ class Streaming:
         except (RuntimeFailure, OSError, trio.TooSlowError) as error:
             raise Refused(500, str(error) or f"command '{line}' timed out") from None
         if done.exit_code:
-            said = done.stderr.decode(errors="replace")
-            raise Refused(500, f"command '{line}' exited with {done.exit_code}: {said}")
+            message = done.stderr.decode(errors="replace")
+            raise Refused(500, f"command '{line}' exited with {done.exit_code}: {message}")
         return Answer(body=done.stdout + done.stderr)
 
     async def _command(self, request: Request, parts: list[str]) -> Takeover:

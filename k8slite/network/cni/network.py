@@ -226,6 +226,6 @@ def _answer(what: str, code: int, output: bytes, errors: bytes) -> Obj:
         answer = {"msg": output.decode(errors="replace").strip()}
     if code:
         words = [str(answer[key]) for key in ("msg", "details") if answer.get(key)]
-        said = "; ".join(words) or errors.decode(errors="replace").strip() or f"exit code {code}"
-        raise OSError(f"{what}: {said}")
+        message = "; ".join(words) or errors.decode(errors="replace").strip() or f"exit code {code}"
+        raise OSError(f"{what}: {message}")
     return dict(answer)

@@ -54,7 +54,7 @@ class PolicyWriter:
             await self._nft("-f", "-", text=text)
         self._written = wanted
 
-    async def look(self) -> None:
+    async def check(self) -> None:
         """Check whether the rules still exist."""
         try:
             table = in_family(self.family, TABLE).split()
@@ -139,7 +139,7 @@ class Enforcer:
             with trio.move_on_after(again):
                 await self._dirty.wait()
                 continue
-            await self._writer.look()
+            await self._writer.check()
 
     async def admit(self, pod: Obj) -> None:
         """Wait until the policies apply to a starting pod of this node, given by its `uid`,

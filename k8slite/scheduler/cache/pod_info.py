@@ -165,7 +165,7 @@ class PodInfo:
         """Equal for pods that fit on the same nodes, apart from affinity to other pods."""
         if not self._shape:
             spec = self.pod["spec"]
-            said = [
+            signature = [
                 self.requests,
                 [self.score_cpu, self.score_memory, self.ports],
                 self.tolerations,
@@ -174,7 +174,7 @@ class PodInfo:
                 spec.get("nodeName"),
                 [c.get("image") for c in spec.get("containers") or ()],
             ]
-            self._shape = orjson.dumps(said, option=orjson.OPT_SORT_KEYS)
+            self._shape = orjson.dumps(signature, option=orjson.OPT_SORT_KEYS)
         return self._shape
 
     @property
@@ -182,8 +182,8 @@ class PodInfo:
         """Equal for pods with the same constraints on node labels, names and taints."""
         if not self._chooses:
             required = (self.affinity.get("nodeAffinity") or {}).get(REQUIRED)
-            said = [self.node_selector, required, self.tolerations]
-            self._chooses = orjson.dumps(said, option=orjson.OPT_SORT_KEYS)
+            signature = [self.node_selector, required, self.tolerations]
+            self._chooses = orjson.dumps(signature, option=orjson.OPT_SORT_KEYS)
         return self._chooses
 
     @property

@@ -204,8 +204,8 @@ def _size(volume: Obj) -> tuple[Decimal, str]:
 
 def largest_volume(capacity: Obj | None) -> Decimal | None:
     """The size of the largest volume that a CSIStorageCapacity allows."""
-    said = (capacity or {}).get("maximumVolumeSize") or (capacity or {}).get("capacity")
-    return None if said is None else quantity.parse(said)
+    size_limit = (capacity or {}).get("maximumVolumeSize") or (capacity or {}).get("capacity")
+    return None if size_limit is None else quantity.parse(size_limit)
 
 
 def _allows(term: Obj, labels: Mapping[str, str]) -> bool:

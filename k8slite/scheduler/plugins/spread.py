@@ -262,5 +262,5 @@ def counts_of(
             return False
         return not taints or not first_untolerated(pod, node.taints, KEEPS_AWAY)
 
-    said = (keys if partly else (), affinity, taints, pod.chooses)
-    return snapshot.count(key, choice, NodeFilter(said, takes_part, taints))
+    signature = (keys if partly else (), affinity, taints, pod.chooses)
+    return snapshot.count(key, choice, NodeFilter(signature, takes_part, taints))

@@ -144,8 +144,12 @@ class VolumeZone:
 
 def zones_of(volume: Obj | None) -> list[tuple[str, frozenset[str]]]:
     """The zone and region labels of a volume, each with all allowed values."""
-    said = {} if volume is None else labels(volume)
-    return [(label, frozenset(said[label].split("__"))) for label in ZONES if label in said]
+    volume_labels = {} if volume is None else labels(volume)
+    return [
+        (label, frozenset(volume_labels[label].split("__")))
+        for label in ZONES
+        if label in volume_labels
+    ]
 
 
 def _is_elsewhere(pod: PodInfo, change: Change) -> bool:

@@ -122,7 +122,7 @@ class SimNode:
         self.table = dict(table)
         return []
 
-    async def look(self) -> None:
+    async def check(self) -> None:
         """Nothing removes the rules here."""
 
     async def cleanup(self) -> None:

@@ -6,8 +6,8 @@ page("leader-kill", banner("pass", "leader-kill", "All checks hold."),
 
 from __future__ import annotations
 
+from raftkv.base.page.blocks import badge, banner, code, command, diff, facts, section, table
 from raftkv.base.page.markup import Child, Html, clean_text, tag
-from raftkv.base.page.parts import badge, banner, code, command, diff, facts, section, table
 from raftkv.base.page.shell import page
 
 __all__ = [

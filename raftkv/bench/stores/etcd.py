@@ -40,8 +40,8 @@ def find_etcd() -> str:
 
 def version() -> str:
     """The version of etcd, such as `3.4.23`."""
-    said = subprocess.run([find_etcd(), "--version"], capture_output=True, text=True, check=True)
-    return said.stdout.partition("etcd Version:")[2].split()[0]
+    printed = subprocess.run([find_etcd(), "--version"], capture_output=True, text=True, check=True)
+    return printed.stdout.partition("etcd Version:")[2].split()[0]
 
 
 @contextlib.asynccontextmanager

@@ -176,12 +176,12 @@ async def test_a_driver_that_was_killed_is_gone(directory: Path, start: Start) -
     process = start()
     with trio.fail_after(30):
         while registry.find(DRA_PLUGIN, TOYS) is None:
-            await registry.look()
+            await registry.check()
             await trio.sleep(0.05)
         process.kill()
         process.communicate()
         while registry.find(DRA_PLUGIN, TOYS) is not None:
-            await registry.look()
+            await registry.check()
             await trio.sleep(0.05)
     assert [*Paths(directory).plugin_sockets.iterdir()]
     assert told == [TOYS, TOYS]

@@ -237,7 +237,7 @@ async def test_a_node_short_of_memory_evicts(autojump_clock: MockClock) -> None:
             tell=lambda reason, message: told.append((reason, message)),
             paths=Paths(Path("/nowhere")),
         )
-        await manager.look()
+        await manager.check()
         await node.until(lambda: node.status("default/large")["phase"] == "Failed")
         status = node.status("default/large")
         assert status["reason"] == "Evicted"
@@ -245,7 +245,7 @@ async def test_a_node_short_of_memory_evicts(autojump_clock: MockClock) -> None:
         assert node.condition("DisruptionTarget", "default/large") == "True"
         assert told == [("EvictionThresholdMet", "Attempting to reclaim memory")]
         await sampler.sample()
-        await manager.look()
+        await manager.check()
         assert node.status("default/small")["phase"] == "Running"
         assert len(told) == 1
         assert manager.conditions() == {"MemoryPressure"}

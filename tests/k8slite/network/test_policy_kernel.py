@@ -288,7 +288,7 @@ async def test_flushed_rules_are_seen(lab: Lab, writers: list[PolicyWriter]) -> 
     await write(writers, deny)
     lab.run(lab.nodes[0].netns, ["nft", "flush", "ruleset"])
     for writer in writers:
-        await writer.look()
+        await writer.check()
     await write(writers, deny)
     listed = lab.run(lab.nodes[0].netns, ["nft", "list", "table", "ip", "k8slite-policy"]).stdout
     assert "drop" in listed

@@ -323,11 +323,11 @@ async def test_source_ranges_of_a_load_balancer(lab: Lab, writers: list[Any]) ->
 async def test_flushed_rules_are_written_again(lab: Lab, writers: list[Any]) -> None:
     await sync(writers, [service()], BOTH)
     for writer in writers:
-        await writer.look()
+        await writer.check()
         assert writer.is_written
     lab.run(lab.nodes[0].netns, ["nft", "flush", "ruleset"])
     for writer in writers:
-        await writer.look()
+        await writer.check()
     assert [writer.is_written for writer in writers] == [False, True]
     await sync(writers, [service()], BOTH)
     assert lab.ask(netns("pod-client-1"), WEB, 80).split()[0] in ("one", "two")

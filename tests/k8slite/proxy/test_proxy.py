@@ -37,7 +37,7 @@ class RecordingWriter:
         self.tables.append(table)
         return list(answer)
 
-    async def look(self) -> None:
+    async def check(self) -> None:
         self.looks += 1
 
     async def cleanup(self) -> None:

@@ -20,7 +20,7 @@ def catch_up(missing: int, written_at_once: float = 0) -> tuple[float, float]:
     told: list[bool] = []
     node = SimpleNamespace(last_index=0, known_commit=missing)
     member = CatchUp(node, told.append)
-    member.look()
+    member.check()
     worked = rested = 0.0
     while node.known_commit - node.last_index > PIECE:
         assert worked < 1000, "it never gets there"
@@ -28,9 +28,9 @@ def catch_up(missing: int, written_at_once: float = 0) -> tuple[float, float]:
         worked += PIECE_SECONDS
         rested += member.rest(PIECE_SECONDS)
         node.known_commit = missing + int(written_at_once * (worked + rested) / PIECE_SECONDS)
-        member.look()
+        member.check()
     node.last_index = node.known_commit
-    member.look()
+    member.check()
     assert told == [True, False]
     return worked, rested
 
@@ -42,7 +42,7 @@ def test_it_rests_longer_than_it_works() -> None:
 
 def test_who_was_not_away_hurries() -> None:
     member = CatchUp(SimpleNamespace(last_index=0, known_commit=99), lambda _: None)
-    member.look()
+    member.check()
     assert member.behind
     assert member.rest(PIECE_SECONDS) == 0.0
 
@@ -57,5 +57,5 @@ def test_it_reaches_a_leader_that_writes_on(share: float) -> None:
 def test_a_slow_disk_does_not_make_it_rest_for_long() -> None:
     member = CatchUp(SimpleNamespace(last_index=0, known_commit=500), lambda _: None)
     assert member.rest(3.0) == 0.0
-    member.look()
+    member.check()
     assert member.rest(3.0) == 0.05

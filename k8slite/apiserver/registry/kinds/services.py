@@ -45,7 +45,7 @@ class ServiceStrategy(Strategy):
 
     has_companions = True
 
-    async def companions(self, call: Call, new: Obj | None, old: Obj | None) -> Sequence[Write]:
+    async def extra_writes(self, call: Call, new: Obj | None, old: Obj | None) -> Sequence[Write]:
         before_ips, before_ports = _held(old)
         if new is None:
             return [*_free_ips(before_ips), *_free_ports(before_ports)]
@@ -122,8 +122,8 @@ def _ranges(call: Call) -> dict[str, list[Network]]:
 def _is_ready(cidr: Obj) -> bool:
     """Whether it is ready. Without a condition from the controller it counts as ready."""
     conditions = (cidr.get("status") or {}).get("conditions") or ()
-    said = [c["status"] == "True" for c in conditions if c["type"] == "Ready"]
-    return all(said) and not deleting(cidr)
+    readiness = [c["status"] == "True" for c in conditions if c["type"] == "Ready"]
+    return all(readiness) and not deleting(cidr)
 
 
 def _usable(network: Network) -> tuple[int, int]:

@@ -68,7 +68,7 @@ class Strategy:
         """Copy from `old` what an update through /status cannot change."""
         prepare_for_status_update(call.kind, new, old)
 
-    async def companions(self, call: Call, new: Obj | None, old: Obj | None) -> Sequence[Write]:
+    async def extra_writes(self, call: Call, new: Obj | None, old: Obj | None) -> Sequence[Write]:
         """Other keys that must change in the same commit. This may set fields of `new`.
 
         After a conflict it is called again, with a fresh copy of `new`.

@@ -153,15 +153,15 @@ def _check(budget: Obj, status: Obj) -> None:
     name = budget["metadata"]["name"]
     allowed = status.get("disruptionsAllowed", 0)
     if status.get("observedGeneration", 0) < budget["metadata"].get("generation", 0):
-        said = f"The disruption budget {name} is still being processed by the server."
-        raise _violated(said, 10)
+        message = f"The disruption budget {name} is still being processed by the server."
+        raise _violated(message, 10)
     if len(status.get("disruptedPods") or ()) > _UNCONFIRMED_MAX:
         text = "DisruptedPods map too big - too many evictions not confirmed by PDB controller"
         raise forbidden(POD_DISRUPTION_BUDGETS, name, text)
     if allowed <= 0:
         needed, healthy = status.get("desiredHealthy", 0), status.get("currentHealthy", 0)
-        said = f"needs {needed} healthy pods and has {healthy} currently"
-        raise _violated(f"The disruption budget {name} {said}", 0)
+        message = f"needs {needed} healthy pods and has {healthy} currently"
+        raise _violated(f"The disruption budget {name} {message}", 0)
 
 
 def _violated(why: str, retry_after: int) -> ApiError:

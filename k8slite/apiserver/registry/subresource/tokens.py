@@ -131,11 +131,11 @@ def _check_account(call: Call, given: Obj, account: Obj) -> None:
 
 async def _bind(call: Call, reference: Obj, private: Obj) -> None:
     """Bind the token to the lifetime of a pod, Secret or node. Raises ApiError."""
-    version, said = reference.get("apiVersion", ""), reference.get("kind", "")
-    kind = None if "/" in version else _BINDABLE.get(said)
+    version, bound_kind = reference.get("apiVersion", ""), reference.get("kind", "")
+    kind = None if "/" in version else _BINDABLE.get(bound_kind)
     if kind is None:
         shown = version if "/" in version else f"/{version}"
-        raise bad_request(f"cannot bind token to object of type {shown}, Kind={said}")
+        raise bad_request(f"cannot bind token to object of type {shown}, Kind={bound_kind}")
     name = reference.get("name", "")
     cache, namespace = (
         call.context.watch_cache.cache(kind),
@@ -160,8 +160,8 @@ async def _bind(call: Call, reference: Obj, private: Obj) -> None:
             f"the UID in the bound object reference ({reference['uid']}) does not match the UID in "
             "record. The object might have been deleted and then recreated"
         )
-        raise conflict_kind(said, "", name, message)
-    private[said.lower()] = {"name": name, "uid": uid}
+        raise conflict_kind(bound_kind, "", name, message)
+    private[bound_kind.lower()] = {"name": name, "uid": uid}
     if kind is PODS and spec.get("nodeName"):
         node = call.context.watch_cache.cache(NODES).get("", spec["nodeName"])
         private["node"] = {"name": spec["nodeName"]}

@@ -1,4 +1,4 @@
-"""Commits an object in one transaction with its companions and the quotas that it uses.
+"""Commits an object in one transaction with its extra writes and the quotas that it uses.
 
 Each commit requires that the object is unchanged since it was read.
 """
@@ -40,10 +40,10 @@ class Conflict(Exception):
 async def commit(
     call: Call, strategy: Strategy, new: Obj, old: Entry | None, before: Obj | None = None
 ) -> Obj:
-    """Replace the object of `old` by `new` (create it if `old` is None), with its companions.
+    """Replace the object of `old` by `new` (create it if `old` is None), with its extra writes.
 
     `before` is `old` as a decoded object, if the caller has it unmodified. Returns the object as
-    responses show it. Raises Conflict. Conflicts of companions are retried.
+    responses show it. Raises Conflict. Conflicts of extra writes are retried.
     """
     kind = call.kind
     metadata = new["metadata"]
@@ -63,12 +63,12 @@ async def commit(
             if attempt:
                 new = copy(pristine)
                 metadata = new["metadata"]
-            companions = [
+            extra_writes = [
                 *await _companions(call, strategy, new, before),
                 *await charges(call, new, before),
             ]
             value = await stored_value(call.context, kind, new)
-            written = [Write(key, value, expected), *companions]
+            written = [Write(key, value, expected), *extra_writes]
             try:
                 revision = await _store(call, "create" if old is None else "update", written)
             except Changed as changed:
@@ -98,10 +98,10 @@ async def _store(call: Call, operation: str, writes: list[Write]) -> int:
 
 async def _companions(call: Call, strategy: Strategy, new: Obj, old: Obj | None) -> Sequence[Write]:
     """A new object is reviewed with what was allocated for it: policies read `spec.clusterIP`."""
-    companions = await strategy.companions(call, new, old)
+    extra_writes = await strategy.extra_writes(call, new, old)
     if old is None and strategy.has_companions:
         await validate_admission(call, new, None)
-    return companions
+    return extra_writes
 
 
 async def remove(call: Call, strategy: Strategy, obj: Obj, entry: Entry) -> int:
@@ -110,8 +110,8 @@ async def remove(call: Call, strategy: Strategy, obj: Obj, entry: Entry) -> int:
     key = storage_key(storage_kind(call.kind), metadata.get("namespace", ""), metadata["name"])
     if is_dry_run(call):
         return entry.revision
-    companions = await strategy.companions(call, None, obj)
-    written = [Write(key, None, entry.revision), *companions]
+    extra_writes = await strategy.extra_writes(call, None, obj)
+    written = [Write(key, None, entry.revision), *extra_writes]
     try:
         return await _store(call, "delete", written)
     except Changed as changed:

@@ -83,8 +83,8 @@ async def track(call: Call, new: Obj, old: Obj | None, subresource: str) -> None
         old = _with_owners(old, _take_managed_fields(call, new, old, subresource))
     elif "managedFields" in new["metadata"]:  # as in objects from a backup
         empty = empty_object(call.kind, new)
-        if said := _take_managed_fields(call, new, empty, subresource):
-            old = _with_owners(empty, said)
+        if given := _take_managed_fields(call, new, empty, subresource):
+            old = _with_owners(empty, given)
     if not call.context.config.track_field_owners:
         return
     if old is not None and not old["metadata"].get("managedFields"):
@@ -137,12 +137,12 @@ def _take_managed_fields(call: Call, new: Obj, old: Obj, subresource: str) -> li
     empty entry resets it.
     """
     theirs = old["metadata"].get("managedFields") or []
-    said = new["metadata"].pop("managedFields", None)
+    given = new["metadata"].pop("managedFields", None)
     if theirs:
         new["metadata"]["managedFields"] = theirs
-    if not said or said == theirs or subresource or not call.context.config.track_field_owners:
+    if not given or given == theirs or subresource or not call.context.config.track_field_owners:
         return theirs
-    chosen = [] if said == [{}] else said if all(map(is_entry, said)) else theirs
+    chosen = [] if given == [{}] else given if all(map(is_entry, given)) else theirs
     new["metadata"]["managedFields"] = chosen
     if not chosen:
         del new["metadata"]["managedFields"]
@@ -191,9 +191,9 @@ def check_apply_options(call: Call) -> None:
 
 def _check_type(kind: Kind, raw: Obj) -> None:
     """Check apiVersion and kind of an applied object. Raises ApiError 400."""
-    said = str(raw.get("apiVersion") or "")
+    given = str(raw.get("apiVersion") or "")
     named = str(raw.get("kind") or "")
-    group, _, version = said.rpartition("/")
+    group, _, version = given.rpartition("/")
     if "/" in group:
         group = version = named = ""
     if (group, version, named) != (kind.group, kind.version, kind.kind):

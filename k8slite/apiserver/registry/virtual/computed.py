@@ -18,14 +18,14 @@ __all__ = ["answer"]
 def answer(call: Call, form: NegotiatedFormat, found: Sequence[Obj], *, is_list: bool) -> Response:
     """Respond with the objects in `found`, or with the only one, in the negotiated form."""
     kind = call.kind
-    said: Obj
+    response: Obj
     if form.style == "table":
-        said = to_table(kind, found, call.context.now(), {}, form.include_object)
-        said["apiVersion"] = f"meta.k8s.io/{form.version}"
+        response = to_table(kind, found, call.context.now(), {}, form.include_object)
+        response["apiVersion"] = f"meta.k8s.io/{form.version}"
     else:
         items = [partial_metadata(o) for o in found] if form.style == "metadata" else [*found]
         listed = "PartialObjectMetadataList" if form.style == "metadata" else kind.list_kind
         group = f"meta.k8s.io/{form.version}" if form.style == "metadata" else kind.api_version
         whole: Obj = {"kind": listed, "apiVersion": group, "metadata": {}, "items": items}
-        said = whole if is_list else items[0]
-    return form.response(200, orjson.dumps(said))
+        response = whole if is_list else items[0]
+    return form.response(200, orjson.dumps(response))

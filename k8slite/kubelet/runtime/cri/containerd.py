@@ -237,5 +237,5 @@ def _ctr(socket: str, *words: str) -> None:
     command = [ctr, "--address", socket, "--namespace", "k8s.io", *words]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode:
-        said = done.stderr.strip().splitlines() or ["no output"]
-        raise RuntimeFailure(f"ctr {words[0]} {words[1]} {words[-1]}: {said[-1]}")
+        message_lines = done.stderr.strip().splitlines() or ["no output"]
+        raise RuntimeFailure(f"ctr {words[0]} {words[1]} {words[-1]}: {message_lines[-1]}")

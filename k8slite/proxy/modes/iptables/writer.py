@@ -47,10 +47,10 @@ class IptablesWriter:
             await side.sync(table)
         return []
 
-    async def look(self) -> None:
+    async def check(self) -> None:
         """See `Writer`. Like kube-proxy, checks only a canary chain."""
         for side in self._sides:
-            await side.look()
+            await side.check()
 
     async def cleanup(self) -> None:
         """Remove our jumps, then our chains, including those of earlier runs."""
@@ -93,7 +93,7 @@ class _Side:
         if texts:
             log.debug("rules written tool=%s bytes=%d", self._tool, sum(map(len, texts)))
 
-    async def look(self) -> None:
+    async def check(self) -> None:
         if self.written is None:
             return
         for table in TABLES:

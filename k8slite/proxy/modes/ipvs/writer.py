@@ -157,7 +157,7 @@ class IpvsWriter:
         """Whether all rules exist, as far as is known."""
         return self._written is not None
 
-    async def look(self) -> None:
+    async def check(self) -> None:
         """See `Writer`. Also deletes endpoints that have drained."""
         written = self._written
         if written is None:

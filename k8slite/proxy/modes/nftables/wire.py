@@ -323,8 +323,8 @@ def element(key: bytes, value: bytes = b"", comment: str = "") -> bytes:
     """`value`: for maps, `verdict(...)` or `data(...)`."""
     more = nest(2, value) if value else b""
     if comment:
-        said = comment.encode()[:COMMENT_BYTES] + b"\0"
-        more += attribute(6, bytes([0, len(said)]) + said)
+        encoded = comment.encode()[:COMMENT_BYTES] + b"\0"
+        more += attribute(6, bytes([0, len(encoded)]) + encoded)
     return nest(1, nest(1, attribute(1, key)), more)
 
 

@@ -77,7 +77,7 @@ class NftablesWriter:
         self._written = wanted
         return []
 
-    async def look(self) -> None:
+    async def check(self) -> None:
         """See `Writer`. Checks only the chain that leads to all others."""
         if self._written is None:
             return

@@ -143,7 +143,7 @@ class UserspaceWriter:
                 raise
             return bind(kind, front.ip, port + PRIVILEGED_OFFSET, self._make_socket)
 
-    async def look(self) -> None:
+    async def check(self) -> None:
         """See `Writer`. Nothing to check, as others cannot remove this process's sockets."""
         await trio.lowlevel.checkpoint()
 
