@@ -225,6 +225,10 @@ class Layout:
                     shutil.rmtree(self.root / name)
         self.kubeconfig.unlink(missing_ok=True)
         self.members.unlink(missing_ok=True)
+        for file in (self.config, self.kubeconfig, self.members):
+            # A process that was killed in `write_file` has left its temporary file.
+            for unfinished in self.root.glob(f".{file.name}.[0-9]*"):
+                unfinished.unlink(missing_ok=True)
         if keep_logs:
             self.config.unlink(missing_ok=True)
             return

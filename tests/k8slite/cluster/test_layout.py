@@ -61,6 +61,14 @@ def test_a_cluster_elsewhere_is_found_through_a_link(tmp_path: Path, own_home: P
     assert not own_home.exists()
 
 
+def test_the_files_of_killed_writers_are_deleted_too():
+    layout = made(find("a"), "a")
+    for name in (".cluster.json.2303", ".members.json.7", ".kubeconfig.7"):
+        (layout.root / name).write_text("{")
+    layout.delete()
+    assert not layout.root.exists()
+
+
 def test_what_is_not_ours_is_neither_taken_nor_deleted(tmp_path: Path) -> None:
     (tmp_path / "data").mkdir()
     (tmp_path / "data" / "precious").write_text("x")
