@@ -13,7 +13,7 @@ import trio
 import yaml
 
 import k8slite
-from k8slite.api.kinds import RESOURCE_QUOTAS, Kind, by_gvk
+from k8slite.api.kinds import RESOURCE_QUOTAS, SERVICE_ACCOUNTS, Kind, by_gvk
 from k8slite.api.meta import Obj, copy, name
 from k8slite.api.schema import Field, type_of
 from k8slite.api.status import ApiError
@@ -138,8 +138,11 @@ def simulate(batch: Sequence[Case]) -> int:
     """`assault` on a new simulated cluster. Raises whatever ends a component."""
 
     async def scenario(cluster: SimCluster) -> int:
-        await furnish(cluster.client())
+        api = cluster.client()
+        await furnish(api)
+        # Pods are refused until the controllers have made this account and counted the quota.
+        await cluster.eventually(lambda: api.get(SERVICE_ACCOUNTS, "default", "default"))
         await trio.sleep(2)
-        return await assault(cluster.client(), batch, 20)
+        return await assault(api, batch, 20)
 
     return run_cluster(1, scenario, SMALL).result
