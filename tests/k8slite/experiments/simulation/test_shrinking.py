@@ -4,6 +4,7 @@ import os
 import random
 import signal
 import time
+from contextlib import closing
 
 import pytest
 
@@ -79,10 +80,10 @@ def test_results_come_in_order_from_other_processes(monkeypatch):
 
 def test_closing_ends_the_workers(monkeypatch):
     monkeypatch.setattr(workers, "cores", lambda: 2)
-    results = in_parallel(time.sleep, [0, 600])
-    next(results)
-    (worker,) = workers.multiprocessing.active_children()
-    results.close()
+    of_other_tests = set(workers.multiprocessing.active_children())
+    with closing(in_parallel(time.sleep, [0, 600])) as results:
+        next(results)
+        (worker,) = set(workers.multiprocessing.active_children()) - of_other_tests
     assert worker.exitcode == -signal.SIGKILL
 
 
