@@ -31,7 +31,9 @@ def seconds(text: str) -> float:
         value = parse_duration(text.strip()) if text.strip()[-1:].isalpha() else float(text)
     except ValueError:
         value = math.nan
-    if not 0 <= value < math.inf:
+    if value < 0:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a time of at least 0")
+    if not value < math.inf:
         raise argparse.ArgumentTypeError(f"{text!r} is not a time such as 500ms, 5s or 2m")
     return value
 
