@@ -56,9 +56,17 @@ QUICK: Final = (
 )
 """What `make quick` runs, except for the tests in there that are slow or need root or a tool."""
 
+LONG: Final = (
+    "tests/k8slite/apiserver/test_hostile.py",
+    "tests/k8slite/apiserver/test_watchers.py",
+    "tests/k8slite/controllers/test_odd_objects.py",
+    "tests/k8slite/controllers/test_storms.py",
+)
+"""Files in there that take too long for it."""
+
 
 def is_quick(file: str) -> bool:
-    return file.startswith(QUICK)
+    return file.startswith(QUICK) and file not in LONG
 
 
 def lane_of(test: str) -> str:
