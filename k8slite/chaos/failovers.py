@@ -106,8 +106,8 @@ def _of_leases(journal: Journal) -> Iterator[Failover]:
             continue
         old, holders[new.lease] = holders.get(new.lease), new
         vacant = released.pop(new.lease, None)
-        if old is None:
-            continue
+        if old is None or (old.component or old.holder) == (new.component or new.holder):
+            continue  # nobody took over
         sought = [
             each
             for each in journal.of(LeaseSought)

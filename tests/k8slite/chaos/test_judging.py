@@ -57,6 +57,15 @@ def test_the_failover_of_a_lease_counts_from_the_fault_on_its_holder():
     assert troubles(verdict) == {"failover": "fail"}
 
 
+def test_a_lease_that_its_holder_takes_again_has_no_failover():
+    verdict = judged(
+        LeaseHeld(17.0, LEASE, "scheduler-2", 500, transitions=1),
+        LeaseHeld(18.0, LEASE, "", 501, transitions=1),
+        LeaseHeld(19.0, LEASE, "scheduler-2", 502, transitions=2),
+    )
+    assert [each.new for each in verdict.failovers if each.role == LEASE] == ["scheduler-2"]
+
+
 def test_a_failure_has_its_value_its_time_its_faults_and_log_lines():
     verdict = judged(expect=[{"writeGap": {"max": "250ms", "window": {"fault": "kill"}}}])
     check = verdict.decisive
