@@ -35,7 +35,7 @@ class Waiting:
         late = [k for k in self._components if k.state in ("starting", "crashed", "paused")]
         lines = [self._line(k.name, k.last_words or self._error(k.name)) for k in late[:SHOWN]]
         if len(late) > SHOWN:
-            lines.append(f"and {len(late) - SHOWN} more")
+            lines.append(f"{len(late) - SHOWN} more of the components")
         if lines:
             return lines
         errors = ((name, self._error(name)) for name in self._since)
