@@ -20,7 +20,7 @@ from k8slite.chaos.journal import (
 )
 from k8slite.experiments.world import Report
 
-__all__ = ["Components"]
+__all__ = ["Components", "members_behind"]
 
 LOG_LINES_MAX: Final = 50
 """Of one component in one second. A line says how many more there were."""
@@ -36,6 +36,8 @@ class Components:
         self._journal = journal
         self.problems: tuple[str, ...] | None = None
         """What was wrong at the last look, or None before the first."""
+        self.committed = 0
+        """The highest index of the store's log that was seen to be committed."""
         self._names: dict[int, str] = {}
         self._states: dict[str, Readiness] = {}
         self._members: dict[str, Member] = {}
@@ -76,6 +78,7 @@ class Components:
         member = Member(t, name, "down", voter=last is None or last.voter)
         if status:
             indexes = (status["raft_commit"], status["raft_applied"])
+            self.committed = max(self.committed, status["raft_commit"])
             voter = status["id"] not in status["learners"]
             member = Member(t, name, status["role"], status["term"], *indexes, voter)
         if last is None and status:  # its own report of this role came before we listened
@@ -131,6 +134,15 @@ class Components:
             more = self._lines.pop((source, second)) - LOG_LINES_MAX
             if more > 0:
                 self._journal.write(LogLine(second + 1.0, source, f"({more} more lines)"))
+
+
+def members_behind(status: Mapping[str, Any], index: int) -> list[str]:
+    """A sentence for each member of the store that has not applied its log up to this index."""
+    return [
+        f"{name} has not caught up: it has applied {each['raft_applied']} of {index} entries"
+        for name, each in _members(status).items()
+        if each and each["raft_applied"] < index
+    ]
 
 
 def _members(status: Mapping[str, Any]) -> dict[str, Mapping[str, Any]]:

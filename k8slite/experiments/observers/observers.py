@@ -12,7 +12,7 @@ import trio
 from k8slite.chaos.expectations import Condition, Expectation, Recovery, Window
 from k8slite.chaos.journal import FaultStarted, JournalWriter, LoadStarted, Op, Probe, Record
 from k8slite.client.client import Client
-from k8slite.experiments.observers.components import Components
+from k8slite.experiments.observers.components import Components, members_behind
 from k8slite.experiments.observers.looking import look_with
 from k8slite.experiments.observers.objects import ObjectObserver
 from k8slite.experiments.world import Report, World, WorldError
@@ -51,6 +51,8 @@ class Observers:
         self._objects = ObjectObserver(client, journal)
         self._asking = trio.Lock()
         self._begun = self._recovering = math.inf
+        self._catch_up_to: int | None = None
+        """The index of the store's log that each member must reach after healing."""
         self._faults: set[str] = set()
         """The names and kinds of the faults that have started."""
         self._worked: dict[str, float] = {}
@@ -125,9 +127,17 @@ class Observers:
                 problem = str(error) or "the cluster does not tell its status"
                 self._components.saw_health([problem], again=again)
                 return None
+            problems = status["reasons"] or self._not_caught_up(status)
             self._components.saw_status(status)
-            self._components.saw_health(status["reasons"], again=again)
+            self._components.saw_health(problems, again=again)
             return status
+
+    def _not_caught_up(self, status: Mapping[str, Any]) -> list[str]:
+        """A single status cannot tell a member that is stuck from one that trails a busy leader.
+        So after healing, each must reach what was committed before the status became healthy."""
+        if self._catch_up_to is None and self._journal.now() >= self._recovering:
+            self._catch_up_to = self._components.committed
+        return members_behind(status, self._catch_up_to or 0)
 
     async def _keep_sampling(self) -> None:
         while True:

@@ -15,6 +15,7 @@ from netsim.life import CURRENT_LIFE
 from raftkv.mvcc.store import Store
 from raftkv.mvcc.watchers import WatchHub
 from raftkv.raft import candidate
+from raftkv.raft.log import RaftLog
 from raftkv.raft.quorum import Ballot
 
 pytestmark = pytest.mark.slow
@@ -183,3 +184,15 @@ def test_candidates_that_never_take_over_leave_the_cluster_unhealthy(chaos_run, 
     kill = {"kill": {"target": "scheduler-leader", "for": "1s"}}
     outcome = chaos_run(kill, {"wait": "1s"}, recoveryTimeout="8s")
     assert "no scheduler leads" in violation(outcome, "healthy")["text"]
+
+
+def test_a_member_that_never_catches_up_leaves_the_cluster_unhealthy(chaos_run, monkeypatch):
+    commit_to, first_logs = RaftLog.commit_to, {}
+
+    def stall_after_a_restart(log, index):
+        if first_logs.setdefault(here(), log) is log:
+            commit_to(log, index)
+
+    monkeypatch.setattr(RaftLog, "commit_to", stall_after_a_restart)
+    outcome = chaos_run({"kill": {"target": "raft-follower", "for": "1s"}}, {"wait": "1s"})
+    assert "has not caught up" in violation(outcome, "healthy")["text"]
