@@ -5,7 +5,9 @@ does that itself. Assumes: `PeerHost.receive` accepts everything.
 
 A broken outgoing stream is reopened after a pause with jitter, or at once when the peer has
 connected to us. It is also replaced if the peer has been silent for long although we send to it:
-after a partition, TCP may wait for minutes before it retransmits.
+after a partition, TCP may wait for minutes before it retransmits. The stalled stream may be the
+peer's, which it cannot notice while it hears us. So the hello gives the reason, and the peer
+replaces its stream too.
 
 Back-pressure: an outbox holds at most `OUTBOX_MAX` messages. Beyond that, or without a connection,
 messages are dropped and counted, and the core is informed by `report_unreachable`. While the inbox
@@ -57,6 +59,8 @@ BACKOFF_MAX_SECONDS = 1.0
 CONNECT_SECONDS = 5.0
 SNAPSHOT_SECONDS = 300.0
 GUESTS_MAX = 16
+UNANSWERED = "unanswered"
+"""The purpose of a stream of messages that replaces one on which we got no answer."""
 
 
 class PeerHost(Protocol):
@@ -108,6 +112,7 @@ class Peer:
     heard_at: float = 0.0
     spoke_at: float = 0.0
     unanswered_since: float | None = None  # our first message after its last one
+    silent: bool = False  # we have closed our last stream for lack of an answer
     dropped: int = 0
     life: trio.CancelScope = attrs.field(factory=trio.CancelScope)
     called: Wakeup = attrs.field(factory=Wakeup)  # it has connected to us
@@ -206,6 +211,7 @@ class Peers:
                 continue
             if now - since > limit and now - peer.spoke_at < limit / 2:
                 log.info("peer is silent peer=%d seconds=%.1f", peer.id, now - since)
+                peer.silent = True
                 peer.sending.cancel()
 
     async def run(self) -> None:
@@ -225,9 +231,10 @@ class Peers:
         while True:
             with trio.CancelScope() as scope:
                 peer.sending = scope
+                purpose = UNANSWERED if peer.silent else "messages"
                 try:
-                    async with await self._connect(peer, "messages") as stream:
-                        backoff = BACKOFF_MIN_SECONDS
+                    async with await self._connect(peer, purpose) as stream:
+                        backoff, peer.silent = BACKOFF_MIN_SECONDS, False
                         peer.connected, peer.connected_at = True, trio.current_time()
                         log.info("connected to peer=%d address=%s", peer.id, peer.address)
                         await self._send_all(peer, stream)
@@ -347,6 +354,8 @@ class Peers:
             if peer is None:
                 log.error("refused a peer: %s", answer[1])
                 return
+            if hello[7] == UNANSWERED:
+                self._replace_stream(peer)
             if hello[7] == "snapshot":
                 await self._receive_snapshot(peer, stream, reader)
             else:
@@ -357,6 +366,13 @@ class Peers:
             log.warning("closing a peer's stream error=%s", error)
         finally:
             await trio.aclose_forcefully(stream)
+
+    def _replace_stream(self, peer: Peer) -> None:
+        """Close our stream to a peer that does not hear us, unless it is too new to be at fault."""
+        age = trio.current_time() - peer.connected_at
+        if peer.connected and peer.sending is not None and age > self._silence_seconds:
+            log.info("not heard by peer=%d", peer.id)
+            peer.sending.cancel()
 
     async def _judge(self, hello: list[Any]) -> tuple[Peer | None, list[Any]]:
         """Check a hello. Returns the peer, or None if it is refused, and the answer.

@@ -215,3 +215,20 @@ def test_a_log_damaged_at_rest_is_refused_by_name() -> None:
 
     with pytest.raises(WalDamaged, match=r"\.wal is damaged at byte"):
         run(1, scenario)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_follower_that_is_not_heard_replaces_its_stream(seed):
+    """After heavy loss, its answers wait for a late retransmission while it hears the leader."""
+
+    async def scenario(world):
+        async with cluster(world) as (members, kv):
+            await kv.put(b"k", b"1")
+            leader, follower = leader_of(members), followers(members)[0]
+            with world.drop(follower, leader, 0.95):
+                await trio.sleep(0.5)
+            await trio.sleep(10 * ELECTION_SECONDS)
+            peer = members.running[leader].peers.peers[members.configs[follower].id]
+            assert trio.current_time() - peer.heard_at < ELECTION_SECONDS
+
+    run(seed, scenario)
