@@ -33,8 +33,13 @@ __all__ = ["Step", "check", "matches", "parse", "run"]
 PATIENCE_SECONDS: Final = 40.0
 COMMAND_SECONDS: Final = 60.0
 ANY: Final = "..."
-NOISE: Final = "Unknown stream id 1, discarding message"
-"""kubectl says so when the first message, empty to tell that all is well, comes too early."""
+NOISE: Final = re.compile(
+    # The first message, which is empty to tell that all is well, came too early for kubectl.
+    "Unknown stream id 1, discarding message"
+    # The container of `kubectl run -i` ended before kubectl could attach.
+    "|couldn't attach to pod/.*, falling back to streaming logs: .*it is exited"
+)
+"""Lines that kubectl prints or not, depending on a race that it also has with Kubernetes."""
 
 
 @attrs.frozen
@@ -88,9 +93,8 @@ def run(step: Step, environment: Mapping[str, str], directory: Path) -> tuple[st
             timeout=COMMAND_SECONDS,
             text=True,
         )
-        lines = [
-            _plain(line) for line in done.stdout.splitlines() if line.strip() and NOISE not in line
-        ]
+        printed = filter(str.strip, done.stdout.splitlines())
+        lines = [_plain(line) for line in printed if not NOISE.search(line)]
         said = (*lines, f"[{done.returncode}]") if done.returncode else tuple(lines)
         if not step.until or matches(step.wanted, said) or time.monotonic() > ends_at:
             return said
