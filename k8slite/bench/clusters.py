@@ -22,10 +22,12 @@ import attrs
 import yaml
 
 from k8slite.bench.connections import Target, closed_loop
+from k8slite.cluster.janitor import deleted_if_killed
+from k8slite.cluster.layout import Layout
 from raftkv.base.python import module_command
 from raftkv.bench.processes import BenchFailed, processor_seconds, resident_bytes
 
-__all__ = ["Api", "Arrivals", "Cluster", "open_cluster", "output_of"]
+__all__ = ["Api", "Arrivals", "Cluster", "open_cluster", "output_of", "temporary_home"]
 
 COMMAND = module_command("k8slite.cli.main")
 JSON = "application/json"
@@ -59,12 +61,21 @@ class Cluster:
 
 
 @contextmanager
+def temporary_home(name: str) -> Iterator[Path]:
+    """A K8SLITE_HOME, in which the cluster of this name is deleted if this process is killed."""
+    with tempfile.TemporaryDirectory(prefix="k8slite-bench-") as directory:
+        home = Path(directory) / "home"
+        with deleted_if_killed(name, Layout(home / name)):
+            yield home
+
+
+@contextmanager
 def open_cluster(
     name: str, store: str = "raftkv", nodes: int = 0, control_planes: int = 1
 ) -> Iterator[Cluster]:
     """Start a cluster, and delete it at the end. Raises BenchFailed."""
-    with tempfile.TemporaryDirectory(prefix="k8slite-bench-") as home:
-        environment = {**os.environ, "K8SLITE_HOME": str(Path(home) / "home")}
+    with temporary_home(name) as home:
+        environment = {**os.environ, "K8SLITE_HOME": str(home)}
 
         def k8slite(*words: str) -> str:
             return output_of([*COMMAND, *words, "--name", name], environment)
@@ -74,7 +85,7 @@ def open_cluster(
             k8slite("up", "--detach", *size, "--runtime", "fake", "--store", store)
             rows = json.loads(k8slite("status", "-o", "json"))["components"]
             pids = {own: row["pid"] for own, row in rows.items() if own.startswith(SHOWN)}
-            yield Cluster(Api(_target(k8slite("kubeconfig"), Path(home))), pids, k8slite)
+            yield Cluster(Api(_target(k8slite("kubeconfig"), home.parent)), pids, k8slite)
         finally:
             with suppress(BenchFailed):
                 k8slite("down")

@@ -13,12 +13,11 @@ import os
 import statistics
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
+from k8slite.bench.clusters import temporary_home
 from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.python import module_command
 from raftkv.bench.processes import BenchFailed
@@ -82,8 +81,8 @@ def run_startup(
     runs: int, up: list[str], idle: float, report: Callable[[str], None]
 ) -> dict[str, Any]:
     """Results of each run, in seconds and bytes. Raises BenchFailed."""
-    with tempfile.TemporaryDirectory(prefix="k8slite-bench-") as home:
-        environment = {**os.environ, "K8SLITE_HOME": str(Path(home) / "home")}
+    with temporary_home(NAME) as home:
+        environment = {**os.environ, "K8SLITE_HOME": str(home)}
         results = []
         for number in range(1, runs + 1):
             report(f"run {number} of {runs}")
