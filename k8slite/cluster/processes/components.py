@@ -6,7 +6,9 @@ component is opened.
 
 from __future__ import annotations
 
+import functools
 import importlib
+import logging
 import ssl
 from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager
@@ -28,27 +30,65 @@ EXPECTED: Final = (KvError, OSError, ssl.SSLError, ValueError)
 """Errors that are no bugs, such as a broken disk, a taken port or a damaged file."""
 
 MODULES: Final[Mapping[str, tuple[str, ...]]] = {
-    "raftkv": ("raftkv.server", "k8slite.cluster.processes.child"),
-    "apiserver": ("k8slite.apiserver.server", "k8slite.apiserver.store.raftkv"),
+    "raftkv": ("raftkv.server", "k8slite.cluster.store.joining", "raftkv.base.linux.timeslice"),
+    "apiserver": (
+        "k8slite.apiserver.server",
+        "k8slite.apiserver.store.raftkv",
+        "k8slite.apiserver.auth.token_file",
+        "k8slite.apiserver.watchdog",
+        "k8slite.cluster.etcd",
+        "k8slite.cluster.health.probe",
+    ),
     "etcd": ("k8slite.cluster.etcd", "k8slite.apiserver.store.etcd.store"),
     "scheduler": ("k8slite.scheduler.scheduler",),
-    "controller-manager": ("k8slite.controllers.manager", "k8slite.cloud.service"),
+    "controller-manager": (
+        "k8slite.controllers.manager",
+        "k8slite.cloud.service",
+        "k8slite.cloud.volumes",
+    ),
     "kubelet": (
         "k8slite.kubelet.kubelet",
         "k8slite.kubelet.runtime.choose",
         "k8slite.kubelet.network",
         "k8slite.kubelet.images.store",
+        "k8slite.kubelet.drivers",
+        "encodings.utf_8_sig",
     ),
     "fleet": ("k8slite.kubelet.fleet",),
-    "proxy": ("k8slite.proxy.proxy", "k8slite.proxy.modes.userspace.writer", "k8slite.dns.dns"),
-    "network": ("k8slite.network.topology",),
+    "proxy": (
+        "k8slite.proxy.proxy",
+        "k8slite.proxy.command",
+        "k8slite.proxy.modes.iptables.writer",
+        "k8slite.proxy.modes.userspace.writer",
+        "k8slite.network.policy.enforcer",
+        "k8slite.dns.dns",
+    ),
+    "network": (
+        "k8slite.network.topology",
+        "k8slite.network.announce",
+        "k8slite.network.host_ports",
+        "k8slite.network.pods",
+        "k8slite.network.routes",
+    ),
 }
+"""An import after the fork costs each process about a megabyte, however small the module is."""
 
 
 def load(role: str) -> None:
     """Import the modules of a role."""
+    _warm_up()
     for module in MODULES.get(role, ()):
         importlib.import_module(module)
+
+
+@functools.cache
+def _warm_up() -> None:
+    """Do once what every component does first, so that they share the memory that it takes."""
+    importlib.import_module("k8slite.cluster.processes.child")
+    importlib.import_module("encodings.idna")
+    logging.getLogger().setLevel(logging.INFO)
+    for protocol in (ssl.PROTOCOL_TLS_CLIENT, ssl.PROTOCOL_TLS_SERVER):
+        ssl.SSLContext(protocol)  # OpenSSL builds its tables of algorithms, 3 MB
 
 
 OPENERS: Final[dict[str, Callable[[Context], AbstractAsyncContextManager[Running]]]] = {

@@ -50,7 +50,8 @@ def open_log(component: str, path: Path) -> None:
     handler.setFormatter(JsonLines(component))
     root = logging.getLogger()
     root.handlers[:] = [handler]
-    root.setLevel(logging.INFO)
+    if root.level != logging.INFO:  # setting it writes to every logger, which unshares their memory
+        root.setLevel(logging.INFO)
     LISTENERS[:] = [ReportFile(path.with_suffix(SUFFIX))]
 
 

@@ -42,6 +42,9 @@ CREDENTIALS: Final = struct.Struct("iII")
 """pid, uid and gid, as in unix(7)."""
 FIRST_PID: Final = 1
 DESCRIPTORS_MAX: Final = 8
+HOLE_BYTES: Final = (4096, 512, 128, 24)
+HOLES_MAX: Final = 2000
+"""Ends the search if another allocator is preloaded, which never moves the end of the heap."""
 PR_SET_PDEATHSIG: Final = 1
 PR_SET_NAME: Final = 15
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -107,6 +110,7 @@ class Zygote:
         self._prepared.add(role)
         gc.collect()
         gc.freeze()  # garbage collection writes to all objects, which would unshare their memory
+        _fill_heap_holes()
 
     def _fork(self, request: dict[str, Any], fds: list[int]) -> int:
         parent = os.getpid()
@@ -149,6 +153,23 @@ class Zygote:
             credentials = CREDENTIALS.pack(about, os.getuid(), os.getgid())
             ancillary = [(socket.SOL_SOCKET, socket.SCM_CREDENTIALS, credentials)]
         self._socket.sendmsg([json.dumps(message).encode()], ancillary)
+
+
+def _fill_heap_holes() -> None:
+    """Take what is free between the blocks of glibc's heap, until the heap has to grow.
+
+    A child would put its blocks there, and each would make it copy a page that is otherwise shared.
+    """
+    if not hasattr(_libc, "malloc_trim"):
+        return
+    _libc.sbrk.restype = ctypes.c_void_p
+    for size in HOLE_BYTES:
+        _libc.malloc_trim(0)
+        end = _libc.sbrk(0)
+        for _ in range(HOLES_MAX):
+            _libc.malloc(size)
+            if _libc.sbrk(0) != end:
+                break
 
 
 def main(fd: int, where: str, roles: list[str]) -> None:
