@@ -300,6 +300,11 @@ class RaftNode:
 
     # -- looking in ---------------------------------------------------------------------------
 
+    def log_bytes(self, until: int) -> int:
+        """The size of the entries in memory, up to this index."""
+        log = self._core.log
+        return sum(len(entry.data) for entry in log.entries[: max(0, until - log.offset)])
+
     @property
     def role(self) -> Role:
         return self._core.role

@@ -19,6 +19,7 @@ from typing import Any
 import trio
 
 from raftkv.base.host import Address, Host
+from raftkv.base.memory import release_memory
 from raftkv.base.polling import Poller
 from raftkv.base.prometheus import Series
 from raftkv.base.streams import Flusher
@@ -262,11 +263,13 @@ class Server:
 
     async def _ticker(self) -> None:
         """Generate the ticks of this member."""
-        config = self.config
+        config, replica = self.config, self.replica
         progress_at = trio.current_time() + config.progress_seconds
         while True:
             await trio.sleep(config.tick_seconds)
-            self.replica.tick()
+            replica.tick()
+            self.snapshots.tick(replica.node, replica.applied, replica.machine.size)
+            release_memory()
             self.peers.check()
             self._backups.expire(trio.current_time())
             await self._end_if_removed()
@@ -467,6 +470,7 @@ async def open_server(config: ServerConfig, host: Host) -> AsyncIterator[Server]
         log.warning("%s", warning)
     try:
         server = Server(config, host, wal, recovered)
+        del recovered  # or its snapshot and entries would stay for as long as the member runs
         if server.is_removed(config.id):
             raise server.removed_error()
         try:

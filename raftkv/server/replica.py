@@ -68,6 +68,7 @@ __all__ = ["Replica"]
 log = logging.getLogger(__name__)
 
 SYNC_BOUNDS = tuple(0.001 * 2**power for power in range(14))
+TICK_SWEEP_REVISIONS = 2_048
 LEASE_COMMANDS = frozenset({"lease_grant", "lease_revoke", "lease_checkpoint"})
 NOTICED = LEASE_COMMANDS | {CHECK}
 """Commands whose result is also used by `leasing` or `comparing`."""
@@ -452,6 +453,8 @@ class Replica(ReplyTo):
         now = trio.current_time()
         self.pending.expire(now)
         self.watches.tick()
+        if not self.machine.store.swept:  # commands sweep too, but none may follow a compaction
+            self.machine.store.sweep(TICK_SWEEP_REVISIONS)
         since = self._leaderless_since
         if since is not None and now - since > 3 * self._election_seconds:
             self.watches.no_leader()

@@ -7,6 +7,10 @@ requests. Then the replica records the snapshot in the log (`finish`).
 A snapshot is due after a number of entries, unless they are small compared to the last snapshot, or
 when the log has outgrown both a fixed size and the last snapshot. So the work per write stays
 bounded, however large the store is.
+
+After a burst of writes, those rules would keep its log in memory for hours. So a snapshot is also
+due when the entries that are older than a minute outweigh the state. They are then deleted: a
+follower that still lacks them is better served by the snapshot.
 """
 
 from __future__ import annotations
@@ -36,6 +40,8 @@ PATIENCE = 10
 SMALL_BYTES = 1024 * 1024
 """Up to this size, a snapshot is always made after `every_entries`."""
 
+STALE_SECONDS = 60.0
+
 
 class Snapshots:
     def __init__(
@@ -60,6 +66,10 @@ class Snapshots:
         self.stored: tuple[SnapshotMeta, int] | None = None
         """A snapshot that waits for `finish`: its meta and size in bytes."""
         self._making = False
+        self._stale_until = 0
+        """The entries up to this index are to be deleted, even if they are within `keep_behind`."""
+        self._mark: tuple[float, int] | None = None
+        """A time, and the index that was applied then."""
         self._job: tuple[SnapshotMeta, list[bytes], Generator[bytes, None, None]] | None = None
         self._wakeup = Wakeup()
 
@@ -72,10 +82,23 @@ class Snapshots:
         for entry in entries:
             self._bytes += len(entry.data)
 
+    def tick(self, node: RaftNode, applied: int, state_bytes: int) -> None:
+        """Look for stale entries, once in `STALE_SECONDS`."""
+        now = trio.current_time()
+        if self._mark is not None:
+            at, index = self._mark
+            if now < at + STALE_SECONDS:
+                return
+            if node.log_bytes(index) > state_bytes + SMALL_BYTES:
+                self._stale_until = index
+        self._mark = now, applied
+
     def due(self, applied: int) -> bool:
         """Whether to begin a snapshot."""
         if self._making or applied <= self.index:
             return False
+        if self._stale_until:
+            return True
         behind = applied - self.index
         if behind >= self._every_entries:
             little = 4 * self._bytes + SMALL_BYTES < self._size
@@ -98,17 +121,22 @@ class Snapshots:
         then calls `finish`."""
         while True:
             await self._wakeup.wait()
-            if self._job is None:
-                continue
-            (meta, done, pieces), self._job = self._job, None
-            with contextlib.closing(pieces):
-                for piece in pieces:
-                    done.append(piece)
-                    await trio.lowlevel.checkpoint()
-            data = b"".join(done)
-            await self._wal.store_snapshot(Snapshot(meta, data))
-            self.stored = (meta, len(data))
-            wake()
+            if self._job is not None:
+                await self._write()
+                wake()
+
+    async def _write(self) -> None:
+        """Apart from `run`, whose variables would keep the bytes until the next snapshot."""
+        assert self._job is not None
+        (meta, done, pieces), self._job = self._job, None
+        with contextlib.closing(pieces):
+            for piece in pieces:
+                done.append(piece)
+                await trio.lowlevel.checkpoint()
+        data = b"".join(done)
+        done.clear()
+        await self._wal.store_snapshot(Snapshot(meta, data))
+        self.stored = (meta, len(data))
 
     async def finish(self, node: RaftNode) -> None:
         """Record the snapshot that `run` has stored, and delete the log before it."""
@@ -120,8 +148,10 @@ class Snapshots:
             return
         await self._wal.record_snapshot(meta)
         self.newest, self._size = meta, size
-        node.compact(meta, self._keep_behind)
-        await self._wal.release(max(0, meta.index - self._keep_behind))
+        keep = max(0, min(self._keep_behind, meta.index - self._stale_until))
+        self._stale_until = 0
+        node.compact(meta, keep)
+        await self._wal.release(max(0, meta.index - keep))
         log.info("snapshot index=%d bytes=%d", meta.index, size)
 
     async def save(self, snapshot: Snapshot) -> None:

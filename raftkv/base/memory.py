@@ -1,0 +1,61 @@
+"""Gives memory that a process no longer uses back to the system, while the process is quiet.
+
+Python looks for old cycles only after many allocations, and glibc returns only the top of its heap.
+So without this, a server that falls idle stays as large as it was at its busiest.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import gc
+import time
+from collections.abc import Callable
+from typing import Final
+
+__all__ = ["Releaser", "release_memory"]
+
+PERIOD_SECONDS: Final = 25.0
+QUIET_SHARE: Final = 0.1
+"""A process is quiet if it has used less than this share of a processor since the last look."""
+REST_FACTOR: Final = 1_000
+"""A release stops the process, for longer the more objects it has. The next one waits this many
+times as long."""
+
+
+class Releaser:
+    """Decides when to release. Its clocks are real ones, since simulated time frees nothing."""
+
+    def __init__(
+        self,
+        release: Callable[[], None],
+        now: Callable[[], float] = time.monotonic,
+        used: Callable[[], float] = time.process_time,
+    ) -> None:
+        self._release, self._now, self._used = release, now, used
+        self._looked: tuple[float, float] | None = None
+        self._rest_seconds = PERIOD_SECONDS
+
+    def look(self) -> None:
+        """Call this at least once a minute. It costs nothing to call it more often."""
+        if self._looked is not None:
+            seconds = self._now() - self._looked[0]
+            if seconds < self._rest_seconds:
+                return
+            before, self._rest_seconds = self._used(), PERIOD_SECONDS
+            if before - self._looked[1] < QUIET_SHARE * seconds:
+                self._release()
+                self._rest_seconds = max(PERIOD_SECONDS, REST_FACTOR * (self._used() - before))
+        self._looked = self._now(), self._used()
+
+
+def _release() -> None:
+    import ctypes
+
+    if gc.isenabled():  # a simulation collects at times of its own, to stay repeatable
+        gc.collect()
+    with contextlib.suppress(AttributeError):  # only glibc has it
+        ctypes.CDLL(None).malloc_trim(0)
+
+
+release_memory: Final = Releaser(_release).look
+"""`Releaser.look` for this process, however many servers it runs."""
