@@ -10,6 +10,7 @@ __all__ = ["add_commands"]
 
 _PURPOSES: Final = {
     "startup": "time until a cluster is ready, and its memory",
+    "churn": "memory of a cluster before, during and after many tests",
     "fixture": "time for a test to get a clean cluster, and to move its time",
     "load": "processor time that the runner of an experiment needs for 1,000 requests a second",
     "judging": "time and memory to judge and draw a journal of a million operations",
