@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable
 from typing import Any, Generic, TypeVar
+from weakref import WeakValueDictionary
 
 import orjson
 
-__all__ = ["Memo", "Recent", "memoised"]
+__all__ = ["Memo", "Recent", "forget_results", "memoised"]
 
 VALUE_BYTES_MAX = 16 * 1024
 KEY_LENGTH_MAX = 512
@@ -20,11 +21,21 @@ K = TypeVar("K", bound=Hashable)
 T = TypeVar("T")
 
 
+_all: WeakValueDictionary[int, Memo[Any, Any] | Recent[Any]] = WeakValueDictionary()
+
+
+def forget_results() -> None:
+    """Empty all these caches, which are otherwise full of names that nobody uses any more."""
+    for each in list(_all.values()):
+        each.clear()
+
+
 class Memo(dict[K, T]):
     """Results by short keys. It is emptied when it is full, so that a hit costs only a lookup."""
 
     def __init__(self, size: int) -> None:
         self._size = size
+        _all[id(self)] = self
 
     def keep(self, key: K, result: T) -> T:
         if len(str(key)) <= KEY_LENGTH_MAX:
@@ -50,6 +61,10 @@ class Recent(Generic[T]):
     def __init__(self, size: int) -> None:
         self._size = size
         self._found: dict[bytes, T] = {}
+        _all[id(self)] = self
+
+    def clear(self) -> None:
+        self._found.clear()
 
     def key(self, value: Any) -> bytes:
         """The key of a value, for `find` and `keep`."""

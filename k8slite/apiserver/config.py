@@ -139,7 +139,7 @@ class ApiserverConfig:
     lease_seconds: int = 3600
     endpoint_seconds: float = 15.0
     compact_seconds: float = COMPACT_SECONDS
-    """How often the store's history is compacted; 0: not by the API server."""
+    """How long the store's history is kept; 0: the API server does not compact it."""
     event_seconds: float = 3600.0
     toleration_seconds: int = 300
     """The default for how long pods stay on a node that is not ready or unreachable."""

@@ -37,7 +37,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         "--etcd-compaction-interval",
         default="5m",
         metavar="TIME",
-        help="how often to compact the store; 0: never (default: %(default)s)",
+        help="compact the store's history of this age; 0: never (default: %(default)s)",
     )
     add(
         "--shutdown-delay-duration",

@@ -35,6 +35,7 @@ from k8slite.apiserver.faults.hook import FaultHook
 from k8slite.apiserver.faults.server_access import Parts
 from k8slite.apiserver.flow.control import FlowControl
 from k8slite.apiserver.flow.dangling import run_dangling
+from k8slite.apiserver.housekeeping import run_housekeeping
 from k8slite.apiserver.http.connection_tracker import ConnectionTracker
 from k8slite.apiserver.kind_table import KindTable
 from k8slite.apiserver.listeners import Listeners
@@ -48,7 +49,7 @@ from k8slite.apiserver.store.open import open_store
 from k8slite.apiserver.watching.crd_invalidation import end_former_watches
 from k8slite.apiserver.watching.watch_cache import WatchCache
 from raftkv.base.host import Address, Host
-from raftkv.errors import Compacted, KvError
+from raftkv.errors import KvError
 
 __all__ = ["Apiserver", "open_apiserver"]
 
@@ -141,8 +142,7 @@ async def open_apiserver(
             nursery.start_soon(run_definitions, core)
             nursery.start_soon(end_former_watches, core)
             nursery.start_soon(run_availability, core)
-            if config.compact_seconds:
-                nursery.start_soon(_compact, core)
+            nursery.start_soon(run_housekeeping, core)
             nursery.start_soon(expire_events, core)
             nursery.start_soon(run_account_secrets, core)
             nursery.start_soon(run_token_uses, core)
@@ -227,26 +227,6 @@ async def _bookmarks(core: Core) -> None:
         await trio.sleep(core.config.bookmark_seconds)
         for cache in core.watch_cache.caches():
             cache.groups.bookmark(core.watch_cache.revision)
-
-
-async def _compact(core: Core) -> None:
-    """Compact the store's history that is older than one period.
-
-    All servers do this. `Compacted` means that another one was faster, which is fine.
-    """
-    before = core.watch_cache.revision
-    while True:
-        await trio.sleep(core.config.compact_seconds)
-        try:
-            with trio.move_on_after(core.config.store_seconds):
-                await core.store.compact(before)
-                core.watch_cache.compacted = before
-        except Compacted:
-            log.debug("already compacted revision=%s", before)
-            core.watch_cache.compacted = before
-        except KvError as error:
-            log.warning("compaction failed revision=%s: %s", before, error)
-        before = core.watch_cache.revision
 
 
 BOOTSTRAP_RETRY_SECONDS = 0.5

@@ -18,7 +18,7 @@ from k8slite.api.meta import Obj
 from k8slite.api.openapi.v2 import DOCUMENTS_MAX, HEAD, Part, part
 from raftkv.base.varint import varint
 
-__all__ = ["ASKED_FOR", "MEDIA_TYPE", "encode", "is_readable"]
+__all__ = ["ASKED_FOR", "MEDIA_TYPE", "encode", "forget_documents", "is_readable"]
 
 MEDIA_TYPE = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
 ASKED_FOR = (MEDIA_TYPE, "application/com.github.proto-openapi.spec.v2@v1.0+protobuf")
@@ -59,6 +59,12 @@ def is_readable(document: bytes) -> bool:
     except _MALFORMED:
         return False
     return True
+
+
+def forget_documents() -> None:
+    """Empty the caches of converted documents, which do not notice that a definition is gone."""
+    part.cache_clear()
+    _encode_part.cache_clear()
 
 
 @lru_cache(maxsize=DOCUMENTS_MAX)

@@ -113,6 +113,7 @@ class Control:
     def _changes(self, after: int) -> dict[str, Any]:
         """The changes of all objects but Events, in order, as far as the caches remember them."""
         watch_cache = self.parts.watch_cache
+        watch_cache.keeps_history = True  # the caller may move the clock before it asks again
         kinds = {storage_kind(kind).resource: kind for kind in self.parts.kinds.all()}
         found: list[tuple[int, dict[str, Any]]] = []
         for cache in watch_cache.caches():

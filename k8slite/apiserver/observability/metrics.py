@@ -5,6 +5,7 @@ work. For what is read from its state at each scrape, see `gauges`.
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Container
 from typing import NamedTuple
 
 from k8slite.api.kinds import Kind
@@ -54,7 +55,9 @@ class Metrics:
         self.commit_seconds = histogram(
             "etcd_request_duration_seconds", ("group", "operation", "resource"), _SECONDS
         )
+        self._commits: dict[tuple[str, str, str], Series] = {}
         self._rows: dict[tuple[str, ...], _Row] = {}
+        self._removed_requests = 0
         gauge = self.registry.gauge
         gauge("apiserver_request_total", ("code", "dry_run", *_REQUEST), self._totals)
         gauge("apiserver_request_terminations_total", ("code", *_REQUEST), self._terminations)
@@ -117,10 +120,31 @@ class Metrics:
         row = self._rows[key] = _Row(dry_run, labels, Counter(), seconds, sizes)
         return row
 
+    def keep_only(self, served: Container[tuple[str, str]]) -> None:
+        """Remove the series of resources whose group and plural are no longer served."""
+        for key in [key for key in self._rows if key[2] and key[1:3] not in served]:
+            row = self._rows.pop(key)
+            self._removed_requests += row.codes.total()
+            self._seconds.remove(row.dry_run, *row.labels)
+            self._sli_seconds.remove(*row.labels)
+            self._sizes.remove(*row.labels)
+        for place in [place for place in self._commits if place[::2] not in served]:
+            del self._commits[place]
+            self.commit_seconds.remove(*place)
+        self.deprecated = {api for api in self.deprecated if (api[0], api[2]) in served}
+
+    def observe_commit(self, seconds: float, kind: Kind, operation: str) -> None:
+        """Count a write to the store."""
+        place = kind.group, operation, kind.plural
+        series = self._commits.get(place)
+        if series is None:
+            series = self._commits[place] = self.commit_seconds.series(*place)
+        series.observe(seconds)
+
     @property
     def requests(self) -> int:
         """The number of all responses."""
-        return sum(row.codes.total() for row in self._rows.values())
+        return self._removed_requests + sum(row.codes.total() for row in self._rows.values())
 
     def _totals(self) -> dict[tuple[str, ...], int]:
         return {

@@ -1,7 +1,7 @@
 """The cache of one resource: objects as bytes, recent events, and watchers.
 
 Owns entries in key order, a bounded history of events, and the groups.
-Only the watch cache's task changes it, in the order of revisions.
+Only the watch cache's task changes the entries, in the order of revisions.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator
 
+import trio
 from sortedcontainers import SortedDict
 
 from k8slite.apiserver.store.base import Sealed
@@ -23,6 +24,7 @@ __all__ = ["KindCache"]
 HISTORY_BYTES_MAX = 64 * 1024 * 1024
 ENCODED_EVENTS = 200
 """How many of the latest events keep their encodings."""
+OLDER_LISTS_MAX = 2
 
 
 def _end(prefix: str) -> str | None:
@@ -51,6 +53,8 @@ class KindCache:
         self.sealed: dict[str, str] = {}
         """Objects that could not be decrypted, and why."""
         self.groups = WatcherGroups(dispatcher)
+        self.older_lists = trio.Semaphore(OLDER_LISTS_MAX)
+        """Turns for lists that are read from the store, as each holds a copy of the objects."""
         self._history: deque[Event] = deque()
         self._history_bytes = 0
         self._history_events = history_events
@@ -133,6 +137,8 @@ class KindCache:
         if self.sealed:
             self.sealed.pop(key, None)
         previous: Entry | None = self.entries.get(key)
+        if previous is not None:
+            previous.shrink()
         if value is None:
             if previous is None:
                 return
@@ -156,9 +162,22 @@ class KindCache:
         if len(history) > ENCODED_EVENTS:
             history[-ENCODED_EVENTS - 1].encoded = None  # it is encoded again if needed
         while len(history) > self._history_events or self._history_bytes > HISTORY_BYTES_MAX:
-            oldest = history.popleft().entry
-            self._history_bytes -= len(oldest.stored or oldest.body)
-            self.floor = oldest.revision
+            self._drop_oldest()
+
+    def _drop_oldest(self) -> None:
+        oldest = self._history.popleft().entry
+        self._history_bytes -= len(oldest.stored or oldest.body)
+        self.floor = oldest.revision
+
+    def forget_until(self, revision: int) -> None:
+        """Drop the events up to a revision."""
+        while self._history and self._history[0].revision <= revision:
+            self._drop_oldest()
+
+    @property
+    def unused(self) -> bool:
+        """Whether it has no objects, history or watchers."""
+        return not (self.entries or self.sealed or self._history or self.groups.members())
 
     def _forget(self, revision: int) -> None:
         """Drop the history and close all watches, whose clients list again."""

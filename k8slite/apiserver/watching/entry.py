@@ -90,6 +90,10 @@ class Entry:
         if self.stored:
             self.body, self._obj, self._selected, self.stored = self.stored, None, _NOTHING, b""
 
+    def shrink(self) -> None:
+        """Drop what can be made again from the bytes, because only the history needs it now."""
+        self._obj, self.message = None, b""
+
     def parsed(self) -> dict[str, Any]:
         """The decoded object without apiVersion and kind. It is shared: never change it."""
         obj = self._obj

@@ -12,12 +12,13 @@ reads instead of answering from old data.
 from __future__ import annotations
 
 import logging
+from collections.abc import Container
 
 import trio
 
 from k8slite.api.kinds import Kind
 from k8slite.api.status import ApiError, too_large_resource_version
-from k8slite.apiserver.objects import ROOT, parse_key, storage_kind
+from k8slite.apiserver.objects import FAULTS_RESOURCE, ROOT, parse_key, storage_kind
 from k8slite.apiserver.request.errors import store_unavailable
 from k8slite.apiserver.store.base import Batch, Store, Watch, prefix_end
 from k8slite.apiserver.watching.cache import KindCache
@@ -50,12 +51,14 @@ class _Fresh:
 
 
 class WatchCache:
-    """The copy. Only its task `run` changes the caches."""
+    """The copy. Only its task `run` changes the objects in the caches."""
 
     def __init__(self, store: Store, *, history_events: int, store_seconds: float) -> None:
         self.revision = 0
         self.compacted = 0
         """The revision up to which the store has deleted its history."""
+        self.keeps_history = False
+        """Whether events stay however old they are, as far as the caches have room."""
         self.synced = trio.Event()
         self._dispatcher = Dispatcher()
         self._written = Written()
@@ -94,6 +97,20 @@ class WatchCache:
     def caches(self) -> list[KindCache]:
         """All caches that have or had objects."""
         return list(self._caches.values())
+
+    def forget_until(self, revision: int, served: Container[tuple[str, str]]) -> None:
+        """Drop the events up to a revision, and then the unused caches of custom resources whose
+        group and plural are not `served`.
+        """
+        if self.keeps_history:
+            return
+        for place, cache in list(self._caches.items()):
+            cache.forget_until(revision)
+            if place not in served and place != FAULTS_RESOURCE and cache.unused:
+                del self._caches[place]
+                self._by_resource.clear()
+                # If the kind is defined again, its new cache must not claim to know this past.
+                self._floor = max(self._floor, cache.floor)
 
     # --- following the store --------------------------------------------------------------------
 

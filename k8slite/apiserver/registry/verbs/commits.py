@@ -90,9 +90,7 @@ async def _store(call: Call, operation: str, writes: list[Write]) -> int:
     context, kind, begun = call.context, call.kind, trio.current_time()
     revision = await context.store.commit(writes, await claimed(call))
     report_write(call, revision)
-    context.metrics.commit_seconds.observe(
-        trio.current_time() - begun, kind.group, operation, kind.plural
-    )
+    context.metrics.observe_commit(trio.current_time() - begun, kind, operation)
     return revision
 
 

@@ -8,6 +8,7 @@ pages) are read from the store.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import ExitStack
 from itertools import accumulate, islice
 from typing import NamedTuple
 
@@ -102,7 +103,11 @@ async def list_(call: Call) -> Response:
     """GET of a collection."""
     form = negotiate(call)
     options = list_options(call, call.kind)
-    part = await read_slice(call, options)
+    with ExitStack() as holding:
+        return await _list_response(call, form, await read_slice(call, options, holding))
+
+
+async def _list_response(call: Call, form: NegotiatedFormat, part: Slice) -> Response:
     await prepare(call.context, call.kind, part.entries)
     if binary := _skips_json(call, form):
         await _encode_messages(call.kind, part)
@@ -132,7 +137,8 @@ async def _encode_messages(kind: Kind, part: Slice) -> None:
 
 def _list_of_messages(kind: Kind, part: Slice) -> Response:
     metadata = list_metadata(part.revision, part.continue_, part.remaining)
-    listed = write_list(metadata, [entry.message for entry in part.entries])
+    # An entry that was replaced meanwhile has dropped its message.
+    listed = write_list(metadata, [each.message or message(kind, each) for each in part.entries])
     return _protobuf(enveloped(kind.api_version, kind.list_kind, listed))
 
 
@@ -140,8 +146,11 @@ def _protobuf(body: bytes) -> Response:
     return Response(200, body, PROTOBUF_TYPE.encode())
 
 
-async def read_slice(call: Call, options: ListOptions) -> Slice:
-    """The part of the collection that the options select. Raises ApiError."""
+async def read_slice(call: Call, options: ListOptions, holding: ExitStack | None = None) -> Slice:
+    """The part of the collection that the options select. Raises ApiError.
+
+    A list from the store waits for its turn, and keeps that until `holding` is closed.
+    """
     watch_cache = call.context.watch_cache
     cache = watch_cache.cache(call.kind)
     prefix = _prefix(call)
@@ -164,13 +173,15 @@ async def read_slice(call: Call, options: ListOptions) -> Slice:
             return _mirrored(cache, options, prefix, start, watch_cache.revision)
         await watch_cache.wait_at_least(pinned)
         if _has_passed(cache, watch_cache, pinned):
-            return await _stored(call, cache, options, prefix, start, pinned)
+            await _take_turn(cache, holding)
+            return await _stored(call, options, prefix, start, pinned)
         return _mirrored(cache, options, prefix, start, pinned)
     if options.match == EXACT or (version and options.limit and not options.match):
         assert version
         await watch_cache.wait_at_least(version)
         if _has_passed(cache, watch_cache, version):
-            return await _stored(call, cache, options, prefix, "", version)
+            await _take_turn(cache, holding)
+            return await _stored(call, options, prefix, "", version)
         return _mirrored(cache, options, prefix, "", version)
     if version is None:
         await watch_cache.wait_fresh()
@@ -230,8 +241,14 @@ def _candidates(cache: KindCache, selection: Selection, prefix: str, start: str)
     return cache.select(prefix, start)
 
 
+async def _take_turn(cache: KindCache, holding: ExitStack | None) -> None:
+    if holding is not None:
+        await cache.older_lists.acquire()
+        holding.callback(cache.older_lists.release)
+
+
 async def _stored(
-    call: Call, cache: KindCache, options: ListOptions, prefix: str, start: str, revision: int
+    call: Call, options: ListOptions, prefix: str, start: str, revision: int
 ) -> Slice:
     """Read from the store, at an older revision."""
     stored = storage_kind(call.kind)

@@ -44,7 +44,6 @@ async def watch(call: Call) -> StreamResponse:
         raise not_acceptable([f"{media};stream=watch" for media in streams])
     options = list_options(call, call.kind, watch=True)
     watch_cache, context = call.context.watch_cache, call.context
-    cache = watch_cache.cache(call.kind)
     version = options.resource_version
     if options.send_initial_events or version is None:
         if version is None:
@@ -52,7 +51,7 @@ async def watch(call: Call) -> StreamResponse:
         elif version:
             await watch_cache.wait_at_least(version)
     scope = _scope(call, options)
-    cache.check(scope)
+    watch_cache.cache(call.kind).check(scope)
     selection = None if options.selection.empty else options.selection
     late_selection = None
     if selection is not None and selection.converts is not None:
@@ -67,6 +66,7 @@ async def watch(call: Call) -> StreamResponse:
             return  # the server is shutting down
         # Subscribe only when the client has got the response's head, so that nothing leaks if it
         # left.
+        cache = watch_cache.cache(call.kind)
         past = _past(call, cache, scope, options)
         if past is None:
             status = too_old_resource_version(version or 0, cache.floor).to_status()
