@@ -5,7 +5,7 @@ get. A partition is a filter on the component's own sockets: the kernel drops wh
 peer, as if the cable were cut. That needs no root, changes no rule of the machine, costs nothing
 while there are no faults, and ends with the process. Filters cannot delay packets, so delays and
 limits of bandwidth are a relay (`shaping.py`) in the process that opens the connection. Connections
-that bypass the relay are closed when such a fault begins.
+that exist when such a fault begins stay open: the relay is spliced into them.
 """
 
 from __future__ import annotations
@@ -92,7 +92,7 @@ class FaultyNet(InheritingNet):
         self._shapers: dict[tuple[str, str], Shaper] = defaultdict(Shaper)
         """By direction ("to" or "from") and peer."""
         self._relayed: set[int] = set()
-        """The inodes of the sockets that belong to relays."""
+        """The inodes of the sockets that belong to relays, or lead to one."""
 
     def set_links(self, links: Mapping[str, Mapping[str, Any]]) -> None:
         """Replace all faults. By peer: `{"loss": share, "to": [delay, jitter, rate], "from": ...}`.
@@ -113,11 +113,9 @@ class FaultyNet(InheritingNet):
         for peer in {*links, *(peer for _, peer in self._shapers)}:
             for direction in ("to", "from"):
                 self._shapers[direction, peer].set(*links.get(peer, {}).get(direction, ()))
-        for inode, sock in self._own_sockets():
+        for fd, sock in self._own_sockets():
             _set_filter(sock, self._filter)
-            if inode not in self._relayed and self._is_shaped(self._peers.get(_remote(sock))):
-                with contextlib.suppress(OSError):  # it is reopened through the relay
-                    sock.shutdown(socket.SHUT_RDWR)
+            self._relay_if_shaped(fd, self._peers.get(_remote(sock), ""))
 
     def reset(self, peers: Collection[str]) -> int:
         """Abort all connections from and to these peers, and return their number."""
@@ -139,7 +137,8 @@ class FaultyNet(InheritingNet):
     def _count_drops(self) -> None:
         """The kernel counts by socket, so drops at those that were closed meanwhile are missed."""
         before, self._drops = self._drops, {}
-        for inode, sock in self._own_sockets():
+        for fd, sock in self._own_sockets():
+            inode = _socket_inode(fd)
             info = sock.getsockopt(socket.SOL_SOCKET, SO_MEMINFO, MEMINFO.size)
             (self._drops[inode],) = MEMINFO.unpack(info.ljust(MEMINFO.size, b"\0"))
             host, port = _remote(sock)
@@ -152,38 +151,47 @@ class FaultyNet(InheritingNet):
         return addresses.patterns_of(peer, self._spec, self._place)
 
     def _own_sockets(self) -> Iterator[tuple[int, socket.socket]]:
-        """All TCP sockets of this process: the inode, and a copy that is closed after its turn."""
+        """All TCP sockets of this process: the descriptor, and a copy that lasts for its turn."""
         for name in os.listdir("/proc/self/fd"):
             fd = int(name)
-            if fd in self._inherited.values() or not (inode := _socket_inode(fd)):
+            if fd in self._inherited.values() or not _socket_inode(fd):
                 continue
             with socket.socket(fileno=os.dup(fd)) as sock:
                 if sock.family == socket.AF_INET and sock.type == socket.SOCK_STREAM:
-                    yield inode, sock
+                    yield fd, sock
 
     # --- connections ----------------------------------------------------------------------------
-
-    def _is_shaped(self, peer: str | None) -> bool:
-        shapers = (self._shapers.get((direction, peer or "")) for direction in ("to", "from"))
-        return any(shaper and shaper.is_active for shaper in shapers)
 
     async def open_stream(self, address: Address) -> trio.abc.Stream:
         peer = self._peers.get(address)
         if peer is None:
             return await super().open_stream(address)
-        far = await self.open_directly(address)
-        if not self._is_shaped(peer):
-            return far
-        ours, theirs = map(trio.SocketStream, trio.socket.socketpair())
-        inode = _socket_inode(far.socket.fileno())
-        self._relayed.add(inode)
+        stream = await self.open_directly(address)
+        self._relay_if_shaped(stream.socket.fileno(), peer)
+        return stream
+
+    def _relay_if_shaped(self, fd: int, peer: str) -> None:
+        """Make a descriptor lead to a relay, which takes over its connection.
+
+        Closing the connection instead would be a fault of its own: followers take that for the
+        death of their leader.
+        """
+        shapers = (self._shapers.get((direction, peer)) for direction in ("to", "from"))
+        if not any(s and s.is_active for s in shapers) or _socket_inode(fd) in self._relayed:
+            return
+        far = trio.SocketStream(trio.socket.socket(fileno=os.dup(fd)))
+        near, theirs = trio.socket.socketpair()
+        with theirs:
+            os.dup2(theirs.fileno(), fd, inheritable=False)
+        inodes = {_socket_inode(fd), _socket_inode(far.socket.fileno())}
+        self._relayed |= inodes
 
         async def forward() -> None:
-            await relay(ours, far, self._shapers["to", peer], self._shapers["from", peer])
-            self._relayed.discard(inode)
+            out, back = self._shapers["to", peer], self._shapers["from", peer]
+            await relay(trio.SocketStream(near), far, out, back)
+            self._relayed -= inodes
 
         self._nursery.start_soon(forward)
-        return theirs
 
     async def open_directly(self, address: Address) -> trio.SocketStream:
         """Connect from the host's own address, subject to partitions."""

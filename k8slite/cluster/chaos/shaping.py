@@ -13,6 +13,8 @@ from typing import Final
 
 import trio
 
+from raftkv.base.streams import receive
+
 __all__ = ["Shaper", "relay"]
 
 CHUNK_BYTES: Final = 16 * 1024
@@ -80,9 +82,11 @@ async def _read(
     chunks: trio.MemorySendChannel[tuple[float, bytes]],
     connection: trio.CancelScope,
 ) -> None:
-    with contextlib.suppress(trio.BrokenResourceError):
+    with contextlib.suppress(trio.BrokenResourceError, OSError):
         while True:
-            data = await source.receive_some(shaper.chunk_bytes)
+            # This reads only after trio has seen the data. So a task that was waiting for the
+            # socket before the relay took it over is woken too, and then waits for the relay.
+            data = bytes(await receive(source, shaper.chunk_bytes))
             await shaper.transmit(len(data))
             await chunks.send((trio.current_time(), data))
             if not data:

@@ -7,16 +7,20 @@ import itertools
 import random
 import socket
 import struct
+from types import SimpleNamespace
 
 import pytest
+import trio
+import trio.testing
 
 from k8slite.chaos.effects import LinkState
 from k8slite.chaos.resolution import Process, Snapshot, resolve
 from k8slite.chaos.vocabulary import make_fault
 from k8slite.cluster.chaos.addresses import Pattern, hosts_of, patterns_of, source_of
-from k8slite.cluster.chaos.faulty_net import SO_ATTACH_FILTER, program
+from k8slite.cluster.chaos.faulty_net import SO_ATTACH_FILTER, FaultyNet, program
 from k8slite.cluster.chaos.links import dropped_by_switch, links_of, switch_rules
 from k8slite.cluster.spec import ClusterSpec, Place, components
+from raftkv.base.host import Address
 
 PLACE = Place(port=6443, slot=3, first_port=20_000)
 PROCESSES = ClusterSpec()
@@ -145,3 +149,32 @@ def test_a_filter_by_chance_loses_some() -> None:
             except BlockingIOError:
                 continue
         assert 1250 < got < 1550  # seven standard deviations
+
+
+async def test_a_delay_takes_over_a_connection_that_is_in_use(nursery) -> None:
+    component = SimpleNamespace(name="raftkv-1", node="")
+    context = SimpleNamespace(spec=PROCESSES, place=PLACE, component=component, abroad=None)
+    net, heard = FaultyNet(context, [], nursery), []
+    listener = await net.listen(Address("127.0.0.1", 0))
+    net._peers[listener.address] = "raftkv-2"
+
+    async def hear():
+        heard.append(await ours.receive_some())
+
+    with trio.fail_after(30):
+        async with await net.open_stream(listener.address) as ours, trio.open_nursery() as waiting:
+            theirs = await listener.accept()
+            waiting.start_soon(hear)
+            await trio.testing.wait_all_tasks_blocked()
+            for _ in range(2):  # a second fault adds no second relay
+                net.set_links({"raftkv-2": {"to": [0.01], "from": [0.01]}})
+            theirs.socket._sock.send(b"hello")  # before the relay has begun to run
+            await ours.send_all(b"hi")
+            assert await theirs.receive_some() == b"hi"
+            while not heard:
+                await trio.sleep(0.01)
+        assert await theirs.receive_some() == b""
+    await theirs.aclose()
+    await listener.aclose()
+    assert heard == [b"hello"]
+    assert net.counters() == {"to raftkv-2": 2, "from raftkv-2": 5}
