@@ -80,9 +80,10 @@ class RequestWorkload:
 
 async def _get(connect: Connect, request: bytes) -> str:
     try:
-        connection = Connection(await connect(), Address("", 0))
+        stream = await connect()
     except OSError as error:
         return os.strerror(error.errno) if error.errno else str(error) or "no connection"
+    connection = Connection(stream, Address("", 0))
     try:
         head = await connection.request(request)
         while await connection.receive():
@@ -90,7 +91,7 @@ async def _get(connect: Connect, request: bytes) -> str:
     except ConnectionLost:
         return "connection lost"
     finally:
-        await connection.aclose()
+        await stream.aclose()  # plain TCP has nothing to flush, and closing it by force costs more
     return f"status {head.status}" if head.status >= 400 else ""
 
 

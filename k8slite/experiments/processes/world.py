@@ -25,6 +25,7 @@ from k8slite.cluster.layout import Layout
 from k8slite.cluster.timings import timings_of
 from k8slite.experiments.commands import run_command
 from k8slite.experiments.observers.sources import file_reports
+from k8slite.experiments.processes.brief_stream import open_brief_stream
 from k8slite.experiments.processes.node_sockets import NodeSockets, open_node_sockets
 from k8slite.experiments.services import service_address
 from k8slite.experiments.world import CannotInject, CommandResult, Connect, Report, WorldError
@@ -139,13 +140,14 @@ class ProcessWorld:
         key = namespace, name, port
         if key not in self._services:
             address = await service_address(self, namespace, name, port)
+            family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
             if self.spec.bridged:
-                self._services[key] = await self._from_nodes(address)
+                self._services[key] = await self._from_nodes(address, family)
             else:
-                self._services[key] = functools.partial(self.host.net.open_stream, address)
+                self._services[key] = lambda: open_brief_stream(socket.socket(family), address)
         return self._services[key]
 
-    async def _from_nodes(self, address: Address) -> Connect:
+    async def _from_nodes(self, address: Address, family: int) -> Connect:
         """Connections come from the nodes in turn, except from those that a fault has hit."""
         if self._node_sockets is None:
             rows = (await self.status())["components"].values()
@@ -156,20 +158,13 @@ class ProcessWorld:
             made = open_node_sockets([pids[name] for name in names])
             self._node_sockets = names, self._stack.enter_context(made)
         nodes, sockets = self._node_sockets
-        family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
         turns = itertools.count()
 
         async def connect() -> trio.abc.Stream:
             hit = {name for each in self._active.values() for name in each.targets}
             usable = [node for node in nodes if node not in hit] or nodes
             node = nodes.index(usable[next(turns) % len(usable)])
-            sock = trio.socket.from_stdlib_socket(sockets.take(node, family))
-            try:
-                await sock.connect(address)
-            except BaseException:
-                sock.close()
-                raise
-            return trio.SocketStream(sock)
+            return await open_brief_stream(sockets.take(node, family), address)
 
         return connect
 
