@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import copy
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from ssl import SSLContext
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -374,7 +374,8 @@ class Client:
                 return Response(head.status, head.headers, content)
             raise ConnectionLost(f"silent for {self._config.patience_seconds:g} s", sent=True)
         finally:
-            with trio.CancelScope(shield=True):  # closing is quick, as nothing is flushed
+            is_kept = answered and connection.reusable  # else it is closed, which is quick
+            with nullcontext() if is_kept else trio.CancelScope(shield=True):
                 if not answered and self._is_suspect(connection, started):
                     await self._pool.avoid(connection.address)
                 await self._pool.release(connection)
