@@ -46,6 +46,8 @@ for _package in ("k8slite", "raftkv"):
 
 JOURNAL: Final = "journal.jsonl"
 RESULTS: Final = ("report.html", "junit.xml", "trace.json")
+LOAD_SECONDS: Final = 5.0
+LOAD_PER_PROCESSOR_MAX: Final = 4
 
 
 @attrs.frozen
@@ -118,6 +120,7 @@ class Experiment:
             async with open_background() as nursery:
                 if threading.current_thread() is threading.main_thread():
                     await nursery.start(_cancel_at_signal, nursery.cancel_scope)
+                nursery.start_soon(_note_overload, journal)
                 options: dict[str, Any] = {"command": self.command, "about": _about(spec)}
                 await run(self.scenario, world, journal, seed=self.seed, keep=keep, **options)
 
@@ -152,6 +155,17 @@ async def _cancel_at_signal(
         task_status.started()
         await anext(received)
     scope.cancel()
+
+
+async def _note_overload(journal: JournalWriter) -> None:
+    """Say once if processes are starved, since their timeouts then act like further faults."""
+    processors = os.cpu_count() or 1
+    while True:
+        await trio.sleep(LOAD_SECONDS)
+        if (load := os.getloadavg()[0]) > LOAD_PER_PROCESSOR_MAX * processors:
+            break
+    text = f"this machine is overloaded (load {load:.0f}, processors: {processors})"
+    journal.write(Note(journal.now(), f"note: {text}, so limits on time may be exceeded"))
 
 
 def _allow_many_sockets() -> None:
