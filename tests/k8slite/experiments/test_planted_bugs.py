@@ -72,8 +72,8 @@ def test_without_a_bug_the_faults_of_these_tests_pass(chaos_run):
         {"partition": {"groups": ["raft-1", "raft-2", "raft-3"], "for": "2s"}},
         {"wait": "6s"},
         {"apply": "web.yaml"},
-        {"kill": {"target": "scheduler-leader", "for": "4s"}},
-        {"wait": "5s"},
+        {"kill": {"target": "scheduler-leader", "for": "6.5s"}},
+        {"wait": "7s"},
         expect=[{"object": {"ref": "deployment/web", "condition": "Available"}}],
         recoveryTimeout="1m",
     )
