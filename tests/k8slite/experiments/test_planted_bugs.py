@@ -68,12 +68,12 @@ def here():
 def test_without_a_bug_the_faults_of_these_tests_pass(chaos_run):
     code, verdict = chaos_run(
         {"partition": {"target": "apiserver-2", "peers": "raft-all", "for": "1s"}},
-        {"partition": {"target": "controller-manager-leader", "for": "5s"}},
+        {"partition": {"target": "controller-manager-leader", "for": "inf"}},
+        {"kill": {"target": "scheduler-leader", "for": "inf"}},
         {"partition": {"groups": ["raft-1", "raft-2", "raft-3"], "for": "2s"}},
         {"wait": "6s"},
         {"apply": "web.yaml"},
-        {"kill": {"target": "scheduler-leader", "for": "6.5s"}},
-        {"wait": "7s"},
+        {"wait": "4s"},
         expect=[{"object": {"ref": "deployment/web", "condition": "Available"}}],
         recoveryTimeout="1m",
     )
