@@ -57,6 +57,7 @@ class Parts:
 class Kv:
     def __init__(self, member: Member) -> None:
         self._member = member
+        self._plain_put = translate.put_response((0, None), member.header())
 
     # The frequent requests begin without a task. Invalid ones are left to the handlers below.
 
@@ -78,7 +79,14 @@ class Kv:
             _check_size(request)
         except (KvError, GrpcError):
             return False
-        return self._member.submit(call, tuple(command), self._put_response, write=True)
+        return self._member.submit(call, tuple(command), self._reused_put_response, write=True)
+
+    def _reused_put_response(self, result: Any) -> Any:
+        """Valid until the next call. Making a message takes five times as long as encoding it."""
+        if result[1] is not None:
+            return self._put_response(result)
+        self._member.update_header(self._plain_put.header, result[0])
+        return self._plain_put
 
     def _put_response(self, result: Any) -> Any:
         return translate.put_response(result, self._member.header(result[0]))

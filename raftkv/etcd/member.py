@@ -107,14 +107,15 @@ class Member:
 
     def header(self, revision: int = 0) -> Any:
         """The header of a response. `revision` 0: the response has none."""
+        header = Header(cluster_id=self._cluster_id, member_id=self.local.id)
+        self.update_header(header, revision)
+        return header
+
+    def update_header(self, header: Any, revision: int) -> None:
+        """Make a header of this member fit another response."""
         if revision > self.revision:
             self.revision = revision
-        return Header(
-            cluster_id=self._cluster_id,
-            member_id=self.local.id,
-            revision=revision,
-            raft_term=self.local.term,
-        )
+        header.revision, header.raft_term = revision, self.local.term
 
     def led(self, handler: Handler) -> Handler:
         """Wrap a handler: it refuses clients that require a leader if this member knows none."""

@@ -97,10 +97,11 @@ def range_operation(request: Any) -> list[Any]:
 
 def range_response(request: Any, result: Sequence[Any], header: Any) -> Any:
     """The response for `[kvs, count, more, revision]`."""
-    first, *others = range_parts(request, result, header)
-    for part in others:
-        first.MergeFrom(part)
-    return first
+    pairs, count, more, _ = result
+    pairs, cut = arranged(request, pairs)
+    response = RangeResponse(header=header, more=more or cut, count=count)
+    _add_pairs(response, pairs, request.keys_only)
+    return response
 
 
 def range_parts(request: Any, result: Sequence[Any], header: Any) -> Iterator[Any]:
@@ -109,10 +110,20 @@ def range_parts(request: Any, result: Sequence[Any], header: Any) -> Iterator[An
     pairs, cut = arranged(request, pairs)
     yield RangeResponse(header=header, more=more or cut, count=count)
     for start in range(0, len(pairs), PART_PAIRS):
-        part = pairs[start : start + PART_PAIRS]
-        if request.keys_only:
-            part = [(pair[0], b"", *pair[2:]) for pair in part]
-        yield RangeResponse(kvs=[key_value(pair) for pair in part])
+        part = RangeResponse()
+        _add_pairs(part, pairs[start : start + PART_PAIRS], request.keys_only)
+        yield part
+
+
+def _add_pairs(response: Any, pairs: Sequence[Sequence[Any]], keys_only: bool) -> None:
+    """Fill messages in place, which takes half the time of making and copying them."""
+    for key, value, created, modified, version, lease in pairs:
+        kv = response.kvs.add()
+        kv.key, kv.create_revision, kv.mod_revision, kv.version = key, created, modified, version
+        if lease:
+            kv.lease = lease
+        if not keys_only:
+            kv.value = value
 
 
 # --- writes -------------------------------------------------------------------------------------
