@@ -27,7 +27,7 @@ from k8slite.chaos.targets import TargetLike
 from k8slite.chaos.vocabulary import write_step
 from k8slite.cluster import control
 from k8slite.cluster.launcher.start import CannotStart
-from k8slite.cluster.layout import MARK, Layout
+from k8slite.cluster.layout import MARK, Layout, home
 from k8slite.cluster.spec import APISERVER_FILES, ClusterSpec, InvalidSpec
 from k8slite.testing.base.durations import Duration, seconds_of
 from k8slite.testing.base.options import plan_cluster
@@ -136,7 +136,8 @@ class _Template:
 
     def fork(self, layout: Layout, spec: ClusterSpec) -> socket.socket:
         """Ask for a cluster; return the channel to it."""
-        request = json.dumps({"root": str(layout.root), "spec": spec.to_json()}).encode()
+        paths = {"home": str(home()), "root": str(layout.root)}
+        request = json.dumps({**paths, "spec": spec.to_json()}).encode()
         ours, theirs = socket.socketpair()
         with self._lock, theirs:
             if self._socket is None or self._process is None or self._process.poll() is not None:

@@ -4,7 +4,7 @@ It imports all modules once. For each kind of cluster it also makes the certific
 one cluster until its nodes are ready: later ones start from a copy of its store. The test process
 sends one packet for each cluster, with the descriptor of a channel to it (see `process.py`):
 
-    -> {"root": "/home/me/.local/share/k8slite/test-7-1", "spec": {...}}  [channel]
+    -> {"home": "/clusters", "root": "/clusters/test-7-1", "spec": {...}}  [channel]
 
 The template ends when that socket is closed. Its clusters do not depend on it.
 """
@@ -112,6 +112,7 @@ def _serve(sock: socket.socket) -> None:
             if os.fork() == 0:
                 try:
                     sock.close()
+                    os.environ["K8SLITE_HOME"] = request["home"]  # the test may have changed it
                     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
                     process.run(Layout(Path(request["root"])), spec, seeds[key], channel)
                 finally:

@@ -10,7 +10,7 @@ import pytest
 
 from k8slite.cluster import control
 from k8slite.cluster.launcher.start import CannotStart
-from k8slite.cluster.layout import find
+from k8slite.cluster.layout import find, home
 from k8slite.cluster.spec import InvalidSpec
 from k8slite.testing import ApiError, open_light
 from k8slite.testing.base.rest import UnknownResource
@@ -142,3 +142,12 @@ def test_cluster_and_operator_end_when_their_test_is_killed():
             test.kill()
     eventually(lambda: not any(map(runs, pids)))
     assert not find("killed").root.exists()
+
+
+def test_a_cluster_is_only_in_the_present_home(tmp_path, monkeypatch):
+    with open_light():
+        first = home()
+    monkeypatch.setenv("K8SLITE_HOME", str(tmp_path))
+    with open_light() as cluster:
+        assert (tmp_path / cluster.name).is_dir()
+        assert not (first / cluster.name).exists()
