@@ -12,10 +12,10 @@ from k8slite.kubelet.images.credentials import BadCredentials, Credential, Keyri
 from k8slite.kubelet.images.helpers import ask_helper
 from k8slite.kubelet.images.pull import Progress
 from k8slite.kubelet.images.puller import docker_config_path
+from raftkv.base.cli.progress import meter
 
 __all__ = ["Bars", "credentials_for", "credentials_for_others"]
 
-BAR_WIDTH: Final = 30
 REDRAW_SECONDS: Final = 0.1
 
 
@@ -97,9 +97,7 @@ def _bar(progress: Progress) -> str:
     name, done, total = progress.digest[7:19], progress.done, progress.total
     if not total:
         return f"{name}: {_size(done)}"
-    full = BAR_WIDTH * done // total
-    bar = "=" * full + " " * (BAR_WIDTH - full)
-    return f"{name}: [{bar}] {_size(done)} of {_size(total)}"
+    return f"{name}: {meter(done / total)} {_size(done)} of {_size(total)}"
 
 
 def _size(amount: int) -> str:

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import contextlib
-import shutil
 import time
 from typing import Final, TextIO
 
 from k8slite.chaos import journal as j
 from raftkv.base.cli.colour import colour
+from raftkv.base.cli.progress import meter, status_line
 
 __all__ = ["RunProgress"]
 
 REDRAW_SECONDS: Final = 0.2
-BAR_WIDTH: Final = 20
 NAMED_MAX: Final = 4
 PHASES: Final = {
     "setup": "setting up",
@@ -54,20 +53,20 @@ class RunProgress:
         """Remove the line with the totals."""
         self._write("")
 
-    def _write(self, text: str) -> None:
+    def _write(self, text: str, totals: str = "") -> None:
         with contextlib.suppress(OSError):  # a closed terminal must not keep a run from healing
-            self._stream.write(f"\r\x1b[K{text}" if self._is_terminal else text)
+            self._stream.write(status_line(totals) + text if self._is_terminal else text)
             self._stream.flush()
 
     def _draw_totals(self, t: float) -> None:
         self._drawn_at = time.monotonic()
         elapsed = 0.0 if self._began is None else t - self._began
-        full = round(min(elapsed / max(self._planned, 1e-9), 1.0) * BAR_WIDTH)
+        done = meter(elapsed / max(self._planned, 1e-9))
         line = (
-            f"{t:7.1f}s  [{'#' * full:-<{BAR_WIDTH}}] {self._requests:,} requests, "
+            f"{t:7.1f}s  {done} {self._requests:,} requests, "
             f"{self._errors:,} failed, active faults: {len(self._faults)}"
         )
-        self._write(line[: shutil.get_terminal_size().columns - 1])
+        self._write("", line)
 
     def _event(self, record: j.Record) -> tuple[str, str] | None:
         """The text and the colour of a record that the user wants to see."""

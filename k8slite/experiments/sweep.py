@@ -7,7 +7,6 @@ import contextlib
 import json
 import re
 import shlex
-import shutil
 import sys
 import time
 from collections.abc import Iterator, Sequence
@@ -27,7 +26,7 @@ from k8slite.experiments.results.summary import printable
 from k8slite.experiments.simulation.shrinking import faults_of, shrink
 from k8slite.experiments.simulation.workers import cores, in_parallel
 from k8slite.experiments.simulation.world import warm_up
-from raftkv.base.cli.progress import bar
+from raftkv.base.cli.progress import bar, status_line
 
 __all__ = ["Shrunk", "Sweep"]
 
@@ -186,5 +185,5 @@ def _say(text: str) -> None:
 def _show(status: str) -> None:
     """Replace the last line of a terminal."""
     if sys.stderr.isatty():
-        sys.stderr.write(f"\r\x1b[K{status[: shutil.get_terminal_size().columns - 1]}")
+        sys.stderr.write(status_line(status))
         sys.stderr.flush()

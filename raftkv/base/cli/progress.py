@@ -13,7 +13,7 @@ import trio
 
 from raftkv.base.streams import only_error
 
-__all__ = ["Progress", "bar", "open_progress"]
+__all__ = ["Progress", "bar", "meter", "open_progress", "status_line"]
 
 WIDTH = 24
 REDRAW_SECONDS = 0.25
@@ -44,7 +44,7 @@ class Progress:
         now = time.monotonic()
         share = (self._done + min(now - since, seconds)) / self._planned
         line = f"{bar(share, now - self._began, self._planned)}  {what}"
-        self._stream.write(f"\r\x1b[K{line[: shutil.get_terminal_size().columns - 1]}")
+        self._stream.write(status_line(line))
         self._stream.flush()
 
     async def run(self) -> None:
@@ -54,7 +54,7 @@ class Progress:
                 self.draw()
                 await trio.sleep(REDRAW_SECONDS)
         finally:
-            self._stream.write("\r\x1b[K")
+            self._stream.write(status_line(""))
             self._stream.flush()
 
 
@@ -79,7 +79,16 @@ def bar(share: float, spent: float, planned: float) -> str:
     """`[######------]  50 %, 1:05 left`. At the beginning, the estimate is the planned time."""
     share = min(max(share, 0.0), 1.0)
     left = spent / share * (1 - share) if share > 0.05 else max(planned * (1 - share), 0.0)
-    full = round(share * WIDTH)
-    drawn = "#" * full + "-" * (WIDTH - full)
     minutes, seconds = divmod(round(left), 60)
-    return f"[{drawn}] {share:4.0%}, {minutes}:{seconds:02} left"
+    return f"{meter(share)} {share:4.0%}, {minutes}:{seconds:02} left"
+
+
+def meter(share: float) -> str:
+    """`[######------]`."""
+    full = round(min(max(share, 0.0), 1.0) * WIDTH)
+    return f"[{'#' * full:-<{WIDTH}}]"
+
+
+def status_line(text: str) -> str:
+    """What replaces the last line of a terminal by the text, cut so that it does not wrap."""
+    return f"\r\x1b[K{text[: shutil.get_terminal_size().columns - 1]}"

@@ -309,8 +309,8 @@ def test_bars_and_lines() -> None:
         bars.show(one)
         bars.show(two)
     assert out.getvalue().splitlines() == [
-        "\x1b[2Kaaaaaaaaaaaa: [===============               ] 0.0 MB of 0.0 MB",
-        "\x1b[1A\x1b[2Kaaaaaaaaaaaa: [===============               ] 0.0 MB of 0.0 MB",
+        "\x1b[2Kaaaaaaaaaaaa: [############------------] 0.0 MB of 0.0 MB",
+        "\x1b[1A\x1b[2Kaaaaaaaaaaaa: [############------------] 0.0 MB of 0.0 MB",
         "\x1b[2Kbbbbbbbbbbbb: 0.0 MB",
     ]
 
