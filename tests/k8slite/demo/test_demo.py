@@ -12,24 +12,13 @@ import pytest
 DEMO = (sys.executable, "-m", "k8slite.cli.main", "demo")
 
 
-def run(*flags: str) -> None:
-    done = subprocess.run([*DEMO, *flags], capture_output=True, text=True, check=False)
+@pytest.mark.slow
+def test_the_demo_passes() -> None:
+    """With containers as root, and with processes otherwise."""
+    done = subprocess.run(DEMO, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     assert "All checks succeeded" in done.stdout
     report = Path(done.stdout.split()[-1])
     assert report.name == "report.html"
     assert report.exists()
     shutil.rmtree(report.parent)
-
-
-@pytest.mark.slow
-def test_with_processes() -> None:
-    run("--runtime", "process")
-
-
-@pytest.mark.slow
-@pytest.mark.root
-@pytest.mark.tool("runc")
-@pytest.mark.tool("iptables-restore")
-def test_with_containers() -> None:
-    run("--runtime", "oci")

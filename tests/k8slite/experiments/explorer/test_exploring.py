@@ -17,6 +17,8 @@ pytestmark = pytest.mark.slow
 
 K8SLITE = Path(sys.executable).with_name("k8slite")
 FILES = "--setup", "crd.yaml", "--workload", "create.yaml", "change.yaml"
+TWINS = "generated-name", "edges"
+"""The campaign has the others."""
 
 
 @pytest.fixture(scope="module")
@@ -29,17 +31,22 @@ def explorations():
         return explore(command, only=case.perturbation, settle=0.3, patience=patience)
 
     with ThreadPoolExecutor(4) as pool:
-        yield {(n, m): pool.submit(run, n, m) for n in PLANTED for m in (True, False)}
+        runs = [*((name, True) for name in PLANTED), *((name, False) for name in TWINS)]
+        yield {each: pool.submit(run, *each) for each in runs}
 
 
 @pytest.mark.parametrize("name", PLANTED)
-def test_a_mistake_is_found_and_its_twin_passes(explorations, name):
+def test_a_mistake_is_found(explorations, name):
     found = explorations[name, True].result()
     for folder in {bug.file.parent for bug in found.bugs if bug.file}:
         shutil.rmtree(folder)
     assert is_found(PLANTED[name], found), found.summary(color=False)
     with pytest.raises(AssertionError, match="repeat: k8slite chaos run"):
         found.check()
+
+
+@pytest.mark.parametrize("name", TWINS)
+def test_a_corrected_twin_passes(explorations, name):
     explorations[name, False].result().check()
 
 
