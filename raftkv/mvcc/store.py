@@ -68,8 +68,8 @@ class Store:
         before = self.index.live.get(key)
         if before is None:
             pair: Kv = (key, value, revision, revision, 1, lease)
-        else:
-            pair = (key, value, before[2], revision, before[4] + 1, lease)
+        else:  # all versions share the bytes of the key
+            pair = (before[0], value, before[2], revision, before[4] + 1, lease)
         self.index.put(pair, before)
         self._pending.append(("put", pair, before))
         return before
@@ -83,7 +83,7 @@ class Store:
         if before is None:
             pair: Kv = (key, value, revision, revision, 1, 0)
         else:
-            pair = (key, value, before[2], revision, before[4] + 1, 0)
+            pair = (before[0], value, before[2], revision, before[4] + 1, 0)
         self.index.put(pair, before)
         event: Event = ("put", pair, before)
         self._log.append((event,))
