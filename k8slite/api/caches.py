@@ -12,7 +12,7 @@ from weakref import WeakValueDictionary
 
 import orjson
 
-__all__ = ["Memo", "Recent", "forget_results", "memoised"]
+__all__ = ["Memo", "Recent", "forget_results", "json_to_keep", "memoised"]
 
 VALUE_BYTES_MAX = 16 * 1024
 KEY_LENGTH_MAX = 512
@@ -22,6 +22,11 @@ T = TypeVar("T")
 
 
 _all: WeakValueDictionary[int, Memo[Any, Any] | Recent[Any]] = WeakValueDictionary()
+
+
+def json_to_keep(value: Any) -> bytes:
+    """JSON that takes only its size. That of orjson keeps its whole buffer, of at least 4 KiB."""
+    return bytes(memoryview(orjson.dumps(value)))
 
 
 def forget_results() -> None:
@@ -80,4 +85,4 @@ class Recent(Generic[T]):
             return
         if len(self._found) >= self._size:
             del self._found[next(iter(self._found))]
-        self._found[key] = result
+        self._found[bytes(memoryview(key))] = result  # see `json_to_keep`

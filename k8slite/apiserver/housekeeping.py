@@ -39,11 +39,12 @@ async def run_housekeeping(core: Core) -> None:
             v2_protobuf.forget_documents()
             compile_expression.cache_clear()
         forget_results()
-        revisions.append(watch_cache.revision)
         served = {(kind.group, kind.plural) for kind in core.kinds.all()}
         core.metrics.keep_only(served)
+        watch_cache.forget_unserved(served, revisions[-1])
+        revisions.append(watch_cache.revision)
         if len(revisions) > ROUNDS:
-            watch_cache.forget_until(revisions[0], served)
+            watch_cache.forget_until(revisions[0])
             if core.config.compact_seconds and revisions[0] > watch_cache.compacted:
                 await _compact(core, revisions[0])
         release_memory()

@@ -19,6 +19,7 @@ from typing import Any
 
 import orjson
 
+from k8slite.api.caches import Memo
 from k8slite.api.kinds import CONTROLLER_REVISIONS, KIND, KINDS, Kind
 from k8slite.api.meta import Obj
 
@@ -133,7 +134,7 @@ def object_bytes(body: bytes, kind: Kind) -> bytes:
     return _object_head(kind) + body
 
 
-_heads: dict[tuple[str, str], bytes] = {}
+_heads: Memo[tuple[str, str], bytes] = Memo(4096)
 
 
 def _object_head(kind: Kind) -> bytes:
@@ -141,7 +142,7 @@ def _object_head(kind: Kind) -> bytes:
     found = _heads.get(key)
     if found is None:
         found = b'{"kind":"%b","apiVersion":"%b",' % (kind.kind.encode(), kind.api_version.encode())
-        _heads[key] = found
+        _heads.keep(key, found)
     return found
 
 

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from functools import lru_cache
+from collections.abc import Callable, Iterable
+from functools import cache, lru_cache
 from typing import Any, NamedTuple
 
 import orjson
 
+from k8slite.api.caches import json_to_keep
 from k8slite.api.meta import Obj
-from k8slite.api.openapi.v3 import INFO, SECURITY
+from k8slite.api.openapi.v3 import INFO, SECURITY, is_built_in
 
-__all__ = ["DOCUMENTS_MAX", "HEAD", "part", "swagger"]
+__all__ = ["DOCUMENTS_MAX", "HEAD", "PerDocument", "part", "swagger"]
 
 DOCUMENTS_MAX = 1024
 """How many converted groups and versions are cached."""
@@ -33,14 +34,25 @@ class Part(NamedTuple):
     paths: dict[str, bytes]
 
 
-@lru_cache(maxsize=DOCUMENTS_MAX)
+class PerDocument:
+    """Caches a conversion. Results for built-in documents stay; the others can be forgotten."""
+
+    def __init__(self, convert: Callable[[bytes], Part]) -> None:
+        self._built_in = cache(convert)
+        self.others = lru_cache(maxsize=DOCUMENTS_MAX)(convert)
+
+    def __call__(self, document: bytes) -> Part:
+        return (self._built_in if is_built_in(document) else self.others)(document)
+
+
+@PerDocument
 def part(document: bytes) -> Part:
     """Convert the document of one group and version. Cached, since most never change."""
     given = orjson.loads(document)
     schemas = given["components"]["schemas"].items()
     return Part(
-        {name: orjson.dumps(_schema(schema)) for name, schema in schemas},
-        {path: orjson.dumps(_path(item)) for path, item in given["paths"].items()},
+        {name: json_to_keep(_schema(schema)) for name, schema in schemas},
+        {path: json_to_keep(_path(item)) for path, item in given["paths"].items()},
     )
 
 
@@ -60,7 +72,7 @@ def swagger(documents: Iterable[bytes]) -> bytes:
         for name, schema in each.definitions.items():
             definitions.setdefault(name, orjson.Fragment(schema))
         paths |= {path: orjson.Fragment(item) for path, item in each.paths.items()}
-    return orjson.dumps({**HEAD, "paths": paths, "definitions": definitions})
+    return json_to_keep({**HEAD, "paths": paths, "definitions": definitions})
 
 
 def _schema(schema: Any) -> Any:

@@ -9,13 +9,12 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Iterable
-from functools import lru_cache
 from typing import Any
 
 import orjson
 
 from k8slite.api.meta import Obj
-from k8slite.api.openapi.v2 import DOCUMENTS_MAX, HEAD, Part, part
+from k8slite.api.openapi.v2 import HEAD, Part, PerDocument, part
 from raftkv.base.varint import varint
 
 __all__ = ["ASKED_FOR", "MEDIA_TYPE", "encode", "forget_documents", "is_readable"]
@@ -62,12 +61,12 @@ def is_readable(document: bytes) -> bool:
 
 
 def forget_documents() -> None:
-    """Empty the caches of converted documents, which do not notice that a definition is gone."""
-    part.cache_clear()
-    _encode_part.cache_clear()
+    """Forget the converted documents that are not built in, whose definitions may be gone."""
+    part.others.cache_clear()
+    _encode_part.others.cache_clear()
 
 
-@lru_cache(maxsize=DOCUMENTS_MAX)
+@PerDocument
 def _encode_part(document: bytes) -> Part:
     """Each definition and path as an element of its containing message."""
     definitions, paths = part(document)

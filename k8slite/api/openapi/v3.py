@@ -9,8 +9,7 @@ import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache
 
-import orjson
-
+from k8slite.api.caches import json_to_keep
 from k8slite.api.kinds import KINDS, Kind
 from k8slite.api.meta import Obj
 from k8slite.api.openapi.operations import Resource, camel_case, discovery_path
@@ -25,6 +24,7 @@ __all__ = [
     "document",
     "group_path",
     "index",
+    "is_built_in",
 ]
 
 INFO = {"title": "Kubernetes", "version": "1.36"}
@@ -57,13 +57,23 @@ def built_in_documents() -> Iterator[tuple[str, bytes]]:
         yield group_path(group, version), built_in_document(group, version)
 
 
+_built_in: set[bytes] = set()
+
+
 @cache
 def built_in_document(group: str, version: str) -> bytes:
     """The document of one built-in group and version. Raises KeyError if there is none."""
     kinds = [k for k in KINDS if k.group == group and k.version == version]
     if not kinds:
         raise KeyError(group_path(group, version))
-    return orjson.dumps(document(kinds))
+    made = json_to_keep(document(kinds))
+    _built_in.add(made)
+    return made
+
+
+def is_built_in(document: bytes) -> bool:
+    """Whether it is a result of `built_in_document`."""
+    return document in _built_in
 
 
 def document(kinds: Sequence[Kind], custom: Mapping[str, Obj] = {}) -> Obj:

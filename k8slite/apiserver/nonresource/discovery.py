@@ -7,9 +7,8 @@ from email.utils import formatdate
 from functools import partial
 from itertools import chain
 
-import orjson
-
 from k8slite.api import discovery
+from k8slite.api.caches import json_to_keep
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.api.openapi import v2_protobuf
@@ -35,7 +34,7 @@ def _remember(core: Core, key: tuple[str, ...], make: Callable[[], Obj | None]) 
         answer = make()
         if answer is None:
             return None
-        memo[key] = orjson.dumps(answer)
+        memo[key] = json_to_keep(answer)
     return encoded(200, memo[key])
 
 
@@ -185,6 +184,6 @@ def _document(core: Core, group: str, version: str) -> bytes | None:
     key = ("document", group, version)
     if key not in memo:
         kinds = [k for k in core.kinds.all() if (k.group, k.version) == (group, version)]
-        memo[key] = orjson.dumps(openapi.document(kinds, schemas))
+        memo[key] = json_to_keep(openapi.document(kinds, schemas))
     found: bytes = memo[key]
     return found

@@ -176,8 +176,8 @@ class KindCache:
 
     @property
     def unused(self) -> bool:
-        """Whether it has no objects, history or watchers."""
-        return not (self.entries or self.sealed or self._history or self.groups.members())
+        """Whether it has no objects or watchers."""
+        return not (self.entries or self.sealed or self.groups.members())
 
     def _forget(self, revision: int) -> None:
         """Drop the history and close all watches, whose clients list again."""

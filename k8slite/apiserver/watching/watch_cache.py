@@ -98,19 +98,26 @@ class WatchCache:
         """All caches that have or had objects."""
         return list(self._caches.values())
 
-    def forget_until(self, revision: int, served: Container[tuple[str, str]]) -> None:
-        """Drop the events up to a revision, and then the unused caches of custom resources whose
-        group and plural are not `served`.
+    def forget_until(self, revision: int) -> None:
+        """Drop the events up to a revision."""
+        if not self.keeps_history:
+            for cache in self._caches.values():
+                cache.forget_until(revision)
+
+    def forget_unserved(self, served: Container[tuple[str, str]], revision: int) -> None:
+        """Drop the unused caches whose group and plural are not `served`, unless they have changed
+        after `revision`.
         """
         if self.keeps_history:
             return
         for place, cache in list(self._caches.items()):
-            cache.forget_until(revision)
-            if place not in served and place != FAULTS_RESOURCE and cache.unused:
+            if place in served or place == FAULTS_RESOURCE:
+                continue
+            if cache.unused and cache.revision <= revision:
                 del self._caches[place]
                 self._by_resource.clear()
                 # If the kind is defined again, its new cache must not claim to know this past.
-                self._floor = max(self._floor, cache.floor)
+                self._floor = max(self._floor, cache.revision)
 
     # --- following the store --------------------------------------------------------------------
 

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import tracemalloc
+
 import trio
 
-from k8slite.api.caches import Memo
+from k8slite.api.caches import Memo, json_to_keep
 from k8slite.api.cel.program import compile_expression
 from k8slite.api.kinds import CONFIG_MAPS
 from k8slite.api.openapi import v2
@@ -55,7 +57,7 @@ async def test_a_deleted_definition_leaves_no_cache_series_or_result():
         await until(lambda: all(cache.group != "rec.io" for cache in core.watch_cache.caches()))
         assert "foos" not in core.metrics.registry.text()
         assert core.metrics.requests == requests + 1
-        assert v2.part.cache_info().currsize == 0
+        assert v2.part.others.cache_info().currsize == 0
         assert compile_expression.cache_info().currsize == 0
         assert not memo
 
@@ -88,6 +90,15 @@ async def test_events_stay_for_a_reader_of_all_changes():
         await until(lambda: watch_cache.compacted >= version)
         _, answer = await session.call("GET", changes)
         assert version in [change["revision"] for change in answer["changes"]]
+
+
+def test_json_that_is_kept_has_no_spare_room():
+    tracemalloc.start()
+    try:
+        kept = [json_to_keep({"a": number}) for number in range(100)]
+        assert tracemalloc.get_traced_memory()[0] < 1_000 * len(kept)
+    finally:
+        tracemalloc.stop()
 
 
 def test_the_history_keeps_no_decoded_objects():
