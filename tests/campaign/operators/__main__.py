@@ -49,7 +49,8 @@ def twins(arguments):
     alarms = 0
     for run in range(1, arguments.runs + 1):
         for name in arguments.cases or PLANTED:
-            exploration = explore(CASES[name].corrected, only=arguments.only, **_options(name))
+            options = {"only": arguments.only, "jobs": arguments.jobs, **_options(name)}
+            exploration = explore(CASES[name].corrected, **options)
             verdict = exploration.verdict
             print(f"{name} run {run}: {verdict.result}, {len(exploration.outcomes)} plans")
             if verdict.exit_code:
@@ -111,6 +112,7 @@ def main():
         if function in (mistakes, twins, bench):
             command.add_argument("--only", nargs="+", default=(), metavar="PERTURBATION")
     commands.choices["twins"].add_argument("--runs", type=int, default=1)
+    commands.choices["twins"].add_argument("--jobs", type=int)
     commands.choices["bench"].add_argument("--jobs", type=int, default=2)
     arguments = parser.parse_args()
     return 1 if arguments.run(arguments) else 0
