@@ -2,7 +2,8 @@
 
 Members, API server and load generators are separate processes. Each part of the benchmark gets
 fresh servers. With `--compare kubernetes`, the same part then runs against kube-apiserver, so that
-other work on the machine affects both.
+other work on the machine affects both. With `--compare stores`, both servers are kube-apiserver:
+one on raftkv's etcd API, one on etcd, each with `--members`.
 """
 
 from __future__ import annotations
@@ -30,6 +31,8 @@ __all__ = ["add_arguments", "run", "run_api"]
 
 LISTED = 4_000
 STORED = 10_000
+STORES = "stores"
+ON_RAFTKV, ON_ETCD = "kubernetes on raftkv", "kubernetes on etcd"
 LOAD = "k8slite.bench.api_load"
 COLUMNS = {
     "LOAD": "load",
@@ -51,7 +54,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--members", type=int, default=3, metavar="N", help="store members (default: %(default)s)")
     add("--store", choices=("raftkv", "etcd"), default="raftkv", help="default: %(default)s")
-    add("--compare", choices=(KUBERNETES,), help="alternate with kube-apiserver from the PATH")
+    add(
+        "--compare",
+        choices=(KUBERNETES, STORES),
+        help="alternate with kube-apiserver from the PATH, or run that on raftkv and on etcd",
+    )
     add("--etcd-members", type=int, default=1, metavar="N", help="for kube-apiserver (default: 1)")
     add(
         "--seconds",
@@ -99,22 +106,29 @@ async def run_api(options: argparse.Namespace) -> dict[str, Any]:
 
     Raises BenchFailed.
     """
-    servers = {K8SLITE: lambda: open_apiserver(options.members, options.store)}
+    ours, theirs = (ON_RAFTKV, ON_ETCD) if options.compare == STORES else (K8SLITE, KUBERNETES)
+    openers = {
+        K8SLITE: lambda: open_apiserver(options.members, options.store),
+        KUBERNETES: lambda: open_kubernetes(options.etcd_members),
+        ON_RAFTKV: lambda: open_kubernetes(options.members, store="raftkv-grpc"),
+        ON_ETCD: lambda: open_kubernetes(options.members),
+    }
+    servers = [ours]
     if options.compare:
         find_program("kube-apiserver")
-        servers[KUBERNETES] = lambda: open_kubernetes(options.etcd_members)
+        servers.append(theirs)
     steps = list(product(options.only, range(options.rounds), servers))
     step_seconds = 4 * (options.seconds + 1)
     measured: list[Row] = []
     async with open_progress(len(steps) * step_seconds) as progress:
         for part, _, server in steps:
             with progress.step(f"{part}: {server}", step_seconds):
-                async with servers[server]() as cluster:
+                async with openers[server]() as cluster:
                     async with open_child(LOAD, [json.dumps(cluster.api.target)]) as generator:
                         session = Session(cluster, generator, options)
                         await PARTS[part](session)
             measured += [{**row, "server": server} for row in session.rows]
-    return {"results": medians(measured, "load")}
+    return {"results": medians(measured, "load", ours=ours, theirs=theirs)}
 
 
 @attrs.define

@@ -12,10 +12,12 @@ K8SLITE, KUBERNETES = "k8slite", "kubernetes"
 Row = dict[str, Any]
 
 
-def medians(rows: Iterable[Row], *fields: str) -> list[Row]:
+def medians(
+    rows: Iterable[Row], *fields: str, ours: str = K8SLITE, theirs: str = KUBERNETES
+) -> list[Row]:
     """Of rows that agree in `fields` and `server`, the one with the median rate (`per_second`).
 
-    It gets the `rates` of all of them, and k8slite's row its `ratio` to that of Kubernetes.
+    It gets the `rates` of all of them, and the row of `ours` its `ratio` to that of `theirs`.
     """
     cells: dict[tuple[Any, ...], dict[str, list[Row]]] = {}
     for row in rows:
@@ -24,9 +26,9 @@ def medians(rows: Iterable[Row], *fields: str) -> list[Row]:
     found: list[Row] = []
     for cell in cells.values():
         middle = {server: _median(rounds) for server, rounds in cell.items()}
-        ours, theirs = (middle.get(each, {}).get("per_second") for each in (K8SLITE, KUBERNETES))
-        if ours and theirs:
-            middle[K8SLITE]["ratio"] = round(ours / theirs, 2)
+        rate, other = (middle.get(each, {}).get("per_second") for each in (ours, theirs))
+        if rate and other:
+            middle[ours]["ratio"] = round(rate / other, 2)
         found += middle.values()
     return found
 

@@ -26,6 +26,7 @@ from raftkv.base.python import module_command
 from raftkv.bench.processes import BenchFailed, Running, free_ports, open_processes
 from raftkv.bench.stores.etcd import open_etcd
 from raftkv.bench.stores.members import open_members
+from raftkv.bench.stores.table import open_store
 
 __all__ = ["find_program", "open_apiserver", "open_kubernetes"]
 
@@ -64,16 +65,16 @@ async def open_apiserver(members: int, store: str = "raftkv") -> AsyncIterator[C
 
 @contextlib.asynccontextmanager
 async def open_kubernetes(
-    members: int, components: Sequence[str] = (), options: Sequence[str] = ()
+    members: int, components: Sequence[str] = (), options: Sequence[str] = (), store: str = "etcd"
 ) -> AsyncIterator[Cluster]:
-    """Run kube-apiserver over `members` of etcd. Raises BenchFailed.
+    """Run kube-apiserver over `members` of a store with etcd's API. Raises BenchFailed.
 
     `components`: "scheduler" and "controller-manager", if they are to run, too. `options`: more
     flags for kube-apiserver.
     """
     async with contextlib.AsyncExitStack() as stack:
         home = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="k8slite-bench-")))
-        stored = await stack.enter_async_context(open_etcd(members, home))
+        stored = await stack.enter_async_context(open_store(store, members, parent=str(home)))
         pids = _pids(stored)
 
         async def start(name: str, port: int, *flags: str) -> None:
@@ -121,7 +122,7 @@ def _pids(stored: Running) -> dict[str, int]:
 
 
 def _store_flags(stored: Running) -> list[str]:
-    if stored.store == "etcd":
+    if stored.store != "raftkv":
         return ["--etcd-servers", ",".join(f"http://{each}" for each in stored.endpoints)]
     return ["--store", ",".join(stored.endpoints)]
 
