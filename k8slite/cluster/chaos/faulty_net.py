@@ -2,16 +2,19 @@
 
 Each component opens connections from an address of its own, so both ends know whose packets they
 get. A partition is a filter on the component's own sockets: the kernel drops what comes from that
-peer, as if the cable were cut. That needs no root, changes no rule of the machine, costs nothing
-while there are no faults, and ends with the process. Filters cannot delay packets, so delays and
-limits of bandwidth are a relay (`shaping.py`) in the process that opens the connection. Connections
-that exist when such a fault begins stay open: the relay is spliced into them.
+peer, as if the cable were cut. That changes no rule of the machine, costs nothing while there are
+no faults, and ends with the process.
+
+Filters cannot delay packets, so delays and limits of bandwidth are a relay (`shaping.py`) in the
+process that opens the connection. So are partitions and losses where the kernel allows no filters
+(`can_filter`). Connections that exist when such a fault begins stay open: the relay is spliced in.
 """
 
 from __future__ import annotations
 
 import contextlib
 import ctypes
+import functools
 import os
 import socket
 import stat
@@ -29,7 +32,7 @@ from k8slite.cluster.context import Context, InheritingNet
 from k8slite.cluster.spec import CONTROL_PLANES_MAX, CONTROL_ROLES
 from raftkv.base.host import Address
 
-__all__ = ["UNKNOWN_PEER", "FaultyNet", "program"]
+__all__ = ["UNKNOWN_PEER", "FaultyNet", "can_filter", "program"]
 
 UNKNOWN_PEER: Final = "?"
 """In counters, the peer of a socket that is listening or connecting."""
@@ -64,6 +67,17 @@ def program(losses: Mapping[Pattern, float]) -> bytes:
     return b"".join(struct.pack("=HBBI", *each) for each in [*code, (RETURN, 0, 0, ALL)])
 
 
+@functools.cache
+def can_filter() -> bool:
+    """Whether this user may filter TCP sockets. Recent kernels require CAP_NET_ADMIN for that."""
+    with socket.socket() as sock:
+        try:
+            _set_filter(sock, program({}))
+        except PermissionError:
+            return False
+    return True
+
+
 class FaultyNet(InheritingNet):
     """The network of one component. `listeners`: shared sockets for users and pods, which have no
     faults.
@@ -95,9 +109,10 @@ class FaultyNet(InheritingNet):
         """The inodes of the sockets that belong to relays, or lead to one."""
 
     def set_links(self, links: Mapping[str, Mapping[str, Any]]) -> None:
-        """Replace all faults. By peer: `{"loss": share, "to": [delay, jitter, rate], "from": ...}`.
+        """Replace all faults. By peer: `{"loss": share, "to": SHAPE, "from": SHAPE}`.
 
-        The loss is that of the packets from the peer. All three are optional.
+        The loss is that of the filter for packets from the peer. A shape has the arguments of
+        `Shaper.set`. All three are optional.
         """
         if not (links or self._filter or self._shapers):
             return
@@ -127,12 +142,14 @@ class FaultyNet(InheritingNet):
         return count
 
     def counters(self) -> dict[str, int]:
-        """What the faults have done since the start: `dropped PEER` counts packets, and
-        `to PEER` and `from PEER` the bytes that were held back.
+        """What the faults have done since the start: `dropped PEER` counts filtered packets,
+        `to PEER` and `from PEER` the bytes that a relay held back, and the same after `lost` the
+        packets that it lost.
         """
         self._count_drops()
         shaped = {" ".join(key): shaper.shaped_bytes for key, shaper in self._shapers.items()}
-        return {key: count for key, count in {**self._counters, **shaped}.items() if count}
+        lost = {" ".join(("lost", *key)): each.lost_packets for key, each in self._shapers.items()}
+        return {key: count for key, count in {**self._counters, **shaped, **lost}.items() if count}
 
     def _count_drops(self) -> None:
         """The kernel counts by socket, so drops at those that were closed meanwhile are missed."""
@@ -166,6 +183,9 @@ class FaultyNet(InheritingNet):
         peer = self._peers.get(address)
         if peer is None:
             return await super().open_stream(address)
+        for direction in ("to", "from"):  # the handshake
+            if shaper := self._shapers.get((direction, peer)):
+                await shaper.get_through()
         stream = await self.open_directly(address)
         self._relay_if_shaped(stream.socket.fileno(), peer)
         return stream

@@ -23,7 +23,7 @@ from k8slite.chaos.resolution import OTHERS, Flow, Hit, Resolved
 from k8slite.chaos.targets import Host
 from k8slite.cluster.chaos.active import Active, Cluster
 from k8slite.cluster.chaos.addresses import hosts_of
-from k8slite.cluster.chaos.faulty_net import UNKNOWN_PEER
+from k8slite.cluster.chaos.faulty_net import UNKNOWN_PEER, can_filter
 from k8slite.cluster.chaos.links import carries, dropped_by_switch, links_of, switch_rules
 from k8slite.cluster.processes.supervised import StartFailed, SupervisedProcess
 
@@ -236,11 +236,14 @@ class Settings:
             yield "full" if isinstance(fault, faults.Fill) else "syncs"
         peers = hosts_of(self._cluster.spec) if resolved.flows else []
         senders = [peer for peer in peers if carries(resolved, peer, host)]
+        links = [f"from {peer}" for peer in senders]
+        links += [f"to {peer}" for peer in peers if carries(resolved, host, peer)]
         if isinstance(fault, faults.Delay | faults.Bandwidth):
-            yield from (f"from {peer}" for peer in senders)
-            yield from (f"to {peer}" for peer in peers if carries(resolved, host, peer))
-        elif isinstance(fault, faults.Partition | faults.Drop) and senders:
-            yield from (f"dropped {peer}" for peer in (*senders, UNKNOWN_PEER))
+            yield from links
+        elif isinstance(fault, faults.Partition | faults.Drop):
+            yield from (f"lost {link}" for link in links)
+            if senders:
+                yield from (f"dropped {peer}" for peer in (*senders, UNKNOWN_PEER))
 
 
 def _observe_once(active: Active, counter: str, event: str) -> None:
@@ -254,10 +257,15 @@ def _host_of(kept: SupervisedProcess) -> str:
 
 
 def _link_message(out: LinkState, back: LinkState) -> dict[str, Any]:
-    """A link as `FaultyNet.set_links` reads it. What is lost on the way out, the peer drops."""
-    message: dict[str, Any] = {"loss": back.loss} if back.loss else {}
+    """A link as `FaultyNet.set_links` reads it.
+
+    With filters, the peer drops what is lost on the way out. Without, the process that has opened
+    a connection loses packets in both directions.
+    """
+    message: dict[str, Any] = {"loss": back.loss} if back.loss and can_filter() else {}
     for direction, state in (("to", out), ("from", back)):
-        if state.delay or state.rate < math.inf:
+        loss = 0.0 if can_filter() else state.loss
+        if loss or state.delay or state.rate < math.inf:
             rate = state.rate if state.rate < math.inf else None
-            message[direction] = [state.delay, state.jitter, rate]
+            message[direction] = [state.delay, state.jitter, rate, loss]
     return message

@@ -1,5 +1,8 @@
 """Delays connections and limits their bandwidth, by relaying them inside the process.
 
+Where packets cannot be dropped, the relay also gives a loss the effect that it has on TCP: data
+waits until a retransmission gets through.
+
 Unlike in `netsim.relay`, data that is waiting follows each change of its link. So when a fault is
 healed, its backlog is delivered at once.
 """
@@ -22,23 +25,34 @@ CHUNKS_MAX: Final = 1024
 """A direction that holds this many chunks is not read, which slows down the sender."""
 CHUNK_SECONDS: Final = 0.02
 """On a narrow link, a chunk takes at most this long, so that connections share it evenly."""
+RESEND_SECONDS: Final = 0.2
+"""Linux's least retransmission timeout. It doubles with each loss in a row."""
+RESEND_SECONDS_MAX: Final = 3.2
 
 
 class Shaper:
     """One direction of the link to a peer, shared by all connections to it."""
 
     def __init__(self) -> None:
-        self.shaped_bytes = 0
+        self.shaped_bytes = self.lost_packets = 0
+        self._loss = 0.0
         self._delay, self._jitter, self._rate = 0.0, 0.0, math.inf
         self._changed = trio.Event()
         self._sending = trio.StrictFIFOLock()
 
     @property
     def is_active(self) -> bool:
-        return bool(self._delay) or self._rate < math.inf
+        return bool(self._delay or self._loss) or self._rate < math.inf
 
-    def set(self, delay: float = 0.0, jitter: float = 0.0, rate: float | None = None) -> None:
-        """`rate` is in bytes per second; None for no limit."""
+    @property
+    def is_cut(self) -> bool:
+        return self._loss >= 1
+
+    def set(
+        self, delay: float = 0.0, jitter: float = 0.0, rate: float | None = None, loss: float = 0.0
+    ) -> None:
+        """`rate` is in bytes per second; None for no limit. `loss` is a share of the packets."""
+        self._loss = loss
         self._delay, self._jitter, self._rate = delay, jitter, rate or math.inf
         changed, self._changed = self._changed, trio.Event()
         changed.set()
@@ -62,6 +76,15 @@ class Shaper:
         while trio.current_time() < (due := sent_at + self._delay + spread * self._jitter):
             await self._sleep_until(due)
 
+    async def get_through(self) -> bool:
+        """Wait until a packet is not lost. Returns whether it had to be sent again."""
+        timeout = 0.0
+        while random.random() < self._loss:
+            self.lost_packets += 1
+            timeout = min(2 * timeout or RESEND_SECONDS, RESEND_SECONDS_MAX)
+            await self._sleep_until(trio.current_time() + timeout)
+        return bool(timeout)
+
     async def _sleep_until(self, deadline: float) -> None:
         with trio.move_on_at(deadline):
             await self._changed.wait()
@@ -69,11 +92,21 @@ class Shaper:
 
 async def relay(near: trio.SocketStream, far: trio.SocketStream, out: Shaper, back: Shaper) -> None:
     """Forward between two streams until both directions have ended or one fails. Closes both."""
-    async with near, far, trio.open_nursery() as nursery:
-        for source, destination, shaper in ((near, far, out), (far, near, back)):
-            sender, receiver = trio.open_memory_channel[tuple[float, bytes]](CHUNKS_MAX)
-            nursery.start_soon(_read, source, shaper, sender, nursery.cancel_scope)
-            nursery.start_soon(_write, receiver, shaper, destination, nursery.cancel_scope)
+    async with near, far:
+        async with trio.open_nursery() as nursery:
+            for source, destination, shaper in ((near, far, out), (far, near, back)):
+                sender, receiver = trio.open_memory_channel[tuple[float, bytes]](CHUNKS_MAX)
+                nursery.start_soon(_read, source, shaper, sender, nursery.cancel_scope)
+                nursery.start_soon(_write, receiver, shaper, destination, nursery.cancel_scope)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(_close, far, out)
+            nursery.start_soon(_close, near, back)
+
+
+async def _close(destination: trio.SocketStream, shaper: Shaper) -> None:
+    """The news that a connection has failed does not cross a partition either."""
+    await shaper.get_through()
+    await destination.aclose()
 
 
 async def _read(
@@ -100,9 +133,13 @@ async def _write(
     destination: trio.SocketStream,
     connection: trio.CancelScope,
 ) -> None:
+    resent_at = -math.inf
     with contextlib.suppress(trio.BrokenResourceError):
         async for sent_at, data in chunks:
             await shaper.travel(sent_at)
+            # What has piled up behind a lost packet arrives with its retransmission.
+            if (sent_at >= resent_at or shaper.is_cut) and await shaper.get_through():
+                resent_at = trio.current_time()
             if not data:
                 await destination.send_eof()
                 return

@@ -61,6 +61,37 @@ async def test_connections_share_a_rate_and_healing_delivers_the_backlog(autojum
         assert trio.current_time() == pytest.approx(4, abs=0.1)
 
 
+async def test_a_cut_holds_back_data_and_failures_until_it_is_healed(autojump_clock):
+    out, back = Shaper(), Shaper()
+    async with connection(out, back) as (a, a_server), connection(out, back) as (b, b_server):
+        out.set(loss=1)
+        await a.send_all(b"held")
+        await a_server.send_all(b"passes")
+        assert await a.receive_some() == b"passes"
+        await b.aclose()
+        await b_server.send_all(b"to a closed stream")
+        for server in (a_server, b_server):
+            with trio.move_on_after(100) as waited:
+                await server.receive_some()
+            assert waited.cancelled_caught
+        out.set()
+        assert [await a_server.receive_some(), await b_server.receive_some()] == [b"held", b""]
+        assert trio.current_time() == 200
+    assert out.lost_packets > 0 == back.lost_packets
+
+
+async def test_a_lossy_link_stalls_but_keeps_up_with_a_busy_sender(autojump_clock):
+    out, back = Shaper(), Shaper()
+    out.set(loss=0.2)
+    async with connection(out, back) as (client, server):
+        for number in range(2000):
+            await client.send_all(bytes([number % 256]))
+            await trio.sleep(0.01)
+        assert await receive(server, 2000) == bytes(number % 256 for number in range(2000))
+    assert out.lost_packets > 0
+    assert trio.current_time() < 60  # a timeout of its own for each loss would take 130 s
+
+
 async def test_a_sync_that_hangs_returns_when_it_is_healed(autojump_clock):
     host, synced = FaultyHost(), []
 

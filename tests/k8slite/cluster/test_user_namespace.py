@@ -186,3 +186,15 @@ def test_chaos_kills_a_node_with_its_pods(whole: Cluster) -> None:
         whole.must("chaos", "kill", node, "--for", "0")
     assert eventually(whole.all_run)
     assert eventually(sleepers)
+
+
+def test_chaos_cuts_off_a_component_without_privileges(whole: Cluster) -> None:
+    def restarts() -> list[int]:
+        return [whole.row(name)["restarts"] for name in ("raftkv-1", "apiserver-1")]
+
+    before = restarts()
+    whole.must("chaos", "partition", "apiserver-1", "raftkv-1", "--for", "inf")
+    assert eventually(lambda: "packets dropped" in whole.must("chaos", "list"))
+    whole.must("chaos", "heal")
+    assert eventually(whole.answers)
+    assert restarts() == before
