@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from k8slite.chaos.journal import (
     Checksum,
+    Finding,
     FirstCommit,
     Health,
     JournalWriter,
@@ -41,6 +42,7 @@ class Components:
         self._names: dict[int, str] = {}
         self._states: dict[str, Readiness] = {}
         self._members: dict[str, Member] = {}
+        self._crashed: set[str] = set()
         self._lines: Counter[tuple[str, int]] = Counter()
 
     def saw_health(self, problems: Iterable[str], *, again: bool = False) -> None:
@@ -124,6 +126,10 @@ class Components:
         self._count_left_out(int(self._journal.now()) - 1)
 
     def _log(self, line: LogLine) -> None:
+        # Only the handler of a process's unexpected exception logs at this level.
+        if line.level == "critical" and line.source not in self._crashed:
+            self._crashed.add(line.source)
+            self._journal.write(Finding(line.t, "no crash", "fail", line.text))
         second = (line.source, int(line.t))
         self._lines[second] += 1
         if self._lines[second] <= LOG_LINES_MAX:

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from k8slite.chaos.expectations import EXPECTATION
-from k8slite.chaos.journal import JournalWriter, LeaseWrite, LogLine
+from k8slite.chaos.journal import Finding, JournalWriter, LeaseWrite, LogLine
 from k8slite.cluster.processes import reports
 from k8slite.cluster.processes.logs import JsonLines
 from k8slite.experiments.observers import look
@@ -39,6 +39,18 @@ async def test_files_are_followed_from_their_end_and_through_rotation(tmp_path, 
         ("kubelet-1", "hello"),
         ("kubelet-1", "not JSON \ufffd"),
     ]
+
+
+def test_a_crash_is_a_finding_once_for_each_component():
+    journal, records = JournalWriter(None, lambda: 0.0), []
+    journal.listeners.append(records.append)
+    lines = [("a", "error"), ("b", "critical"), ("b", "critical")]
+    Components(journal).heard(
+        Report(0.0, name, "log", {"text": f"{name} failed", "level": level})
+        for name, level in lines
+    )
+    found = [each for each in records if isinstance(each, Finding)]
+    assert found == [Finding(0.0, "no crash", "fail", "b failed")]
 
 
 def test_a_component_does_not_fail_if_its_records_cannot_be_written(tmp_path):
