@@ -1,4 +1,4 @@
-# The run in report.png: k8slite chaos run docs/report.yaml --simulate --seed 1 --report out
+# The run in report.png: k8slite chaos run docs/report.yaml --report out
 apiVersion: k8slite.io/v1
 kind: Scenario
 metadata: {name: leaders-and-pods}
@@ -14,7 +14,7 @@ spec:
   - wait: 6s
   - partition: {target: raft-leader, for: 4s}
   - wait: 6s
-  - delay: {target: "pods:default/app=web", by: 100ms, jitter: 30ms, for: 5s}
+  - delay: {target: "pods:default/app=web", by: 150ms, jitter: 30ms, for: 5s}
   - wait: 6s
   expect:
   - writeGap: {max: 2s}
