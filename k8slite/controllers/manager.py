@@ -21,7 +21,6 @@ from k8slite.controllers.context import Context, ControllerTimings, Signing
 from k8slite.controllers.table import CONTROLLERS, selected
 from k8slite.controllers.volume_provider import VolumeProvider
 from raftkv.base.host import Address, Host
-from raftkv.base.memory import release_memory
 from raftkv.base.nursery import open_background
 
 __all__ = [
@@ -31,8 +30,6 @@ __all__ = [
     "run_controllers",
     "run_replica",
 ]
-
-RELEASE_SECONDS = 60.0
 
 
 @frozen(kw_only=True)
@@ -92,15 +89,7 @@ async def open_controller_manager(
         client = await stack.enter_async_context(open_client(config.client, host))
         nursery = await stack.enter_async_context(open_background())
         nursery.start_soon(run_replica, client, config, host, manager.leader, manager.metrics)
-        nursery.start_soon(_release_memory)
         yield manager
-
-
-async def _release_memory() -> None:
-    """The informers of deleted definitions leave cycles behind."""
-    while True:
-        await trio.sleep(RELEASE_SECONDS)
-        release_memory()
 
 
 async def run_replica(

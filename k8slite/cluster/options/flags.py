@@ -140,7 +140,7 @@ def _add_store(group: argparse._ArgumentGroup) -> None:
     add(
         "--etcd-compaction-interval",
         metavar="TIME",
-        help="how often to compact etcd; 0 if something else does that (default: 5m)",
+        help="compact etcd's history of this age; 0 if something else does (default: 5m)",
     )
 
 

@@ -31,6 +31,7 @@ from k8slite.cluster.processes.jobs import JOBS
 from k8slite.cluster.processes.logs import open_log
 from k8slite.network import namespaces
 from k8slite.network.netns_thread import NetnsThread
+from raftkv.base.memory import release_memory
 
 __all__ = ["run"]
 
@@ -39,6 +40,7 @@ FAILED: Final = 1
 REFUSED: Final = 3
 """Exit code for expected errors, whose reason is in the log."""
 LEAVE_SECONDS: Final = 5.0
+RELEASE_SECONDS: Final = 30.0
 
 log = logging.getLogger("k8slite")
 
@@ -177,6 +179,13 @@ def _answer_on_faults(message: dict[str, Any], host: FaultyHost, net: FaultyNet)
     return {}
 
 
+async def _release_memory() -> None:
+    """Workers of deleted pods and informers of deleted definitions leave cycles behind."""
+    while True:
+        await trio.sleep(RELEASE_SECONDS)
+        release_memory()
+
+
 async def _live(
     request: dict[str, Any], channel: int, listeners: list[int], abroad: NetnsThread | None
 ) -> int:
@@ -198,6 +207,7 @@ async def _live(
                 gc.freeze()
                 log.info("ready component=%s", request["name"])
                 await stream.send_all(b'{"ready": true}\n')
+                nursery.start_soon(_release_memory)
                 await life.over.wait()
                 if life.signalled:
                     await component.leave()

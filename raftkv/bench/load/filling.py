@@ -34,7 +34,8 @@ async def exchange(running: Running, requests: Iterable[Request], in_flight: int
         async with secured(plain, tls and tls.client, address.host) as stream:
             await _exchange(stream, DIALECTS[running.store](), requests, in_flight)
     except (Refused, *GONE) as error:
-        raise BenchFailed(f"{running.store} at {address} took no writes: {error}") from error
+        hint = "" if tls or running.processes else "; if it serves TLS, give --tls-ca"
+        raise BenchFailed(f"{running.store} at {address} took no writes: {error}{hint}") from error
 
 
 async def _exchange(
