@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import contextlib
 import math
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import NamedTuple, Protocol
 
 import trio
@@ -30,6 +30,8 @@ CHUNKS_IN_FLIGHT_MAX = 64
 """A direction that holds this many chunks is not read, which slows down the sender."""
 LOOK_AGAIN_SECONDS = 0.02
 NO_DELAY = LinkSettings(latency=0.0, jitter=0.0)
+
+SleepUntil = Callable[[float], Awaitable[None]]
 
 
 class RelayAddress(NamedTuple):
@@ -56,10 +58,17 @@ class RelayNet(Protocol):
 class Relay(NetworkFaults):
     """The relayed links of a set of hosts. Created by `open_relay`."""
 
-    def __init__(self, seed: int, net: RelayNet, nursery: trio.Nursery) -> None:
+    def __init__(
+        self,
+        seed: int,
+        net: RelayNet,
+        nursery: trio.Nursery,
+        sleep_until: SleepUntil = trio.sleep_until,
+    ) -> None:
         self.fabric = Fabric(seed, NO_DELAY, trio.current_time, Trace())
         self._net = net
         self._nursery = nursery
+        self._sleep_until = sleep_until
         self._hosts: dict[str, None] = {}
         self._connections: dict[trio.CancelScope, tuple[str, str]] = {}
 
@@ -110,8 +119,10 @@ class Relay(NetworkFaults):
                 far = await self._net.open_stream(address)
                 try:
                     async with trio.open_nursery() as nursery:
-                        nursery.start_soon(_carry, near, far, there, nursery.cancel_scope)
-                        nursery.start_soon(_carry, far, near, back, nursery.cancel_scope)
+                        for way in ((near, far, there), (far, near, back)):
+                            nursery.start_soon(
+                                _carry, *way, nursery.cancel_scope, self._sleep_until
+                            )
                 finally:
                     await trio.aclose_forcefully(far)
             except OSError as error:
@@ -127,7 +138,11 @@ async def _wait_open(link: Link) -> None:
 
 
 async def _carry(
-    source: trio.abc.Stream, target: trio.abc.Stream, link: Link, scope: trio.CancelScope
+    source: trio.abc.Stream,
+    target: trio.abc.Stream,
+    link: Link,
+    scope: trio.CancelScope,
+    sleep_until: SleepUntil,
 ) -> None:
     """Forward one direction in order, with its delay, and only while the link is not blocked."""
     sender, receiver = trio.open_memory_channel[tuple[float, bytes]](CHUNKS_IN_FLIGHT_MAX)
@@ -149,7 +164,7 @@ async def _carry(
         nursery.start_soon(read)
         try:
             async for due, data in receiver:
-                await trio.sleep_until(due)
+                await sleep_until(due)
                 await _wait_open(link)
                 if data:
                     await target.send_all(data)
@@ -160,8 +175,13 @@ async def _carry(
 
 
 @contextlib.asynccontextmanager
-async def open_relay(seed: int, net: RelayNet) -> AsyncIterator[Relay]:
-    """A relay on the given network. At the end, all its connections are closed."""
+async def open_relay(
+    seed: int, net: RelayNet, sleep_until: SleepUntil = trio.sleep_until
+) -> AsyncIterator[Relay]:
+    """A relay on the given network. At the end, all its connections are closed.
+
+    With trio's own `sleep_until`, each delay is up to a millisecond too long.
+    """
     async with trio.open_nursery() as nursery:
-        yield Relay(seed, net, nursery)
+        yield Relay(seed, net, nursery, sleep_until)
         nursery.cancel_scope.cancel()

@@ -18,22 +18,21 @@ from __future__ import annotations
 import argparse
 import json
 import logging
-import os
 import shlex
-import statistics
 import sys
-import tempfile
-import time
 from pathlib import Path
 from typing import Any, Final
 
+import attrs
 import trio
 
 from raftkv.base.cli.parser import UsageError, check_writable, seconds
 from raftkv.base.cli.progress import open_progress
 from raftkv.bench.command import conclude, numbers
 from raftkv.bench.sites.flags import MEMBERS_MAX, add_placement_flags, counts, placements_of
+from raftkv.bench.sites.placement import place
 from raftkv.bench.sites.processes import open_placed
+from raftkv.bench.sites.round_trips import BUILT_IN
 from raftkv.client import connect
 from raftkv.plan import views
 from raftkv.plan.assessment import Assessment, assess, recommend, spreads
@@ -48,6 +47,7 @@ ZONES: Final = {"zone-a": 0, "zone-b": 0, "zone-c": 0}
 SITES_MAX: Final = 12
 PROBE_SECONDS: Final = 1.0
 START_SECONDS: Final = 3.0
+SYNC_SECONDS_MIN: Final = 0.0001
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -124,15 +124,21 @@ def run(given: argparse.Namespace) -> int:
     except ValueError as error:
         raise UsageError(str(error)) from None
     logging.getLogger("raftkv").setLevel(logging.CRITICAL)  # The simulated members are not news.
+
+    async def measure() -> dict[str, Any]:
+        nonlocal conditions, assessments
+        conditions = await _calibrated(conditions, given)
+        assessments = _candidates(given, conditions)
+        return await _measure(assessments, given.dir)
+
+    # If that fails, the other figures are still shown.
+    code = conclude("plan", measure, lambda _: "", "table") if given.measure else 0
     for each in assessments:
         pairs = [(route.leader, route.client) for route in each.routes]
         found = simulate(each.placement, conditions, pairs, each.placement.leader_in(each.leader))
         each.simulated_outage = found.outage
         for route in each.routes:
             route.simulated = found.latencies.get((route.leader, route.client))
-    code = 0
-    if given.measure:  # If that fails, the other figures are still shown.
-        code = conclude("plan", lambda: _measure(assessments, given.dir), lambda _: "", "table")
     if given.output == "json":
         sys.stdout.write(json.dumps(views.as_json(assessments, conditions), indent=2) + "\n")
     else:
@@ -148,8 +154,7 @@ def _conditions(given: argparse.Namespace) -> Conditions:
         raise ValueError("--failovers cannot be negative")
     return Conditions(
         clients=tuple(given.client_sites),
-        sync_seconds=given.sync
-        or (_sync_seconds(given.dir) if given.measure else DEFAULT.sync_seconds),
+        sync_seconds=given.sync or DEFAULT.sync_seconds,
         member_availability=given.member_availability,
         site_availability=given.site_availability,
         failovers=given.failovers,
@@ -181,16 +186,20 @@ def _candidates(given: argparse.Namespace, conditions: Conditions) -> list[Asses
     return list(found.values())
 
 
-def _sync_seconds(directory: str | None) -> float:
-    """The median time of a small write with its sync, into space that the file has already."""
-    times = []
-    with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
-        for _ in range(21):
-            began = time.perf_counter()
-            os.pwrite(file.fileno(), bytes(4096), 0)
-            os.fdatasync(file.fileno())
-            times.append(time.perf_counter() - began)
-    return statistics.median(times)
+async def _calibrated(conditions: Conditions, given: argparse.Namespace) -> Conditions:
+    """With this machine's times, from three members in one site.
+
+    A read tells the processing of a request. What a write takes longer counts as its sync.
+    """
+    placement = place({"here": 3}, {}, {}, BUILT_IN)
+    leader = placement.voters[0]
+    async with open_placed(placement, leader, parent=given.dir) as placed:
+        with trio.fail_after(60):
+            async with connect(await placed.address_for("here", leader)) as kv:
+                found = await probe(kv, 200, PROBE_SECONDS)
+    way = 2 * BUILT_IN.between("here", "here")
+    sync = given.sync or max(found.commit - found.read, SYNC_SECONDS_MIN)
+    return attrs.evolve(conditions, sync_seconds=sync, work_seconds=max(found.read - way, 0.0))
 
 
 async def _measure(assessments: list[Assessment], directory: str | None) -> dict[str, Any]:

@@ -15,6 +15,7 @@ import trio
 from netsim.relay import Relay, open_relay
 from raftkv.base.host import parse_address
 from raftkv.base.linux.host import TcpNet
+from raftkv.base.linux.timer import sleep_until
 from raftkv.base.python import module_command
 from raftkv.bench.processes import START_SECONDS, Running, free_ports, open_processes
 from raftkv.bench.sites.placement import Member, Placement
@@ -80,7 +81,7 @@ async def open_placed(
     async with contextlib.AsyncExitStack() as stack:
         directory = Path(tempfile.mkdtemp(prefix="raftkv-bench-", dir=parent))
         stack.callback(shutil.rmtree, directory, ignore_errors=True)
-        relay = await stack.enter_async_context(open_relay(1, net))
+        relay = await stack.enter_async_context(open_relay(1, net, sleep_until))
         links = _Links(placement, relay, stack.enter_context(contextlib.ExitStack()))
 
         def serve(member: Member, *flags: str) -> list[str]:

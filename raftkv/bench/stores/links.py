@@ -15,6 +15,7 @@ import attrs
 from netsim.relay import open_relay
 from raftkv.base.host import parse_address
 from raftkv.base.linux.host import OsHost
+from raftkv.base.linux.timer import sleep_until
 
 __all__ = ["NO_WIRES", "PRESETS", "Wires", "parse_latency"]
 
@@ -37,7 +38,7 @@ class Wires:
             yield list(listens)
             return
         net: Any = OsHost().net  # the relay has its own type for addresses
-        async with open_relay(seed, net) as relay:
+        async with open_relay(seed, net, sleep_until) as relay:
             seen = []
             for number, listen in enumerate(listens, 1):
                 route = await relay.route(OTHERS, f"m{number}", parse_address(listen))

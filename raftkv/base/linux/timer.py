@@ -1,0 +1,35 @@
+"""Sleeps to within microseconds. trio's timeouts are those of epoll, rounded up to milliseconds."""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import struct
+import time
+from typing import Final
+
+import trio
+
+__all__ = ["sleep_until"]
+
+ITIMERSPEC: Final = struct.Struct("llll")
+"""An interval and a first expiry, each in seconds and nanoseconds."""
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+async def sleep_until(deadline: float) -> None:
+    """Like `trio.sleep_until`, by a timerfd. It needs trio's real clock. Raises OSError."""
+    nanoseconds = round((deadline - trio.current_time()) * 1e9)
+    if nanoseconds <= 0:
+        await trio.lowlevel.checkpoint()
+        return
+    fd = _libc.timerfd_create(time.CLOCK_MONOTONIC, os.O_CLOEXEC)
+    if fd < 0:
+        raise OSError(ctypes.get_errno(), "timerfd_create")
+    try:
+        if _libc.timerfd_settime(fd, 0, ITIMERSPEC.pack(0, 0, *divmod(nanoseconds, 10**9)), None):
+            raise OSError(ctypes.get_errno(), "timerfd_settime")
+        await trio.lowlevel.wait_readable(fd)
+    finally:
+        trio.lowlevel.notify_closing(fd)
+        os.close(fd)
