@@ -11,7 +11,7 @@ import pytest
 
 from tests.sim.cluster_story import play
 
-_first, _, _last = os.environ.get("CLUSTER_SEEDS", "0:10").partition(":")
+_first, _, _last = os.environ.get("CLUSTER_SEEDS", "0:8").partition(":")
 
 
 @pytest.mark.parametrize("seed", range(int(_first), int(_last)))

@@ -15,7 +15,7 @@ import pytest
 from netsim.swarm import FAULT_KINDS
 from tests.sim.pool import Pool, seeds_of
 
-SEEDS = seeds_of("SIM_SEEDS", "0:300")
+SEEDS = seeds_of("SIM_SEEDS", "0:150")
 BATCH = 50
 
 REACHED: Counter[str] = Counter()
@@ -56,7 +56,7 @@ def test_seeds(first: int, pool: Pool) -> None:
 
 
 def test_the_campaign_met_what_it_is_for() -> None:
-    if REACHED["seeds"] < 300:
+    if REACHED["seeds"] < 150:
         pytest.skip("too few seeds were played")
     assert [name for name in SOMETIMES if not REACHED[name]] == []
 

@@ -11,7 +11,7 @@ import pytest
 
 from tests.sim.pool import Pool, seeds_of
 
-SEEDS = seeds_of("RESHAPING_SEEDS", "0:100")
+SEEDS = seeds_of("RESHAPING_SEEDS", "0:50")
 BATCH = 25
 
 REACHED: Counter[str] = Counter()

@@ -1,4 +1,4 @@
-"""One fault is invisible: the whole matrix in simulation, and that its checks can fail."""
+"""One fault is invisible: the matrix in simulation, and that its checks can fail."""
 
 from __future__ import annotations
 
@@ -18,9 +18,11 @@ from k8slite.testing.matrix.run import run_case, run_row
 from netsim.world import run as simulate
 
 
-@pytest.mark.parametrize("target", TARGETS)
-@pytest.mark.parametrize("timings", TIMINGS)
+@pytest.mark.parametrize(
+    ("timings", "target"), [*(("fast", target) for target in TARGETS), ("default", "raft-leader")]
+)
 def test_one_fault_is_invisible(timings, target):
+    """`k8slite chaos matrix` has the other rows of the default timings."""
     results = run_row([case for case in cases() if case[:2] == (timings, target)])
     assert {each.case.fault: each.violations for each in results if each.violations} == {}
     if target == "raft-leader":  # the measure sees each election

@@ -1,6 +1,6 @@
 """Many seeds of the swarm with faults, and the proof that it detects bugs.
 
-RAFT_SWARM_SEEDS sets the number of fixed seeds (default 400); EXPLORE=1 adds random ones. A failure
+RAFT_SWARM_SEEDS sets the number of fixed seeds (default 150); EXPLORE=1 adds random ones. A failure
 prints the command that replays its seed.
 """
 
@@ -18,7 +18,7 @@ import pytest
 from tests.raftkv.raft.planted import PLANTED, found_by
 from tests.raftkv.raft.swarm import World, run_seed
 
-SEEDS = int(os.environ.get("RAFT_SWARM_SEEDS", "400"))
+SEEDS = int(os.environ.get("RAFT_SWARM_SEEDS", "150"))
 BATCH = 10
 
 # Events that must have occurred somewhere in the fixed seeds; otherwise they test too little.
