@@ -12,7 +12,7 @@ test: lint
 	$(WITH_VENV) python -m pytest -q -n auto --durations=15
 
 quick: lint
-	$(WITH_VENV) RAFT_SWARM_SEEDS=50 python -m pytest -q -n auto --quick
+	$(WITH_VENV) python -m pytest -q -n auto --quick
 
 docs: setup
 	.venv/bin/python -m k8slite.codegen.pages

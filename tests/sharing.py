@@ -57,10 +57,24 @@ QUICK: Final = (
 """What `make quick` runs, except for the tests in there that are slow or need root or a tool."""
 
 LONG: Final = (
+    "tests/k8slite/api/test_cel_evaluator.py",
+    "tests/k8slite/api/test_nonsense.py",
+    "tests/k8slite/api/test_schema_fuzz.py",
+    "tests/k8slite/apiserver/test_every_kind.py",
     "tests/k8slite/apiserver/test_hostile.py",
     "tests/k8slite/apiserver/test_watchers.py",
+    "tests/k8slite/controllers/test_manager.py",
     "tests/k8slite/controllers/test_odd_objects.py",
     "tests/k8slite/controllers/test_storms.py",
+    "tests/k8slite/scheduler/test_counters.py",
+    "tests/k8slite/scheduler/test_decide.py",
+    "tests/k8slite/scheduler/test_ranking.py",
+    "tests/raftkv/client/test_priority.py",
+    "tests/raftkv/mvcc/test_part_twins.py",
+    "tests/raftkv/mvcc/test_twin.py",
+    "tests/raftkv/raft/test_part_twins.py",
+    "tests/raftkv/raft/test_swarm.py",
+    "tests/raftkv/storage/test_wal_swarm.py",
 )
 """Files in there that take too long for it."""
 
