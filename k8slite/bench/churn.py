@@ -19,11 +19,11 @@ import time
 from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 from typing import Any, Final
 
 from k8slite.bench.churn_load import revision, run_test
 from k8slite.bench.clusters import Api, Cluster, open_cluster
+from k8slite.cluster.processes.memory import pss_bytes
 from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.table import format_table
 from raftkv.bench.processes import BenchFailed
@@ -159,9 +159,7 @@ def _memory(kinds: dict[int, str]) -> dict[str, int]:
     """A process that has ended fails the run, since a restart would hide what it had kept."""
     found: Counter[str] = Counter()
     for pid, kind in kinds.items():
-        try:
-            words = Path(f"/proc/{pid}/smaps_rollup").read_text().split()
-            found[kind] += 1024 * int(words[words.index("Pss:") + 1])
-        except (OSError, ValueError):
-            raise BenchFailed(f"a process of the kind {kind} has ended during the run") from None
+        if not (size := pss_bytes(pid)):
+            raise BenchFailed(f"a process of the kind {kind} has ended during the run")
+        found[kind] += size
     return {**found, "all": found.total()}
