@@ -21,8 +21,8 @@ MACHINE: Final = (
     "tests/k8slite/demo/",
     "tests/k8slite/dns/test_from_pods.py",
     "tests/examples/",
-    "tests/k8slite/experiments/dashboard/test_live.py",
-    "tests/k8slite/experiments/test_processes.py",
+    "tests/k8slite/lab/dashboard/test_live.py",
+    "tests/k8slite/lab/experiments/test_processes.py",
     "tests/k8slite/kubelet/",
     "tests/k8slite/network/",
     "tests/k8slite/proxy/",
@@ -40,7 +40,7 @@ QUICK: Final = (
     ),
     *(
         f"tests/k8slite/{name}/"
-        for name in ("api", "apiserver", "chaos", "client", "cloud", "controllers", "scheduler")
+        for name in ("api", "apiserver", "client", "cloud", "controllers", "scheduler")
     ),
     *(
         f"tests/k8slite/kubelet/test_{name}.py"
@@ -49,6 +49,10 @@ QUICK: Final = (
     *(
         f"tests/k8slite/proxy/test_{name}.py"
         for name in ("golden", "ipvs", "nft_rules", "proxy", "rules", "table")
+    ),
+    *(
+        f"tests/k8slite/lab/{name}/"
+        for name in ("checkers", "faults", "scenario", "store_checkers")
     ),
     "tests/k8slite/dns/test_server.py",
     "tests/k8slite/network/test_policy_plan.py",

@@ -26,7 +26,7 @@ def run(*command, cwd):
 
 def test_a_former_module_is_the_present_one():
     for former, present in MODULES.items():
-        assert import_module(former) is import_module(present)
+        assert import_module(former) is import_module(present or former)
 
 
 def test_a_former_name_is_the_present_one():

@@ -31,8 +31,6 @@ from k8slite.apiserver.controllers.event_ttl import expire_events
 from k8slite.apiserver.controllers.token_secrets import run_account_secrets
 from k8slite.apiserver.controllers.token_usage import run_token_uses
 from k8slite.apiserver.core import Core
-from k8slite.apiserver.faults.hook import FaultHook
-from k8slite.apiserver.faults.server_access import Parts
 from k8slite.apiserver.flow.control import FlowControl
 from k8slite.apiserver.flow.dangling import run_dangling
 from k8slite.apiserver.housekeeping import run_housekeeping
@@ -48,6 +46,8 @@ from k8slite.apiserver.store.encrypted import open_encrypted
 from k8slite.apiserver.store.open import open_store
 from k8slite.apiserver.watching.crd_invalidation import end_former_watches
 from k8slite.apiserver.watching.watch_cache import WatchCache
+from k8slite.lab.injection.api.hook import FaultHook
+from k8slite.lab.injection.api.server_access import Parts
 from raftkv.base.host import Address, Host
 from raftkv.errors import KvError
 

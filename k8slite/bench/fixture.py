@@ -17,7 +17,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from k8slite.testing.light.cluster import LightCluster, Spare, open_light
+from k8slite.lab.clusters.light.cluster import LightCluster, Spare, open_light
 from raftkv.base.cli.table import format_table
 
 __all__ = ["add_arguments", "run"]

@@ -17,8 +17,8 @@ import time
 from pathlib import Path
 from typing import Any, Final
 
-from k8slite.chaos.journal import JournalWriter
-from k8slite.chaos.journal.sample import ROUND_SECONDS, sample_records
+from k8slite.lab.journal import JournalWriter
+from k8slite.lab.journal.sample import ROUND_SECONDS, sample_records
 from raftkv.base.cli.table import format_table
 from raftkv.base.python import module_command
 

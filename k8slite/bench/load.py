@@ -14,10 +14,10 @@ import sys
 import time
 from typing import Any, Final
 
-from k8slite.chaos.journal import Op, Phase, Record
-from k8slite.chaos.scenario.files import SHIPPED, include_from
-from k8slite.chaos.scenario.format import API_VERSION, KIND, scenario_from
-from k8slite.experiments.experiment import plan
+from k8slite.lab.experiments.experiment import plan
+from k8slite.lab.journal import Op, Phase, Record
+from k8slite.lab.scenario.files import SHIPPED, include_from
+from k8slite.lab.scenario.format import API_VERSION, KIND, scenario_from
 from raftkv.base.cli.table import format_table
 
 __all__ = ["add_arguments", "run"]

@@ -19,8 +19,8 @@ def add_commands(commands: Any, *, called: bool = True) -> None:
     )
     if not called:
         return
-    from k8slite.chaos.targets import TARGETS_HELP
     from k8slite.cli import chaos_faults, chaos_operator, chaos_report, chaos_run, fault_matrix
+    from k8slite.lab.targets.notation import TARGETS_HELP
 
     parser.description = f"Inject faults into a running cluster.\n\n{TARGETS_HELP}"
     actions = parser.add_subparsers(metavar="ACTION", required=True)

@@ -1,6 +1,6 @@
 """`k8slite chaos kill | partition | delay | ...`, and `list`, `resume` and `heal`.
 
-The command of each fault is derived from the declaration of its options (`k8slite.chaos.faults`).
+The command of each fault is derived from the declaration of its options.
 """
 
 from __future__ import annotations
@@ -14,12 +14,15 @@ import time
 from collections.abc import Callable
 from typing import Any, Final
 
-from k8slite.chaos import faults
-from k8slite.chaos.faults import Fault
-from k8slite.chaos.fields import Invalid, duration_text
-from k8slite.chaos.options import OFFSET, RATE, Option, options_of
-from k8slite.chaos.targets import TARGET, TARGETS_HELP, parse_target
-from k8slite.chaos.vocabulary import (
+from k8slite.cli.common import add_name, ask, running
+from k8slite.cli.output import CommandFailed, UsageError, print_json, print_table
+from k8slite.cluster.durations import parse_seconds
+from k8slite.cluster.health.reasons import fault_words, listed
+from k8slite.lab.base.fields import Invalid, duration_text
+from k8slite.lab.faults import values as faults
+from k8slite.lab.faults.options import OFFSET, RATE, Option, options_of
+from k8slite.lab.faults.values import Fault
+from k8slite.lab.faults.vocabulary import (
     FAULTS,
     POSITIONAL,
     describe,
@@ -28,10 +31,7 @@ from k8slite.chaos.vocabulary import (
     make_fault,
     parse_step,
 )
-from k8slite.cli.common import add_name, ask, running
-from k8slite.cli.output import CommandFailed, UsageError, print_json, print_table
-from k8slite.cluster.durations import parse_seconds
-from k8slite.cluster.health.reasons import fault_words, listed
+from k8slite.lab.targets.notation import TARGET, TARGETS_HELP, parse_target
 
 __all__ = ["add_commands", "fault_of"]
 
@@ -168,7 +168,7 @@ def fault_of(arguments: argparse.Namespace) -> Fault:
 
 
 def _fail_if_unknown_target(arguments: argparse.Namespace, error: Invalid) -> None:
-    from k8slite.cluster.chaos.remote import is_unknown_target, no_such_target
+    from k8slite.lab.injection.processes.remote import is_unknown_target, no_such_target
 
     if is_unknown_target(error):
         status = _ask(arguments, "status", memory=False)
@@ -176,7 +176,7 @@ def _fail_if_unknown_target(arguments: argparse.Namespace, error: Invalid) -> No
 
 
 def _inject(arguments: argparse.Namespace) -> int:
-    from k8slite.cluster.chaos.remote import RemoteFaults, request_for
+    from k8slite.lab.injection.processes.remote import RemoteFaults, request_for
 
     fault, is_text = fault_of(arguments), arguments.output == "text"
     request = {**request_for(fault), "replace": True}

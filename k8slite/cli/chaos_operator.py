@@ -13,7 +13,7 @@ from k8slite.cli.common import add_command
 from k8slite.cli.output import UsageError, print_json
 
 if TYPE_CHECKING:
-    from k8slite.experiments.explorer.subject import Subject
+    from k8slite.lab.explorer.subject import Subject
 
 __all__ = ["add_commands", "is_plan", "repeat"]
 
@@ -64,9 +64,9 @@ def add_commands(actions: Any) -> None:
 
 
 def _run(arguments: argparse.Namespace) -> int:
-    from k8slite.chaos.fields import Invalid, record
-    from k8slite.chaos.options import loosely, options_of
-    from k8slite.experiments.explorer.subject import Subject
+    from k8slite.lab.base.fields import Invalid, record
+    from k8slite.lab.explorer.subject import Subject
+    from k8slite.lab.faults.options import loosely, options_of
 
     values = {**vars(arguments), "run": arguments.operator}
     given = [(each, values[each.attribute]) for each in options_of(Subject)]
@@ -82,7 +82,7 @@ def _run(arguments: argparse.Namespace) -> int:
 
 def is_plan(file: str) -> bool:
     """Whether a file of `k8slite chaos run` repeats the bug of an operator."""
-    from k8slite.chaos.scenario.documents import BadFile, read_documents
+    from k8slite.lab.base.documents import BadFile, read_documents
 
     try:
         documents = read_documents(Path(file))
@@ -93,8 +93,8 @@ def is_plan(file: str) -> bool:
 
 def repeat(arguments: argparse.Namespace) -> int:
     """`k8slite chaos run` with the files of bugs. Returns the gravest exit code."""
-    from k8slite.chaos.scenario.documents import BadFile
-    from k8slite.experiments.explorer.plan_files import read_plan
+    from k8slite.lab.base.documents import BadFile
+    from k8slite.lab.explorer.plan_files import read_plan
 
     for flag in ("name", "simulate", "seed", "keep"):
         if getattr(arguments, flag) not in (None, False):
@@ -123,9 +123,9 @@ def _say(line: str) -> None:
 
 def _explore(subject: Subject, output: str, **options: Any) -> int:
     from k8slite.api.status import ApiError
-    from k8slite.chaos.fields import Invalid
     from k8slite.cluster.launcher.start import CannotStart
-    from k8slite.experiments.explorer.exploring import Options, explore
+    from k8slite.lab.base.fields import Invalid
+    from k8slite.lab.explorer.exploring import Options, explore
 
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:

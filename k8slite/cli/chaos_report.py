@@ -38,10 +38,10 @@ def add_commands(actions: Any) -> None:
 
 
 def _run(arguments: argparse.Namespace) -> int:
-    from k8slite.chaos.journal import JournalError, read_journal
-    from k8slite.chaos.judging import judge
-    from k8slite.chaos.verdict import Result
-    from k8slite.experiments.results import show_verdict, write_results
+    from k8slite.lab.checkers import judge
+    from k8slite.lab.journal import JournalError, read_journal
+    from k8slite.lab.journal.verdict import Result
+    from k8slite.lab.report.results import show_verdict, write_results
 
     path: Path = arguments.journal
     try:

@@ -89,7 +89,7 @@ def _run(arguments: argparse.Namespace) -> int:
         raise UsageError("--name is empty: name a running cluster, or leave the flag out")
     if any(map(chaos_operator.is_plan, arguments.files)):
         return chaos_operator.repeat(arguments)
-    from k8slite.experiments.batch import Batch, UsageProblem
+    from k8slite.lab.experiments.batch import Batch, UsageProblem
 
     batch = Batch(
         report=arguments.report,
@@ -107,8 +107,8 @@ def _run(arguments: argparse.Namespace) -> int:
 
 
 def _scenarios(arguments: argparse.Namespace) -> int:
-    from k8slite.chaos.fields import unknown
-    from k8slite.chaos.scenario.files import read_scenario, shipped
+    from k8slite.lab.base.fields import unknown
+    from k8slite.lab.scenario.files import read_scenario, shipped
 
     files = shipped()
     if arguments.name is not None:
@@ -125,7 +125,7 @@ def _scenarios(arguments: argparse.Namespace) -> int:
 
 
 def _schema(arguments: argparse.Namespace) -> int:
-    from k8slite.chaos.scenario.format import json_schema
+    from k8slite.lab.scenario.format import json_schema
 
     print_json(json_schema())
     return 0

@@ -15,8 +15,8 @@ from k8slite.cli.common import DEFAULT_NAME, add_command, add_name, running
 from k8slite.cli.output import CommandFailed, UsageError, pluralize
 
 if TYPE_CHECKING:
-    from k8slite.chaos.scenario.loads import Load
     from k8slite.cluster.layout import Layout
+    from k8slite.lab.scenario.loads import Load
 
 __all__ = ["add_commands"]
 
@@ -62,8 +62,8 @@ def add_commands(commands: Any) -> None:
 
 
 def _loads(arguments: argparse.Namespace) -> list[Load]:
-    from k8slite.chaos.fields import Invalid
-    from k8slite.chaos.scenario.loads import LOAD
+    from k8slite.lab.base.fields import Invalid
+    from k8slite.lab.scenario.loads import LOAD
 
     if arguments.rate == 0:
         if arguments.service:
@@ -84,7 +84,7 @@ def _loads(arguments: argparse.Namespace) -> list[Load]:
 def _run(arguments: argparse.Namespace) -> int:
     import trio
 
-    from k8slite.experiments.world import WorldError
+    from k8slite.lab.worlds.world import WorldError
 
     if not 0 <= arguments.port <= 65535:
         raise UsageError(f"--port {arguments.port}: must be from 0 to 65535")
@@ -104,7 +104,7 @@ def _run(arguments: argparse.Namespace) -> int:
 async def _serve(arguments: argparse.Namespace, layout: Layout, loads: Sequence[Load]) -> None:
     import trio
 
-    from k8slite.experiments.dashboard.session import open_dashboard
+    from k8slite.lab.dashboard.session import open_dashboard
 
     named = "" if arguments.name == DEFAULT_NAME else arguments.name
     async with open_dashboard(layout, loads, port=arguments.port, named=named) as dashboard:

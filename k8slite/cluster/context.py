@@ -11,10 +11,10 @@ import attrs
 import trio
 
 from k8slite.cluster import tuning
-from k8slite.cluster.chaos.faulty_host import FaultyHost
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import CONTROL_PLANES_MAX, ClusterSpec, Component, Place
 from k8slite.cluster.timings import Timings, timings_of
+from k8slite.lab.injection.processes.faulty_host import FaultyHost
 from k8slite.network.netns_thread import NetnsThread
 from raftkv.base.host import Address, Listener, Tls
 from raftkv.base.linux.host import TcpListener, TcpNet, load_tls

@@ -11,17 +11,17 @@ from typing import Final
 
 import attrs
 
-from k8slite.chaos.fields import Invalid
-from k8slite.chaos.scenario.files import read_scenario, shipped
-from k8slite.chaos.scenario.values import Cluster
 from k8slite.cluster.launcher.cleanup import leftovers
 from k8slite.cluster.layout import find
 from k8slite.cluster.options.reading import parse_flags
 from k8slite.cluster.spec import InvalidSpec
 from k8slite.demo.rules import rules_of_ours
-from k8slite.experiments.batch import run_and_show
-from k8slite.experiments.experiment import Experiment, plan
-from k8slite.experiments.world import WorldError
+from k8slite.lab.base.fields import Invalid
+from k8slite.lab.experiments.batch import run_and_show
+from k8slite.lab.experiments.experiment import Experiment, plan
+from k8slite.lab.scenario.files import read_scenario, shipped
+from k8slite.lab.scenario.values import Cluster
+from k8slite.lab.worlds.world import WorldError
 
 __all__ = ["tell"]
 

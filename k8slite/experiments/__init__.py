@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING
 from raftkv.base.exports import lazily
 
 if TYPE_CHECKING:
-    from k8slite.chaos.fields import Invalid
-    from k8slite.chaos.journal import read_journal
-    from k8slite.chaos.judging import judge
-    from k8slite.chaos.scenario.documents import BadFile
-    from k8slite.chaos.verdict import Verdict
-    from k8slite.experiments.experiment import Outcome, run_scenario
-    from k8slite.experiments.explorer import Bug, Exploration, explore_operator
-    from k8slite.experiments.world import WorldError
+    from k8slite.lab.base.documents import BadFile
+    from k8slite.lab.base.fields import Invalid
+    from k8slite.lab.checkers import judge
+    from k8slite.lab.experiments.experiment import Outcome, run_scenario
+    from k8slite.lab.explorer import Bug, Exploration, explore_operator
+    from k8slite.lab.journal import read_journal
+    from k8slite.lab.journal.verdict import Verdict
+    from k8slite.lab.worlds.world import WorldError
 
 __all__ = [
     "BadFile",
@@ -33,13 +33,13 @@ __all__ = [
 __getattr__ = lazily(
     __name__,
     {
-        "k8slite.chaos.fields": "Invalid",
-        "k8slite.chaos.journal": "read_journal",
-        "k8slite.chaos.judging": "judge",
-        "k8slite.chaos.scenario.documents": "BadFile",
-        "k8slite.chaos.verdict": "Verdict",
-        "k8slite.experiments.experiment": "Outcome run_scenario",
-        "k8slite.experiments.explorer": "Bug Exploration explore_operator",
-        "k8slite.experiments.world": "WorldError",
+        "k8slite.lab.base.fields": "Invalid",
+        "k8slite.lab.journal": "read_journal",
+        "k8slite.lab.checkers": "judge",
+        "k8slite.lab.base.documents": "BadFile",
+        "k8slite.lab.journal.verdict": "Verdict",
+        "k8slite.lab.experiments.experiment": "Outcome run_scenario",
+        "k8slite.lab.explorer": "Bug Exploration explore_operator",
+        "k8slite.lab.worlds.world": "WorldError",
     },
 )

@@ -11,13 +11,18 @@ from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     from k8slite.api.status import ApiError
-    from k8slite.chaos.methods import ActiveFault
-    from k8slite.testing.base.cluster import Cluster, CommandError
-    from k8slite.testing.base.objects import WaitFailed
-    from k8slite.testing.base.operators import Operator
-    from k8slite.testing.cluster import ClusterConfig, SimCluster, open_cluster, run_cluster
-    from k8slite.testing.light.cluster import LightCluster, open_light
-    from k8slite.testing.processes import ProcessCluster, open_processes
+    from k8slite.lab.clusters.base.cluster import Cluster, CommandError
+    from k8slite.lab.clusters.base.objects import WaitFailed
+    from k8slite.lab.clusters.base.operators import Operator
+    from k8slite.lab.clusters.light.cluster import LightCluster, open_light
+    from k8slite.lab.clusters.processes import ProcessCluster, open_processes
+    from k8slite.lab.clusters.simulated.cluster import (
+        ClusterConfig,
+        SimCluster,
+        open_cluster,
+        run_cluster,
+    )
+    from k8slite.lab.faults.methods import ActiveFault
 
 __all__ = [
     "ActiveFault",
@@ -38,13 +43,18 @@ __all__ = [
 
 _MODULES: Final = {
     "k8slite.api.status": ("ApiError",),
-    "k8slite.chaos.methods": ("ActiveFault",),
-    "k8slite.testing.base.cluster": ("Cluster", "CommandError"),
-    "k8slite.testing.base.objects": ("WaitFailed",),
-    "k8slite.testing.base.operators": ("Operator",),
-    "k8slite.testing.cluster": ("ClusterConfig", "SimCluster", "open_cluster", "run_cluster"),
-    "k8slite.testing.light.cluster": ("LightCluster", "open_light"),
-    "k8slite.testing.processes": ("ProcessCluster", "open_processes"),
+    "k8slite.lab.faults.methods": ("ActiveFault",),
+    "k8slite.lab.clusters.base.cluster": ("Cluster", "CommandError"),
+    "k8slite.lab.clusters.base.objects": ("WaitFailed",),
+    "k8slite.lab.clusters.base.operators": ("Operator",),
+    "k8slite.lab.clusters.simulated.cluster": (
+        "ClusterConfig",
+        "SimCluster",
+        "open_cluster",
+        "run_cluster",
+    ),
+    "k8slite.lab.clusters.light.cluster": ("LightCluster", "open_light"),
+    "k8slite.lab.clusters.processes": ("ProcessCluster", "open_processes"),
 }
 
 

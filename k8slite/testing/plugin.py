@@ -20,8 +20,8 @@ from typing import TYPE_CHECKING, Any, Final
 import pytest
 
 if TYPE_CHECKING:
-    from k8slite.testing.light.cluster import Spare
-    from k8slite.testing.processes import ProcessCluster
+    from k8slite.lab.clusters.light.cluster import Spare
+    from k8slite.lab.clusters.processes import ProcessCluster
 
 __all__ = [
     "k8slite",
@@ -94,8 +94,8 @@ def k8slite(
 def _open(
     config: pytest.Config, options: dict[str, Any]
 ) -> contextlib.AbstractContextManager[ProcessCluster]:
-    from k8slite.testing.light.cluster import Spare, is_light
-    from k8slite.testing.processes import open_processes
+    from k8slite.lab.clusters.light.cluster import Spare, is_light
+    from k8slite.lab.clusters.processes import open_processes
 
     if not is_light(options):
         return open_processes(**{**SMALLEST, **options})
@@ -123,7 +123,7 @@ def k8slite_cluster(k8slite_config: dict[str, Any]) -> Iterator[ProcessCluster]:
     Objects stay from test to test. The faults and operators of a test end with it.
     """
     _need_linux()
-    from k8slite.testing.processes import open_processes
+    from k8slite.lab.clusters.processes import open_processes
 
     with open_processes(**k8slite_config) as cluster:
         yield cluster
@@ -187,7 +187,7 @@ def pytest_runtest_makereport(
 
 def _clusters_of(item: pytest.Item) -> list[ProcessCluster]:
     """The clusters among the values of a test's fixtures, also of the user's own."""
-    module = sys.modules.get("k8slite.testing.processes")
+    module = sys.modules.get("k8slite.lab.clusters.processes")
     if module is None:
         return []
     values = {id(value): value for value in getattr(item, "funcargs", {}).values()}

@@ -21,8 +21,9 @@ __all__ = ["forward", "install"]
 def install(modules: Mapping[str, str], names: Mapping[str, Mapping[str, str]]) -> None:
     """Make former names importable.
 
-    `modules` maps a former module to the present one. `names` maps a present module to its former
-    names, and each of those to the present name: `name`, or `module:name` if it has moved away.
+    `modules` maps a former module to the present one, or to "" for a package that only held other
+    modules. `names` maps a present module to its former names, and each of those to the present
+    name: `name`, or `module:name` if it has moved away.
     A former method or attribute is written `Class.name`.
     """
     sys.meta_path.insert(0, _Finder(modules, names))
@@ -46,6 +47,8 @@ class _Finder:
     def find_spec(
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
+        if self._modules.get(name) == "":
+            return ModuleSpec(name, None, is_package=True)
         if name in self._modules:
             present = importlib.util.find_spec(self._modules[name])
             assert present is not None

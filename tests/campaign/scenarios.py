@@ -19,7 +19,7 @@ import yaml
 
 from k8slite.experiments import run_scenario
 from k8slite.testing import open_processes
-from tests.k8slite.experiments.simulation.campaign import ending, hindering
+from tests.k8slite.lab.worlds.simulation.campaign import ending, hindering
 
 MEMBERS = 3
 

@@ -14,13 +14,13 @@ from functools import partial
 import attrs
 import trio
 
-from k8slite.chaos.checkers.agreement import Agreement
-from k8slite.chaos.checkers.history import History
-from k8slite.chaos.checkers.history import Outcome as Told
-from k8slite.chaos.checkers.leases import check_lease
-from k8slite.chaos.checkers.linearizable import check_linearizable
-from k8slite.chaos.checkers.replayed import Pair
-from k8slite.chaos.checkers.revisions import check_revisions
+from k8slite.lab.store_checkers.agreement import Agreement
+from k8slite.lab.store_checkers.history import History
+from k8slite.lab.store_checkers.history import Outcome as Told
+from k8slite.lab.store_checkers.leases import check_lease
+from k8slite.lab.store_checkers.linearizable import check_linearizable
+from k8slite.lab.store_checkers.replayed import Pair
+from k8slite.lab.store_checkers.revisions import check_revisions
 from netsim.link import LinkSettings
 from netsim.seeds import stream
 from netsim.swarm import Fault, carry_out, core_only, draw_plan

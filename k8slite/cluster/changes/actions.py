@@ -22,10 +22,10 @@ from k8slite.cluster.changes import steps
 from k8slite.cluster.changes.node_plan import DRAINING, node_of, pod_of
 from k8slite.cluster.changes.runner import NotChanged, NotYet
 from k8slite.cluster.changes.view import View, view_of
-from k8slite.cluster.chaos.faulty_host import FaultyHost
 from k8slite.cluster.context import Context
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import Component
+from k8slite.lab.injection.processes.faulty_host import FaultyHost
 from raftkv.client import KvClient
 from raftkv.client import open_client as open_store
 from raftkv.errors import KvError

@@ -13,10 +13,10 @@ import attrs
 
 from k8slite.api.values.cidrs import addresses_of, first_range
 from k8slite.cluster import tuning
-from k8slite.cluster.chaos.pods.channel import wait_for_faults
 from k8slite.cluster.context import Context, Running
 from k8slite.cluster.nodes.machines import labels_of
 from k8slite.kubelet.images.puller import Way
+from k8slite.lab.injection.processes.pods.channel import wait_for_faults
 
 if TYPE_CHECKING:
     from k8slite.api.meta import Obj

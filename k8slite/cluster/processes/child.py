@@ -23,12 +23,12 @@ from typing import Any, Final
 import attrs
 import trio
 
-from k8slite.cluster.chaos.faulty_host import FaultyHost
-from k8slite.cluster.chaos.faulty_net import FaultyNet
 from k8slite.cluster.context import Running
 from k8slite.cluster.processes import components
 from k8slite.cluster.processes.jobs import JOBS
 from k8slite.cluster.processes.logs import open_log
+from k8slite.lab.injection.processes.faulty_host import FaultyHost
+from k8slite.lab.injection.processes.faulty_net import FaultyNet
 from k8slite.network import namespaces
 from k8slite.network.netns_thread import NetnsThread
 from raftkv.base.memory import release_memory

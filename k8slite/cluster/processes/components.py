@@ -16,11 +16,11 @@ from pathlib import Path
 from typing import Any, Final
 
 from k8slite.cluster import control_plane
-from k8slite.cluster.chaos.faulty_host import FaultyHost
 from k8slite.cluster.context import Context, Running
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.nodes import kubelet, network
 from k8slite.cluster.spec import ClusterSpec, Component, Place
+from k8slite.lab.injection.processes.faulty_host import FaultyHost
 from k8slite.network.netns_thread import NetnsThread
 from raftkv.errors import KvError
 

@@ -18,10 +18,10 @@ import attrs
 import trio
 
 from k8slite.cluster.changes import jobs as changes
-from k8slite.cluster.chaos.faulty_host import FaultyHost
 from k8slite.cluster.context import Context
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec, Component, Place
+from k8slite.lab.injection.processes.faulty_host import FaultyHost
 
 __all__ = ["JOBS"]
 
@@ -167,7 +167,7 @@ def _clean(arguments: dict[str, Any]) -> dict[str, Any]:
 
 def _pod_faults(arguments: dict[str, Any]) -> dict[str, Any]:
     """Inject the faults of pods. Unlike other jobs, this one runs until it is killed."""
-    from k8slite.cluster.chaos.pods.injector import run_injector
+    from k8slite.lab.injection.processes.pods.injector import run_injector
 
     spec, place = ClusterSpec.from_json(arguments["spec"]), Place.from_json(arguments["place"])
     # In a user namespace, jobs reach the API servers at the same addresses as nodes do.
@@ -179,8 +179,8 @@ def _pod_faults(arguments: dict[str, Any]) -> dict[str, Any]:
 
 def _node_pods(arguments: dict[str, Any]) -> dict[str, Any]:
     """Kill, pause or resume the pods of a node, together with its machine."""
-    from k8slite.cluster.chaos.pods.channel import stopped_processes
     from k8slite.kubelet.cleanup import cleanup, processes_of
+    from k8slite.lab.injection.processes.pods.channel import stopped_processes
 
     layout = Layout(Path(arguments["root"]))
     root = layout.node(arguments["node"])

@@ -51,8 +51,8 @@ class Operations:
 
     async def _chaos(self, operation: str, request: dict[str, Any]) -> dict[str, Any]:
         """Chaos is imported only now, so that it does not slow down the cluster's start."""
-        from k8slite.cluster.chaos.injector import FaultInjector
-        from k8slite.cluster.chaos.requests import Requests
+        from k8slite.lab.injection.processes.injector import FaultInjector
+        from k8slite.lab.injection.processes.requests import Requests
 
         supervisor = self.supervisor
         if not isinstance(supervisor.faults, FaultInjector):

@@ -13,19 +13,19 @@ import attrs
 from k8slite.apiserver.config import ApiserverConfig
 from k8slite.apiserver.server import Apiserver
 from k8slite.cloud.volumes import LocalVolumes
-from k8slite.cluster.chaos.faulty_host import FaultyHost
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec, Component, components
 from k8slite.controllers.manager import ControllerManagerConfig, open_controller_manager
 from k8slite.controllers.table import selected
-from k8slite.testing.light.components import (
+from k8slite.lab.clusters.light.components import (
     OPENERS,
     LightContext,
     inner_addresses,
     serve_components,
 )
-from k8slite.testing.light.network import LightNet
-from k8slite.testing.light.process import place_of
+from k8slite.lab.clusters.light.network import LightNet
+from k8slite.lab.clusters.light.process import place_of
+from k8slite.lab.injection.processes.faulty_host import FaultyHost
 
 __all__ = ["Choice", "open_with_controllers", "read_choice"]
 

@@ -13,13 +13,13 @@ import pytest
 import trio
 import trio.testing
 
-from k8slite.chaos.effects import LinkState
-from k8slite.chaos.resolution import Process, Snapshot, resolve
-from k8slite.chaos.vocabulary import make_fault
-from k8slite.cluster.chaos.addresses import Pattern, hosts_of, patterns_of, source_of
-from k8slite.cluster.chaos.faulty_net import SO_ATTACH_FILTER, FaultyNet, program
-from k8slite.cluster.chaos.links import dropped_by_switch, links_of, switch_rules
 from k8slite.cluster.spec import ClusterSpec, Place, components
+from k8slite.lab.faults.effects import LinkState
+from k8slite.lab.faults.resolution import Process, Snapshot, resolve
+from k8slite.lab.faults.vocabulary import make_fault
+from k8slite.lab.injection.processes.addresses import Pattern, hosts_of, patterns_of, source_of
+from k8slite.lab.injection.processes.faulty_net import SO_ATTACH_FILTER, FaultyNet, program
+from k8slite.lab.injection.processes.links import dropped_by_switch, links_of, switch_rules
 from raftkv.base.host import Address
 
 PLACE = Place(port=6443, slot=3, first_port=20_000)

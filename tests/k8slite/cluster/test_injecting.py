@@ -8,7 +8,7 @@ import time
 import pytest
 
 from k8slite.cluster import control
-from k8slite.cluster.chaos.remote import RemoteFaults
+from k8slite.lab.injection.processes.remote import RemoteFaults
 from k8slite.testing import ProcessCluster
 from tests.k8slite.cluster.real import cluster, eventually
 
@@ -152,7 +152,7 @@ def test_a_process_is_held_until_the_last_of_its_faults_ends(made):
 OWNER = """
 import os, sys, time
 from pathlib import Path
-from k8slite.cluster.chaos.remote import RemoteFaults
+from k8slite.lab.injection.processes.remote import RemoteFaults
 
 RemoteFaults(Path(sys.argv[1])).skew("raftkv-1", by=1)
 owner = RemoteFaults(Path(sys.argv[1]), owned=True)

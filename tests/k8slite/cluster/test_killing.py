@@ -13,14 +13,14 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from k8slite.chaos.vocabulary import make_fault
-from k8slite.cluster.chaos.injector import FaultInjector
 from k8slite.cluster.control import Refused
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.processes.link import SIGKILLED, Link, Spawned
 from k8slite.cluster.spec import ClusterSpec, Place
 from k8slite.cluster.supervision import supervisor
 from k8slite.cluster.supervision.supervisor import Supervisor
+from k8slite.lab.faults.vocabulary import make_fault
+from k8slite.lab.injection.processes.injector import FaultInjector
 
 DYING: dict[str, float] = {"proxy-1": 0.01, "kubelet-1": 0.5}
 """Seconds from SIGKILL to the end: the proxy could be back before the kubelet is gone."""

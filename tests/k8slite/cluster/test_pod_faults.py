@@ -16,9 +16,9 @@ import urllib.request
 import pytest
 import yaml
 
-from k8slite.chaos.vocabulary import parse_step
 from k8slite.cluster import control
-from k8slite.cluster.chaos.remote import RemoteFaults
+from k8slite.lab.faults.vocabulary import parse_step
+from k8slite.lab.injection.processes.remote import RemoteFaults
 from tests.k8slite.cluster.real import cluster, eventually
 from tests.ordinary import as_user, make_home
 from tests.ports import free_port

@@ -10,14 +10,14 @@ import dns.message
 import dns.rcode
 import pytest
 
-from k8slite.chaos.pod_faults import Bucket, Chance, PodFault, Shaping
-from k8slite.chaos.pod_targets import PodInfo, Pods
-from k8slite.chaos.pods import translate, why_not
-from k8slite.chaos.vocabulary import make_fault, parse_step, write_step
-from k8slite.cluster.chaos.pods import aiming, packets
-from k8slite.cluster.chaos.pods.processes import ProcessTable
-from k8slite.cluster.chaos.pods.shaping import Shaper
-from k8slite.cluster.chaos.pods.traffic import Point, Traffic
+from k8slite.lab.faults.pod_faults import Bucket, Chance, PodFault, Shaping
+from k8slite.lab.faults.pods import translate, why_not
+from k8slite.lab.faults.vocabulary import make_fault, parse_step, write_step
+from k8slite.lab.injection.processes.pods import aiming, packets
+from k8slite.lab.injection.processes.pods.processes import ProcessTable
+from k8slite.lab.injection.processes.pods.shaping import Shaper
+from k8slite.lab.injection.processes.pods.traffic import Point, Traffic
+from k8slite.lab.targets.pods import PodInfo, Pods
 
 
 def delays(shaping, count=20_000, size=100, interval=0.0):

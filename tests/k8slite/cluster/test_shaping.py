@@ -6,8 +6,8 @@ import pytest
 import trio
 from trio.testing import memory_stream_pair
 
-from k8slite.cluster.chaos.faulty_host import FaultyHost
-from k8slite.cluster.chaos.shaping import Shaper, relay
+from k8slite.lab.injection.processes.faulty_host import FaultyHost
+from k8slite.lab.injection.processes.shaping import Shaper, relay
 
 
 @asynccontextmanager

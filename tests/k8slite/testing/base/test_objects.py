@@ -6,9 +6,9 @@ import textwrap
 
 import pytest
 
+from k8slite.lab.clusters.base.expectations import Expectation
+from k8slite.lab.clusters.base.manifests import read_manifests
 from k8slite.testing import ApiError, CommandError, WaitFailed
-from k8slite.testing.base.expectations import Expectation
-from k8slite.testing.base.manifests import read_manifests
 from tests.k8slite.testing.manifests import WIDGETS, deployment, obj, pod
 
 MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {city: Zürich}\n"

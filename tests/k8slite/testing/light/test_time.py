@@ -13,9 +13,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from k8slite.lab.clusters.base.durations import seconds_of
+from k8slite.lab.clusters.light.clock import EXACT_END_SECONDS, jump_of
 from k8slite.testing import CommandError
-from k8slite.testing.base.durations import seconds_of
-from k8slite.testing.light.clock import EXACT_END_SECONDS, jump_of
 from tests.k8slite.testing.manifests import cron_job, deployment, obj, pod, template
 
 

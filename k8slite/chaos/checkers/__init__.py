@@ -1,4 +1,0 @@
-"""Checkers of recorded behaviour, written independently of the systems that they check. Pure.
-
-`k8slite.chaos.judging` applies them to journals, and the simulations of the store to its log.
-"""

@@ -1,6 +1,0 @@
-"""Judges a journal: the checks that always apply, and the user's expectations. Pure."""
-
-from k8slite.chaos.judging.expected import check_references
-from k8slite.chaos.judging.verdicts import judge
-
-__all__ = ["check_references", "judge"]

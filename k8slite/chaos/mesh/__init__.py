@@ -1,8 +1,0 @@
-"""Reads Chaos Mesh's PodChaos, NetworkChaos and DNSChaos manifests as faults.
-
-Every field either has its effect or is refused by name. The defaults are those of Chaos Mesh.
-"""
-
-from k8slite.chaos.mesh.manifest import API_VERSION, MESH, ChaosMesh, Manifest
-
-__all__ = ["API_VERSION", "MESH", "ChaosMesh", "Manifest"]

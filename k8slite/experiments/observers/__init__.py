@@ -1,6 +1,0 @@
-"""Observers, which put what a cluster does into a journal, in both worlds."""
-
-from k8slite.experiments.observers.looking import look
-from k8slite.experiments.observers.observers import Observers, open_observers
-
-__all__ = ["Observers", "look", "open_observers"]

@@ -1,6 +1,0 @@
-"""Shows a verdict: as a summary on a terminal, and as the files of `--report`."""
-
-from k8slite.experiments.results.files import write_junit, write_results
-from k8slite.experiments.results.summary import show_verdict
-
-__all__ = ["show_verdict", "write_junit", "write_results"]

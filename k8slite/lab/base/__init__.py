@@ -1,0 +1,1 @@
+"""What all parts of the laboratory share: reading values from files, and running commands."""

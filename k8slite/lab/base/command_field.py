@@ -1,0 +1,39 @@
+"""A user's command in a scenario. Pure."""
+
+from __future__ import annotations
+
+import shlex
+from typing import Any, Final, TypeAlias
+
+from k8slite.lab.base.fields import TEXT, Invalid, Type, list_of
+
+__all__ = ["COMMAND", "Command", "arguments_of", "command_text"]
+
+Command: TypeAlias = str | tuple[str, ...]
+"""A line for the shell, or a program with its arguments."""
+
+_WORDS: Final = list_of(TEXT, at_least=1)
+
+
+def _read(value: Any) -> Command:
+    command: Command = (_WORDS if isinstance(value, list | tuple) else TEXT).read(value)
+    if not "".join(command).strip():
+        raise Invalid("the command is empty")
+    return command
+
+
+COMMAND: Final = Type(
+    _read,
+    {"anyOf": [TEXT.schema, _WORDS.schema]},
+    lambda command: command if isinstance(command, str) else list(command),
+)
+
+
+def arguments_of(command: Command) -> list[str]:
+    """The program and its arguments."""
+    return ["/bin/sh", "-c", command] if isinstance(command, str) else list(command)
+
+
+def command_text(command: Command) -> str:
+    """The command as one would type it."""
+    return command.strip() if isinstance(command, str) else shlex.join(command)

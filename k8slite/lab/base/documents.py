@@ -1,0 +1,128 @@
+"""Reads the YAML documents of a file, and finds the line of a mistake in them."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Final
+
+import attrs
+import yaml
+
+from k8slite.api.encoding import yaml_codec
+from k8slite.lab.base.fields import Invalid, Key
+from k8slite.text_files import decode_text
+
+__all__ = ["BadFile", "Document", "parse_documents", "read_documents"]
+
+FILE_BYTES_MAX: Final = 32 * 1024 * 1024
+QUOTED_MAX: Final = 160
+MERGE: Final = "tag:yaml.org,2002:merge"
+
+
+class BadFile(Exception):
+    """A file cannot be used. The message starts with its name and the line."""
+
+
+@attrs.frozen(eq=False)
+class Document:
+    """One YAML document: its plain data, and the syntax tree that knows the lines."""
+
+    file: str
+    data: Any
+    _root: yaml.Node
+    _text: str
+
+    def line_of(self, path: tuple[Key, ...]) -> int:
+        """The line of the value at the path. Keys that a short form leaves out are skipped."""
+        node, mark = self._root, self._root.start_mark
+        for key in path:
+            if isinstance(node, yaml.MappingNode):
+                # Keys that were merged in come first, and those that override them last.
+                pair = next((p for p in reversed(node.value) if p[0].value == key), None)
+                if pair is not None:
+                    node, mark = pair[1], pair[0].start_mark
+            elif isinstance(node, yaml.SequenceNode) and key in range(len(node.value)):
+                node = node.value[key]
+                mark = node.start_mark
+        return int(mark.line) + 1
+
+    @contextlib.contextmanager
+    def located(self) -> Iterator[None]:
+        """Turn an `Invalid` of the block, whose path starts at this document, into a BadFile."""
+        try:
+            yield
+        except Invalid as error:
+            raise _bad(self.file, self._text, self.line_of(error.path), str(error)) from None
+
+
+def _bad(file: str, text: str, line: int, message: str) -> BadFile:
+    lines = text.split("\n")
+    quoted = "".join(c if c.isprintable() else " " for c in lines[min(line, len(lines)) - 1])
+    excerpt = f"\n{line:>6} | {quoted[:QUOTED_MAX].rstrip()}" if quoted.strip() else ""
+    return BadFile(f"{file}:{line}: {message}{excerpt}")
+
+
+def read_documents(path: Path) -> list[Document]:
+    """The documents of a file, without the empty ones. Raises BadFile, OSError."""
+    with path.open("rb") as file:
+        data = file.read(FILE_BYTES_MAX + 1)
+    if len(data) > FILE_BYTES_MAX:
+        raise BadFile(f"{path}: the file is larger than {FILE_BYTES_MAX >> 20} MiB")
+    try:
+        text = decode_text(data, str(path))
+    except ValueError as error:
+        raise BadFile(f"{path}: {error}") from None
+    return parse_documents(text, str(path))
+
+
+def parse_documents(text: str, file: str) -> list[Document]:
+    """The documents of a text, without the empty ones. Raises BadFile."""
+    documents = []
+    try:
+        for root, construct in yaml_codec.compose_all(text):
+            for key in _repeated_keys(root, set()):
+                message = f"{key.value!r} is given twice, so one of them would be lost"
+                raise _bad(file, text, key.start_mark.line + 1, message)
+            documents.append(Document(file, construct(), root, text))
+    except yaml.MarkedYAMLError as error:
+        raise _syntax_error(file, text, error) from None
+    except yaml.reader.ReaderError as error:
+        line = text.encode()[: error.position].count(b"\n") + 1
+        raise _bad(file, text, line, f"not valid YAML: {error.reason}") from None
+    except ValueError as error:
+        raise BadFile(f"{file}: {error}") from None
+    return [document for document in documents if document.data is not None]
+
+
+def _syntax_error(file: str, text: str, error: yaml.MarkedYAMLError) -> BadFile:
+    mark = error.problem_mark or error.context_mark
+    line = min(mark.line + 1 if mark else 1, len(text.rstrip().split("\n")))
+    message = f"not valid YAML: {error.problem}"
+    if error.context and error.context_mark and error.context_mark.line + 1 != line:
+        message += f" ({error.context} that starts in line {error.context_mark.line + 1})"
+    written = text.split("\n")[line - 1]
+    if "\t" in written[: len(written) - len(written.lstrip())]:
+        message += ": indent with spaces, not with tabs"
+    elif written.startswith("```"):
+        message += ": remove the fences of Markdown"
+    elif "\xa0" in text:
+        first = text[: text.index("\xa0")].count("\n") + 1
+        message += f": line {first} has a no-break space, which YAML does not take for a space"
+    return _bad(file, text, line, message)
+
+
+def _repeated_keys(node: yaml.Node, seen: set[int]) -> Iterator[yaml.Node]:
+    if id(node) in seen or isinstance(node, yaml.ScalarNode):
+        return
+    seen.add(id(node))
+    keys: set[str] = set()
+    for child in node.value:
+        if isinstance(node, yaml.MappingNode):
+            key, child = child
+            if isinstance(key, yaml.ScalarNode) and key.tag != MERGE:
+                if key.value in keys:
+                    yield key
+                keys.add(key.value)
+        yield from _repeated_keys(child, seen)

@@ -1,0 +1,102 @@
+"""Finds the times of a run that the window of an expectation stands for. Pure."""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_left
+from collections.abc import Iterable, Sequence
+from operator import itemgetter
+from typing import Final, NamedTuple
+
+from k8slite.lab.base.fields import duration_text
+from k8slite.lab.checkers.expectations import Window
+from k8slite.lab.journal import FaultSpan, Journal, Op
+
+__all__ = ["Interval", "due_in", "intervals", "merged", "window_text", "without"]
+
+LEAD_SECONDS: Final = 1.0
+"""So much of the load before the first step counts. Earlier, the cluster may still be settling."""
+
+
+class Interval(NamedTuple):
+    """From `start` until just before `stop`."""
+
+    start: float
+    stop: float
+
+
+def intervals(journal: Journal, window: Window) -> list[Interval]:
+    """The parts of the run in this window, in order. The last one may have no end."""
+    begin = journal.phase("steps")
+    if begin is None:
+        return []
+    spans = [_lasting(journal, fault) for fault in journal.faults]
+    recovery = _recovery(journal)
+    first = spans[0].start if spans else recovery
+    last = max((span.stop for span in spans), default=recovery)
+    if isinstance(window, str):
+        bounds = {
+            "before": (begin - LEAD_SECONDS, first),
+            "during": (first if spans else begin, last),
+            "after": (last, math.inf),
+            "always": (begin - LEAD_SECONDS, math.inf),
+        }
+        return merged([Interval(*bounds[window])])
+    if window.fault:
+        named = zip(journal.faults, spans, strict=True)
+        return merged(span for f, span in named if window.fault in (f.fault.name, f.fault.kind))
+    stop = math.inf if window.stop is None else begin + window.stop
+    return merged([Interval(begin + window.start, stop)])
+
+
+def _recovery(journal: Journal) -> float:
+    recovery = journal.phase("recovery")
+    return math.inf if recovery is None else recovery
+
+
+def _lasting(journal: Journal, fault: FaultSpan) -> Interval:
+    """A fault that acts only once counts until the next one, or until the steps are over."""
+    if not fault.once:
+        return Interval(fault.start, fault.end if fault.healed else math.inf)
+    following = (other.start for other in journal.faults if other.start > fault.end)
+    return Interval(fault.start, next(following, max(_recovery(journal), fault.end)))
+
+
+def merged(parts: Iterable[Interval]) -> list[Interval]:
+    """The same times as intervals that are ordered, disjoint and not empty."""
+    found: list[Interval] = []
+    for part in sorted(part for part in parts if part.start < part.stop):
+        if found and part.start <= found[-1].stop:
+            found[-1] = Interval(found[-1].start, max(found[-1].stop, part.stop))
+        else:
+            found.append(part)
+    return found
+
+
+def without(parts: Sequence[Interval], holes: Iterable[Interval]) -> list[Interval]:
+    """The times of `parts` that are in none of `holes`."""
+    left = list(parts)
+    for hole in holes:
+        before = [Interval(part.start, min(part.stop, hole.start)) for part in left]
+        after = [Interval(max(part.start, hole.stop), part.stop) for part in left]
+        left = merged(before + after)
+    return left
+
+
+def due_in(ops: Sequence[Op], parts: Iterable[Interval]) -> list[Op]:
+    """The operations that were due in these times. `ops` is ordered by that time."""
+    found: list[Op] = []
+    for part in parts:
+        first, last = (bisect_left(ops, bound, key=itemgetter(0)) for bound in part)
+        found += ops[first:last]
+    return found
+
+
+def window_text(window: Window) -> str:
+    """Such as " during the faults", to end a sentence with. Empty for the whole run."""
+    if isinstance(window, str):
+        return "" if window == "always" else f" {window} the faults"
+    if window.fault:
+        return f" during {window.fault}"
+    stop = "on" if window.stop is None else f"to {duration_text(window.stop)}"
+    return f" from {duration_text(window.start)} {stop}"

@@ -1,0 +1,1 @@
+"""Clusters that Python starts and controls: light ones, real processes, and simulated ones."""

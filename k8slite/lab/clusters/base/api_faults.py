@@ -1,0 +1,91 @@
+"""What a test does around faults of the API: signal an operator, and read its requests."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import json
+import ssl
+import threading
+from typing import Final
+from urllib.parse import urlencode
+
+from k8slite.api.status import ApiError
+from k8slite.cluster.control import Refused
+from k8slite.cluster.layout import Layout, NoSuchCluster
+from k8slite.lab.clusters.base.operators import Operator
+from k8slite.lab.faults.api_faults import ApiFault
+from k8slite.lab.faults.api_requests import ApiRequest
+from k8slite.lab.faults.injection import Injection
+from k8slite.lab.faults.methods import ActiveFault, FaultMethods
+
+__all__ = ["OF_PROCESSES", "OperatorFault", "recorded_requests"]
+
+OF_PROCESSES: Final = ("crash-after-write", "absence", "time-travel", "zombie-leader")
+LOOK_AGAIN_SECONDS: Final = 0.02
+ANSWER_SECONDS: Final = 3.0
+
+
+class OperatorFault(ActiveFault):
+    """A fault of the API, together with what it does to the operator's process.
+
+    When it fires, a crash kills and restarts the process, and so does a time travel. An absence
+    kills it until the fault ends, and a zombie leader is stopped for as long.
+    """
+
+    def __init__(self, cluster: FaultMethods, injection: Injection, operator: Operator) -> None:
+        super().__init__(cluster, injection)
+        self._operator = operator
+        self._healed = threading.Event()
+        self._has_fired = False
+        self._look()  # one without a trigger is in effect on return
+        self._thread = threading.Thread(target=self._follow, daemon=True)
+        self._thread.start()
+
+    def heal(self) -> None:
+        """End this fault. The operator runs again on return."""
+        self._healed.set()
+        self._thread.join()
+        super().heal()
+        self._look()
+
+    def _follow(self) -> None:
+        with contextlib.suppress(ApiError, OSError, Refused, NoSuchCluster):  # the cluster is gone
+            while self.injection.active and not self._healed.wait(LOOK_AGAIN_SECONDS):
+                self._look()
+
+    def _look(self) -> None:
+        fault, operator = self.injection.fault, self._operator
+        assert isinstance(fault, ApiFault)
+        if self.evidence.counters.get("fired") and not self._has_fired:
+            self._has_fired = True
+            if fault.perturbation == "zombie-leader":
+                operator.pause()
+            else:
+                operator.kill()
+            if fault.perturbation == "crash-after-write":
+                super().heal()
+            elif fault.perturbation == "time-travel":
+                operator.start()
+        if self._has_fired and not self.injection.active:
+            operator.resume()
+            operator.start()
+
+
+def recorded_requests(layout: Layout, identity: str) -> list[ApiRequest]:
+    """What all API servers that answer have recorded of an identity, in the order of arrival."""
+    spec, place = layout.read()
+    tls = ssl.create_default_context(cafile=layout.pki / "ca.crt")
+    tls.load_cert_chain(layout.pki / "admin.crt", layout.pki / "admin.key")
+    numbers = range(1, spec.control_planes + 1)
+    found: list[ApiRequest] = []
+    for host, port in [place.api] if len(numbers) == 1 else map(place.apiserver, numbers):
+        connection = http.client.HTTPSConnection(host, port, timeout=ANSWER_SECONDS, context=tls)
+        with (
+            contextlib.closing(connection),
+            contextlib.suppress(OSError, http.client.HTTPException),
+        ):
+            connection.request("GET", f"/k8slite/requests?{urlencode({'identity': identity})}")
+            answer = json.load(connection.getresponse())
+            found += (ApiRequest(**each) for each in answer.get("requests", ()))
+    return sorted(found, key=lambda each: each.time)

@@ -1,0 +1,357 @@
+"""A cluster on simulated hosts: raftkv members, apiservers, schedulers, controller managers, nodes.
+
+    def test_my_controller() -> None:
+        run_cluster(7, scenario)
+
+    async def scenario(cluster: SimCluster) -> None:
+        client = cluster.client()
+        await client.create(DEPLOYMENTS, ...)
+        with cluster.kill("raft-leader"):
+            await cluster.eventually(lambda: ready(client))
+
+Every component is the real one, on a host of its own. Network, disks, clocks and containers are
+simulated, and the seed decides all of it: `run_cluster` gives the same trace hash for the same seed
+in every process. `simulated/` has the parts.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, asynccontextmanager, suppress
+from functools import partial
+from typing import Any, Literal, TypeVar
+
+import trio
+
+from k8slite.client.client import Client, ClientConfig, open_client
+from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.lab.clusters.simulated.awaitable import AwaitableFault, RestartUnlessAwaited
+from k8slite.lab.clusters.simulated.components import Components
+from k8slite.lab.clusters.simulated.config import ADMIN, BALANCER_HOST, USER_HOST, ClusterConfig
+from k8slite.lab.clusters.simulated.explanation import chosen_seed, open_explanation
+from k8slite.lab.clusters.simulated.injector import Injector
+from k8slite.lab.clusters.simulated.routes import Routes, balance_apiservers
+from k8slite.lab.clusters.simulated.status import snapshot_of, status_of
+from k8slite.lab.faults import values as faults
+from k8slite.lab.faults.injection import Injection
+from k8slite.lab.faults.methods import ActiveFault, FaultMethods, Time
+from k8slite.lab.faults.resolution import NotNow, Snapshot, resolve_target
+from k8slite.lab.faults.vocabulary import targets_of
+from k8slite.lab.targets import notation as targets
+from k8slite.lab.targets.notation import TargetLike, parse_target, parts_of
+from netsim import Outcome, SimHost, World, open_world, run
+
+__all__ = ["ClusterConfig", "SimCluster", "open_cluster", "run_cluster"]
+
+T = TypeVar("T")
+
+LOOK_AGAIN_SECONDS = 0.25
+LOOK_AGAIN_SECONDS_MAX = 2.0
+LOOK_AGAIN_GROWTH = 1.2
+Hosts = str | Sequence[str]
+Role = Literal["raft", "scheduler", "controller-manager"]
+
+
+class SimCluster(FaultMethods):
+    """A running simulated cluster, made by `open_cluster`.
+
+    It has the faults and targets of `k8slite chaos`. A program that `run` has started is a target
+    by its name. `crash`, `isolate` and `leader` work with the hosts of `world`: `raft-1`,
+    `apiserver-1`, `scheduler-1`, `controller-manager-1`, `node-1`...
+    """
+
+    def __init__(
+        self, world: World, config: ClusterConfig, running: dict[str, Any] | None = None
+    ) -> None:
+        self.world = world
+        self.config = config
+        self.running = {} if running is None else running
+        """The last handle of each component, by host name."""
+        self.components = Components(world, config, self.running)
+        self._injector = Injector(self.components)
+        self._rng = world.rng("targets")
+        self._admin: Client | None = None
+
+    def start_components(self) -> None:
+        """Start every component on its host. `open_cluster` does."""
+        self.components.start()
+        if self.config.timings is not None:
+            balancer = self.world.host(BALANCER_HOST)
+            balancer.start(balance_apiservers, self.components, self.config.timings)
+
+    # Using it
+
+    def client(self) -> Client:
+        """A client of the API servers with all permissions, on a host of its own."""
+        assert self._admin is not None, "the cluster is open"
+        return self._admin
+
+    @asynccontextmanager
+    async def open_client_as(self, user: str) -> AsyncIterator[Client]:
+        """A client of another user: one of `ClusterConfig.users`, or the name of a component's
+        host."""
+        async with open_client(self.client_config(user), self.world.host(USER_HOST)) as client:
+            yield client
+
+    def client_config(self, user: str = ADMIN) -> ClientConfig:
+        """The configuration with which this user reaches the API servers."""
+        return self.config.client(user)
+
+    def host(self, name: str) -> SimHost:
+        """A host of your own, made on the first call. In a complete cluster, its `net` also reaches
+        the addresses of Services and pods."""
+        host = self.world.host(name)
+        if self.config.complete and host.net.translate is None:
+            Routes(self.components, host)
+        return host
+
+    def run(
+        self, name: str, program: Callable[[Client, SimHost], Awaitable[object]], user: str = ADMIN
+    ) -> SimHost:
+        """Run your own program, such as an operator, on a host of its own until the cluster ends.
+
+        It is called with a client and its host. Its name is a target of faults. Its errors end the
+        test, except those after which a supervisor would restart it.
+        """
+
+        @asynccontextmanager
+        async def opened(host: SimHost) -> AsyncIterator[None]:
+            async with open_client(self.client_config(user), host) as client:
+                await program(client, host)
+                yield None
+
+        return self.components.add_program(self.host(name), opened)
+
+    def status(self) -> dict[str, Any]:
+        """The health and the components, as in `k8slite status -o json`."""
+        return status_of(self.components)
+
+    def now(self) -> float:
+        """Simulated seconds since the start."""
+        return self.world.time()
+
+    async def eventually(self, check: Callable[[], Awaitable[T]]) -> T:
+        """Call `check` until it returns something true, and return that. Failed requests count as
+        false.
+
+        This waits in simulated time only. Limit it with `trio.fail_after`.
+        """
+        pause = LOOK_AGAIN_SECONDS
+        while True:
+            try:
+                found = await check()
+                if found:
+                    return found
+            except REQUEST_ERRORS:
+                pass
+            await trio.sleep(pause)
+            pause = min(pause * LOOK_AGAIN_GROWTH, LOOK_AGAIN_SECONDS_MAX)
+
+    # Faults. `FaultMethods` has a method for each.
+
+    def begin_fault(self, fault: faults.Fault, seed: int | None = None) -> Injection:
+        rng = self._rng if seed is None else random.Random(seed)
+        return self._injector.begin(fault, self._snapshot(), rng)
+
+    def inspect_fault(self, id: int) -> Injection:  # noqa: A002
+        return self._injector.inspect(id)
+
+    def hold_fault(self, id: int) -> None:  # noqa: A002
+        self._injector.hold(id)
+
+    def end_fault(self, id: int) -> Injection:  # noqa: A002
+        return self._injector.end(id)
+
+    def inject(self, fault: faults.Fault | Mapping[str, Any]) -> AwaitableFault:
+        return AwaitableFault(self, super().inject(fault).injection)
+
+    def active_faults(self) -> list[Injection]:
+        """The faults that have not ended."""
+        return self._injector.active
+
+    def heal(self, target: TargetLike | None = None) -> None:
+        """End all faults, or those that have hit the target. A role stands for all its members."""
+        self._end_faults(faults.Fault, target)
+
+    def resume(self, target: TargetLike = "", *, host: str = "") -> list[str]:
+        """Continue what is paused, and start what `kill` has ended. Returns these components.
+        `host` is the former name of `target`."""
+        target = target or host
+        ended = self._end_faults(faults.Pause | faults.Kill | faults.PowerLoss, target)
+        if isinstance(target, str) and target in self.world.hosts:
+            self.world.resume(target)
+        return [name for each in ended for name in each.components]
+
+    async def find(self, target: TargetLike) -> list[str]:
+        """What a target stands for. Waits while it does not exist, as between two leaders."""
+        while True:
+            try:
+                found = parse_target(self._qualified(target))
+                return list(resolve_target(found, self._snapshot(), self._rng).names)
+            except NotNow:
+                await trio.sleep(LOOK_AGAIN_SECONDS)
+
+    def restart(
+        self, target: TargetLike = "", *, seconds: Time | None = None, host: str = ""
+    ) -> Any:
+        """Shut the target down gracefully, and start it again: at once, or after `seconds`.
+
+        `await restart(HOST)` instead starts a host that is down, and leaves one that runs alone.
+        """
+        target = target or host
+        begin = partial(super().restart, target, seconds=seconds)
+        if seconds is not None or not isinstance(target, str) or target not in self.world.hosts:
+            return begin()
+        if not self.world.hosts[target].alive:
+            return self._start_again(target)
+        hit = resolve_target(parse_target(self._qualified(target)), self._snapshot(), self._rng)
+        return RestartUnlessAwaited(self, [*hit.components], begin, self.world.host(BALANCER_HOST))
+
+    async def _start_again(self, host: str) -> None:
+        await trio.lowlevel.checkpoint()
+        self.resume(host)
+        self.world.restart_nowait(host)
+
+    def pause(
+        self, target: TargetLike = "", *, seconds: Time | None = None, host: str = ""
+    ) -> ActiveFault:
+        """Stop the target, as SIGSTOP does. `host` is the former name of `target`."""
+        return super().pause(target or host, seconds=seconds)
+
+    def partition(
+        self,
+        target: TargetLike | None = None,
+        peers: TargetLike | None = None,
+        *,
+        a: Hosts | None = None,
+        b: Hosts | None = None,
+        **options: Any,
+    ) -> ActiveFault:
+        """See `FaultMethods.partition`. `a` and `b` are former names of `target` and `peers`."""
+        target, peers = target or a, peers or b
+        if isinstance(peers, list | tuple):  # such as "all hosts"
+            near = target if isinstance(target, list | tuple) else [target]
+            peers = [each for each in peers if each not in near]
+        return super().partition(target, peers, **options)
+
+    def _inject(self, kind: str, **values: Any) -> ActiveFault:
+        for key in ("target", "peers", "groups"):
+            if key in values:
+                values[key] = self._qualified(values[key])
+        return super()._inject(kind, **values)
+
+    def _qualified(self, target: Any) -> Any:
+        """The target with `host:` before the names of the user's hosts."""
+        if isinstance(target, list | tuple):
+            return [self._qualified(each) for each in target]
+        target = target.name if isinstance(target, SimHost) else target
+        programs = [process.name for process in self.components.of_role("host")]
+        return f"host:{target}" if target in (*programs, *self.components.other_hosts()) else target
+
+    def _snapshot(self) -> Snapshot:
+        servers = [self.running[name] for name in self.config.hosts_of("apiserver")]
+        return snapshot_of(self.components, servers)
+
+    def _end_faults(self, kinds: Any, target: TargetLike | None) -> list[Injection]:
+        """End the faults that were aimed at the target, or have hit what it stands for now."""
+        parts = [] if target is None else [*parts_of(parse_target(self._qualified(target)))]
+        names: set[str] = set()
+        for part in parts:
+            # The leader may have changed since it was hit.
+            whole = targets.Role(part.role, "all") if isinstance(part, targets.Role) else part
+            with suppress(NotNow):
+                hit = resolve_target(whole, self._snapshot(), self._rng)
+                names.update(hit.components, hit.pods)
+
+        def is_meant(each: Injection) -> bool:
+            is_aimed = any(part in parts for part in targets_of(each.fault))
+            return is_aimed or not names.isdisjoint((*each.components, *each.targets))
+
+        active = [each for each in self._injector.active if isinstance(each.fault, kinds)]
+        return [self.end_fault(each.id) for each in active if target is None or is_meant(each)]
+
+    # Hosts
+
+    def leader(self, role: Role) -> str | None:
+        """The host of the current leader, as far as the components know; None between two
+        leaders."""
+        for name in self.config.hosts_of(role):
+            component = self.running.get(name) if self.world.hosts[name].alive else None
+            if component and (component.is_leader if role == "raft" else component.leading):
+                return name
+        return None
+
+    async def wait_leader(self, role: Role) -> str:
+        """Wait until there is a leader; return its host."""
+        while (leader := self.leader(role)) is None:
+            await trio.sleep(LOOK_AGAIN_SECONDS)
+        return leader
+
+    async def kill_leader(self, role: Role, *, power: bool = False) -> str:
+        """Kill the leading process, or with `power` its whole machine; return the name of its
+        host. It stays down until `await restart(host)`."""
+        leader = await self.wait_leader(role)
+        self.world.crash(leader, power=power)
+        return leader
+
+    def crash(self, host: str, *, power: bool = True) -> None:
+        """Cut a host's power; with `power=False`, only kill its process. It stays down until
+        `await restart(host)`."""
+        self.world.crash(host, power=power)
+
+    def isolate(self, host: str) -> AbstractContextManager[None]:
+        """Block all traffic between this host and all others, users included, during the block."""
+        return self.world.isolate(host)
+
+
+@asynccontextmanager
+async def open_cluster(
+    seed: int = 0, config: ClusterConfig | None = None, *, world: World | None = None
+) -> AsyncIterator[SimCluster]:
+    """A simulated cluster whose API servers respond and whose nodes are registered.
+
+    Without `world`, it is made in the current trio run, whose clock should be a MockClock that
+    jumps. The order of tasks then depends on that run. Use `run_cluster` for runs that only the
+    seed decides.
+    """
+    if world is None:
+        async with open_world(chosen_seed(seed)) as made, _cluster_in(made, config) as cluster:
+            yield cluster
+    else:
+        async with _cluster_in(world, config) as cluster:
+            yield cluster
+
+
+@asynccontextmanager
+async def _cluster_in(world: World, config: ClusterConfig | None) -> AsyncIterator[SimCluster]:
+    cluster = SimCluster(world, config or ClusterConfig())
+    cluster.start_components()
+    with open_explanation(cluster.components):
+        async with open_client(cluster.client_config(ADMIN), cluster.host(USER_HOST)) as client:
+            cluster._admin = client
+            while len(cluster.running) < len(cluster.components.processes):
+                await trio.sleep(LOOK_AGAIN_SECONDS)
+            yield cluster
+
+
+def run_cluster(
+    seed: int,
+    scenario: Callable[[SimCluster], Awaitable[T]],
+    config: ClusterConfig | None = None,
+    *,
+    trace_to: list[str] | None = None,
+) -> Outcome[T]:
+    """Run a scenario on a new simulated cluster; return its result and the hash of the trace.
+
+    The seed decides everything: the same seed gives the same hash. `trace_to` receives all lines of
+    the trace. An exception has a note with the last errors of your programs, the last faults, and
+    the command that replays the run: it sets K8SLITE_SEED, which overrides `seed`.
+    """
+
+    async def main(world: World) -> T:
+        async with open_cluster(seed, config, world=world) as cluster:
+            return await scenario(cluster)
+        raise AssertionError("a cluster swallows nothing")
+
+    return run(chosen_seed(seed), main, trace_to=trace_to)

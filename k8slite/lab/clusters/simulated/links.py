@@ -1,0 +1,132 @@
+"""Applies a network fault to the links of a simulated cluster, also to those that appear later."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final
+
+import attrs
+
+from k8slite.lab.clusters.simulated.components import Components
+from k8slite.lab.clusters.simulated.config import OUTSIDE
+from k8slite.lab.faults.effects import LinkState
+from k8slite.lab.faults.resolution import OTHERS, Resolved
+from k8slite.lab.targets.notation import Target, parts_of
+from k8slite.lab.targets.pods import PodInfo, Pods
+from netsim.link import Link
+
+__all__ = ["Carries", "End", "ShapedLinks", "carries_of", "end_of", "pods_of"]
+
+UNSHAPED: Final = LinkState()
+
+
+@attrs.frozen
+class End:
+    """One end of a link. `host` is its name in the vocabulary; that of a pod is its node."""
+
+    host: str
+    pod: PodInfo | None = None
+    is_node: bool = False
+
+
+Carries = Callable[[End, End], bool]
+"""Whether a fault affects the packets from one end to the other."""
+
+
+def end_of(components: Components, name: str) -> End:
+    """The end at the simulated host with this name."""
+    if name in components.nodes:
+        return End(name, is_node=True)
+    for node in components.nodes.values():
+        if name in node.pod_hosts:
+            return End(node.name, node.pod_hosts[name], is_node=True)
+    found = (each.name for each in components.processes.values() if each.host.name == name)
+    return End(next(found, name))
+
+
+def pods_of(target: Target | None, names: Iterable[str]) -> Callable[[PodInfo], bool]:
+    """A test for the pods that a target stood for, and for those that it includes later."""
+    chosen = frozenset(names)
+    following = [part for part in parts_of(target) if isinstance(part, Pods) and part.follows]
+    return lambda pod: pod.key in chosen or any(part.matches(pod) for part in following)
+
+
+def carries_of(resolved: Resolved) -> Carries:
+    """The traffic that a resolved fault affects."""
+    fault, hit, peers = resolved.fault, resolved.hit, resolved.peers
+    targets: dict[Sequence[str], Target | None] = {
+        (*hit.hosts, *hit.pods): fault.target,
+        (*peers.hosts, *peers.pods): getattr(fault, "peers", None),
+    }
+    groups = {group for flow in resolved.flows for group in (flow.sources, flow.destinations)}
+    has_pod = {group: pods_of(targets.get(group), group) for group in groups}
+
+    def is_in(end: End, group: tuple[str, ...]) -> bool:
+        return end.host in group or (end.pod is not None and has_pod[group](end.pod))
+
+    def is_other(end: End, near: End, group: tuple[str, ...]) -> bool:
+        if end.host in OUTSIDE and not near.is_node:
+            return False  # as on a real cluster, users reach the control plane on another path
+        return end.host not in group  # so the pods of a target are cut off from each other too
+
+    def carries(source: End, destination: End) -> bool:
+        for flow in resolved.flows:
+            out, to = flow.sources, flow.destinations
+            if out == OTHERS:
+                affected = is_in(destination, to) and is_other(source, destination, to)
+            elif to == OTHERS:
+                affected = is_in(source, out) and is_other(destination, source, out)
+            else:
+                affected = is_in(source, out) and is_in(destination, to)
+            if affected:
+                return True
+        return False
+
+    return carries
+
+
+class ShapedLinks:
+    """Keeps a state added to all links that `carries` selects, until `end`."""
+
+    def __init__(self, components: Components, carries: Carries, state: LinkState) -> None:
+        self._components = components
+        self._carries = carries
+        self._state = state
+        self._before: dict[Link, tuple[int, int]] = {}
+        fabric = components.world.fabric
+        for link in fabric.links():
+            self._add(link)
+        fabric.on_link.append(self._add)
+
+    def end(self) -> None:
+        self._components.world.fabric.on_link.remove(self._add)
+        for link in self._before:
+            self._change(link, adding=False)
+
+    @property
+    def sent(self) -> int:
+        """The segments that were sent over its links."""
+        return sum(link.sent - before for link, (before, _) in self._before.items())
+
+    @property
+    def lost(self) -> int:
+        return sum(link.lost - before for link, (_, before) in self._before.items())
+
+    def _add(self, link: Link) -> None:
+        ends = (end_of(self._components, name) for name in (link.source, link.target))
+        if link.source != link.target and self._carries(*ends):
+            self._before[link] = link.sent, link.lost
+            self._change(link, adding=True)
+
+    def _change(self, link: Link, *, adding: bool) -> None:
+        state = self._state
+        if state.loss >= 1:
+            link.blocks += 1 if adding else -1
+        elif state.loss:
+            (link.add_loss if adding else link.remove_loss)(state.loss)
+        if state.delay or state.jitter:
+            least = max(0.0, state.delay - state.jitter)
+            spread = state.delay + state.jitter - least
+            (link.add_delay if adding else link.remove_delay)(least, spread)
+        if state.rate != UNSHAPED.rate:
+            (link.add_cap if adding else link.remove_cap)(state.rate)

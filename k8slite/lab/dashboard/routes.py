@@ -1,0 +1,127 @@
+"""The HTTP interface between the dashboard's page and its session."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, Final
+
+import attrs
+
+from k8slite.lab.base.fields import Invalid
+from k8slite.lab.dashboard import access, menu
+from k8slite.lab.dashboard.document import dashboard_page
+from k8slite.lab.dashboard.feed import Feed
+from k8slite.lab.dashboard.injector import Injector
+from k8slite.lab.dashboard.recording import steps_of
+from k8slite.lab.faults import vocabulary
+from k8slite.lab.scenario.format import yaml_of
+from k8slite.lab.scenario.values import Scenario
+from k8slite.lab.worlds.world import CannotInject, WorldError
+from raftkv.base.http.server import Answer, Request
+
+__all__ = ["Routes"]
+
+Query = Mapping[str, str]
+
+HEADERS: Final = (
+    "Cache-Control: no-store",
+    "Content-Security-Policy: frame-ancestors 'none'",  # the rest of the policy is in the page
+    "Cross-Origin-Resource-Policy: same-origin",
+    "Referrer-Policy: no-referrer",
+    "X-Content-Type-Options: nosniff",
+)
+
+
+def _json(value: Any) -> Answer:
+    return Answer(body=json.dumps(value).encode(), content_type="application/json")
+
+
+def _text(status: int, message: str) -> Answer:
+    return Answer(status, f"{message}\n".encode(errors="replace"))
+
+
+@attrs.frozen(kw_only=True)
+class Routes:
+    """Answers requests. All arguments are in the query, since the server reads no bodies."""
+
+    token: str
+    cluster: str
+    named: str
+    """The `--name` in the commands that the page shows; empty for the default cluster."""
+    feed: Feed
+    injector: Injector
+    now: Callable[[], float]
+    template: Scenario
+    """What a saved scenario has besides its steps."""
+
+    async def handle(self, request: Request) -> Answer:
+        return attrs.evolve(await self._answer(request), headers=HEADERS)
+
+    async def _answer(self, request: Request) -> Answer:
+        if refused := access.refusal(request.headers, request.query.get("token", ""), self.token):
+            return _text(*refused)
+        routes: dict[str, tuple[str, Callable[[Query], Awaitable[Answer]]]] = {
+            "/": ("GET", self._page),
+            "/update": ("GET", self._update),
+            "/offers": ("GET", self._offers),
+            "/scenario": ("GET", self._scenario),
+            "/inject": ("POST", self._inject),
+            "/heal": ("POST", self._heal),
+        }
+        if request.path not in routes:
+            return _text(404, "There is no such page.")
+        method, answer = routes[request.path]
+        if request.method != method:
+            return _text(405, f"Use {method}.")
+        try:
+            return await answer(request.query)
+        except Invalid as error:
+            return _text(400, str(error))
+        except CannotInject as error:
+            return _text(409, str(error))
+        except WorldError as error:
+            return _text(503, str(error))
+
+    async def _page(self, query: Query) -> Answer:
+        body = dashboard_page(self.cluster).encode()
+        return Answer(body=body, content_type="text/html; charset=utf-8")
+
+    async def _update(self, query: Query) -> Answer:
+        return _json(self.feed.update(query.get("position", ""), self.now()))
+
+    async def _offers(self, query: Query) -> Answer:
+        target, lasts, options = (query.get(key, "") for key in ("target", "for", "options"))
+        try:
+            return _json({"offers": menu.offers(target, lasts, options, self.named)})
+        except Invalid as problem:  # the usual state of a field while someone types
+            return _json({"offers": [], "problem": str(problem)})
+
+    async def _inject(self, query: Query) -> Answer:
+        try:
+            step = json.loads(query.get("step", ""))
+        except (ValueError, RecursionError):
+            raise Invalid('`step` must be JSON, such as {"kill": "raft-leader"}') from None
+        fault = vocabulary.parse_step(step)
+        injection = await self.injector.inject(fault)
+        command = vocabulary.command_of(fault, self.named)
+        return _json({"command": command, **injection.to_json()})
+
+    async def _heal(self, query: Query) -> Answer:
+        which = query.get("id", "")
+        active = {str(number): each for number, each in self.injector.active.items()}
+        if which != "all" and which not in active:
+            return _text(404, "This fault has ended already.")
+        chosen = list(active.values()) if which == "all" else [active[which]]
+        healed = [await self.injector.heal(each) for each in chosen]
+        words = ["k8slite chaos heal", which != "all" and f"--id {which}"]
+        words.append(self.named and f"--name {self.named}")
+        evidence = [each.evidence.text for each in healed if each.evidence.text]
+        return _json({"command": " ".join(word for word in words if word), "evidence": evidence})
+
+    async def _scenario(self, query: Query) -> Answer:
+        steps = steps_of(self.injector.episodes, self.now())
+        if not steps:
+            return _text(409, "There is nothing to save yet: inject a fault first.")
+        text = yaml_of(attrs.evolve(self.template, steps=steps))
+        return Answer(body=text.encode(), content_type="application/yaml; charset=utf-8")

@@ -1,0 +1,136 @@
+"""Runs a dashboard: the observers, the load and the server, until it is told to end."""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+from collections.abc import AsyncIterator, Sequence
+from typing import Final
+
+import attrs
+import trio
+
+from k8slite.cluster import control
+from k8slite.cluster.layout import Layout
+from k8slite.cluster.spec import ClusterSpec
+from k8slite.lab.base.fields import Invalid
+from k8slite.lab.dashboard.feed import Feed
+from k8slite.lab.dashboard.injector import Injector
+from k8slite.lab.dashboard.routes import Routes
+from k8slite.lab.faults.injection import Injection
+from k8slite.lab.injection.processes.remote import RemoteFaults
+from k8slite.lab.journal import JournalWriter, Note
+from k8slite.lab.runner.observers import open_observers
+from k8slite.lab.scenario.loads import HttpLoad, Load
+from k8slite.lab.scenario.values import Cluster, Scenario
+from k8slite.lab.workloads import NotReady, open_loads
+from k8slite.lab.workloads.requests import http_workload
+from k8slite.lab.worlds.processes.world import open_process_world
+from k8slite.lab.worlds.world import World, WorldError
+from raftkv.base.host import Address
+from raftkv.base.http import server
+from raftkv.base.nursery import open_background
+
+__all__ = ["Dashboard", "open_dashboard"]
+
+LOOPBACK: Final = "127.0.0.1"
+LOOK_SECONDS: Final = 0.25
+RETRY_SECONDS: Final = 5.0
+HEAL_SECONDS: Final = 60.0
+
+
+@attrs.frozen
+class Dashboard:
+    """A dashboard that is serving. `url` includes the token."""
+
+    url: str
+    injector: Injector
+
+
+@contextlib.asynccontextmanager
+async def open_dashboard(
+    layout: Layout, loads: Sequence[Load], *, port: int = 0, named: str = ""
+) -> AsyncIterator[Dashboard]:
+    """Serve the dashboard of a running cluster during the block, and then heal its faults.
+
+    `named` is the `--name` in the commands that it shows. Raises OSError if the port is taken,
+    and WorldError if a Service of `loads` is missing or the cluster stops.
+    """
+    with open_process_world(layout) as world:
+        journal, feed = JournalWriter(None, trio.current_time), Feed()
+        journal.listeners.append(feed.add)
+        for load in loads:
+            if isinstance(load, HttpLoad):  # so that a wrong name is refused before the start
+                await http_workload(load, world, journal)
+        injector = Injector(world, lambda: _list_active(layout), journal)
+        routes = Routes(
+            token=secrets.token_urlsafe(24),
+            cluster=world.spec.name,
+            named=named,
+            feed=feed,
+            injector=injector,
+            now=journal.now,
+            template=_template(world.spec, loads),
+        )
+        listener = await world.host.net.listen(Address(LOOPBACK, port))
+        async with (
+            contextlib.aclosing(listener),
+            open_observers(world, journal),
+            open_background() as nursery,
+        ):
+            nursery.start_soon(server.serve, listener, routes.handle)
+            nursery.start_soon(_follow_faults, injector, layout, world.spec.name)
+            nursery.start_soon(_send_load, loads, world, journal)
+            try:
+                yield Dashboard(f"http://{listener.address}/?token={routes.token}", injector)
+            finally:  # before the load ends, which needs the cluster to remove its objects
+                with trio.move_on_after(HEAL_SECONDS, shield=True):
+                    await injector.heal_own()
+
+
+def _template(spec: ClusterSpec, loads: Sequence[Load]) -> Scenario:
+    cluster = Cluster(
+        control_planes=spec.control_planes,
+        nodes=spec.nodes,
+        zones=spec.zones,
+        fast=spec.fast,
+        runtime="fake" if spec.runtime == "fake" else "auto",
+    )
+    description = f"Recorded in the dashboard of the cluster {spec.name}"
+    return Scenario(
+        name="recorded",
+        description=description,
+        cluster=cluster,
+        load=tuple(loads) or None,
+        steps=(),
+    )
+
+
+async def _list_active(layout: Layout) -> list[Injection]:
+    request = RemoteFaults(layout.socket).list_faults
+    try:
+        listed = await trio.to_thread.run_sync(request, abandon_on_cancel=True)
+    except (control.NotRunning, control.Refused, OSError) as error:
+        raise WorldError(str(error)) from error
+    return [injection for injection, _ in listed]
+
+
+async def _follow_faults(injector: Injector, layout: Layout, name: str) -> None:
+    while True:
+        try:
+            await injector.look()
+        except WorldError as error:  # the observers show that the cluster does not answer
+            if not layout.is_running():
+                raise WorldError(f"cluster {name!r} has stopped") from error
+        await trio.sleep(LOOK_SECONDS)
+
+
+async def _send_load(loads: Sequence[Load], world: World, journal: JournalWriter) -> None:
+    """Keep trying, since a dashboard is also opened to look at a cluster that is broken."""
+    while True:
+        try:
+            async with open_loads(loads, world, journal):
+                await trio.sleep_forever()
+        except (NotReady, Invalid, WorldError) as error:
+            journal.write(Note(journal.now(), f"No requests are sent yet: {error}"))
+        await trio.sleep(RETRY_SECONDS)

@@ -1,0 +1,258 @@
+"""A whole experiment: makes its world, runs the scenario, judges the journal, writes the report."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import importlib.metadata
+import logging
+import os
+import platform
+import resource
+import secrets
+import shlex
+import signal
+import tempfile
+import threading
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import IO, Any, Final
+
+import attrs
+import trio
+
+from k8slite.cluster.spec import ClusterSpec
+from k8slite.lab.checkers import judge
+from k8slite.lab.faults.pods import hits_pods
+from k8slite.lab.journal import Journal, JournalWriter, Note, Record, read_journal
+from k8slite.lab.journal.verdict import Result, Verdict
+from k8slite.lab.report.results import write_results
+from k8slite.lab.runner.run import run
+from k8slite.lab.scenario.files import include_from, read_scenario
+from k8slite.lab.scenario.format import scenario_from
+from k8slite.lab.scenario.steps import Inject, walk
+from k8slite.lab.scenario.values import Scenario
+from k8slite.lab.worlds.processes import clusters
+from k8slite.lab.worlds.processes.world import ProcessWorld, open_process_world
+from raftkv.base.nursery import open_background
+
+__all__ = ["Experiment", "Outcome", "plan", "run_scenario"]
+
+Listener = Callable[[Record], None]
+
+# The journal has what the clients of the load would complain of.
+for _package in ("k8slite", "raftkv"):
+    logging.getLogger(_package).addHandler(logging.NullHandler())
+
+JOURNAL: Final = "journal.jsonl"
+RESULTS: Final = ("report.html", "junit.xml", "trace.json")
+LOAD_SECONDS: Final = 5.0
+LOAD_PER_PROCESSOR_MAX: Final = 4
+
+
+@attrs.frozen
+class Outcome:
+    """The result of an experiment. It is true if the experiment has passed."""
+
+    verdict: Verdict
+    journal: Journal = attrs.field(repr=False)
+    report: Path | None
+    """The path of report.html, if a report was asked for."""
+    cluster: str = ""
+    """The name of the cluster, if it is still running."""
+
+    def __bool__(self) -> bool:
+        return self.verdict.result is Result.PASS
+
+    def __repr__(self) -> str:
+        return f"<{self.verdict.name}: {self.verdict.result}: {self.verdict.reason}>"
+
+    @property
+    def is_interrupted(self) -> bool:
+        return self.journal.end is not None and self.journal.end.reason == "interrupted"
+
+
+@attrs.frozen(kw_only=True)
+class Experiment:
+    """A scenario that was checked against its world, and is ready to run. Made by `plan`."""
+
+    scenario: Scenario
+    seed: int
+    command: str
+    """The command that repeats it."""
+    spec: ClusterSpec | None
+    """None: it is simulated."""
+    is_new: bool
+    keep: bool
+
+    def run(self, report: Path | None = None, listeners: Sequence[Listener] = ()) -> Outcome:
+        """Run and judge it. After Ctrl-C, the outcome has the part that ran.
+
+        Raises Invalid for a mistake that only the cluster sees, WorldError if there is no cluster,
+        and OSError if the report cannot be written.
+        """
+        with _open_journal(report) as file:
+            if self.spec is None:
+                from k8slite.lab.worlds.simulation import simulate
+
+                simulate(self.scenario, self.seed, file, self.command, listeners)
+            else:
+                self._run_on_processes(self.spec, file, listeners)
+            file.seek(0)
+            journal = read_journal(file)
+        verdict = judge(journal)
+        if report is not None:
+            write_results(journal, verdict, report)
+        running = self.spec.name if self.spec and (self.keep or not self.is_new) else ""
+        return Outcome(verdict, journal, report and report / RESULTS[0], running)
+
+    def _run_on_processes(
+        self, spec: ClusterSpec, file: IO[bytes], listeners: Sequence[Listener]
+    ) -> None:
+        def tell(text: str) -> None:
+            for listener in listeners:
+                listener(Note(0.0, text))
+
+        async def main(world: ProcessWorld) -> None:
+            journal = JournalWriter(file, trio.current_time)
+            journal.listeners += listeners
+            keep = self.keep or self.is_new  # the objects of a new cluster go with it
+            async with open_background() as nursery:
+                if threading.current_thread() is threading.main_thread():
+                    await nursery.start(_cancel_at_signal, nursery.cancel_scope)
+                nursery.start_soon(_note_overload, journal)
+                options: dict[str, Any] = {"command": self.command, "about": _about(spec)}
+                await run(self.scenario, world, journal, seed=self.seed, keep=keep, **options)
+
+        _allow_many_sockets()
+        with contextlib.ExitStack() as stack:
+            if self.is_new:
+                layout = stack.enter_context(clusters.open_new_cluster(spec, self.keep, tell))
+            else:
+                layout = clusters.find_running(spec.name)
+            steps = (step for _, step in walk(self.scenario.steps) if isinstance(step, Inject))
+            pods = any(hits_pods(step.fault) for step in steps)
+            trio.run(main, stack.enter_context(open_process_world(layout, pods=pods)))
+
+
+def _open_journal(report: Path | None) -> IO[bytes]:
+    if report is None:
+        return tempfile.TemporaryFile()
+    report.mkdir(parents=True, exist_ok=True)
+    for name in RESULTS:  # or a run that is killed would seem to have the verdict of the last one
+        (report / name).unlink(missing_ok=True)
+    return (report / JOURNAL).open("w+b")
+
+
+async def _cancel_at_signal(
+    scope: trio.CancelScope, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
+) -> None:
+    """Only the first signal is caught. A second one ends the process, whose faults end with it."""
+    signals = [signal.SIGINT, signal.SIGTERM]
+    if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # as under nohup
+        signals.append(signal.SIGHUP)
+    with trio.open_signal_receiver(*signals) as received:
+        task_status.started()
+        await anext(received)
+    scope.cancel()
+
+
+async def _note_overload(journal: JournalWriter) -> None:
+    """Say once if processes are starved, since their timeouts then act like further faults."""
+    processors = os.cpu_count() or 1
+    while True:
+        await trio.sleep(LOAD_SECONDS)
+        if (load := os.getloadavg()[0]) > LOAD_PER_PROCESSOR_MAX * processors:
+            break
+    text = f"this machine is overloaded (load {load:.0f}, processors: {processors})"
+    journal.write(Note(journal.now(), f"note: {text}, so limits on time may be exceeded"))
+
+
+def _allow_many_sockets() -> None:
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, 8192)), hard))
+
+
+def _about(spec: ClusterSpec) -> dict[str, Any]:
+    return {
+        "k8slite": importlib.metadata.version("k8slite"),
+        "python": platform.python_version(),
+        "kernel": platform.release(),
+        "user": "root" if os.geteuid() == 0 else "ordinary",
+        "cluster": f"{spec.control_planes} control planes, {spec.nodes} nodes, {spec.runtime}",
+        "processors": len(os.sched_getaffinity(0)),
+        "load average": round(os.getloadavg()[0], 2),
+    }
+
+
+def plan(
+    scenario: Scenario,
+    file: str = "",
+    *,
+    name: str | None = None,
+    simulate: bool = False,
+    seed: int | None = None,
+    keep: bool = False,
+) -> Experiment:
+    """Check a scenario against its world, without starting anything.
+
+    `file` is how the command that repeats the run names it. Raises Invalid, NoSuchCluster.
+    """
+    if simulate and (name or keep):
+        raise ValueError("a simulated cluster has no name and cannot be kept")
+    if seed is None:
+        seed = scenario.seed
+    if seed is None:
+        seed = 0 if simulate else secrets.randbelow(1_000_000)
+    spec = None
+    if simulate:
+        from k8slite.lab.worlds import simulation
+
+        simulation.check(scenario)
+    else:
+        spec = (
+            clusters.find_running(name).read()[0]
+            if name
+            else clusters.plan_cluster(scenario.cluster)
+        )
+        clusters.check(scenario, spec)
+    flags = ["--simulate"] if simulate else ["--name", name] if name else []
+    command = shlex.join(["k8slite", "chaos", "run", file, *flags, "--seed", str(seed)])
+    return Experiment(
+        scenario=scenario,
+        seed=seed,
+        command=command if file else "",
+        spec=spec,
+        is_new=not name,
+        keep=keep,
+    )
+
+
+def run_scenario(
+    scenario: Scenario | Mapping[str, Any] | str | Path,
+    *,
+    name: str | None = None,
+    simulate: bool = False,
+    seed: int | None = None,
+    report: str | Path | None = None,
+    keep: bool = False,
+) -> Outcome:
+    """Run an experiment as `k8slite chaos run` does, whose flags are the arguments.
+
+    `scenario` is a file, the name of a shipped one, or a mapping: a whole document, or just its
+    `spec`. A mistake in it raises BadFile or Invalid. The outcome is true if it has passed:
+
+        assert run_scenario("leader-kill", simulate=True)
+    """
+    file = str(scenario) if isinstance(scenario, str | Path) else ""
+    if isinstance(scenario, str | Path):
+        scenario = read_scenario(scenario)
+    elif isinstance(scenario, Mapping):
+        header = {"apiVersion": "k8slite.io/v1", "kind": "Scenario"}
+        document = {**header, **(scenario if "spec" in scenario else {"spec": scenario})}
+        scenario = scenario_from(document, include=functools.partial(include_from, Path()))
+    experiment = plan(scenario, file, name=name, simulate=simulate, seed=seed, keep=keep)
+    outcome = experiment.run(None if report is None else Path(report))
+    if outcome.is_interrupted:
+        raise KeyboardInterrupt
+    return outcome

@@ -1,0 +1,103 @@
+"""Shows a run on the terminal: a line for each event, and below them a line with the totals."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from typing import Final, TextIO
+
+from k8slite.lab import journal as j
+from raftkv.base.cli.colour import colour
+from raftkv.base.cli.progress import meter, status_line
+
+__all__ = ["RunProgress"]
+
+REDRAW_SECONDS: Final = 0.2
+NAMED_MAX: Final = 4
+PHASES: Final = {
+    "setup": "setting up",
+    "steps": "load is running, the steps begin",
+    "recovery": "all faults are healed, waiting until the cluster is healthy",
+}
+
+
+class RunProgress:
+    """A listener of a journal. `planned` is how long the steps take at least."""
+
+    def __init__(self, stream: TextIO, planned: float) -> None:
+        self._stream, self._planned = stream, planned
+        self._is_terminal = stream.isatty()
+        self._faults: dict[int, str] = {}
+        self._holders: dict[str, str] = {}
+        self._began: float | None = None
+        self._requests = self._errors = 0
+        self._drawn_at = 0.0
+
+    def __call__(self, record: j.Record) -> None:
+        if type(record) is j.Op:
+            self._requests += 1
+            self._errors += record.outcome != "ok"
+            if self._is_terminal and time.monotonic() > self._drawn_at + REDRAW_SECONDS:
+                self._draw_totals(record.end)
+        elif type(record) is not j.WatchEvent and (event := self._event(record)):
+            t = record.end if isinstance(record, j.Step) else record.t
+            self.say(event[0], event[1], t or None)
+
+    def say(self, text: str, shade: str = "", t: float | None = None) -> None:
+        """Print a line above the totals."""
+        text = "".join(c if c.isprintable() else " " for c in text)  # users' text has no say here
+        stamp = "" if t is None else colour(f"{t:7.1f}s  ", "dim", self._stream)
+        self._write(f"{stamp}{colour(text, shade, self._stream) if shade else text}\n")
+
+    def close(self) -> None:
+        """Remove the line with the totals."""
+        self._write("")
+
+    def _write(self, text: str, totals: str = "") -> None:
+        with contextlib.suppress(OSError):  # a closed terminal must not keep a run from healing
+            self._stream.write(status_line(totals) + text if self._is_terminal else text)
+            self._stream.flush()
+
+    def _draw_totals(self, t: float) -> None:
+        self._drawn_at = time.monotonic()
+        elapsed = 0.0 if self._began is None else t - self._began
+        done = meter(elapsed / max(self._planned, 1e-9))
+        line = (
+            f"{t:7.1f}s  {done} {self._requests:,} requests, "
+            f"{self._errors:,} failed, active faults: {len(self._faults)}"
+        )
+        self._write("", line)
+
+    def _event(self, record: j.Record) -> tuple[str, str] | None:
+        """The text and the colour of a record that the user wants to see."""
+        match record:
+            case j.Phase():
+                self._began = record.t if record.name == "steps" else self._began
+                return PHASES[record.name], "bold"
+            case j.FaultStarted():
+                self._faults[record.id] = record.text
+                names = [name for name in record.targets if name not in record.text.split()]
+                more = f" and {len(names) - NAMED_MAX} more" if names[NAMED_MAX:] else ""
+                hit = f": {', '.join(names[:NAMED_MAX])}{more}" if names else ""
+                return f"{record.text}{hit}", "yellow"
+            case j.FaultEvidence():
+                text = self._faults.pop(record.id, "")
+                if record.effective:
+                    return f"ended: {text} ({record.text})", "green"
+                return f"no effect: {text} ({record.text})", "red"
+            case j.RoleChanged(role="leader") if self._began is not None:
+                return f"{record.member} leads the store in term {record.term}", ""
+            case j.LeaseHeld() if record.holder:
+                before = self._holders.get(record.lease, record.holder)
+                self._holders[record.lease] = record.holder
+                if before != record.holder:
+                    return f"{record.component or record.holder} holds {record.lease}", ""
+            case j.Step() if record.error:
+                return f"failed: {record.text}: {record.error}", "red"
+            case j.Step() if not record.text.startswith("wait") or "until" in record.text:
+                return record.text, ""
+            case j.Note():
+                return record.text, "dim"
+            case j.End(reason="interrupted"):
+                return "interrupted; all faults are healed", "red"
+        return None

@@ -1,0 +1,69 @@
+"""The file that repeats a bug: the operator, its workload, and one plan."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Final
+
+import attrs
+import yaml
+
+from k8slite.lab.base.documents import BadFile, read_documents
+from k8slite.lab.base.fields import TEXT, Invalid, choice, option, record
+from k8slite.lab.explorer.subject import Plan, Subject
+
+__all__ = ["read_plan", "write_plan"]
+
+KIND: Final = "OperatorPlan"
+API_VERSION: Final = "k8slite.io/v1"
+
+
+@attrs.frozen(kw_only=True)
+class _Metadata:
+    name: str = option(TEXT, "the name of the plan")
+
+
+@attrs.frozen(kw_only=True)
+class _Spec:
+    operator: Subject = option(record(Subject), "the operator and its workload")
+    plan: Plan = option(record(Plan), "the perturbation")
+
+    def __attrs_post_init__(self) -> None:
+        plan, last = self.plan, self.operator.deletion + 1
+        first = 0 if any(fault.has_trigger for fault in plan.faults) and not plan.more_steps else 1
+        if not first <= plan.step <= plan.last_step <= last:
+            raise Invalid(f"must be one of the steps {first} to {last}", "plan", "step")
+        if not plan.faults and plan.perturbation not in _WITHOUT_FAULTS:
+            raise Invalid(f"{plan.perturbation} needs 'faults'", "plan")
+
+
+@attrs.frozen(kw_only=True)
+class _File:
+    api_version: str = option(choice(API_VERSION), "the version of the format")
+    kind: str = option(choice(KIND), "the kind of the file")
+    metadata: _Metadata = option(record(_Metadata), "its name")
+    spec: _Spec = option(record(_Spec), "what is run")
+
+
+_WITHOUT_FAULTS: Final = ("restart", "absence", "time-travel", "zombie-leader")
+
+
+def write_plan(path: Path, subject: Subject, plan: Plan, comment: str) -> None:
+    """Raises OSError."""
+    spec = _Spec(operator=subject, plan=plan)
+    file = _File(api_version=API_VERSION, kind=KIND, metadata=_Metadata(name=path.stem), spec=spec)
+    text = yaml.safe_dump(record(_File).write(file), sort_keys=False, allow_unicode=True, width=100)
+    heading = "".join(each if each.isprintable() else " " for each in comment)
+    path.write_text(f"# {heading}\n{text}", encoding="utf-8")
+
+
+def read_plan(path: Path) -> tuple[Subject, Plan]:
+    """The subject's directory may be relative to the file. Raises BadFile, OSError."""
+    documents = read_documents(path)
+    if len(documents) != 1:
+        raise BadFile(f"{path}: must have exactly one {KIND}")
+    with documents[0].located():
+        spec = record(_File).read(documents[0].data).spec
+    directory = os.path.abspath(path.parent / spec.operator.directory)
+    return attrs.evolve(spec.operator, directory=directory), spec.plan

@@ -1,0 +1,23 @@
+"""Reads what an API server says of a fault of the API. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from k8slite.lab.faults.injection import Evidence
+
+__all__ = ["NOT_FIRED", "PATH", "evidence_of"]
+
+PATH: Final = "/k8slite/faults"
+NOT_FIRED: Final = Evidence(False, "no request fired it", {"fired": 0, "hits": 0})
+
+
+def evidence_of(state: Mapping[str, Any]) -> Evidence:
+    """The evidence in what an API server says of a fault."""
+    if not state["fired"]:
+        return NOT_FIRED
+    hits = state["hits"]
+    fired = f"fired at {state['trigger']}; " if state["trigger"] else ""
+    what = "request or watch" if hits == 1 else "requests or watches"
+    return Evidence(hits > 0, f"{fired}hit {hits or 'no'} {what}", {"fired": 1, "hits": hits})

@@ -1,0 +1,102 @@
+"""The record of an injected fault: what it hit, and the evidence that it took effect."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from typing import Any
+
+import attrs
+
+from k8slite.lab.faults.resolution import Flow, Resolved
+from k8slite.lab.faults.values import Fault
+from k8slite.lab.faults.vocabulary import parse_step, write_step
+
+__all__ = ["Evidence", "Injection"]
+
+
+@attrs.frozen
+class Evidence:
+    """What was observed of a fault so far.
+
+    `took_effect` is true only if something was seen, such as a process that ended or a packet that
+    was dropped. For most faults that is known only some time after the start, so ask at the end.
+    `text` says it in words, and `counters` in numbers.
+    """
+
+    took_effect: bool = False
+    text: str = ""
+    counters: Mapping[str, float] = attrs.field(factory=dict, hash=False)
+
+
+@attrs.frozen(kw_only=True)
+class Injection:
+    """A fault that was injected into a cluster."""
+
+    id: int
+    fault: Fault
+    targets: tuple[str, ...] = ()
+    """What was hit: components, whole nodes, and pods as NAMESPACE/NAME."""
+    components: tuple[str, ...] = ()
+    """The components that were hit, also those of whole nodes."""
+    flows: tuple[Flow, ...] = ()
+    choices: Mapping[str, tuple[str, ...]] = attrs.field(factory=dict, hash=False)
+    """What each role stood for, such as {"raft-leader": ("raftkv-2",)}."""
+    seconds: float = math.inf
+    """How long it lasts from its start, unless it is healed earlier."""
+    began: float = 0.0
+    """On a real cluster, its start in seconds since 1970."""
+    active: bool = True
+    evidence: Evidence = Evidence()
+    notes: tuple[str, ...] = ()
+    """Remarks for the user, such as differences from real machines."""
+
+    @classmethod
+    def of(cls, id: int, resolved: Resolved, seconds: float) -> Injection:  # noqa: A002
+        """The record of a fault that begins, without evidence."""
+        return cls(
+            id=id,
+            fault=resolved.fault,
+            targets=resolved.hit.names,
+            components=resolved.hit.components,
+            flows=resolved.flows,
+            choices=dict(resolved.choices),
+            seconds=seconds,
+        )
+
+    def to_json(self) -> dict[str, Any]:
+        evidence = self.evidence
+        return {
+            "id": self.id,
+            "fault": write_step(self.fault),
+            "targets": list(self.targets),
+            "components": list(self.components),
+            "flows": [{"from": list(f.sources), "to": list(f.destinations)} for f in self.flows],
+            "choices": {role: list(names) for role, names in self.choices.items()},
+            "seconds": self.seconds if math.isfinite(self.seconds) else None,
+            "began": self.began,
+            "active": self.active,
+            "evidence": {
+                "tookEffect": evidence.took_effect,
+                "text": evidence.text,
+                "counters": dict(evidence.counters),
+            },
+            "notes": list(self.notes),
+        }
+
+    @classmethod
+    def from_json(cls, stored: Mapping[str, Any]) -> Injection:
+        evidence = stored["evidence"]
+        return cls(
+            id=stored["id"],
+            fault=parse_step(stored["fault"]),
+            targets=tuple(stored["targets"]),
+            components=tuple(stored["components"]),
+            flows=tuple(Flow(tuple(f["from"]), tuple(f["to"])) for f in stored["flows"]),
+            choices={role: tuple(names) for role, names in stored["choices"].items()},
+            seconds=math.inf if stored["seconds"] is None else stored["seconds"],
+            began=stored.get("began", 0.0),
+            active=stored["active"],
+            evidence=Evidence(evidence["tookEffect"], evidence["text"], evidence["counters"]),
+            notes=tuple(stored["notes"]),
+        )

@@ -1,0 +1,292 @@
+"""The specs of the kinds of Chaos Mesh, and the fault that each stands for. Pure."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Mapping
+from typing import Any, Final
+
+import attrs
+
+from k8slite.lab.base.fields import (
+    DURATION,
+    POSITIVE_DURATION,
+    TEXT,
+    Invalid,
+    Type,
+    at,
+    choice,
+    integer,
+    list_of,
+    matching,
+    option,
+    record,
+    shown,
+)
+from k8slite.lab.faults.mesh.selectors import TEXTS, SomePods
+from k8slite.lab.faults.pod_faults import Bucket, Chance, PodFault, Shaping
+
+__all__ = ["KINDS", "Spec", "split_address"]
+
+INTERFACE: Final = "eth0"
+BYTES_MAX: Final = 2**32 - 1
+RATE_FORM: Final = r"(\d+)\s*([kmgt]?)(bit|bps)"
+
+
+def _read_share(value: Any) -> float:
+    try:
+        percent = math.nan if isinstance(value, bool) else float(value)
+    except (TypeError, ValueError):
+        percent = math.nan
+    if not 0 <= percent <= 100:
+        raise Invalid(f'must be a percentage from "0" to "100", not {shown(value)}')
+    return percent / 100
+
+
+def _read_rate(value: Any) -> float:
+    found = re.fullmatch(RATE_FORM, str(value).strip().lower())
+    if found is None or not int(found[1]):
+        raise Invalid(f"must be a rate such as 1mbit or 100kbps (bytes), not {shown(value)}")
+    amount = int(found[1]) * 1000.0 ** " kmgt".index(found[2] or " ")
+    return float(amount / 8 if found[3] == "bit" else amount)
+
+
+def split_address(text: str) -> tuple[str, int]:
+    """The host, address or range of an external target, and its port or 0. Raises ValueError."""
+    found = re.fullmatch(r"\[(.+)\]:(\d+)|([^:]+):(\d+)", text)
+    host, port = (found[1] or found[3], int(found[2] or found[4])) if found else (text, 0)
+    if not re.fullmatch(r"[\w.:-]+(/\d+)?", host, re.ASCII) or port > 65535:
+        raise ValueError(f"must be a host name, an address or a range, not {shown(text)}")
+    return host, port
+
+
+def _read_address(value: Any) -> str:
+    text: str = TEXT.read(value)
+    split_address(text)
+    return text
+
+
+def _read_interface(value: Any) -> str:
+    if value not in ("", INTERFACE):
+        raise Invalid(f"the device {shown(value)} is not supported: pods have only {INTERFACE}")
+    return INTERFACE
+
+
+def _lacking(remedy: str) -> Any:
+    """A field of Chaos Mesh that we lack. It is accepted only if it is empty."""
+
+    def read(value: Any) -> None:
+        if value:
+            raise Invalid(f"this field of Chaos Mesh is not supported: {remedy}")
+
+    return option(Type(read, {"enum": [None, ""]}), f"not supported: {remedy}", None)
+
+
+SHARE: Final = Type(_read_share, {"type": ["string", "number"]})
+RATE: Final = Type(_read_rate, {"type": "string"})
+DEVICE: Final = Type(_read_interface, {"enum": ["", INTERFACE]})
+CORRELATION: Final = "the percentage of packets that share the fate of the one before"
+
+
+@attrs.frozen(kw_only=True)
+class Spec(SomePods):
+    duration: float | None = option(POSITIVE_DURATION, "how long the fault lasts", None)
+    remote_cluster: None = _lacking("a scenario has one cluster")
+    scheduler: None = _lacking("put the step into a `repeat` step")
+
+    def fault(self, namespace: str) -> PodFault:
+        raise NotImplementedError
+
+
+# PodChaos and DNSChaos
+
+
+@attrs.frozen(kw_only=True)
+class _PodChaos(Spec):
+    """Kills pods or containers."""
+
+    action: str = option(choice("pod-kill", "pod-failure", "container-kill"), "what happens")
+    container_names: tuple[str, ...] = option(TEXTS, "the containers for container-kill", ())
+    grace_period: int = option(integer(0, 2**31), "the seconds that pod-kill grants", 0)
+
+    def fault(self, namespace: str) -> PodFault:
+        pods = (self.selection(namespace),)
+        if bool(self.container_names) != (self.action == "container-kill"):
+            raise Invalid("container-kill needs it, and no other action has it", "containerNames")
+        if self.grace_period and self.action != "pod-kill":
+            raise Invalid("only pod-kill has a grace period", "gracePeriod")
+        if self.action == "pod-kill":
+            return PodFault(action="delete", pods=pods, grace_seconds=self.grace_period)
+        if self.action == "pod-failure":
+            return PodFault(action="fail", pods=pods)
+        return PodFault(action="kill", pods=pods, containers=self.container_names)
+
+
+@attrs.frozen(kw_only=True)
+class _DnsChaos(Spec):
+    """Falsifies the answers of name servers."""
+
+    action: str = option(choice("error", "random"), "an error, or a random address")
+    patterns: tuple[str, ...] = option(
+        list_of(matching(r"[^*]+\*?|\*", "a name with ? anywhere and * at its end")), "names", ()
+    )
+    container_names: None = _lacking("the fault affects all containers of a pod")
+
+    def fault(self, namespace: str) -> PodFault:
+        pods = (self.selection(namespace),)
+        return PodFault(action="dns", pods=pods, answer=self.action, patterns=self.patterns)
+
+
+# NetworkChaos
+
+
+@attrs.frozen(kw_only=True)
+class _Reorder:
+    """Lets packets overtake the delayed ones."""
+
+    reorder: float = option(SHARE, "the percentage of packets that are not delayed")
+    correlation: float = option(SHARE, CORRELATION, 0.0)
+    gap: int = option(integer(0, BYTES_MAX), "at most one in this many packets overtakes", 0)
+
+
+@attrs.frozen(kw_only=True)
+class _Delay:
+    """Delays packets."""
+
+    latency: float = option(DURATION, "the delay")
+    jitter: float = option(DURATION, "by how much it varies, up and down", 0.0)
+    correlation: float = option(SHARE, CORRELATION, 0.0)
+    reorder: _Reorder | None = option(record(_Reorder), "lets packets overtake", None)
+
+    def settings(self) -> dict[str, Any]:
+        reorder = self.reorder or _Reorder(reorder=0.0)
+        return {
+            "delay": self.latency,
+            "jitter": self.jitter,
+            "delay_correlation": self.correlation,
+            "reordering": Chance(reorder.reorder, reorder.correlation),
+            "reordering_gap": max(1, reorder.gap),
+        }
+
+
+@attrs.frozen(kw_only=True)
+class _Loss:
+    """Drops packets."""
+
+    loss: float = option(SHARE, "the percentage of packets")
+    correlation: float = option(SHARE, CORRELATION, 0.0)
+
+    def settings(self) -> dict[str, Any]:
+        return {"loss": Chance(self.loss, self.correlation)}
+
+
+@attrs.frozen(kw_only=True)
+class _Corrupt:
+    """Damages packets."""
+
+    corrupt: float = option(SHARE, "the percentage of packets")
+    correlation: float = option(SHARE, CORRELATION, 0.0)
+
+    def settings(self) -> dict[str, Any]:
+        return {"corruption": Chance(self.corrupt, self.correlation)}
+
+
+@attrs.frozen(kw_only=True)
+class _Rate:
+    """Limits the rate, without bursts."""
+
+    rate: float = option(RATE, "such as 1mbit; bps means bytes a second")
+
+    def settings(self) -> dict[str, Any]:
+        return {"buckets": (Bucket(self.rate),)}
+
+
+@attrs.frozen(kw_only=True)
+class _Bandwidth(_Rate):
+    """Limits the rate by a token bucket."""
+
+    limit: int = option(integer(1, BYTES_MAX), "the bytes that may wait")
+    buffer: int = option(integer(1, BYTES_MAX), "the bytes that may pass at once")
+    peakrate: int = option(integer(0, 2**63), "the rate of a burst, in bytes a second", 0)
+    minburst: int = option(integer(0, BYTES_MAX), "the bytes that may exceed the peak rate", 0)
+
+    def settings(self) -> dict[str, Any]:
+        if self.minburst and not self.peakrate:
+            raise Invalid("has no effect without peakrate", "minburst")
+        peak = (Bucket(self.peakrate, self.minburst),) if self.peakrate else ()
+        return {"buckets": (Bucket(self.rate, self.buffer), *peak), "queue_bytes": self.limit}
+
+
+NETEM: Final = ("delay", "loss", "corrupt", "rate")
+"""The sections that Chaos Mesh merges for each of the actions that it gives to netem."""
+ACTION: Final = choice("partition", "netem", "delay", "loss", "corrupt", "bandwidth")
+NO_DUPLICATES: Final = "packets can be delayed, reordered, lost and corrupted, but not duplicated"
+
+
+def _read_action(value: Any) -> Any:
+    if value == "duplicate":
+        raise Invalid(f"the action duplicate of Chaos Mesh is not supported: {NO_DUPLICATES}")
+    return ACTION.read(value)
+
+
+@attrs.frozen(kw_only=True)
+class _NetworkChaos(Spec):
+    """Partitions pods, or delays, drops or limits their packets."""
+
+    action: str = option(Type(_read_action, ACTION.schema), "what happens")
+    direction: str = option(choice("to", "from", "both"), "as seen from the selected pods", "to")
+    target: SomePods | None = option(record(SomePods), "the pods at the other end", None)
+    external_targets: tuple[str, ...] = option(
+        list_of(Type(_read_address, TEXT.schema)), "host names, addresses or ranges", ()
+    )
+    device: str = option(DEVICE, "the interface of the selected pods", INTERFACE)
+    target_device: str = option(DEVICE, "the interface of the target", INTERFACE)
+    delay: _Delay | None = option(record(_Delay), "the delay of packets", None)
+    loss: _Loss | None = option(record(_Loss), "the loss of packets", None)
+    duplicate: None = _lacking(NO_DUPLICATES)
+    corrupt: _Corrupt | None = option(record(_Corrupt), "the corruption of packets", None)
+    rate: _Rate | None = option(record(_Rate), "a limit of the rate", None)
+    bandwidth: _Bandwidth | None = option(record(_Bandwidth), "a token bucket", None)
+
+    def fault(self, namespace: str) -> PodFault:
+        pods = (self.selection(namespace),)
+        if self.direction != "to" and self.action != "partition":
+            if self.external_targets:
+                raise Invalid("only a partition can have them with from or both", "externalTargets")
+            if self.target is None:
+                raise Invalid("only a partition can go without a target", "direction")
+        with at("target"):
+            peers = (self.target.selection(namespace),) if self.target else ()
+        return PodFault(
+            action="network",
+            pods=pods,
+            shaping=self._shaping(),
+            outgoing=self.direction != "from",
+            incoming=self.direction != "to",
+            peers=peers,
+            addresses=self.external_targets,
+        )
+
+    def _shaping(self) -> Shaping:
+        allowed = {"partition": (), "bandwidth": ("bandwidth",)}.get(self.action, NETEM)
+        given = [name for name in (*NETEM, "bandwidth") if getattr(self, name) is not None]
+        settings: dict[str, Any] = {}
+        for name in given:
+            if name not in allowed:
+                raise Invalid(f"has no effect with the action {self.action}", name)
+            with at(name):
+                settings |= getattr(self, name).settings()
+        if self.action == "partition":
+            return Shaping(loss=Chance(1.0))
+        if not given:
+            needed = f"one of {', '.join(NETEM)}" if self.action == "netem" else repr(self.action)
+            raise Invalid(f"{needed} is missing: the action {self.action} needs it")
+        return Shaping(**settings)
+
+
+KINDS: Final[Mapping[str, Type]] = {
+    "PodChaos": record(_PodChaos),
+    "NetworkChaos": record(_NetworkChaos),
+    "DNSChaos": record(_DnsChaos),
+}

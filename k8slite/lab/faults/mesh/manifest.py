@@ -1,0 +1,151 @@
+"""A whole manifest of Chaos Mesh as a fault. Pure."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Any, Final
+
+import attrs
+
+from k8slite.lab.base.fields import (
+    TEXT,
+    Invalid,
+    Type,
+    at,
+    mapping,
+    option,
+    shown,
+    unknown,
+)
+from k8slite.lab.faults.mesh.kinds import KINDS, Spec
+from k8slite.lab.faults.pod_faults import PodFault
+from k8slite.lab.faults.values import Fault
+
+__all__ = ["API_VERSION", "MESH", "ChaosMesh", "Manifest"]
+
+API_VERSION: Final = "chaos-mesh.org/v1alpha1"
+PAUSE_ANNOTATION: Final = "experiment.chaos-mesh.org/pause"
+REMEDIES: Final = {
+    "Schedule": "put its chaos into a `repeat` step",
+    "Workflow": "write its templates as steps",
+    "StatusCheck": "write it as an `http` entry of `expect`",
+}
+TOP_FIELDS: Final = ("apiVersion", "kind", "metadata", "spec", "status")
+"""`status` is what `kubectl get` adds. It asks for nothing."""
+METADATA_FIELDS: Final = (
+    "name", "namespace", "labels", "annotations", "generateName", "creationTimestamp", "uid",
+    "resourceVersion", "generation", "finalizers", "managedFields", "ownerReferences",
+)  # fmt: skip
+
+
+@attrs.frozen
+class Manifest:
+    """A manifest that was found to be valid."""
+
+    name: str
+    """Such as `NetworkChaos default/slow-web`."""
+    fault: PodFault
+    duration: float | None
+    text: str = attrs.field(repr=False)
+    """The manifest as JSON, which keeps this value hashable."""
+
+
+def _check_keys(value: Any, known: tuple[str, ...]) -> Mapping[str, Any]:
+    for key in mapping(value):
+        if key not in known:
+            raise Invalid(unknown("field", key, known), key)
+    return mapping(value)
+
+
+def _check_kind(kind: Any) -> None:
+    if isinstance(kind, str) and kind in KINDS:
+        return
+    if not isinstance(kind, str) or not (kind in REMEDIES or kind.endswith("Chaos")):
+        raise Invalid(unknown("kind", kind, KINDS))
+    remedy = REMEDIES.get(kind, f"there are {', '.join(KINDS)}")
+    raise Invalid(f"the kind {kind} of Chaos Mesh is not supported: {remedy}")
+
+
+def _read_metadata(value: Any) -> tuple[str, str]:
+    """The namespace and the name."""
+    metadata = _check_keys(value, METADATA_FIELDS)
+    with at("annotations"):
+        if mapping(metadata.get("annotations")).get(PAUSE_ANNOTATION) in ("true", True):
+            raise Invalid("paused experiments are not supported: remove it", PAUSE_ANNOTATION)
+    with at("namespace"):
+        namespace = TEXT.read(metadata.get("namespace") or "default")
+    with at("name"):
+        return namespace, TEXT.read(metadata.get("name") or metadata.get("generateName") or "")
+
+
+def _read(value: Any) -> Manifest:
+    manifest = mapping(value)
+    for key in ("apiVersion", "kind", "spec"):
+        if key not in manifest:
+            raise Invalid(f"{key!r} is missing: this must be a whole manifest of Chaos Mesh")
+    if manifest["apiVersion"] != API_VERSION:
+        raise Invalid(f"must be {API_VERSION}, not {shown(manifest['apiVersion'])}", "apiVersion")
+    with at("kind"):
+        _check_kind(manifest["kind"])
+    _check_keys(manifest, TOP_FIELDS)
+    with at("metadata"):
+        namespace, name = _read_metadata(manifest.get("metadata"))
+    with at("spec"):
+        spec: Spec = KINDS[manifest["kind"]].read(manifest["spec"])
+        fault = spec.fault(namespace)
+    title = f"{manifest['kind']} {namespace}/{name}" if name else manifest["kind"]
+    return Manifest(title, fault, spec.duration, json.dumps(manifest, default=str))
+
+
+def _read_text_or_mapping(value: Any) -> Manifest:
+    """On a command line, a manifest is text."""
+    if not isinstance(value, str):
+        return _read(value)
+    import yaml  # slow to import
+
+    try:
+        return _read(yaml.safe_load(value))
+    except yaml.YAMLError as error:
+        raise Invalid(f"is not YAML: {error}") from None
+
+
+def _write(manifest: Manifest) -> Any:
+    return json.loads(manifest.text)
+
+
+SCHEMA: Final = {
+    "type": "object",
+    "properties": {
+        "apiVersion": {"const": API_VERSION},
+        "kind": {"enum": list(KINDS)},
+        "metadata": {"type": ["object", "null"]},
+        "spec": {"anyOf": [kind.schema for kind in KINDS.values()]},
+        "status": {},
+    },
+    "required": ["apiVersion", "kind", "spec"],
+    "additionalProperties": False,
+}
+_MANIFEST: Final = Type(_read_text_or_mapping, SCHEMA, _write)
+
+
+@attrs.frozen(kw_only=True)
+class ChaosMesh(Fault):
+    """Inject a PodChaos, NetworkChaos or DNSChaos manifest of Chaos Mesh.
+
+    By default it lasts for the duration in the manifest.
+    """
+
+    kind = "chaos-mesh"
+
+    manifest: Manifest = option(_MANIFEST, "the manifest as YAML or JSON, unchanged")
+
+    def __attrs_post_init__(self) -> None:
+        if self.seconds is None:
+            object.__setattr__(self, "seconds", self.manifest.duration)
+
+
+MESH: Final = Type(
+    lambda value: ChaosMesh(manifest=_read(value)), SCHEMA, lambda fault: _write(fault.manifest)
+)
+"""The type of a bare manifest as a fault."""

@@ -1,0 +1,238 @@
+"""The methods by which Python injects faults, shared by real and simulated clusters.
+
+cluster.kill("raft-leader", seconds=5)              # ends by itself
+with cluster.delay("raft-follower", by="200ms"):    # ends with the block
+    ...
+"""
+
+from __future__ import annotations
+
+import abc
+import math
+from collections.abc import Mapping, Sequence
+from typing import Any, Literal, Self
+
+from k8slite.lab.faults.injection import Evidence, Injection
+from k8slite.lab.faults.values import Fault
+from k8slite.lab.faults.vocabulary import make_fault, parse_step
+from k8slite.lab.targets.notation import TargetLike
+
+__all__ = ["ActiveFault", "FaultMethods"]
+
+Time = float | str
+"""Seconds, or a text such as "200ms"."""
+Direction = Literal["both", "to", "from"]
+
+
+class ActiveFault(list[str]):
+    """A fault that has begun. It is the list of the components and pods that were hit.
+
+    As a `with` block, it lasts until the end of the block, or for its duration if that is shorter.
+    """
+
+    def __init__(self, cluster: FaultMethods, injection: Injection) -> None:
+        pods = [name for name in injection.targets if "/" in name]
+        super().__init__([*injection.components, *pods])
+        self.injection = injection
+        self._cluster = cluster
+
+    @property
+    def evidence(self) -> Evidence:
+        """What was observed of the fault until now."""
+        self.injection = self._cluster.inspect_fault(self.injection.id)
+        return self.injection.evidence
+
+    def heal(self) -> None:
+        """End this fault and no other. Nothing happens if it has ended."""
+        self.injection = self._cluster.end_fault(self.injection.id)
+
+    def __enter__(self) -> Self:
+        if self.injection.fault.seconds is None and 0 < self.injection.seconds < math.inf:
+            self._cluster.hold_fault(self.injection.id)
+        self._cluster.adopt_fault(self.injection.id)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.heal()
+
+
+class FaultMethods(abc.ABC):
+    """One method for each fault. Each begins its fault at once and returns an `ActiveFault`.
+
+    Targets are those of `k8slite chaos`, such as "raft-leader" or "pods:default/app=web", or lists
+    of them. Without `seconds`, a fault lasts until it is healed, unless its method says otherwise.
+    A mistake in the arguments raises a ValueError.
+    """
+
+    __slots__ = ()
+
+    @abc.abstractmethod
+    def begin_fault(self, fault: Fault) -> Injection:
+        """Resolve the targets of a fault and begin it."""
+
+    @abc.abstractmethod
+    def inspect_fault(self, id: int) -> Injection:  # noqa: A002
+        """The record of a fault with its current evidence, also after its end."""
+
+    @abc.abstractmethod
+    def hold_fault(self, id: int) -> None:  # noqa: A002
+        """Make a fault last until it is healed."""
+
+    @abc.abstractmethod
+    def end_fault(self, id: int) -> Injection:  # noqa: A002
+        """End a fault unless it has ended, and return its record with the final evidence."""
+
+    def adopt_fault(self, id: int) -> None:  # noqa: A002, B027
+        """Make a fault end when this process dies, if the cluster can outlive it."""
+
+    def inject(self, fault: Fault | Mapping[str, Any]) -> ActiveFault:
+        """Begin a fault that is given as a value, or as the step of a scenario."""
+        value = fault if isinstance(fault, Fault) else parse_step(fault)
+        return ActiveFault(self, self.begin_fault(value))
+
+    def _inject(self, kind: str, **values: Any) -> ActiveFault:
+        return self.inject(make_fault(kind, **values))
+
+    # --- processes ------------------------------------------------------------------------------
+
+    def kill(self, target: TargetLike, *, seconds: Time | None = "default") -> ActiveFault:
+        """Kill the target with SIGKILL. It stays dead for `seconds`, or with None until it is
+        healed. The default is long enough for a standby to take over.
+        """
+        return self._inject("kill", target=target, seconds=_dead_for(seconds))
+
+    def pause(self, target: TargetLike, *, seconds: Time | None = None) -> ActiveFault:
+        """Stop the target with SIGSTOP."""
+        return self._inject("pause", target=target, seconds=seconds)
+
+    def restart(self, target: TargetLike, *, seconds: Time | None = None) -> ActiveFault:
+        """Shut the target down gracefully, and start it again: at once, or after `seconds`."""
+        return self._inject("restart", target=target, seconds=seconds)
+
+    def power_loss(self, target: TargetLike, *, seconds: Time | None = "default") -> ActiveFault:
+        """Like `kill`, but the target also loses what it has not synced. Only in simulation."""
+        return self._inject("power-loss", target=target, seconds=_dead_for(seconds))
+
+    # --- the network ----------------------------------------------------------------------------
+
+    def partition(
+        self,
+        target: TargetLike | None = None,
+        peers: TargetLike | None = None,
+        *,
+        direction: Direction | None = None,
+        groups: Sequence[TargetLike] | None = None,
+        shape: Literal["majority", "ring", "bridge"] | None = None,
+        seconds: Time | None = None,
+    ) -> ActiveFault:
+        """Cut the target off from its peers, by default all others. Or split `groups` from each
+        other, or divide the target (by default the store) in a `shape`.
+        """
+        ends = {"target": target, "peers": peers, "direction": direction}
+        return self._inject("partition", **ends, groups=groups, shape=shape, seconds=seconds)
+
+    def drop(
+        self,
+        target: TargetLike,
+        peers: TargetLike | None = None,
+        *,
+        percent: float = 20,
+        direction: Direction = "both",
+        seconds: Time | None = None,
+    ) -> ActiveFault:
+        """Drop a share of the packets between the target and its peers."""
+        ends = {"target": target, "peers": peers, "direction": direction}
+        return self._inject("drop", **ends, percent=percent, seconds=seconds)
+
+    def delay(
+        self,
+        target: TargetLike,
+        peers: TargetLike | None = None,
+        *,
+        by: Time = "100ms",
+        jitter: Time = 0,
+        direction: Direction | None = None,
+        seconds: Time | None = None,
+    ) -> ActiveFault:
+        """Delay each direction between the target and its peers by `by` ± `jitter`. For pods,
+        the default is only the direction "to".
+        """
+        ends = {"target": target, "peers": peers, "direction": direction}
+        return self._inject("delay", **ends, by=by, jitter=jitter, seconds=seconds)
+
+    def bandwidth(
+        self,
+        target: TargetLike,
+        peers: TargetLike | None = None,
+        *,
+        rate: float | str,
+        direction: Direction = "both",
+        seconds: Time | None = None,
+    ) -> ActiveFault:
+        """Limit each link of the target to `rate`: bytes per second, or a text such as "1mbit"."""
+        ends = {"target": target, "peers": peers, "direction": direction}
+        return self._inject("bandwidth", **ends, rate=rate, seconds=seconds)
+
+    def reset_connections(
+        self,
+        target: TargetLike,
+        peers: TargetLike | None = None,
+        *,
+        every: Time | None = None,
+        seconds: Time | None = None,
+    ) -> ActiveFault:
+        """Reset the connections between the target and its peers: once, or repeatedly if `every`
+        or `seconds` is given.
+        """
+        seconds = math.inf if seconds is None and every is not None else seconds
+        return self._inject("reset", target=target, peers=peers, every=every, seconds=seconds)
+
+    def fail_dns(
+        self,
+        target: TargetLike,
+        *,
+        names: Sequence[str] = (),
+        answer: Literal["error", "timeout", "random"] = "error",
+        seconds: Time | None = None,
+    ) -> ActiveFault:
+        """Make the DNS queries of pods fail: all, or those for `names`, which may contain *."""
+        return self._inject("fail-dns", target=target, names=names, answer=answer, seconds=seconds)
+
+    # --- disks and clocks -----------------------------------------------------------------------
+
+    def slow_disk(
+        self, target: TargetLike, *, by: Time = "100ms", seconds: Time | None = None
+    ) -> ActiveFault:
+        """Make each sync of a store member take longer."""
+        return self._inject("slow-disk", target=target, by=by, seconds=seconds)
+
+    def hang_disk(self, target: TargetLike, *, seconds: Time | None = None) -> ActiveFault:
+        """Make the syncs of a store member hang."""
+        return self._inject("hang-disk", target=target, seconds=seconds)
+
+    def fill(self, target: TargetLike, *, seconds: Time | None = None) -> ActiveFault:
+        """Fill the disk of a store member or a node."""
+        return self._inject("fill", target=target, seconds=seconds)
+
+    def lose_disk(self, target: TargetLike, *, seconds: Time | None = None) -> ActiveFault:
+        """Kill a store member and erase its data. An empty member replaces it: at once, or after
+        `seconds`.
+        """
+        return self._inject("lose-disk", target=target, seconds=seconds)
+
+    def skew(self, target: TargetLike, *, by: Time, seconds: Time | None = None) -> ActiveFault:
+        """Set the wall clock of the target ahead, or back if `by` is negative."""
+        return self._inject("skew", target=target, by=by, seconds=seconds)
+
+    # --- the API --------------------------------------------------------------------------------
+
+    def api_fault(self, perturbation: str, identity: str, **options: Any) -> ActiveFault:
+        """Disturb the requests and watches of a user, or of a service account ("namespace/name").
+
+        The options are those of `k8slite chaos api`, with `seconds` for --for.
+        """
+        return self._inject("api", perturbation=perturbation, identity=identity, **options)
+
+
+def _dead_for(seconds: Time | None) -> Time | None:
+    return None if seconds == "default" else math.inf if seconds is None else seconds

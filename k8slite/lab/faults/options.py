@@ -1,0 +1,156 @@
+"""The types of values that only faults have, and the options of a fault as the command line and
+Python need them. `fields.py` declares, reads and writes options in general.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from typing import Any, Final
+
+import attrs
+
+from k8slite.lab.base.fields import DURATION, Invalid, Type, duration_text, key_of, shown
+
+__all__ = [
+    "LIFETIME", "OFFSET", "PERCENTAGE", "RATE", "Option", "bounded_duration", "loosely",
+    "options_of",
+]  # fmt: skip
+
+_NUMBER: Final = r"[0-9]+(\.[0-9]+)?"
+_DURATION_FORM: Final = str(DURATION.schema["pattern"]).strip("^$")
+_BYTES_PER_SECOND: Final = {
+    "bit": 1 / 8, "kbit": 1e3 / 8, "mbit": 1e6 / 8, "gbit": 1e9 / 8,
+    "B/s": 1, "kB/s": 1e3, "MB/s": 1e6, "KiB/s": 2**10, "MiB/s": 2**20,
+}  # fmt: skip
+_RATE_FORM: Final = rf"({_NUMBER}) ?({'|'.join(_BYTES_PER_SECOND)})"
+
+
+@attrs.frozen
+class Option:
+    """An option of a fault. `key` is its name in files and flags, `attribute` that in Python."""
+
+    key: str
+    attribute: str
+    type: Type
+    help: str
+    default: Any
+
+    @property
+    def required(self) -> bool:
+        return self.default is attrs.NOTHING
+
+    @property
+    def is_list(self) -> bool:
+        return "items" in self.type.schema
+
+
+def options_of(cls: type) -> list[Option]:
+    """The options of a class, with `target` first and `for` last."""
+    found = [
+        Option(key_of(each), each.name, each.metadata["type"], each.metadata["help"], each.default)
+        for each in attrs.fields(cls)
+    ]
+    return sorted(found, key=lambda each: (each.key != "target", each.key == "for"))
+
+
+def loosely(option: Option, value: Any) -> Any:
+    """Turn a value of Python or of the command line into its form in a file.
+
+    A number gets the unit that the option needs: seconds, or bytes per second. A single value
+    stands for a list of one.
+    """
+    schema = option.type.schema
+    if option.is_list:
+        return list(value) if isinstance(value, list | tuple) else [value]
+    if isinstance(value, float):
+        value = _decimal(value) if math.isfinite(value) else str(value)
+    if isinstance(value, bool) or not re.fullmatch(f"[-+]?{_NUMBER}", str(value)):
+        return value
+    if schema.get("type") in ("integer", "number"):
+        return float(value) if "." in str(value) else int(value)
+    units = [unit for unit in ("s", "B/s") if re.match(schema.get("pattern", "$^"), f"1{unit}")]
+    return f"{value}{units[0]}" if units else value
+
+
+def _decimal(number: float) -> str:
+    return f"{number:.9f}".rstrip("0").rstrip(".")
+
+
+def _read_lifetime(value: Any) -> float:
+    seconds: float = math.inf if value in ("inf", math.inf) else DURATION.read(value)
+    return seconds
+
+
+LIFETIME: Final = Type(
+    _read_lifetime,
+    {"type": "string", "pattern": f"^({_DURATION_FORM}|inf)$"},
+    lambda seconds: "inf" if math.isinf(seconds) else duration_text(seconds),
+)
+"""Seconds, or `inf` for no end."""
+
+
+def _read_offset(value: Any) -> float:
+    text = str(value)
+    seconds: float = DURATION.read(text[1:] if text.startswith(("-", "+")) else value)
+    return -seconds if text.startswith("-") else seconds
+
+
+OFFSET: Final = Type(
+    _read_offset,
+    {"type": "string", "pattern": f"^[-+]?{_DURATION_FORM}$"},
+    lambda seconds: ("-" if seconds < 0 else "") + duration_text(abs(seconds)),
+)
+"""Seconds, which may be negative."""
+
+
+def bounded_duration(most: float, *, zero: bool = False) -> Type:
+    """A duration of at most `most` seconds, which is above 0 unless `zero` allows it."""
+
+    def read(value: Any) -> float:
+        seconds: float = DURATION.read(value)
+        if seconds > most or not (seconds or zero):
+            raise Invalid(f"must be {'' if zero else 'above 0 and '}at most {most:g}s")
+        return seconds
+
+    return attrs.evolve(DURATION, read=read)
+
+
+def _read_percentage(value: Any) -> float:
+    if not re.fullmatch(f"-?{_NUMBER}(e-[0-9]+)? ?%?", str(value)):
+        raise Invalid(f"must be a percentage such as 20, not {shown(value)}")
+    percent = float(str(value).removesuffix("%"))
+    if not 0 < percent <= 100:
+        raise Invalid("must be above 0 and at most 100")
+    return percent
+
+
+PERCENTAGE: Final = Type(
+    _read_percentage,
+    {
+        "type": ["number", "string"],
+        "exclusiveMinimum": 0,
+        "maximum": 100,
+        "pattern": f"^{_NUMBER} ?%?$",
+    },
+    lambda percent: int(percent) if percent == int(percent) else percent,
+)
+"""A number above 0 and up to 100, for a key that says "percent". It may have the sign as well."""
+
+
+def _read_rate(value: Any) -> float:
+    match = re.fullmatch(_RATE_FORM, str(value))
+    if match is None:
+        raise Invalid(f"must be a rate such as 1mbit, 100kbit or 50kB/s, not {shown(value)}")
+    rate = float(match[1]) * _BYTES_PER_SECOND[match[3]]
+    if rate < 1:
+        raise Invalid("must be at least 1B/s; a partition lets nothing through")
+    return rate
+
+
+RATE: Final = Type(
+    _read_rate,
+    {"type": "string", "pattern": f"^{_RATE_FORM}$"},
+    lambda rate: f"{rate / 1000:.0f}kB/s" if rate % 1000 == 0 else f"{_decimal(rate)}B/s",
+)
+"""Bytes per second."""

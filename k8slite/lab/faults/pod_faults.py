@@ -1,0 +1,114 @@
+"""Faults of pods in the form in which they are injected. Pure.
+
+The faults of `faults.py` and the manifests of Chaos Mesh are both translated into these values.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Literal
+
+import attrs
+
+from k8slite.lab.targets.pods import Pods
+
+__all__ = ["Bucket", "Chance", "PodFault", "Shaping"]
+
+
+@attrs.frozen
+class Chance:
+    """The share of packets that something happens to, from 0 to 1.
+
+    `correlation` is the probability that a packet shares the fate of the one before it.
+    """
+
+    share: float = 0.0
+    correlation: float = 0.0
+
+
+@attrs.frozen
+class Bucket:
+    """A token bucket: `rate` in bytes a second, and the bytes that may pass at once."""
+
+    rate: float
+    burst: int = 0
+
+
+@attrs.frozen(kw_only=True)
+class Shaping:
+    """What happens to packets. A loss of 1 is a partition. Times are in seconds."""
+
+    loss: Chance = Chance()
+    corruption: Chance = Chance()
+    delay: float = 0.0
+    jitter: float = 0.0
+    """Each delay is drawn evenly from `delay - jitter` to `delay + jitter`."""
+    delay_correlation: float = 0.0
+    reordering: Chance = Chance()
+    """The packets that are not delayed, and so overtake the others."""
+    reordering_gap: int = 1
+    """At most one in this many packets overtakes."""
+    buckets: tuple[Bucket, ...] = ()
+    queue_bytes: int = 0
+    """How much may wait for the buckets before packets are dropped; 0 for the default."""
+
+    @classmethod
+    def from_json(cls, data: Mapping[str, Any]) -> Shaping:
+        """The reverse of `attrs.asdict`."""
+        chances = {key: Chance(**data[key]) for key in ("loss", "corruption", "reordering")}
+        buckets = tuple(Bucket(**each) for each in data["buckets"])
+        return cls(**{**data, **chances, "buckets": buckets})
+
+
+@attrs.frozen(kw_only=True)
+class PodFault:
+    """One action on a selection of pods.
+
+    | action    | effect                                                                     |
+    |-----------|----------------------------------------------------------------------------|
+    | `kill`    | SIGKILL to their containers, once; the kubelet restarts them               |
+    | `fail`    | the same, but no container starts until the fault ends                     |
+    | `pause`   | SIGSTOP to their containers, and none starts until the fault ends          |
+    | `delete`  | the pods are deleted, once                                                 |
+    | `network` | `shaping` applies to their packets                                         |
+    | `dns`     | their queries for `patterns` get `answer`: `error`, `timeout` or `random`  |
+    """
+
+    action: Literal["kill", "fail", "pause", "delete", "network", "dns"]
+    pods: tuple[Pods, ...]
+    containers: tuple[str, ...] = ()
+    """The containers to kill; all if empty."""
+    grace_seconds: int = 0
+    """The grace period of a deletion."""
+    shaping: Shaping = Shaping()
+    outgoing: bool = True
+    incoming: bool = False
+    peers: tuple[Pods, ...] = ()
+    """The pods at the other end. Without these, `addresses` and `hosts`, every peer counts."""
+    addresses: tuple[str, ...] = ()
+    """Other peers: host names, addresses or ranges, each with an optional port."""
+    hosts: tuple[str, ...] = ()
+    """Other peers by their name in the cluster: nodes, and `apiserver`."""
+    answer: str = "error"
+    patterns: tuple[str, ...] = ()
+    """Names with the wildcards `*` and `?`; all if empty."""
+
+    @property
+    def lasts(self) -> bool:
+        """Whether the fault goes on until it is ended, or acts once."""
+        return self.action not in ("kill", "delete")
+
+    @property
+    def has_peers(self) -> bool:
+        """Whether only the traffic with certain peers is affected."""
+        return bool(self.peers or self.addresses or self.hosts)
+
+    @classmethod
+    def from_json(cls, data: Mapping[str, Any]) -> PodFault:
+        """The reverse of `attrs.asdict`."""
+        ends = {key: tuple(Pods(**_tuples(p)) for p in data[key]) for key in ("pods", "peers")}
+        return cls(**{**_tuples(data), **ends, "shaping": Shaping.from_json(data["shaping"])})
+
+
+def _tuples(data: Mapping[str, Any]) -> dict[str, Any]:
+    return {key: tuple(value) if isinstance(value, list) else value for key, value in data.items()}

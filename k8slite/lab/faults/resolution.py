@@ -1,0 +1,405 @@
+"""Resolves the targets of a fault against a snapshot of a cluster. Pure.
+
+A host is what has a network address: a control plane component, a node with everything on it, or a
+simulated program. Pods are named NAMESPACE/NAME.
+"""
+
+from __future__ import annotations
+
+import itertools
+import random
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+
+import attrs
+
+from k8slite.lab.base.fields import unknown
+from k8slite.lab.faults.values import (
+    DiskFault,
+    FailDns,
+    Fill,
+    NetworkFault,
+    Partition,
+    TargetedFault,
+)
+from k8slite.lab.targets.notation import (
+    CONTROL_ROLES,
+    Host,
+    LeaseHolder,
+    Named,
+    Pods,
+    Role,
+    Several,
+    Target,
+    Zone,
+    parts_of,
+)
+from k8slite.lab.targets.pods import PodInfo, select_pods
+
+__all__ = [
+    "OTHERS", "Flow", "Hit", "NoTarget", "NotNow", "PodInfo", "Process", "Resolved", "Snapshot",
+    "known_targets", "resolve", "resolve_target",
+]  # fmt: skip
+
+OTHERS: Final = ("*",)
+"""The end of a flow that stands for every host that is not at its other end."""
+
+
+class NoTarget(Exception):
+    """The cluster has no such target, or it cannot have this fault. The message is for the user."""
+
+
+class NotNow(NoTarget):
+    """The target does not exist at this moment, as between two leaders. It may help to wait."""
+
+
+@attrs.frozen
+class Process:
+    """A component, such as `raftkv-1` or `kubelet-2`, or a simulated program (role "host")."""
+
+    name: str
+    role: str
+    node: str = ""
+    zone: str = ""
+    running: bool = True
+    """False if it is dead or paused. Such a process is never drawn as a follower or at random."""
+    leading: bool = False
+    term: int = 0
+    """Decides between two that believe to lead."""
+
+    @property
+    def host(self) -> str:
+        return self.node or self.name
+
+    @property
+    def control_plane(self) -> str:
+        return f"control-plane-{self.name.rpartition('-')[2]}" if self.role in CONTROL_ROLES else ""
+
+
+@attrs.frozen
+class Snapshot:
+    """A cluster at one moment. Leases and pods are needed only if a target mentions them."""
+
+    processes: tuple[Process, ...]
+    holders: Mapping[str, str] = attrs.field(factory=dict)
+    """The holderIdentity of Leases, by NAMESPACE/NAME."""
+    pods: tuple[PodInfo, ...] = ()
+
+
+@attrs.frozen
+class Hit:
+    """What a target stands for. `nodes` are hit as a whole: their processes are in `processes`,
+    and their pods are affected without being listed.
+    """
+
+    processes: tuple[Process, ...] = ()
+    nodes: tuple[str, ...] = ()
+    pods: tuple[str, ...] = ()
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        return tuple(dict.fromkeys(process.host for process in self.processes))
+
+    @property
+    def components(self) -> tuple[str, ...]:
+        return tuple(process.name for process in self.processes)
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """Everything that is hit, with a whole node as one name."""
+        named = (p.node if p.node in self.nodes else p.name for p in self.processes)
+        return (*dict.fromkeys(named), *self.pods)
+
+
+@attrs.frozen
+class Flow:
+    """The packets from some hosts or pods to others. One end can be OTHERS."""
+
+    sources: tuple[str, ...]
+    destinations: tuple[str, ...]
+
+    def carries(self, source: str, destination: str) -> bool:
+        if self.sources == OTHERS:
+            return destination in self.destinations and source not in self.destinations
+        if self.destinations == OTHERS:
+            return source in self.sources and destination not in self.sources
+        return source in self.sources and destination in self.destinations
+
+
+@attrs.frozen
+class Resolved:
+    """A fault with what its targets stood for when it began."""
+
+    fault: TargetedFault
+    hit: Hit
+    peers: Hit = Hit()
+    """Empty if a network fault is between the target and all others."""
+    flows: tuple[Flow, ...] = ()
+    """The traffic that a network fault affects."""
+    choices: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    """For each target that is not a plain name, its text and what it stood for."""
+
+    @property
+    def on_pods(self) -> bool:
+        """Whether pods are at one end, now or once they start."""
+        ends = (self.fault.target, getattr(self.fault, "peers", None))
+        selects = any(isinstance(part, Pods) for end in ends for part in parts_of(end))
+        return selects or bool(self.hit.pods or self.peers.pods)
+
+
+def resolve(fault: TargetedFault, snapshot: Snapshot, rng: random.Random) -> Resolved:
+    """Decide what a fault hits. Raises NoTarget, or NotNow if a later snapshot may do."""
+    resolver = _Resolver(snapshot, rng)
+    peers, flows = Hit(), list[Flow]()
+    if isinstance(fault, Partition) and fault.groups:
+        groups = [_with_network(resolver.find(group)) for group in fault.groups]
+        hit, flows = _union(groups), _between([(*g.hosts, *g.pods) for g in groups])
+    elif isinstance(fault, Partition) and fault.shape:
+        hit = _with_network(resolver.find(fault.target))
+        flows = resolver.divide(fault.shape, hit)
+    elif isinstance(fault, NetworkFault):
+        hit = _with_network(resolver.find(fault.target))
+        peers = _with_network(resolver.find(fault.peers, hit)) if fault.peers else peers
+        flows = _flows(fault, hit, peers)
+    else:
+        hit = resolver.find(fault.target)
+    if hit.pods and not fault.on_pods:
+        raise NoTarget(f"{fault.target} is the pod {hit.pods[0]}, which {fault.kind} cannot hit")
+    if isinstance(fault, FailDns) and hit.processes:
+        raise NoTarget(f"{fault.target} is {hit.names[0]}, but only pods use DNS")
+    if isinstance(fault, DiskFault):
+        hit = _with_disks(fault, hit)
+    return Resolved(fault, hit, peers, tuple(flows), tuple(resolver.choices.items()))
+
+
+def resolve_target(target: Target, snapshot: Snapshot, rng: random.Random) -> Hit:
+    """What a target stands for. Raises NoTarget, or NotNow if a later snapshot may do."""
+    return _Resolver(snapshot, rng).find(target)
+
+
+def known_targets(processes: Sequence[Process]) -> str:
+    """A clause that lists the leaders, components, control planes and nodes of a cluster."""
+    roles = {process.role for process in processes}
+    names = [str(Role(role, "leader")) for role in CONTROL_ROLES if role in roles - {"apiserver"}]
+    names += [process.name for process in processes]
+    names += [*(p.control_plane for p in processes), *(p.node for p in processes)]
+    return f"there are {', '.join(filter(None, dict.fromkeys(names)))}"
+
+
+def _union(hits: Sequence[Hit]) -> Hit:
+    return Hit(
+        tuple(dict.fromkeys(process for hit in hits for process in hit.processes)),
+        tuple(dict.fromkeys(node for hit in hits for node in hit.nodes)),
+        tuple(dict.fromkeys(pod for hit in hits for pod in hit.pods)),
+    )
+
+
+def _with_network(hit: Hit) -> Hit:
+    for process in hit.processes:
+        if process.node and process.node not in hit.nodes:
+            raise NoTarget(
+                f"{process.name} shares the network of its node: use {process.node} instead"
+            )
+    return hit
+
+
+def _with_disks(fault: DiskFault, hit: Hit) -> Hit:
+    """The part of a target that has a disk."""
+    nodes = hit.nodes if isinstance(fault, Fill) else ()
+    processes = tuple(
+        p for p in hit.processes if p.role in ("raftkv", "host") or (p.node and p.node in nodes)
+    )
+    if not processes:
+        also = ", or a node (not with --runtime fake)" if isinstance(fault, Fill) else ""
+        raise NoTarget(
+            f"{hit.names[0]} has no disk of its own: use raft-leader, a store member such as "
+            f"raftkv-1{also}"
+        )
+    return Hit(processes, nodes)
+
+
+def _flows(fault: NetworkFault, hit: Hit, peers: Hit) -> list[Flow]:
+    if both := [host for host in hit.hosts if host in peers.hosts]:
+        raise NoTarget(f"there is no network between {both[0]} and itself")
+    near, far = (*hit.hosts, *hit.pods), (*peers.hosts, *peers.pods) if fault.peers else OTHERS
+    out, back = Flow(near, far), Flow(far, near)
+    return {"both": [out, back], "to": [out], "from": [back]}[fault.direction]
+
+
+def _between(groups: Sequence[tuple[str, ...]]) -> list[Flow]:
+    for one, other in itertools.combinations(groups, 2):
+        if both := [host for host in one if host in other]:
+            raise NoTarget(f"{both[0]} is in two groups of the partition")
+    return [Flow(one, other) for one, other in itertools.permutations(groups, 2)]
+
+
+@attrs.define
+class _Resolver:
+    """Finds targets in one snapshot, and remembers its choices."""
+
+    snapshot: Snapshot
+    rng: random.Random
+    choices: dict[str, tuple[str, ...]] = attrs.field(factory=dict)
+    _drawn: set[str] = attrs.field(factory=set, init=False)
+
+    def find(self, target: Target, besides: Hit | None = None) -> Hit:
+        """`besides` is left out of a role, so that `raft-all` as peers means the other members."""
+        if isinstance(target, Several):
+            return _union([self.find(each, besides) for each in target.targets])
+        if isinstance(target, Named | Host):
+            hit = self._named(str(target).removeprefix("host:"))
+        else:
+            hit = self._chosen(target, besides or Hit())
+            self.choices[str(target)] = (*self.choices.get(str(target), ()), *hit.names)
+        self._drawn.update(hit.components)
+        return hit
+
+    def _chosen(self, target: Role | Zone | LeaseHolder | Pods, besides: Hit) -> Hit:
+        if isinstance(target, Role):
+            return self._role(target, besides)
+        if isinstance(target, Zone):
+            return self._zone(target.name)
+        if isinstance(target, LeaseHolder):
+            return self._holder(target)
+        pods = select_pods(target, self.snapshot.pods, self.rng)
+        if not pods:
+            raise NotNow(f"no running pod matches {target}")
+        return Hit(pods=tuple(pod.key for pod in pods))
+
+    def _units(self, role: str) -> dict[str, Hit]:
+        """The components of a role, the nodes, or the control planes, by name."""
+        members: dict[str, list[Process]] = {}
+        for process in self.snapshot.processes:
+            name = process.name if process.role == role else ""
+            name = {"node": process.node, "control-plane": process.control_plane}.get(role, name)
+            if name:
+                members.setdefault(name, []).append(process)
+        return {n: Hit(tuple(of), (n,) if role == "node" else ()) for n, of in members.items()}
+
+    def _named(self, name: str) -> Hit:
+        role = name.rpartition("-")[0]
+        if hit := self._units(role).get(name) or self._units("host").get(name):
+            return hit
+        raise NoTarget(f"there is no target {name!r}; {known_targets(self.snapshot.processes)}")
+
+    def _role(self, target: Role, besides: Hit) -> Hit:
+        units = list(self._units(target.role).values())
+        if not units:
+            raise NoTarget(f"there is no {target}: this cluster has no {target.role}")
+        leader = _leader(units, "raftkv" if target.role == "control-plane" else target.role)
+        if leader is None and target.which in ("leader", "follower", "followers"):
+            raise NotNow(f"there is no {target} now: no running {target.role} leads")
+        if target.which == "leader":
+            return leader or Hit()
+        free = [unit for unit in units if not set(unit.hosts) & set(besides.hosts)]
+        followers = [unit for unit in free if unit != leader]
+        if target.which in ("minority", "majority"):
+            self.rng.shuffle(followers)
+            order = [*followers, *(unit for unit in free if unit == leader)]
+            half = len(units) // 2 + 1
+            chosen = (
+                order[:half] if target.which == "majority" else order[::-1][: len(units) - half]
+            )
+            chosen = [unit for unit in units if unit in chosen]
+        elif target.which in ("any", "follower"):
+            chosen = self._draw(target, free if target.which == "any" else followers)
+        else:
+            chosen = free if target.which == "all" else followers
+        if not chosen:
+            raise NoTarget(f"there is no {target}: this cluster has {len(units)} {target.role}")
+        return _union(chosen)
+
+    def _draw(self, target: Role, units: list[Hit]) -> list[Hit]:
+        """One that runs, and that this fault does not mention yet."""
+        units = [unit for unit in units if self._drawn.isdisjoint(unit.components)]
+        running = [unit for unit in units if any(process.running for process in unit.processes)]
+        if units and not running:
+            raise NotNow(f"there is no {target} now: none is running")
+        return [self.rng.choice(running)] if running else []
+
+    def _zone(self, name: str) -> Hit:
+        processes = self.snapshot.processes
+        inside = tuple(p for p in processes if p.zone and name in (p.zone, p.zone.split("-")[-1]))
+        if not inside:
+            zones = sorted({process.zone for process in processes} - {""})
+            raise NoTarget(f"there is no zone {name!r}; there are {', '.join(zones)}")
+        return Hit(inside, tuple(dict.fromkeys(p.node for p in inside if p.node)))
+
+    def _holder(self, target: LeaseHolder) -> Hit:
+        key, holders = f"{target.namespace}/{target.name}", self.snapshot.holders
+        if key not in holders:
+            raise NotNow(unknown("Lease", key, holders))
+        if not (identity := holders[key]):
+            raise NotNow(f"nobody holds the Lease {key} now")
+        # A node's Lease is held by its kubelet. Pods in the Lease's namespace come before others.
+        found = [
+            (p.node if p.role == "kubelet" else p.name, 0, Hit((p,)))
+            for p in self.snapshot.processes
+        ]
+        found += [
+            (pod.name, int(pod.namespace == target.namespace), Hit(pods=(pod.key,)))
+            for pod in self.snapshot.pods
+        ]
+        found = [each for each in found if _is_identity_of(identity, each[0])]
+        if not found:
+            raise NotNow(
+                f"the Lease {key} is held by {identity!r}, which is no component or running pod"
+            )
+        return max(found, key=lambda each: (len(each[0]), each[1]))[2]
+
+    def divide(self, shape: str, hit: Hit) -> list[Flow]:
+        """The flows that a partition of this shape cuts. The leader's group comes first."""
+        planes: dict[str, list[Process]] = {}
+        for process in hit.processes:
+            planes.setdefault(process.control_plane or process.host, []).append(process)
+        units = [*(Hit(tuple(of)) for of in planes.values()), *(Hit(pods=(p,)) for p in hit.pods)]
+        least = 4 if shape == "ring" else 3
+        if len(units) < least:
+            raise NoTarget(
+                f"the shape {shape} needs at least {least} members, but the target has {len(units)}"
+            )
+        self.rng.shuffle(units)
+        leader = _leader(units, "raftkv")
+        units.sort(key=lambda unit: unit != leader)
+        ends = [(*unit.hosts, *unit.pods) for unit in units]
+        if shape == "ring":
+            self.choices["ring"] = _joined(ends)
+            return _ring(ends)
+        # The middle one is the bridge, or else belongs to the majority.
+        half = (len(ends) - 1) // 2
+        rest = ends[half + 1 :] if shape == "bridge" else ends[half:]
+        if shape == "bridge":
+            self.choices["bridge"] = ends[half]
+        else:
+            self.choices["minority"] = _joined(ends[:half])
+        return _between([_joined(ends[:half]), _joined(rest)])
+
+
+def _joined(groups: Iterable[tuple[str, ...]]) -> tuple[str, ...]:
+    return tuple(itertools.chain.from_iterable(groups))
+
+
+def _ring(ends: list[tuple[str, ...]]) -> list[Flow]:
+    """Each member reaches as few neighbours on both sides as make a majority with it."""
+    count = len(ends)
+    reach = (count // 2 + 1) // 2
+    return [
+        Flow(near, _joined(ends[(at + step) % count] for step in range(reach + 1, count - reach)))
+        for at, near in enumerate(ends)
+    ]
+
+
+def _leader(units: Iterable[Hit], role: str) -> Hit | None:
+    """The unit whose process of this role leads in the latest term."""
+    leading = [
+        (process.term, unit)
+        for unit in units
+        for process in unit.processes
+        if process.role == role and process.leading
+    ]
+    return max(leading, key=lambda pair: pair[0])[1] if leading else None
+
+
+def _is_identity_of(identity: str, name: str) -> bool:
+    """Whether a holder's identity is this host name, with or without a suffix such as a UUID."""
+    return identity.startswith(name) and not identity[len(name) : len(name) + 1].isalnum()

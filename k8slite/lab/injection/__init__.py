@@ -1,0 +1,1 @@
+"""Injects faults into running clusters, and heals them."""

@@ -1,0 +1,45 @@
+"""Finds out who sent a request, before the pipeline does."""
+
+from __future__ import annotations
+
+from k8slite.api.kinds import Kind
+from k8slite.api.status import ApiError
+from k8slite.apiserver.auth.accounts import CREDENTIAL
+from k8slite.apiserver.auth.authorize import attributes_of
+from k8slite.apiserver.auth.impersonation import Impersonator, wanted_user
+from k8slite.apiserver.auth.user import ANONYMOUS, User
+from k8slite.apiserver.http.message import Request
+from k8slite.apiserver.request.info import RequestInfo
+from k8slite.lab.injection.api.server_access import Parts
+
+__all__ = ["credential_of", "identify", "kind_of", "names_of"]
+
+
+async def identify(parts: Parts, request: Request, info: RequestInfo) -> User:
+    """The user as whom a request acts. It is anonymous if the pipeline is going to refuse it."""
+    try:
+        at = request.received_at or parts.host.now()
+        user = await parts.authenticator.authenticate(request, at)
+        wanted = wanted_user(request)
+        if wanted is not None:
+            user, _ = await Impersonator(parts.authorizer).become(user, wanted, attributes_of(info))
+    except ApiError:
+        return ANONYMOUS
+    return user
+
+
+def credential_of(user: User) -> str:
+    """What tells the replicas of an operator apart: the id of their token or certificate."""
+    return "".join(user.extra.get(CREDENTIAL, ()))
+
+
+def kind_of(parts: Parts, info: RequestInfo) -> Kind | None:
+    return parts.kinds.find(info.group, info.version, info.resource)
+
+
+def names_of(kind: Kind | None) -> frozenset[str]:
+    """All names by which kubectl knows a kind, in lower case."""
+    if kind is None:
+        return frozenset()
+    names = (kind.plural, kind.singular or kind.kind, kind.kind, *kind.short_names)
+    return frozenset(f"{name}{group}".lower() for name in names for group in ("", f".{kind.group}"))

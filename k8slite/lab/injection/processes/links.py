@@ -1,0 +1,100 @@
+"""Divides the work of network faults between the components and the nodes' switch. Pure.
+
+Each process drops packets from its peers, and delays the connections that it opens (`links_of`).
+If nodes have their own networks, their switch drops packets instead (`switch_rules`), which also
+affects their pods.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from k8slite.cluster.spec import ClusterSpec
+from k8slite.lab.faults.effects import LinkState, combine
+from k8slite.lab.faults.resolution import Resolved
+from k8slite.lab.injection.processes.addresses import hosts_of, is_node
+
+__all__ = ["carries", "dropped_by_switch", "links_of", "switch_rules"]
+
+SWITCH_PORT_OF_CONTROL: Final = "host"
+"""The port of the switch (`network.topology`) that leads to the control plane."""
+
+
+def carries(fault: Resolved, source: str, destination: str) -> bool:
+    """Whether a fault affects the packets from one host to another."""
+    return any(flow.carries(source, destination) for flow in fault.flows)
+
+
+def links_of(
+    host: str, faults: Sequence[Resolved], spec: ClusterSpec
+) -> dict[str, tuple[LinkState, LinkState]]:
+    """What the processes of a host must do, by peer: the states of the links to it and from it."""
+    hosts = hosts_of(spec)
+    control = [each for each in hosts if not is_node(each)]
+
+    def state(source: str, destination: str) -> LinkState:
+        return combine(
+            each.fault
+            for each in faults
+            if carries(each, source, destination)
+            and not (spec.bridged and _is_on_switch(each, source, destination, control))
+        )
+
+    links = {peer: (state(host, peer), state(peer, host)) for peer in hosts if peer != host}
+    return {peer: link for peer, link in links.items() if link != (LinkState(), LinkState())}
+
+
+def _loss_of(fault: Resolved) -> float:
+    return combine([fault.fault]).loss
+
+
+def _is_on_switch(fault: Resolved, source: str, destination: str, control: Sequence[str]) -> bool:
+    """Whether the switch drops the packets of a fault between two hosts.
+
+    The control plane shares one port of the switch. So faults between a node and only a part of it
+    are left to the processes.
+    """
+    if not _loss_of(fault) or not (is_node(source) or is_node(destination)):
+        return False
+    sources = [source] if is_node(source) else control
+    destinations = [destination] if is_node(destination) else control
+    return all(carries(fault, one, other) for one in sources for other in destinations)
+
+
+def switch_rules(faults: Mapping[int, Resolved], spec: ClusterSpec) -> str:
+    """Rules for iptables-restore in the switch's namespace; empty if it has nothing to drop.
+
+    Each fault has a chain that is named after its id, and so has its own count of packets.
+    """
+    hosts = hosts_of(spec)
+    control = [host for host in hosts if not is_node(host)]
+    ports = {host: host for host in hosts if is_node(host)} | {control[0]: SWITCH_PORT_OF_CONTROL}
+    chains, lines = [], []
+    for number, fault in faults.items():
+        loss = _loss_of(fault)
+        chance = "" if loss >= 1 else f" -m statistic --mode random --probability {loss:g}"
+        jumps = [
+            f"-A FORWARD -m physdev --physdev-in {ports[source]} --physdev-out {ports[destination]}"
+            f"{chance} -j fault-{number}"
+            for source in (ports if loss else ())
+            for destination in ports
+            if source != destination
+            and carries(fault, source, destination)
+            and _is_on_switch(fault, source, destination, control)
+        ]
+        if jumps:
+            chains.append(f":fault-{number} - [0:0]")
+            lines += [*jumps, f"-A fault-{number} -j DROP"]
+    if not lines:
+        return ""
+    return "\n".join(["*filter", ":FORWARD ACCEPT [0:0]", *chains, *lines, "COMMIT", ""])
+
+
+def dropped_by_switch(saved: str) -> dict[int, int]:
+    """The packets that each fault has dropped, by id, from the output of `iptables-save -c`."""
+    dropped: dict[int, int] = {}
+    for packets, number in re.findall(r"^\[(\d+):\d+\] -A fault-(\d+) -j DROP", saved, re.M):
+        dropped[int(number)] = dropped.get(int(number), 0) + int(packets)
+    return dropped

@@ -1,0 +1,149 @@
+"""Decides which pods a fault hits when it begins, and what filters they need later. Pure."""
+
+from __future__ import annotations
+
+import ipaddress
+import random
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+import attrs
+
+from k8slite.lab.faults.injection import Evidence
+from k8slite.lab.faults.mesh.kinds import split_address
+from k8slite.lab.faults.pod_faults import PodFault
+from k8slite.lab.faults.resolution import NoTarget
+from k8slite.lab.injection.processes.pods.packets import packed
+from k8slite.lab.injection.processes.pods.traffic import Filter
+from k8slite.lab.targets.pods import PodInfo, Pods, select_pods
+
+__all__ = ["Aimed", "addresses_of", "aim", "evidence_of", "filter_of", "ips_of", "matching"]
+
+
+@attrs.frozen
+class Aimed:
+    """The parts of a fault, in which the pods that were drawn stand by name."""
+
+    parts: tuple[PodFault, ...]
+    pods: tuple[str, ...]
+    notes: tuple[str, ...] = ()
+
+    @classmethod
+    def from_json(cls, data: Mapping[str, Any]) -> Aimed:
+        """The reverse of `attrs.asdict`."""
+        parts = tuple(PodFault.from_json(part) for part in data["parts"])
+        return cls(parts, tuple(data["pods"]), tuple(data["notes"]))
+
+
+def matching(targets: Sequence[Pods], pods: Iterable[PodInfo]) -> list[PodInfo]:
+    """The pods that match any of the targets."""
+    return [pod for pod in pods if any(target.matches(pod) for target in targets)]
+
+
+def aim(parts: Iterable[PodFault], pods: Sequence[PodInfo], rng: random.Random) -> Aimed:
+    """Draw the pods of the targets that do not follow their selector. Raises NoTarget."""
+    notes: list[str] = []
+    aimed, hit = [], set[str]()
+    for part in parts:
+        own = _pinned(part, part.pods, pods, rng, notes)
+        peers = _pinned(part, part.peers, pods, rng, notes, besides=own)
+        if own and (peers or part.addresses or not part.has_peers):
+            aimed.append(attrs.evolve(part, pods=own, peers=peers))
+            found = [pod for pod in matching(own, pods) if _can_hit(part, own[0], pod)]
+            _check_containers(part, found)
+            hit.update(pod.key for pod in found)
+    return Aimed(tuple(aimed), tuple(sorted(hit)), tuple(dict.fromkeys(notes)))
+
+
+def _pinned(
+    part: PodFault,
+    targets: Sequence[Pods],
+    pods: Sequence[PodInfo],
+    rng: random.Random,
+    notes: list[str],
+    besides: Sequence[Pods] = (),
+) -> tuple[Pods, ...]:
+    """The targets, with names in place of those that are drawn once. Raises NoTarget."""
+    pinned = []
+    for target in targets:
+        found = matching([target], pods)
+        candidates = [pod for pod in found if _can_hit(part, target, pod)]
+        if any(pod.is_active and pod not in candidates for pod in found):
+            notes.append("pods with hostNetwork are not affected: aim at their node instead")
+        # A pod has no network to itself, so the peers that are drawn are others if possible.
+        others = [pod for pod in candidates if not matching(besides, [pod])]
+        if target.count and len(others) >= target.count:
+            candidates = others
+        if target.follows:
+            pinned.append(target)
+            if not candidates and not target.nodes:
+                notes.append(f"no running pod matches {target} yet")
+        elif not candidates:
+            raise NoTarget(f"no running pod matches {target}")
+        elif drawn := select_pods(target, candidates, rng):
+            pinned.append(Pods(names=tuple(pod.key for pod in drawn), phases=_phases(part, target)))
+        else:
+            notes.append(f"the random share of {target} was 0%")
+    return tuple(pinned)
+
+
+def _phases(part: PodFault, target: Pods) -> tuple[str, ...]:
+    """The phases that a target asks for, if the fault can hit pods that do not run."""
+    return target.phases if part.action == "delete" else ()
+
+
+def _can_hit(part: PodFault, target: Pods, pod: PodInfo) -> bool:
+    if part.action in ("network", "dns") and pod.obj["spec"].get("hostNetwork"):
+        return False
+    return pod.is_active or bool(_phases(part, target))
+
+
+def _check_containers(part: PodFault, pods: Iterable[PodInfo]) -> None:
+    for pod in pods if part.containers else ():
+        spec = pod.obj["spec"]
+        names = [
+            each["name"] for each in (*(spec.get("initContainers") or ()), *spec["containers"])
+        ]
+        for name in part.containers:
+            if name not in names:
+                raise NoTarget(f"{pod.key} has no container {name!r}, but {', '.join(names)}")
+
+
+def ips_of(pod: Mapping[str, Any]) -> list[str]:
+    """The addresses in the status of a Pod object."""
+    return [each["ip"] for each in pod.get("status", {}).get("podIPs") or ()]
+
+
+def addresses_of(pods: Iterable[PodInfo]) -> frozenset[bytes]:
+    """The packed addresses of pods. Those of pods that have ended may belong to others by now."""
+    own = (pod for pod in pods if not pod.has_ended and not pod.obj["spec"].get("hostNetwork"))
+    return frozenset(packed(ip) for pod in own for ip in ips_of(pod.obj))
+
+
+def filter_of(fault_id: int, part: PodFault, pods: Sequence[PodInfo]) -> Filter:
+    """The filter for a fault of the network or of DNS, whose addresses are no host names."""
+    if part.action == "dns":  # it acts on the answers
+        part = attrs.evolve(part, outgoing=False, incoming=True)
+    ranges = map(split_address, part.addresses)
+    networks = tuple((ipaddress.ip_network(text, strict=False), port) for text, port in ranges)
+    own, peers = (addresses_of(matching(end, pods)) for end in (part.pods, part.peers))
+    return Filter(fault_id, part, own, peers, networks)
+
+
+def evidence_of(aimed: Aimed, counted: Counter[str]) -> Evidence:
+    """What the counters of a fault prove."""
+    counters = {name: count for name, count in sorted(counted.items()) if count}
+    text = ", ".join(f"{name}: {count}" for name, count in counters.items())
+    # A limit of the bandwidth is in effect also if the traffic stays below it.
+    is_limit = any(part.shaping.buckets for part in aimed.parts)
+    if counters.keys() - {"packets passed"} or (counters and is_limit):
+        return Evidence(True, text, counters)
+    if not aimed.parts or not (aimed.pods or counters):
+        return Evidence(False, "no pod was selected")
+    nothing = {
+        "network": "no packet of the pods was affected: they need traffic while the fault lasts",
+        "dns": "the pods asked for none of the names while the fault lasted",
+        "delete": "the pods were gone already",
+    }.get(aimed.parts[0].action, "the pods had no running container")
+    return Evidence(False, f"{nothing} ({text})" if text else nothing, counters)

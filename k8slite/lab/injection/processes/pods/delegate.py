@@ -1,0 +1,160 @@
+"""The supervisor's side of the faults of pods: runs the injector, and passes requests on to it."""
+
+from __future__ import annotations
+
+import ipaddress
+import logging
+import socket
+from collections.abc import Mapping
+from typing import Any, Final
+
+import trio
+
+from k8slite.cluster import control
+from k8slite.cluster.processes.supervised import StartFailed
+from k8slite.lab.faults.injection import Evidence
+from k8slite.lab.faults.mesh import ChaosMesh
+from k8slite.lab.faults.mesh.kinds import split_address
+from k8slite.lab.faults.pods import why_not
+from k8slite.lab.faults.values import Fault, Kill, NetworkFault
+from k8slite.lab.faults.vocabulary import targets_of, write_step
+from k8slite.lab.injection.processes.active import Cluster
+from k8slite.lab.injection.processes.pods import channel
+from k8slite.lab.targets.notation import Named
+
+__all__ = ["PodFaults"]
+
+log = logging.getLogger(__name__)
+
+BEGIN_SECONDS: Final = 45.0
+END_SECONDS: Final = 15.0
+RESOLVE_SECONDS: Final = 5.0
+RETRY_SECONDS: Final = 0.02
+RESTART_SECONDS: Final = 0.5
+HTTPS_PORT: Final = 443
+ONLY_RELAYS: Final = (
+    "pods are plain processes here: only TCP through Services is affected, not connections to a "
+    "pod's own address"
+)
+ONLY_DELETED: Final = "pods of fake nodes have no processes: they are deleted instead"
+
+
+class PodFaults:
+    """A `Delegate`."""
+
+    def __init__(self, cluster: Cluster, nursery: trio.Nursery) -> None:
+        self._cluster = cluster
+        self._nursery = nursery
+        self._is_running = False
+
+    async def prepare(self) -> None:
+        """Start the injector, and wait a while until it knows the pods."""
+        self._start()
+        with trio.move_on_after(BEGIN_SECONDS):
+            await self._request({"op": "prepare"})
+
+    async def begin(self, fault_id: int, fault: Fault, seed: int, /) -> Mapping[str, Any]:
+        """Inject a fault. Returns its `pods` and `notes`. Raises control.Refused."""
+        spec = self._cluster.spec
+        if reason := why_not(fault, spec.runtime, spec.control_planes):
+            raise control.Refused(reason)
+        request = {
+            "op": "begin",
+            "id": fault_id,
+            "step": write_step(fault),
+            "seed": seed,
+            "controlPlanes": spec.control_planes,
+            "addresses": await self._addresses(fault),
+        }
+        self._start()
+        with trio.move_on_after(BEGIN_SECONDS):
+            answer = await self._request(request)
+            if isinstance(fault, Kill) and not fault.seconds and not answer["pods"]:
+                await self.end(fault_id)
+                raise control.Refused(f"no running pod matches {fault.target}")
+            return {"pods": answer["pods"], "notes": [*answer["notes"], *self._limits(fault)]}
+        self._nursery.start_soon(self._request, {"op": "end", "id": fault_id})
+        path = self._cluster.layout.log("supervisor")
+        raise control.Refused(f"the injector for pods does not answer (see {path})")
+
+    async def end(self, fault_id: int, /) -> Evidence:
+        """End a fault. If the injector is slow to answer, that goes on in the background."""
+        request = {"op": "end", "id": fault_id}
+        with trio.move_on_after(END_SECONDS):
+            return Evidence(**await self._request(request))
+        self._nursery.start_soon(self._request, request)
+        return Evidence(False, "the injector for pods does not answer")
+
+    async def evidence(self, fault_id: int, /) -> Evidence:
+        with trio.move_on_after(END_SECONDS):
+            return Evidence(**await self._request({"op": "evidence", "id": fault_id}))
+        return Evidence(False, "the injector for pods does not answer")
+
+    def _limits(self, fault: Fault) -> list[str]:
+        runtime = self._cluster.spec.runtime
+        is_network = isinstance(fault, NetworkFault) or (
+            isinstance(fault, ChaosMesh) and fault.manifest.fault.action == "network"
+        )
+        if runtime == "process" and is_network:
+            return [ONLY_RELAYS]
+        return [ONLY_DELETED] if runtime == "fake" and isinstance(fault, Kill) else []
+
+    async def _addresses(self, fault: Fault) -> dict[str, list[str]]:
+        """The addresses of the peers that are no pods. Raises control.Refused.
+
+        Host names are resolved here, as the injector may not be in the machine's network.
+        """
+        place = self._cluster.place
+        api = [f"{place.service_address(1)}:{HTTPS_PORT}", f"{place.host}:{place.port}"]
+        found = {"apiserver": api}
+        for target in targets_of(fault):
+            if isinstance(target, Named) and target.role == "node":
+                ranges = place.pod_cidr(target.number).split(",")
+                gateways = [str(ipaddress.ip_network(each)[1]) for each in ranges]
+                own = place.node_address(target.number), place.second_node_address(target.number)
+                found[str(target)] = [*filter(None, own), *gateways]
+        for name in fault.manifest.fault.addresses if isinstance(fault, ChaosMesh) else ():
+            found[name] = await _resolve(name)
+        return found
+
+    def _start(self) -> None:
+        if not self._is_running:
+            self._is_running = True
+            channel.state_file(self._cluster.layout).unlink(missing_ok=True)  # of an earlier start
+            self._nursery.start_soon(self._keep_running)
+
+    async def _keep_running(self) -> None:
+        cluster = self._cluster
+        while True:
+            spec, place = cluster.spec.to_json(), cluster.place.to_json()
+            try:
+                await cluster.job(
+                    "pod-faults", {"root": str(cluster.layout.root), "spec": spec, "place": place}
+                )
+            except StartFailed as error:
+                log.error("the injector for pods has ended, and is started again: %s", error)
+            await trio.sleep(RESTART_SECONDS)
+
+    async def _request(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Ask the injector, as often as it takes. Raises control.Refused."""
+        while True:
+            try:
+                return await control.request(channel.injector_socket(self._cluster.layout), request)
+            except control.NotRunning:
+                await trio.sleep(RETRY_SECONDS)
+
+
+async def _resolve(name: str) -> list[str]:
+    """An external target as addresses or ranges, with its port. Raises control.Refused."""
+    host, port = split_address(name)
+    try:
+        hosts = [str(ipaddress.ip_network(host, strict=False))]
+    except ValueError:
+        try:
+            with trio.fail_after(RESOLVE_SECONDS):
+                found = await trio.socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+        except (OSError, UnicodeError, trio.TooSlowError) as error:
+            words = f"the external target {host} cannot be resolved: give its address instead"
+            raise control.Refused(words) from error
+        hosts = sorted({str(each[4][0]) for each in found})
+    return [f"[{each}]:{port}" for each in hosts]

@@ -1,0 +1,306 @@
+"""The process that injects the faults of pods.
+
+It is level-triggered: after each change of the faults or the pods, `_reconcile` computes from all
+of them which processes are stopped and which packets are filtered. So faults combine, end in any
+order, and reach pods that start later.
+"""
+
+from __future__ import annotations
+
+import functools
+import logging
+import random
+import signal
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+import attrs
+import trio
+
+from k8slite.api.kinds import NODES, PODS
+from k8slite.api.meta import Obj
+from k8slite.api.status import ApiError
+from k8slite.client.client import Client, open_client
+from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.client.informer import Informer, open_informer
+from k8slite.cluster import control
+from k8slite.cluster.context import Context
+from k8slite.kubelet.runtime.local.records import read_json, start_time, write_json
+from k8slite.lab.faults.pod_faults import PodFault
+from k8slite.lab.faults.pods import translate
+from k8slite.lab.faults.resolution import NoTarget
+from k8slite.lab.faults.vocabulary import parse_step
+from k8slite.lab.injection.processes.pods import aiming, channel
+from k8slite.lab.injection.processes.pods.aiming import Aimed
+from k8slite.lab.injection.processes.pods.known_pods import KnownPods
+from k8slite.lab.injection.processes.pods.node_network import NodeNetworks
+from k8slite.lab.injection.processes.pods.processes import Container, ProcessTable, send
+from k8slite.lab.injection.processes.pods.relays import Relays
+from k8slite.lab.injection.processes.pods.traffic import Traffic
+from k8slite.lab.targets.pods import PodInfo
+
+__all__ = ["run_injector"]
+
+log = logging.getLogger(__name__)
+
+API_SECONDS: Final = 10.0
+RECONCILE_SECONDS: Final = 0.5
+"""Finds what has no event, such as a proxy that has restarted."""
+GATHER_SECONDS: Final = 0.02
+SIGNAL_SECONDS: Final = 2.0
+SIGNAL_POLL_SECONDS: Final = 0.01
+
+Hit = tuple[int, PodFault, PodInfo]
+"""The id of a fault, one of its parts, and a pod that this part hits."""
+
+
+async def run_injector(context: Context) -> None:
+    """Serve the supervisor and the kubelets until the process is killed."""
+    async with (
+        open_client(context.client("admin"), context.host) as client,
+        open_informer(client, PODS, context.host) as pods,
+        trio.open_nursery() as nursery,
+    ):
+        injector = _Injector(context, client, pods, nursery)
+        nursery.start_soon(injector.follow)
+        listener = control.listen(channel.injector_socket(context.layout))
+        await control.serve(listener, injector.handle)
+
+
+class _Injector:
+    def __init__(
+        self, context: Context, client: Client, informer: Informer, nursery: trio.Nursery
+    ) -> None:
+        layout, spec = context.layout, context.spec
+        self._list_processes = functools.partial(ProcessTable, layout.nodes, spec.runtime)
+        self._state_file = channel.state_file(layout)
+        self._is_fake = spec.runtime == "fake"
+        self._client = client
+        self._informer = informer
+        self._pods = KnownPods(informer)
+        self._traffic = Traffic(random.Random())
+        self._counters = self._traffic.counters
+        self._network: NodeNetworks | Relays = (
+            NodeNetworks(layout.network(spec.name), self._traffic, nursery)
+            if spec.bridged
+            else Relays(layout.socket.parent, self._traffic)
+        )
+        self._faults: dict[int, Aimed] = {}
+        self._stopped = channel.stopped_processes(layout)
+        """The start times of the processes that we have stopped, by pid, parents first."""
+        self._counted: dict[int, set[str]] = {}
+        """The containers that each fault has been counted for."""
+        self._turn = trio.Lock()
+        self._dirty = trio.Event()
+        self._fault_ended = trio.Event()
+        informer.add_handler(lambda old, new: self._dirty.set())
+        self._load()
+
+    # --- requests -------------------------------------------------------------------------------
+
+    async def handle(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Answer `admit`, `prepare`, `begin`, `evidence` or `end`. Each can be repeated."""
+        if request["op"] == "admit":
+            await self._admit(request["pod"], request["ips"])
+            return {}
+        if request["op"] == "prepare":
+            with trio.move_on_after(API_SECONDS):
+                await self._informer.wait_synced()
+            return {}
+        fault_id = request["id"]
+        if request["op"] == "begin":
+            aimed = self._faults.get(fault_id) or await self._begin(fault_id, request)
+            return {"pods": aimed.pods, "notes": aimed.notes}
+        aimed = self._faults.get(fault_id, Aimed((), ()))
+        await (self._end(fault_id) if request["op"] == "end" else self._try_to_reconcile())
+        evidence = aiming.evidence_of(aimed, self._counters[fault_id])
+        if request["op"] == "end":
+            del self._counters[fault_id]
+        return attrs.asdict(evidence)
+
+    async def _begin(self, fault_id: int, request: dict[str, Any]) -> Aimed:
+        try:
+            with trio.fail_after(API_SECONDS):
+                aimed = await self._aim(request)
+            self._faults[fault_id] = aimed
+            self._save()
+            await self._reconcile()
+            for part in aimed.parts:
+                await self._strike(fault_id, part, aimed.pods)
+            self._save()
+        except (NoTarget, OSError, trio.TooSlowError, *REQUEST_ERRORS) as error:
+            await self._end(fault_id)
+            is_api = not isinstance(error, NoTarget | OSError)
+            words = f"this fault of pods needs the API: {str(error) or 'it does not answer'}"
+            raise control.Refused(words if is_api else str(error)) from error
+        return aimed
+
+    async def _aim(self, request: dict[str, Any]) -> Aimed:
+        await self._informer.wait_synced()
+        fault, rng = parse_step(request["step"]), random.Random(request["seed"])
+        active = [pod for pod in self._pods.all() if pod.is_active]
+        parts = translate(fault, request["controlPlanes"], active, rng)
+        if any(target.node_labels for part in parts for target in (*part.pods, *part.peers)):
+            self._pods.nodes = (await self._client.list(NODES)).items
+        found = request["addresses"]
+        for index, part in enumerate(parts):
+            addresses = tuple(a for name in (*part.addresses, *part.hosts) for a in found[name])
+            parts[index] = attrs.evolve(part, addresses=addresses, hosts=())
+        return aiming.aim(parts, self._pods.all(), rng)
+
+    async def _strike(self, fault_id: int, part: PodFault, hit: Sequence[str]) -> None:
+        """Do what a fault does only once."""
+        pods = [pod for pod in self._pods.all() if pod.key in hit]
+        if part.action == "kill":
+            await self._signal(signal.SIGKILL, [(fault_id, part, pod) for pod in pods])
+        elif part.action == "delete" or (part.action == "fail" and self._is_fake):
+            for pod in pods:
+                with trio.fail_after(API_SECONDS):
+                    self._counters[fault_id]["pods deleted"] += await self._delete(pod, part)
+
+    async def _delete(self, pod: PodInfo, part: PodFault) -> bool:
+        uid, grace = pod.obj["metadata"]["uid"], part.grace_seconds
+        try:
+            await self._client.delete(
+                PODS, pod.name, pod.namespace, grace_period_seconds=grace, uid=uid
+            )
+        except ApiError as error:
+            if error.code in (404, 409):
+                return False
+            raise
+        return True
+
+    async def _end(self, fault_id: int) -> None:
+        self._faults.pop(fault_id, None)
+        self._save()
+        await self._try_to_reconcile()
+        self._counted.pop(fault_id, None)
+        ended, self._fault_ended = self._fault_ended, trio.Event()
+        ended.set()
+
+    async def _admit(self, told: Obj, ips: Sequence[str]) -> None:
+        pod = self._pods.starts(told, ips)
+        await self._try_to_reconcile()
+        counted = set[int]()
+        while holding := {each[0] for each in self._hits(("fail", "pause"), [pod])}:
+            for fault_id in holding - counted:
+                self._counters[fault_id]["starts held back"] += 1
+            counted |= holding
+            await self._fault_ended.wait()
+
+    # --- reconciling ----------------------------------------------------------------------------
+
+    async def follow(self) -> None:
+        """Keep the faults in effect while pods come and go."""
+        while True:
+            self._dirty = trio.Event()
+            if self._faults or self._stopped:
+                await self._try_to_reconcile()
+                self._save()
+            await trio.sleep(GATHER_SECONDS)
+            with trio.move_on_after(RECONCILE_SECONDS):
+                await self._dirty.wait()
+
+    async def _try_to_reconcile(self) -> None:
+        try:
+            await self._reconcile()
+        except OSError as error:
+            log.error("faults of pods: %s", error)
+
+    async def _reconcile(self) -> None:
+        """Raises OSError."""
+        async with self._turn:
+            if self._faults and not self._informer.synced:
+                return  # after a restart; knowing no pod would heal them all
+            pods = self._pods.all() if self._faults else []
+            if not self._is_fake:
+                await self._signal(signal.SIGKILL, self._hits(("fail",), pods))
+                self._continue_others(
+                    await self._signal(signal.SIGSTOP, self._hits(("pause",), pods))
+                )
+            parts = self._parts(("network", "dns"))
+            filters = [aiming.filter_of(fault_id, part, pods) for fault_id, part in parts]
+            by_node: dict[str, list[PodInfo]] = {}
+            for pod in pods if filters else ():
+                by_node.setdefault(pod.node, []).append(pod)
+            local = {node: aiming.addresses_of(each) for node, each in by_node.items() if node}
+            await self._network.apply(filters, local)
+
+    def _parts(self, actions: Sequence[str]) -> Iterator[tuple[int, PodFault]]:
+        for fault_id, aimed in self._faults.items():
+            yield from ((fault_id, part) for part in aimed.parts if part.action in actions)
+
+    def _hits(self, actions: Sequence[str], pods: Sequence[PodInfo]) -> list[Hit]:
+        return [
+            (fault_id, part, pod)
+            for fault_id, part in self._parts(actions)
+            for pod in aiming.matching(part.pods, pods)
+            if pod.node
+        ]
+
+    async def _signal(self, number: signal.Signals, hits: Sequence[Hit]) -> list[int]:
+        """Signal containers until none of their processes runs, and count those that are hit.
+
+        Returns their processes. A process may fork between two looks, so one round is not enough.
+        """
+        found: list[tuple[int, Container]] = []
+        deadline = trio.current_time() + SIGNAL_SECONDS
+        while hits:
+            table = self._list_processes()
+            if not found or number == signal.SIGSTOP:  # one that restarts is not killed again
+                found = [
+                    (fault_id, container)
+                    for fault_id, part, pod in hits
+                    for container in table.containers_of(pod)
+                    if not part.containers or container.name in part.containers
+                ]
+            pids = [pid for _, container in found for pid in container.pids if table.runs(pid)]
+            if number == signal.SIGSTOP:
+                self._remember_stopped([*self._stopped, *pids])
+                pids = [pid for pid in pids if not table.is_stopped(pid)]
+            send(number, pids)
+            if not pids or trio.current_time() > deadline:
+                self._count(number, [(i, each) for i, each in found if each.pids[0] not in pids])
+                break
+            await trio.sleep(SIGNAL_POLL_SECONDS)
+        return [pid for _, container in found for pid in container.pids]
+
+    def _count(self, number: signal.Signals, containers: Sequence[tuple[int, Container]]) -> None:
+        name = "containers stopped" if number == signal.SIGSTOP else "containers killed"
+        for fault_id, container in containers:
+            counted = self._counted.setdefault(fault_id, set())
+            self._counters[fault_id][name] += container.id not in counted
+            counted.add(container.id)
+
+    def _continue_others(self, paused: Sequence[int]) -> None:
+        """Continue the processes that we have stopped and that no fault holds any more."""
+        if healed := [pid for pid in self._stopped if pid not in paused]:
+            table = self._list_processes()
+            # Those of a paused node continue with it.
+            free = [pid for pid in healed if not table.is_below_stopped(pid, self._stopped)]
+            send(signal.SIGCONT, reversed(free))
+            self._remember_stopped(paused)
+
+    # --- the state that outlives this process ---------------------------------------------------
+
+    def _remember_stopped(self, pids: Sequence[int]) -> None:
+        if self._stopped.keys() != set(pids):
+            self._stopped = {pid: start_time(pid) or 0 for pid in pids}
+            self._save()
+
+    def _save(self) -> None:
+        faults = [
+            (each, attrs.asdict(aimed), self._counters[each], sorted(self._counted.get(each, ())))
+            for each, aimed in self._faults.items()
+        ]
+        try:
+            write_json(self._state_file, {"faults": faults, "stopped": [*self._stopped.items()]})
+        except OSError as error:  # healing must also work on a full disk
+            log.error("cannot save the faults of pods: %s", error)
+
+    def _load(self) -> None:
+        stored = read_json(self._state_file) or {"faults": []}
+        for fault_id, aimed, counters, counted in stored["faults"]:
+            self._faults[fault_id] = Aimed.from_json(aimed)
+            self._counters[fault_id], self._counted[fault_id] = Counter(counters), set(counted)

@@ -1,0 +1,114 @@
+"""Finds the processes of containers, and stops, continues or kills them."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import signal
+from collections.abc import Collection, Iterable, Iterator
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from k8slite.kubelet.runtime.local.records import alive, read_json
+from k8slite.lab.targets.pods import PodInfo
+
+__all__ = ["Container", "ProcessTable", "send"]
+
+CRI_ID: Final = re.compile(r"[\w-]+://[0-9a-f]{64}")
+"""Anybody can write a pod's status, and a shorter id could match the cgroups of other programs."""
+
+
+class Container(NamedTuple):
+    """A running container. Among its processes, parents come before their children."""
+
+    id: str
+    name: str
+    pids: tuple[int, ...]
+
+
+class ProcessTable:
+    """The processes of the machine at one moment. `nodes` has the directories of the nodes."""
+
+    def __init__(self, nodes: Path, runtime: str) -> None:
+        self._nodes = nodes
+        self._runtime = runtime
+        self._states: dict[int, bytes] = {}
+        self._parents: dict[int, int] = {}
+        self._children: dict[int, list[int]] = {}
+        self._shims: dict[str, dict[str, list[tuple[str, str, int]]]] = {}
+        for pid in (int(name) for name in os.listdir("/proc") if name.isdigit()):
+            fields = _read(pid, "stat").rpartition(b")")[2].split()
+            if fields and fields[0] not in (b"Z", b"X"):
+                self._states[pid], self._parents[pid] = fields[0], int(fields[1])
+                self._children.setdefault(int(fields[1]), []).append(pid)
+
+    def runs(self, pid: int) -> bool:
+        return pid in self._states
+
+    def is_stopped(self, pid: int) -> bool:
+        return self._states.get(pid) == b"T"
+
+    def is_below_stopped(self, pid: int, ours: Collection[int]) -> bool:
+        """Whether an ancestor other than `ours` is stopped, as when the whole node is paused."""
+        while pid := self._parents.get(pid, 0):
+            if pid not in ours and self.is_stopped(pid):
+                return True
+        return False
+
+    def containers_of(self, pod: PodInfo) -> list[Container]:
+        """The running containers of a pod."""
+        found = self._by_cgroup(pod) if self._runtime == "cri" else self._by_shim(pod)
+        return [each for each in found if each.pids]
+
+    def _by_shim(self, pod: PodInfo) -> list[Container]:
+        if pod.node not in self._shims:
+            self._shims[pod.node] = _shims_of(self._nodes / pod.node / "runtime")
+        shims = self._shims[pod.node].get(pod.obj["metadata"]["uid"], ())
+        return [Container(key, name, tuple(self._descendants(pid))) for key, name, pid in shims]
+
+    def _descendants(self, pid: int) -> Iterator[int]:
+        for child in self._children.get(pid, ()):
+            yield child
+            yield from self._descendants(child)
+
+    def _by_cgroup(self, pod: PodInfo) -> list[Container]:
+        """A runtime behind CRI has shims of its own, but names each cgroup after its container."""
+        status = pod.obj.get("status", {})
+        running = {
+            each["containerID"].rpartition("/")[2]: each["name"]
+            for kind in ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
+            for each in status.get(kind) or ()
+            if "running" in each.get("state", {}) and CRI_ID.fullmatch(each.get("containerID", ""))
+        }
+        groups = {pid: _read(pid, "cgroup") for pid in sorted(self._states)} if running else {}
+        return [
+            Container(key, name, tuple(pid for pid in groups if key.encode() in groups[pid]))
+            for key, name in running.items()
+        ]
+
+
+def _read(pid: int, name: str) -> bytes:
+    try:
+        return Path(f"/proc/{pid}/{name}").read_bytes()
+    except OSError:
+        return b""
+
+
+def _shims_of(runtime: Path) -> dict[str, list[tuple[str, str, int]]]:
+    """The id, name and shim of each running container of our own runtimes, by the pod's uid."""
+    found: dict[str, list[tuple[str, str, int]]] = {}
+    for directory in runtime.glob("containers/*"):
+        state, stored = read_json(directory / "state.json"), read_json(directory / "config.json")
+        if state and stored and alive(state["shim"], state["shim_start"]):
+            sandbox = read_json(runtime / "sandboxes" / stored["sandbox_id"] / "config.json")
+            entry = (directory.name, stored["config"]["name"], state["shim"])
+            found.setdefault(sandbox["config"]["pod_uid"] if sandbox else "", []).append(entry)
+    return found
+
+
+def send(number: signal.Signals, pids: Iterable[int]) -> None:
+    """Send a signal to those of the processes that still exist."""
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.kill(pid, number)

@@ -1,0 +1,195 @@
+"""Which packets each fault applies to, and what all faults together do to a packet. Pure.
+
+A packet passes several hooks on up to two nodes, and Services rewrite its addresses on the way.
+Each fault must meet it exactly once, at a place where its addresses are the true ones:
+
+- A fault without peers, or with addresses as peers, needs only the address of its own pod. That is
+  true on the pod's node: where a packet enters it (LEAVES), and where it is delivered (ARRIVES).
+- A fault between pods needs both addresses. Only the client's node always sees them, since the
+  server's node may see a masqueraded client. Requests are judged there after a Service's address
+  was replaced, and replies before it is restored (BETWEEN).
+"""
+
+from __future__ import annotations
+
+import enum
+import ipaddress
+import random
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Sequence
+from typing import Final, NamedTuple
+
+import attrs
+
+from k8slite.lab.faults.pod_faults import PodFault
+from k8slite.lab.injection.processes.pods import packets
+from k8slite.lab.injection.processes.pods.packets import Packet
+from k8slite.lab.injection.processes.pods.shaping import Shaper
+
+__all__ = [
+    "CHAINS",
+    "MARK",
+    "QUEUES",
+    "Filter",
+    "Network",
+    "Point",
+    "Traffic",
+    "Verdict",
+    "points_of",
+    "rules_of",
+]
+
+PREROUTING, FORWARD, POSTROUTING = 0, 2, 4
+"""The hooks of netfilter, by their numbers in the kernel."""
+CHAINS: Final = {hook: f"K8SLITE-CHAOS-{hook}" for hook in ("PREROUTING", "FORWARD", "POSTROUTING")}
+REQUESTS, OTHERS = QUEUES = (4100, 4101)
+"""The queue's number tells what only conntrack knows: whether the sender is the client."""
+MARK: Final = 0x20_0000
+"""On the packets that the injector sends in place of others. They have been judged already."""
+SKIP_OURS: Final = f"-A {CHAINS['POSTROUTING']} -m mark --mark {MARK}/{MARK} -j RETURN"
+
+Network = ipaddress.IPv4Network | ipaddress.IPv6Network
+
+
+class Point(enum.Flag):
+    """What a packet is doing, from the view of the pods of one node."""
+
+    LEAVES = enum.auto()
+    ARRIVES = enum.auto()
+    BETWEEN = enum.auto()
+
+
+def points_of(hook: int, queue: int) -> Point:
+    """What a packet does that the rules of `rules_of` have queued."""
+    if hook == POSTROUTING:
+        return Point.ARRIVES | Point.BETWEEN if queue == REQUESTS else Point.ARRIVES
+    return Point.LEAVES if hook == PREROUTING else Point.BETWEEN
+
+
+@attrs.frozen
+class Filter:
+    """A fault of the network or of DNS, with the packed addresses that its pods have now."""
+
+    id: int
+    fault: PodFault
+    own: frozenset[bytes]
+    peers: frozenset[bytes] = frozenset()
+    networks: tuple[tuple[Network, int], ...] = ()
+    """Other peers, each with its port or 0."""
+
+    def link_of(
+        self, packet: Packet, points: Point, local: Collection[bytes]
+    ) -> tuple[str, bytes] | None:
+        """The direction and the pod whose link carries the packet, if this fault applies to it."""
+        fault, source, destination = self.fault, packet.source, packet.destination
+        sends = fault.outgoing and source in self.own
+        receives = fault.incoming and destination in self.own
+        is_between = (sends and destination in self.peers) or (receives and source in self.peers)
+        if Point.BETWEEN in points and is_between and source != destination:
+            return "from", source
+        if Point.LEAVES in points and sends and self._is_peer(destination, packet.destination_port):
+            return "from", source
+        arrives = Point.ARRIVES in points and destination in local
+        if arrives and receives and self._is_peer(source, packet.source_port):
+            return "to", destination
+        return None
+
+    def _is_peer(self, address: bytes, port: int) -> bool:
+        if not self.fault.has_peers:
+            return True
+        parsed = ipaddress.ip_address(address)
+        return any(parsed in network and only in (0, port) for network, only in self.networks)
+
+
+def rules_of(filters: Iterable[Filter], local: Collection[bytes]) -> dict[int, list[str]]:
+    """The rules that queue the affected packets of a node's pods, by IP version."""
+    found: set[tuple[int, bytes, str, str, int]] = set()
+    for each in filters:
+        fault = each.fault
+        for pod in each.own.intersection(local) if each.networks or not fault.has_peers else ():
+            if fault.action == "dns":
+                for protocol in ("udp", "tcp"):
+                    match = f"-p {protocol} --sport {packets.DNS_PORT} -d"
+                    found.add((1, pod, "POSTROUTING", match, OTHERS))
+                continue
+            if fault.outgoing:
+                found.add((1, pod, "PREROUTING", "-s", OTHERS))
+            if fault.incoming:
+                found.add((1, pod, "POSTROUTING", "-d", OTHERS))
+        for pod in (each.own | each.peers).intersection(local) if each.peers else ():
+            # A packet is queued once at each hook, so the rule that tells more comes first.
+            found.add((0, pod, "POSTROUTING", "-m conntrack --ctdir ORIGINAL -s", REQUESTS))
+            found.add((0, pod, "POSTROUTING", "-m conntrack --ctstate INVALID -s", REQUESTS))
+            found.add((1, pod, "FORWARD", "-m conntrack --ctdir REPLY -d", OTHERS))
+    rules: dict[int, list[str]] = {}
+    for _, pod, hook, match, queue in sorted(found):
+        address = ipaddress.ip_address(pod)
+        rules.setdefault(address.version, [SKIP_OURS]).append(
+            f"-A {CHAINS[hook]} {match} {address} -j NFQUEUE --queue-num {queue} --queue-bypass"
+        )
+    return rules
+
+
+class Verdict(NamedTuple):
+    """What happens to a packet. `held_by` has the ids of the faults that delay it."""
+
+    delay: float | None = 0.0
+    """None if it is dropped."""
+    held_by: frozenset[int] = frozenset()
+    replacement: bytes = b""
+    """A packet to send in its place."""
+
+
+class Traffic:
+    """Applies all filters to packets, and counts what each fault has done."""
+
+    def __init__(self, rng: random.Random) -> None:
+        self.filters: Sequence[Filter] = ()
+        self.ids: frozenset[int] = frozenset()
+        """The faults that have filters."""
+        self.counters: defaultdict[int, Counter[str]] = defaultdict(Counter)
+        self._rng = rng
+        self._shapers: dict[tuple[int, tuple[str, bytes]], Shaper] = {}
+
+    def set_filters(self, filters: Sequence[Filter]) -> None:
+        self.filters, self.ids = filters, frozenset(each.id for each in filters)
+        self._shapers = {key: each for key, each in self._shapers.items() if key[0] in self.ids}
+
+    def judge(self, packet: Packet, points: Point, local: Collection[bytes], now: float) -> Verdict:
+        """Decide about a packet on the node whose pods have the `local` addresses."""
+        verdict, seen = Verdict(), set()
+        for each in self.filters:
+            link = None if each.id in seen else each.link_of(packet, points, local)
+            if link is None:
+                continue
+            seen.add(each.id)
+            if each.fault.action == "dns":
+                verdict = self._answer(each, packet, verdict)
+            else:
+                verdict = self._shape(each, link, packet, verdict, now)
+            if verdict.delay is None:
+                break
+        return verdict
+
+    def _shape(
+        self, each: Filter, link: tuple[str, bytes], packet: Packet, before: Verdict, now: float
+    ) -> Verdict:
+        if (each.id, link) not in self._shapers:
+            self._shapers[each.id, link] = Shaper(each.fault.shaping, self._rng)
+        delay = self._shapers[each.id, link].delay_of(packet.size, now)
+        outcome = "dropped" if delay is None else "delayed" if delay else "passed"
+        self.counters[each.id][f"packets {outcome}"] += 1
+        if delay is None:
+            return Verdict(None)
+        held_by = before.held_by | {each.id} if delay else before.held_by
+        return Verdict((before.delay or 0.0) + delay, held_by, before.replacement)
+
+    def _answer(self, each: Filter, packet: Packet, before: Verdict) -> Verdict:
+        if not packets.is_answer_for(packet, each.fault.patterns):
+            return before
+        # A segment of TCP cannot change its length.
+        if each.fault.answer == "timeout" or packet.protocol != packets.UDP:
+            self.counters[each.id]["DNS answers dropped"] += 1
+            return Verdict(None)
+        self.counters[each.id]["DNS answers replaced"] += 1
+        return before._replace(replacement=packets.falsified(packet, each.fault.answer, self._rng))

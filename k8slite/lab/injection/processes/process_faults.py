@@ -1,0 +1,242 @@
+"""Carries out the faults of processes: kill, pause and restart.
+
+A component stays dead or paused for as long as any fault holds it. The pods of a node share the
+fate of the node when it is killed or paused as a whole.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from k8slite.cluster import control
+from k8slite.cluster.processes.link import Spawned
+from k8slite.cluster.processes.supervised import StartFailed, SupervisedProcess, how_ended
+from k8slite.lab.faults.injection import Evidence
+from k8slite.lab.faults.values import Kill, Pause, Restart
+from k8slite.lab.injection.processes.active import Active, Cluster
+from k8slite.lab.injection.processes.settings import Settings
+from k8slite.lab.injection.processes.takeover import wait_for_successor
+
+__all__ = ["ProcessFaults", "summary_of"]
+
+DONE_SECONDS: Final = 30.0
+"""The limit for killing a target. Clients wait longer for the response."""
+STOP_SECONDS: Final = 1.0
+"""How long a process may take to obey SIGSTOP."""
+LOOK_AGAIN_SECONDS: Final = 0.005
+COUNTERS: Final = {
+    "kill": "processes killed", "pause": "processes stopped", "restart": "processes shut down",
+}  # fmt: skip
+
+
+def summary_of(kept: SupervisedProcess) -> dict[str, Any]:
+    """A component before it is acted on: its pid or 0, and the fault that it `was` in."""
+    was = "kill" if kept.dead_until is not None else "pause" if kept.paused else ""
+    return {"component": kept.name, "pid": kept.process.pid if kept.process else 0, "was": was}
+
+
+class ProcessFaults:
+    """A `Mechanism`."""
+
+    def __init__(self, cluster: Cluster, settings: Settings, nursery: trio.Nursery) -> None:
+        self._cluster = cluster
+        self._settings = settings
+        self._nursery = nursery
+        self._active: list[Active] = []
+        self._paused_nodes: set[str] = set()
+        self._deleted_nodes: set[str] = set()
+        self._shut_down: dict[int, trio.Event] = {}
+
+    async def begin(self, active: Active) -> None:
+        held = active.held
+        active.done = [summary_of(kept) for kept in held.values()]
+        processes = {name: kept.process for name, kept in held.items() if kept.process}
+        self._active.append(active)
+        if isinstance(active.fault, Pause):
+            await self._pause(active, processes)
+        elif isinstance(active.fault, Restart):
+            self._shut_down[active.id] = trio.Event()
+            self._set_dead_times(held.values())
+            self._nursery.start_soon(self._restart, active, processes)
+        else:
+            await self._kill(list(held.values()), active.hit.nodes)
+            _observe_ends(active, processes)
+        await self.settle()
+        self._nursery.start_soon(self._follow, active)
+
+    async def _follow(self, active: Active) -> None:
+        """Notice at once when others start a component, so that its node is not left silent."""
+
+        async def follow(kept: SupervisedProcess) -> None:
+            while True:
+                changed = kept.changed
+                self.forget_undone()
+                if kept.name not in active.held:
+                    break
+                await changed.wait()
+            if active.held:  # otherwise the fault ends
+                self._nursery.start_soon(self._try_to_settle)
+
+        async with trio.open_nursery() as nursery:
+            for kept in active.held.values():
+                nursery.start_soon(follow, kept)
+            await active.ended.wait()
+            nursery.cancel_scope.cancel()
+
+    async def _try_to_settle(self) -> None:
+        with suppress(StartFailed):  # the end of the fault tries again
+            await self.settle()
+
+    async def end(self, active: Active) -> None:
+        if active.id in self._shut_down:
+            await self._shut_down[active.id].wait()
+            del self._shut_down[active.id]
+        self._active.remove(active)
+        await self.release(active, list(active.held.values()))
+
+    async def evidence(self, active: Active) -> Evidence:
+        counters = {COUNTERS[active.fault.kind]: len(active.observed)}
+        nothing = "it is shutting down" if active.id in self._shut_down else "it was not running"
+        return Evidence(bool(active.observed), "; ".join(active.observed) or nothing, counters)
+
+    async def release(self, active: Active, components: Collection[SupervisedProcess]) -> None:
+        """Undo a fault for components that it no longer holds, unless another fault does."""
+        if isinstance(active.fault, Pause):
+            for kept in components:
+                if kept.paused and not self._holding(kept, Pause):
+                    self._cluster.resume(kept)
+        else:
+            self._set_dead_times([kept for kept in components if kept.dead_until is not None])
+        await self.settle()
+
+    def reschedule(self, active: Active) -> None:
+        """Follow a change of the time at which a fault ends."""
+        if isinstance(active.fault, Kill):
+            self._set_dead_times([k for k in active.held.values() if k.dead_until is not None])
+
+    def forget_undone(self) -> None:
+        """Release the components whose fault was undone otherwise, as by `k8slite restart`."""
+        for active in self._active:
+            is_pause = isinstance(active.fault, Pause)
+            undone = [
+                name
+                for name, kept in active.held.items()
+                if not (kept.paused if is_pause else kept.has_to_be_dead)
+            ]
+            if undone:
+                active.release(undone)
+
+    async def settle(self) -> None:
+        """Bring the pods and networks of nodes into line with the faults of their components."""
+        self.forget_undone()
+        paused = {n for a in self._active if isinstance(a.fault, Pause) for n in a.hit.nodes}
+        for node in sorted(self._paused_nodes - paused):
+            self._paused_nodes.discard(node)
+            await self._signal_pods(node, "resume")
+        off = self._deleted_nodes & self._cluster.deleted
+        for active in self._active:
+            if isinstance(active.fault, Kill) and active.resolved:
+                back = {p.node for p in active.resolved.hit.processes if p.name not in active.held}
+                off |= set(active.hit.nodes) - back
+        await self._settings.silence(off)
+
+    async def delete_machine(self, node: str, components: list[SupervisedProcess]) -> None:
+        """Kill a node that the cluster lists as deleted. That is no fault, and `heal` leaves it."""
+        self._deleted_nodes.add(node)
+        await self._kill(components, [node])
+        await self.settle()
+
+    # --- the three faults -----------------------------------------------------------------------
+
+    def _holding(self, kept: SupervisedProcess, *kinds: type) -> list[Active]:
+        return [a for a in self._active if isinstance(a.fault, kinds) and kept.name in a.held]
+
+    def _dead_until(self, kept: SupervisedProcess) -> float:
+        if kept.component.node in self._cluster.deleted or self._holding(kept, Restart):
+            return math.inf
+        return max((a.until for a in self._holding(kept, Kill)), default=trio.current_time())
+
+    def _set_dead_times(self, components: Collection[SupervisedProcess]) -> None:
+        for kept in components:
+            kept.set_dead_until(self._dead_until(kept))
+
+    async def _kill(self, components: list[SupervisedProcess], nodes: Collection[str]) -> None:
+        with ExitStack() as held, trio.move_on_after(DONE_SECONDS):
+            # After a restart, a machine has no processes from before. So no kubelet may start while
+            # containers are still being killed.
+            for kept in components:
+                held.enter_context(kept.held_dead())
+                self._cluster.kill(kept, self._dead_until(kept) - trio.current_time())
+            for kept in components:
+                await kept.wait_ended()  # the kernel may need some time
+            for node in nodes:
+                await self._signal_pods(node, "kill")
+            return
+        if running := [kept.name for kept in components if kept.alive]:
+            raise control.Refused(
+                f"{' and '.join(running)} did not end within {DONE_SECONDS:g} s of SIGKILL, "
+                "perhaps because of a slow disk; restarts wait for that"
+            )
+        raise control.Refused(_pods_not_reached(nodes, "kill"))
+
+    async def _pause(self, active: Active, processes: dict[str, Spawned]) -> None:
+        nodes = active.hit.nodes
+        for kept in active.held.values():
+            self._cluster.pause(kept)
+        with trio.move_on_after(DONE_SECONDS) as patience:
+            for node in nodes:
+                self._paused_nodes.add(node)
+                await self._signal_pods(node, "pause")
+        if patience.cancelled_caught:
+            raise control.Refused(_pods_not_reached(nodes, "pause"))
+        with trio.move_on_after(STOP_SECONDS):
+            for name, process in processes.items():
+                while not _is_stopped(process.pid):  # only its parent is told
+                    await trio.sleep(LOOK_AGAIN_SECONDS)
+                active.observed.append(f"{name} (pid {process.pid}) was stopped by SIGSTOP")
+
+    async def _restart(self, active: Active, processes: dict[str, Spawned]) -> None:
+        """Shut the components down. That takes seconds for an API server, so it is a task."""
+        done, components = self._shut_down[active.id], list(active.held.values())
+        leaders = [each for each in active.hit.processes if each.leading]
+        with ExitStack() as held:
+            async with trio.open_nursery() as nursery:
+                for kept in components:
+                    held.enter_context(kept.held_dead())
+                    nursery.start_soon(kept.end, True)
+            _observe_ends(active, processes)
+            # A former leader would take its Lease back before the others look at it again.
+            for leader in leaders:
+                if leader.role != "raftkv":
+                    await wait_for_successor(self._cluster, leader, active.began)
+        done.set()
+
+    async def _signal_pods(self, node: str, action: str) -> None:
+        arguments = {"root": str(self._cluster.layout.root), "node": node, "action": action}
+        await self._cluster.job("node-pods", arguments)
+
+
+def _observe_ends(active: Active, processes: dict[str, Spawned]) -> None:
+    active.observed += [
+        f"{name} (pid {process.pid}) {how_ended(process.code)}"
+        for name, process in processes.items()
+        if process.ended.is_set()
+    ]
+
+
+def _is_stopped(pid: int) -> bool:
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] in "Tt"
+    except OSError:
+        return False
+
+
+def _pods_not_reached(nodes: Collection[str], action: str) -> str:
+    names = " and ".join(nodes)
+    return f"not all pods of {names} were reached within {DONE_SECONDS:g} s: {action} it again"

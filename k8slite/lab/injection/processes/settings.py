@@ -1,0 +1,271 @@
+"""Carries out faults of networks, disks and clocks, which are settings of components.
+
+The settings are computed from all active faults, and a process always gets all of its own. So
+faults can end in any order, and a process that starts later gets the same ones. In return, the
+processes report counters, which become the evidence of the faults.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+from collections import Counter
+from collections.abc import Collection, Iterator
+from typing import Any, Final
+
+import attrs
+import trio
+
+from k8slite.cluster.processes.supervised import StartFailed, SupervisedProcess
+from k8slite.lab.faults import values as faults
+from k8slite.lab.faults.effects import LinkState, clock_offset, disk_state
+from k8slite.lab.faults.injection import Evidence
+from k8slite.lab.faults.resolution import OTHERS, Flow, Hit, Resolved
+from k8slite.lab.injection.processes.active import Active, Cluster
+from k8slite.lab.injection.processes.addresses import hosts_of
+from k8slite.lab.injection.processes.faulty_net import UNKNOWN_PEER, can_filter
+from k8slite.lab.injection.processes.links import carries, dropped_by_switch, links_of, switch_rules
+from k8slite.lab.targets.notation import Host
+
+__all__ = ["Settings"]
+
+log = logging.getLogger(__name__)
+
+COUNT_SECONDS: Final = 0.25
+"""How often counters are fetched, since they are lost with their socket or their process."""
+NO_SPACE: Final = "No space left on device"
+COUNTED: Final[dict[type[faults.Fault], tuple[str, str]]] = {
+    faults.Partition: ("packets dropped", "no packet was sent on these links"),
+    faults.Drop: ("packets dropped", "no packet was dropped"),
+    faults.Delay: ("bytes delayed", "nothing was sent on these links"),
+    faults.Bandwidth: ("bytes throttled", "nothing was sent on these links"),
+    faults.Reset: ("connections reset", "there was no connection to reset"),
+    faults.SlowDisk: ("syncs delayed", "nothing was synced"),
+    faults.HangDisk: ("syncs held", "nothing was synced"),
+    faults.Fill: ("times found full", "the disk was not used"),
+    faults.Skew: ("clocks skewed", "no running component has confirmed it"),
+}
+"""For each kind of fault, the name of its counter, and what it means if that is 0."""
+
+
+class Settings:
+    """A `Mechanism`."""
+
+    def __init__(self, cluster: Cluster, nursery: trio.Nursery) -> None:
+        self._cluster = cluster
+        self._nursery = nursery
+        self._turn = trio.Lock()
+        self._wanted: list[Active] = []
+        self._applied: list[Active] = []
+        self._silent: set[str] = set()
+        self._rules = ""
+        self._switch_counts: dict[int, int] = {}
+        self._counts: dict[str, tuple[int, Counter[str]]] = {}
+        """By component, the pid and the counters that it last reported."""
+        self._is_counting = False
+
+    async def begin(self, active: Active) -> None:
+        self._wanted.append(active)
+        await self.apply()
+        if isinstance(active.fault, faults.Reset):
+            await self._reset(active)
+            self._nursery.start_soon(self._keep_resetting, active, active.fault.every)
+        if not self._is_counting:
+            self._is_counting = True
+            self._nursery.start_soon(self._keep_counting)
+
+    async def end(self, active: Active) -> None:
+        self._wanted = [each for each in self._wanted if each is not active]
+        await self.apply()
+
+    async def evidence(self, active: Active) -> Evidence:
+        if active in self._applied:
+            async with self._turn:
+                await self._count()
+                if f"fault-{active.id} " in self._rules:
+                    await self._run_switch(None)
+        name, nothing = COUNTED[type(active.fault)]
+        count = active.counters[name]
+        text = f"{name}: {count}" if count else nothing
+        return Evidence(count > 0, text, {name: count} | dict(active.counters))
+
+    async def silence(self, nodes: Collection[str]) -> None:
+        """Cut off these nodes, which are off: their networks would otherwise still forward packets.
+        A failure is only logged.
+        """
+        before, self._silent = self._silent, set(nodes)
+        try:
+            if before != self._silent:
+                await self.apply()
+        except StartFailed as error:
+            self._silent &= before
+            log.warning("a killed node still forwards packets: %s", error)
+
+    async def renew(self) -> None:
+        """Apply the faults again after the nodes' network has changed. Raises StartFailed."""
+        self._rules = ""
+        await self.apply()
+
+    async def apply(self) -> None:
+        """Make the switch and all processes agree with the active faults. Raises StartFailed."""
+        cluster = self._cluster
+        async with self._turn:
+            await self._count()  # on behalf of the faults that were active until now
+            wanted = list(self._wanted)
+            resolved = {
+                each.id: attrs.evolve(each.resolved, hit=each.hit)
+                for each in wanted
+                if each.resolved
+            }
+            active = list(resolved.values())
+            if cluster.spec.bridged:
+                rules = switch_rules(resolved | self._silence_as_fault(), cluster.spec)
+                if rules != self._rules:
+                    await self._run_switch(rules)
+            # What is counted while the settings change may be the work of old or new faults.
+            self._applied = list(dict.fromkeys([*self._applied, *wanted]))
+            async with trio.open_nursery() as nursery:
+                for kept in cluster.kept.values():
+                    nursery.start_soon(self._tell, kept, self._message_for(kept, active))
+            self._applied = wanted
+
+    async def _tell(self, kept: SupervisedProcess, told: dict[str, Any]) -> None:
+        if told == kept.faults:
+            return
+        if kept.faults.get("disk_full") and not told.get("disk_full") and kept.state == "crashed":
+            kept.set_dead_until(None)  # without waiting for its restart delay
+        kept.faults = told
+        await kept.send_faults()
+        await self._count_at(kept)
+
+    def _silence_as_fault(self) -> dict[int, Resolved]:
+        ends = [((node,), OTHERS) for node in sorted(self._silent)]
+        flows = tuple(flow for a, b in ends for flow in (Flow(a, b), Flow(b, a)))
+        return {0: Resolved(faults.Partition(target=Host("")), Hit(), flows=flows)}
+
+    def _message_for(self, kept: SupervisedProcess, active: list[Resolved]) -> dict[str, Any]:
+        """The settings of a process, as `child.take_faults` reads them. Empty without faults."""
+        host = _host_of(kept)
+        links = links_of(host, active, self._cluster.spec) if active else {}
+        disk = disk_state(active, host)
+        message = {
+            "links": {peer: _link_message(*states) for peer, states in links.items()},
+            "disk_full": disk.full,
+            "sync_delay": disk.delay,
+            "syncs_hang": disk.hangs,
+            "clock_offset": clock_offset(active, kept.name),
+        }
+        return {key: value for key, value in message.items() if value}
+
+    async def _run_switch(self, rules: str | None) -> None:
+        """Read the counters of the switch, and replace its rules unless they are None."""
+        cluster = self._cluster
+        arguments = {"cluster": cluster.layout.network(cluster.spec.name), "rules": rules}
+        saved = await cluster.job("switch", arguments | {"count": bool(self._rules)})
+        counts = dropped_by_switch(saved.get("saved", ""))
+        for active in self._applied:
+            if more := counts.get(active.id, 0) - self._switch_counts.get(active.id, 0):
+                active.counters["packets dropped"] += max(0, more)
+        self._switch_counts = counts if rules is None else {}
+        self._rules = self._rules if rules is None else rules
+
+    # --- resets ---------------------------------------------------------------------------------
+
+    async def _reset(self, active: Active) -> None:
+        resolved, hosts = active.resolved, hosts_of(self._cluster.spec)
+        assert resolved is not None
+
+        async def reset(kept: SupervisedProcess) -> None:
+            peers = [peer for peer in hosts if carries(resolved, _host_of(kept), peer)]
+            answer = await kept.ask({"reset": peers})
+            active.counters["connections reset"] += answer.get("connections", 0)
+
+        async with trio.open_nursery() as nursery:
+            for kept in active.held.values():
+                nursery.start_soon(reset, kept)
+
+    async def _keep_resetting(self, active: Active, every: float) -> None:
+        while True:
+            with trio.move_on_after(every):
+                await active.ended.wait()
+            if active not in self._wanted or trio.current_time() >= active.until:
+                return
+            await self._reset(active)
+
+    # --- counters -------------------------------------------------------------------------------
+
+    async def _keep_counting(self) -> None:
+        while self._wanted:
+            await trio.sleep(COUNT_SECONDS)
+            await self._count()
+        self._is_counting = False
+
+    async def _count(self) -> None:
+        """Credit the active faults with what the processes have counted since the last time."""
+        async with trio.open_nursery() as nursery:
+            for kept in self._cluster.kept.values():
+                if kept.faults:
+                    nursery.start_soon(self._count_at, kept)
+
+    async def _count_at(self, kept: SupervisedProcess) -> None:
+        process = kept.process
+        answer = await kept.ask({"counters": True})
+        last_pid, last = self._counts.get(kept.name, (0, Counter[str]()))
+        pid = process.pid if process and answer else last_pid
+        last = last if last_pid == pid else Counter[str]()
+        counts = Counter[str](answer.get("counters", {})) | last
+        self._counts[kept.name], new = (pid, counts), counts - last
+        for active in self._applied:
+            name = COUNTED[type(active.fault)][0]
+            active.counters[name] += sum(new[key] for key in self._keys(active, kept)) if new else 0
+            if kept.name not in active.held:
+                continue
+            if isinstance(active.fault, faults.Skew) and answer.get("clock_offset"):
+                _observe_once(active, name, kept.name)
+                active.counters["clock readings"] += new["clock"]
+            # A store member exits at its first failed write, and takes its counters with it.
+            has_exited = kept.process is None and kept.ended_at >= active.began
+            if isinstance(active.fault, faults.Fill) and has_exited and NO_SPACE in kept.last_words:
+                _observe_once(active, name, f"{kept.name} {kept.restarts}")
+
+    def _keys(self, active: Active, kept: SupervisedProcess) -> Iterator[str]:
+        """The counters of a process that a fault can have raised."""
+        fault, resolved, host = active.fault, active.resolved, _host_of(kept)
+        assert resolved is not None
+        if isinstance(fault, faults.DiskFault) and kept.name in active.held:
+            yield "full" if isinstance(fault, faults.Fill) else "syncs"
+        peers = hosts_of(self._cluster.spec) if resolved.flows else []
+        senders = [peer for peer in peers if carries(resolved, peer, host)]
+        links = [f"from {peer}" for peer in senders]
+        links += [f"to {peer}" for peer in peers if carries(resolved, host, peer)]
+        if isinstance(fault, faults.Delay | faults.Bandwidth):
+            yield from links
+        elif isinstance(fault, faults.Partition | faults.Drop):
+            yield from (f"lost {link}" for link in links)
+            if senders:
+                yield from (f"dropped {peer}" for peer in (*senders, UNKNOWN_PEER))
+
+
+def _observe_once(active: Active, counter: str, event: str) -> None:
+    if event not in active.observed:
+        active.observed.append(event)
+        active.counters[counter] += 1
+
+
+def _host_of(kept: SupervisedProcess) -> str:
+    return kept.component.node or kept.name
+
+
+def _link_message(out: LinkState, back: LinkState) -> dict[str, Any]:
+    """A link as `FaultyNet.set_links` reads it.
+
+    With filters, the peer drops what is lost on the way out. Without, the process that has opened
+    a connection loses packets in both directions.
+    """
+    message: dict[str, Any] = {"loss": back.loss} if back.loss and can_filter() else {}
+    for direction, state in (("to", out), ("from", back)):
+        loss = 0.0 if can_filter() else state.loss
+        if loss or state.delay or state.rate < math.inf:
+            rate = state.rate if state.rate < math.inf else None
+            message[direction] = [state.delay, state.jitter, rate, loss]
+    return message

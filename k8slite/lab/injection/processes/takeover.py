@@ -1,0 +1,76 @@
+"""Finds out who takes over from a leader that a fault has removed, and after how long."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import trio
+
+from k8slite.cluster.spec import LEADERS
+from k8slite.lab.faults.resolution import Process
+from k8slite.lab.injection.processes.active import Active, Cluster
+from k8slite.lab.injection.processes.targets import observe_processes
+
+__all__ = ["takeovers", "wait_for_successor"]
+
+STORE_SECONDS: Final = 10.0
+"""The longest wait for an election of the store. Other roles get two terms of their Lease."""
+LOOK_AGAIN_SECONDS: Final = 0.02
+
+
+async def wait_for_successor(cluster: Cluster, former: Process, since: float) -> Process | None:
+    """Wait until a component leads in place of one that led at the time `since`.
+
+    Returns None if none does in time, and at once if too few are running.
+    """
+    is_store, former_kept = former.role == "raftkv", cluster.kept.get(former.name)
+    with trio.move_on_after(STORE_SECONDS if is_store else 2 * cluster.timings.election[0]):
+        while True:
+            candidates = [k for k in cluster.kept.values() if k.component.role == former.role]
+            for process in await observe_processes(cluster, candidates):
+                is_new = process.name != former.name or (
+                    former_kept and former_kept.started_at >= since
+                )
+                if process.leading and is_new and (process.term > former.term or not is_store):
+                    return process
+            if _why_nobody(cluster, former.role):
+                return None
+            await trio.sleep(LOOK_AGAIN_SECONDS)
+    return None
+
+
+def _why_nobody(cluster: Cluster, role: str) -> str:
+    """Why no component of a role can become its leader; "" if one may."""
+    for needed in dict.fromkeys((role, "raftkv", "apiserver") if role != "raftkv" else (role,)):
+        there = [kept for kept in cluster.kept.values() if kept.component.role == needed]
+        awake = sum(kept.alive and not kept.paused for kept in there)
+        if needed == "raftkv" and there and awake <= len(there) // 2:
+            return f"the store has no quorum with {awake} of its {len(there)} members running"
+        if there and not awake:
+            return f"no other {needed} is running"
+    return ""
+
+
+async def takeovers(cluster: Cluster, active: Active) -> list[dict[str, Any]]:
+    """For each leader that a fault has hit: its successor or None, and the seconds until then."""
+    names = {role: target for target, role in LEADERS.items()}
+    leaders = [p for p in active.resolved.hit.processes if p.leading] if active.resolved else []
+    found: dict[str, dict[str, Any]] = {}
+
+    async def follow(former: Process) -> None:
+        successor = await wait_for_successor(cluster, former, active.began)
+        found[former.name] = {
+            "role": names[former.role],
+            "from": former.name,
+            "to": successor and successor.name,
+            "term": successor.term if successor and former.role == "raftkv" else None,
+            "seconds": trio.current_time() - active.began,
+            "reason": ""
+            if successor
+            else _why_nobody(cluster, former.role) or "see `k8slite status`",
+        }
+
+    async with trio.open_nursery() as nursery:
+        for leader in leaders:
+            nursery.start_soon(follow, leader)
+    return [found[leader.name] for leader in leaders]

@@ -1,0 +1,214 @@
+"""Resolves targets such as `raft-leader` or `lease:default/my-operator` in a running cluster."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Collection, Iterable
+from typing import Any, Final, TypeVar
+
+import attrs
+import trio
+
+from k8slite.cluster.context import Context
+from k8slite.cluster.nodes.machines import zone_of
+from k8slite.cluster.processes.supervised import SupervisedProcess
+from k8slite.cluster.spec import LEADERS, ClusterSpec, Component
+from k8slite.lab.faults import pods
+from k8slite.lab.faults import values as faults
+from k8slite.lab.faults.resolution import (
+    Hit,
+    NoTarget,
+    NotNow,
+    PodInfo,
+    Process,
+    Resolved,
+    Snapshot,
+    resolve,
+    resolve_target,
+)
+from k8slite.lab.faults.values import TargetedFault
+from k8slite.lab.faults.vocabulary import targets_of
+from k8slite.lab.injection.processes.active import Cluster
+from k8slite.lab.injection.processes.faulty_host import FaultyHost
+from k8slite.lab.targets.notation import LeaseHolder, Pods, Target, parse_target, parts_of
+
+__all__ = [
+    "NoTarget", "OnPods", "admin_context", "aim", "find", "limits_of", "observe_processes",
+    "why_not",
+]  # fmt: skip
+
+T = TypeVar("T")
+
+LOOK_AGAIN_SECONDS: Final = 0.1
+PATIENCE_SECONDS: Final = 5.0
+"""How long a target may take to appear, such as a leader during an election."""
+
+
+@attrs.frozen
+class OnPods:
+    """A fault with pods at one end, in which all other targets are replaced by plain names."""
+
+    fault: TargetedFault
+    choices: dict[str, tuple[str, ...]]
+
+
+def why_not(fault: faults.Fault, spec: ClusterSpec) -> str:
+    """Why a real cluster can never have this fault; "" if it depends on its targets."""
+    if isinstance(fault, faults.PowerLoss):
+        return "power-loss needs a simulated cluster (`k8slite chaos run --simulate`): use kill"
+    if isinstance(fault, faults.LoseDisk) and spec.raft_members < 3:
+        return "lose-disk needs a store of at least three members, or its data would be lost"
+    return pods.why_not(fault, spec.runtime, spec.control_planes)
+
+
+async def aim(cluster: Cluster, fault: TargetedFault, seed: int) -> Resolved | OnPods:
+    """Decide what a fault hits now. Raises NoTarget."""
+
+    def decide(snapshot: Snapshot) -> Resolved | OnPods:
+        if any(isinstance(each, Pods | LeaseHolder) for each in targets_of(fault)):
+            pinned = _pin(fault, snapshot, random.Random(seed))
+            if any(isinstance(each, Pods) for each in targets_of(pinned.fault)):
+                return pinned
+        return _check(resolve(fault, snapshot, random.Random(seed)), cluster)
+
+    return await _patiently(cluster, targets_of(fault), decide)
+
+
+async def find(cluster: Cluster, target: Target) -> Hit:
+    """What a target stands for now. Raises NoTarget."""
+    rng = random.Random()
+    return await _patiently(cluster, [*parts_of(target)], lambda s: resolve_target(target, s, rng))
+
+
+async def _patiently(
+    cluster: Cluster, targets: Collection[Target], decide: Callable[[Snapshot], T]
+) -> T:
+    deadline = trio.current_time() + PATIENCE_SECONDS
+    while True:
+        try:
+            snapshot = Snapshot(await observe_processes(cluster, cluster.kept.values()))
+            if any(isinstance(each, LeaseHolder) for each in targets):
+                snapshot = await _with_leases(cluster, snapshot, targets)
+            return decide(snapshot)
+        except NotNow:
+            if trio.current_time() >= deadline:
+                raise
+        await trio.sleep(LOOK_AGAIN_SECONDS)
+
+
+async def observe_processes(
+    cluster: Cluster, components: Iterable[SupervisedProcess]
+) -> tuple[Process, ...]:
+    """Describe components for a snapshot. Those that can lead are asked whether they do."""
+    statuses: dict[SupervisedProcess, dict[str, Any]] = {kept: {} for kept in components}
+
+    async def ask(kept: SupervisedProcess) -> None:
+        statuses[kept] = await kept.status()
+
+    async with trio.open_nursery() as nursery:
+        for kept in statuses:
+            if kept.component.role in LEADERS.values():
+                nursery.start_soon(ask, kept)
+    return tuple(
+        Process(
+            name=kept.name,
+            role=kept.component.role,
+            node=kept.component.node,
+            zone="" if kept.name == "fleet-1" else zone_of(cluster.spec, kept.component.number),
+            running=kept.state == "running",
+            leading=bool(status.get("leading") or status.get("role") == "leader"),
+            term=status.get("term") or status.get("transitions") or 0,
+        )
+        for kept, status in statuses.items()
+    )
+
+
+def admin_context(cluster: Cluster) -> Context:
+    """The context for clients of the API and the store that no fault affects."""
+    host = FaultyHost("k8slite")
+    return Context(Component("apiserver", 1), cluster.spec, cluster.place, cluster.layout, host)
+
+
+async def _with_leases(
+    cluster: Cluster, snapshot: Snapshot, targets: Collection[Target]
+) -> Snapshot:
+    from k8slite.api.kinds import LEASES, PODS
+    from k8slite.client.client import open_client
+    from k8slite.client.errors import REQUEST_ERRORS
+
+    context = admin_context(cluster)
+    config = attrs.evolve(context.client("admin"), endpoints=(cluster.place.api,))
+    namespaces = {each.namespace for each in targets if isinstance(each, LeaseHolder)}
+    try:
+        with trio.fail_after(PATIENCE_SECONDS):
+            async with open_client(config, context.host) as client:
+                lists = [await client.list(LEASES, namespace) for namespace in sorted(namespaces)]
+                listed = (await client.list(PODS)).items
+    except (*REQUEST_ERRORS, trio.TooSlowError) as error:
+        raise NotNow(f"cannot read the Lease: {error or 'the API does not answer'}") from error
+    holders = {
+        "{namespace}/{name}".format_map(lease["metadata"]): spec.get("holderIdentity") or ""
+        for found in lists
+        for lease in found.items
+        for spec in [lease.get("spec") or {}]
+    }
+    return attrs.evolve(snapshot, holders=holders, pods=PodInfo.all_of(listed))
+
+
+def _pin(fault: TargetedFault, snapshot: Snapshot, rng: random.Random) -> OnPods:
+    choices: dict[str, tuple[str, ...]] = {}
+
+    def pinned(end: Target) -> Target:
+        parts: list[Any] = []
+        for part in parts_of(end):
+            if isinstance(part, Pods):
+                parts.append(part)
+                continue
+            names = resolve_target(part, snapshot, rng).names
+            parts += [f"pod:{name}" if "/" in name else name for name in names]
+            if names != (str(part),):
+                choices[str(part)] = names
+        return parse_target(parts)
+
+    changes: dict[str, Any]
+    if isinstance(fault, faults.Partition) and fault.groups:
+        changes = {"groups": tuple(map(pinned, fault.groups))}
+    else:
+        changes = {"target": pinned(fault.target)}
+    if isinstance(fault, faults.NetworkFault) and fault.peers:
+        changes["peers"] = pinned(fault.peers)
+    return OnPods(attrs.evolve(fault, **changes), choices)
+
+
+def _check(resolved: Resolved, cluster: Cluster) -> Resolved:
+    """Leave out what this cluster cannot break. Raises NoTarget if nothing remains."""
+    hit, fault = resolved.hit, resolved.fault
+    if isinstance(fault, faults.Fill) and cluster.spec.runtime == "fake":
+        without = set(hit.nodes)
+        why = f"{hit.names[0]} has no disk of its own with --runtime fake: use a store member"
+    elif not isinstance(fault, faults.NetworkFault):
+        without = cluster.deleted
+        why = f"the machine is deleted: k8slite cloud restore {hit.processes[0].node}"
+    else:
+        return resolved
+    processes = tuple(each for each in hit.processes if each.node not in without)
+    if not processes:
+        raise NoTarget(why)
+    nodes = tuple(node for node in hit.nodes if node not in without)
+    return attrs.evolve(resolved, hit=Hit(processes, nodes))
+
+
+def limits_of(resolved: Resolved, spec: ClusterSpec) -> list[str]:
+    """Messages for the user about differences from real machines."""
+    fault = resolved.fault
+    if not (resolved.hit.nodes or resolved.peers.nodes):
+        return []
+    if isinstance(fault, faults.Fill):
+        return ["only the kubelet sees a full disk; pods can still write"]
+    if isinstance(fault, faults.Skew):
+        return ["only the clocks of the node's kubelet and proxy are skewed, not those of pods"]
+    if isinstance(fault, faults.NetworkFault) and not spec.bridged:
+        return ["pods are processes here and use this machine's network: they are not affected"]
+    if isinstance(fault, faults.Delay | faults.Bandwidth | faults.Reset):
+        return ["only the connections of the node's kubelet and proxy are affected, not of pods"]
+    return []

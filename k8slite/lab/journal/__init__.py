@@ -1,0 +1,78 @@
+"""The journal of a run: all that happened, as versioned lines of JSON.
+
+It is the only thing between running and judging. Loads and observers write it; checkers and views
+read nothing else, so a run can be judged again.
+"""
+
+from k8slite.lab.journal.codec import to_json
+from k8slite.lab.journal.contents import Damage, FaultSpan, Journal
+from k8slite.lab.journal.files import JournalError, JournalWriter, read_journal, read_records
+from k8slite.lab.journal.records import (
+    VERSION,
+    Checksum,
+    End,
+    FaultEnded,
+    FaultEvidence,
+    FaultStarted,
+    Finding,
+    FirstCommit,
+    Health,
+    LeaseHeld,
+    LeaseSought,
+    LeaseWrite,
+    Listing,
+    LoadEnded,
+    LoadStarted,
+    LogLine,
+    Member,
+    Note,
+    Op,
+    Phase,
+    Probe,
+    Readiness,
+    Record,
+    RoleChanged,
+    Run,
+    Step,
+    WatchEvent,
+    WatchStarted,
+)
+
+__all__ = [
+    "Checksum",
+    "Damage",
+    "End",
+    "FaultEnded",
+    "FaultEvidence",
+    "FaultSpan",
+    "FaultStarted",
+    "Finding",
+    "FirstCommit",
+    "Health",
+    "Journal",
+    "JournalError",
+    "JournalWriter",
+    "LeaseHeld",
+    "LeaseSought",
+    "LeaseWrite",
+    "Listing",
+    "LoadEnded",
+    "LoadStarted",
+    "LogLine",
+    "Member",
+    "Note",
+    "Op",
+    "Phase",
+    "Probe",
+    "Readiness",
+    "Record",
+    "RoleChanged",
+    "Run",
+    "Step",
+    "VERSION",
+    "WatchEvent",
+    "WatchStarted",
+    "read_journal",
+    "read_records",
+    "to_json",
+]

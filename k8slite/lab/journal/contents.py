@@ -1,0 +1,143 @@
+"""A whole journal in memory, as checkers and views read it. Pure."""
+
+from __future__ import annotations
+
+import contextlib
+import gc
+from collections.abc import Iterable, Iterator, Sequence
+from functools import cached_property
+from operator import itemgetter
+from typing import Any, Final, NamedTuple, TypeVar
+
+from k8slite.lab.journal.records import (
+    End,
+    FaultEnded,
+    FaultEvidence,
+    FaultStarted,
+    Op,
+    Phase,
+    Record,
+    Run,
+)
+
+__all__ = ["Damage", "FaultSpan", "Journal", "without_collector"]
+
+MOMENT_SECONDS: Final = 0.25
+R = TypeVar("R", bound=Record)
+
+
+@contextlib.contextmanager
+def without_collector() -> Iterator[None]:
+    """Pause the garbage collector, which would visit millions of records again and again."""
+    collecting = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if collecting:
+            gc.enable()
+
+
+class Damage(NamedTuple):
+    """A line that could not be read."""
+
+    line: int
+    problem: str
+    cut: bool = False
+    """Whether the file ends within this line, as it may if its writer was killed."""
+
+
+class FaultSpan(NamedTuple):
+    """A fault from its start to its end, or to the end of the journal if it was not `healed`."""
+
+    fault: FaultStarted
+    end: float
+    healed: bool
+    evidence: Sequence[FaultEvidence]
+
+    @property
+    def start(self) -> float:
+        return self.fault.t
+
+    @property
+    def once(self) -> bool:
+        """Whether it acted in one moment, such as the deletion of a pod."""
+        return self.healed and self.end - self.start < MOMENT_SECONDS
+
+    @property
+    def text(self) -> str:
+        """Such as "kill raft-leader (raft-2)"."""
+        text, targets = self.fault.text, self.fault.targets
+        if all(target in text for target in targets):
+            return text
+        more = f" and {len(targets) - 4} more" if len(targets) > 4 else ""
+        return f"{text} ({', '.join(targets[:4])}{more})"
+
+
+class Journal:
+    """The records of a run, by type and in order of time. It does not change."""
+
+    def __init__(self, records: Iterable[Record | Damage]) -> None:
+        self._records: dict[type, list[Any]] = {}
+        for record in records:
+            self._records.setdefault(type(record), []).append(record)
+        self.damage: Sequence[Damage] = self._records.pop(Damage, [])
+        for same in self._records.values():
+            same.sort(key=itemgetter(0))
+
+    def of(self, kind: type[R]) -> Sequence[R]:
+        """All records of one type, ordered by `t`, and as they were written where that is equal."""
+        return self._records.get(kind, ())
+
+    @property
+    def run(self) -> Run:
+        return next(iter(self.of(Run)), Run())
+
+    @property
+    def end(self) -> End | None:
+        """None if the journal was cut short."""
+        return next(iter(self.of(End)), None)
+
+    @property
+    def holes(self) -> Sequence[Damage]:
+        """The damaged lines, except for a last one that is merely cut short."""
+        return [each for each in self.damage if not each.cut]
+
+    @property
+    def completed(self) -> bool:
+        """Whether the run came to its regular end."""
+        return self.end is not None and self.end.reason == "completed"
+
+    @property
+    def complete(self) -> bool:
+        """Whether all records of a completed run are here, so that a missing one is a finding."""
+        return self.completed and not self.holes
+
+    @cached_property
+    def duration(self) -> float:
+        """The time of the last record."""
+        return max((float(same[-1].t) for same in self._records.values()), default=0.0)
+
+    def phase(self, name: str) -> float | None:
+        """When a phase began, or None if the run did not get there."""
+        return next((phase.t for phase in self.of(Phase) if phase.name == name), None)
+
+    @cached_property
+    def ops(self) -> dict[str, list[Op]]:
+        """The operations of each load, ordered by when they were due."""
+        found: dict[str, list[Op]] = {}
+        for op in self.of(Op):
+            found.setdefault(op.load, []).append(op)
+        return found
+
+    @cached_property
+    def faults(self) -> Sequence[FaultSpan]:
+        """All faults, ordered by their start."""
+        ends = {ended.id: ended.t for ended in reversed(self.of(FaultEnded))}
+        evidence: dict[int, list[FaultEvidence]] = {}
+        for each in self.of(FaultEvidence):
+            evidence.setdefault(each.id, []).append(each)
+        return [
+            FaultSpan(f, ends.get(f.id, self.duration), f.id in ends, evidence.get(f.id, ()))
+            for f in self.of(FaultStarted)
+        ]

@@ -1,0 +1,117 @@
+"""Writes and reads the file of a journal."""
+
+from __future__ import annotations
+
+import codecs
+import gzip
+import io
+import zlib
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+from typing import IO, Final
+
+from k8slite.lab.journal.codec import decode, encode
+from k8slite.lab.journal.contents import Damage, Journal, without_collector
+from k8slite.lab.journal.records import VERSION, Op, Record, Run, WatchEvent
+
+__all__ = ["JournalError", "JournalWriter", "read_journal", "read_records"]
+
+GZIP: Final = b"\x1f\x8b"
+BYTE_ORDER_MARK: Final = codecs.BOM_UTF8
+UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
+LINE_MAX: Final = 64 << 20
+
+
+class JournalError(ValueError):
+    """A file is no journal that this version can read. The message is for the user."""
+
+
+class JournalWriter:
+    """Takes the records of a run, and passes each to a file and to listeners.
+
+    `clock` gives seconds, such as `trio.current_time`; the run starts when the writer is made.
+    Write a `Run` first and an `End` last. The caller opens and closes the file.
+    """
+
+    def __init__(self, file: IO[bytes] | None, clock: Callable[[], float]) -> None:
+        self._file = file
+        self._clock = clock
+        self.origin = clock()
+        """What the clock showed at `t` = 0."""
+        self.listeners: list[Callable[[Record], None]] = []
+        """Called with each record, for the progress on a terminal or a live page."""
+
+    def now(self) -> float:
+        """The `t` of a record about this moment."""
+        return self._clock() - self.origin
+
+    def write(self, record: Record) -> None:
+        """Raises OSError. Only records of load stay in the buffer, so a killed run loses little."""
+        if self._file is not None:
+            self._file.write(encode(record))
+            if type(record) is not Op and type(record) is not WatchEvent:
+                self._file.flush()
+        for listener in self.listeners:
+            listener(record)
+
+
+def read_records(lines: Iterable[bytes]) -> Iterator[Record | Damage]:
+    """The records of these lines, one at a time, with `Damage` for each that cannot be read.
+
+    Raises JournalError if they do not begin like a journal of a known version.
+    """
+    begun = False
+    for number, line in enumerate(lines, 1):
+        if line.isspace():
+            continue
+        if not begun:
+            begun = True
+            yield _header(line.removeprefix(BYTE_ORDER_MARK))
+            continue
+        try:
+            record = decode(line)
+        except ValueError as error:
+            yield Damage(number, str(error), cut=not line.endswith(b"\n"))
+            continue
+        if type(record) is Run:
+            raise JournalError(f"a second run begins in line {number}; give each a file of its own")
+        if record is not None:
+            yield record
+    if not begun:
+        raise JournalError("it is empty")
+
+
+def _header(line: bytes) -> Run:
+    hint = "`k8slite chaos run --report DIR` writes one, DIR/journal.jsonl"
+    try:
+        run = decode(line)
+    except ValueError as error:
+        raise JournalError(f"its first line does not begin a journal: {error}. {hint}") from None
+    if type(run) is not Run:
+        raise JournalError(f"its first line does not begin a journal. {hint}")
+    if run.version > VERSION:
+        raise JournalError(
+            f"it has version {run.version}, and this k8slite reads up to {VERSION}; upgrade k8slite"
+        )
+    return run
+
+
+def read_journal(source: str | Path | Iterable[bytes]) -> Journal:
+    """Read a file, which may be compressed by gzip, or lines. Raises JournalError and OSError."""
+    with without_collector():
+        if not isinstance(source, str | Path):
+            return Journal(read_records(source))
+        with open(source, "rb") as file:
+            if file.peek(2).startswith(UTF_16):  # as PowerShell redirects
+                with io.TextIOWrapper(file, "utf-16", errors="replace") as text:
+                    return Journal(read_records(line.encode() for line in text))
+            packed = file.peek(2).startswith(GZIP)
+            return Journal(read_records(_lines(gzip.GzipFile(fileobj=file) if packed else file)))
+
+
+def _lines(file: IO[bytes] | gzip.GzipFile) -> Iterator[bytes]:
+    try:
+        while line := file.readline(LINE_MAX):
+            yield line
+    except (EOFError, zlib.error, gzip.BadGzipFile):
+        yield b"the rest of the compressed file is damaged"

@@ -1,0 +1,236 @@
+"""The verdict on a run: its checks, each with measured values and its first violation. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from enum import StrEnum
+from typing import Any, Final, Literal
+
+from attrs import frozen
+
+from k8slite.lab.journal.records import LogLine
+
+__all__ = [
+    "GRAVEST_FIRST", "Check", "Failover", "Measurement", "Result", "Verdict", "Violation",
+    "seconds",
+]  # fmt: skip
+
+
+class Result(StrEnum):
+    """The result of a check or of a run. Only a check can be `SKIPPED`: it does not apply."""
+
+    PASS = "pass"
+    FAIL = "fail"
+    INCONCLUSIVE = "inconclusive"
+    ERROR = "error"
+    SKIPPED = "skipped"
+
+    @property
+    def exit_code(self) -> int:
+        return {"fail": 1, "inconclusive": 3, "error": 4}.get(self.value, 0)
+
+
+GRAVEST_FIRST: Final = (Result.FAIL, Result.ERROR, Result.INCONCLUSIVE, Result.PASS)
+
+
+def seconds(value: float) -> str:
+    """A duration for people, with three digits: 0.42ms, 153ms, 2.31s."""
+    if abs(value) < 0.9995:
+        return f"{round(value * 1000, 3):.3g}ms" if value else "0s"
+    return f"{value:.3g}s" if value < 100 else f"{value:.0f}s"
+
+
+@frozen
+class Measurement:
+    """A measured value, and its limit if it has one. A `share` is between 0 and 1."""
+
+    name: str
+    value: float
+    unit: Literal["seconds", "share", "count"] = "count"
+    limit: float | None = None
+    at_least: bool = False
+    """Whether the limit is a minimum."""
+
+    @property
+    def holds(self) -> bool:
+        if self.limit is None:
+            return True
+        return self.value >= self.limit if self.at_least else self.value <= self.limit
+
+    def show(self, value: float) -> str:
+        """A value in this measurement's unit."""
+        if self.unit == "seconds":
+            return seconds(value)
+        return f"{value * 100:.3g}%" if self.unit == "share" else f"{value:,.0f}"
+
+    def __str__(self) -> str:
+        text = f"{self.name} {self.show(self.value)}"
+        if self.limit is None:
+            return text
+        return f"{text} ({'at least' if self.at_least else 'limit'} {self.show(self.limit)})"
+
+
+@frozen
+class Violation:
+    """What went wrong first, and what else was going on at that time."""
+
+    t: float
+    text: str
+    details: Sequence[str] = ()
+    """Lines of evidence, such as the operations that contradict each other."""
+    faults: Sequence[str] = ()
+    """The faults that were active, or else the last one before."""
+    logs: Sequence[LogLine] = ()
+    repeat: str = ""
+    """A command that repeats this violation, if it is not that of the run."""
+
+
+@frozen
+class Check:
+    """One property and whether it held."""
+
+    name: str
+    """A stable identifier, such as `linearizable`, or the name that the user gave."""
+    result: Result
+    text: str
+    """What held or did not, or why there is no answer."""
+    measurements: Sequence[Measurement] = ()
+    violation: Violation | None = None
+    group: Literal["always", "expect", "run"] = "always"
+    """`run`: a condition for trusting the others, such as enough load."""
+
+
+@frozen
+class Failover:
+    """One change of a leader, split into phases that follow each other from `start`."""
+
+    role: str
+    """`raft`, or NAMESPACE/NAME of a Lease."""
+    start: float
+    """When the fault began that caused it; without one, when the loss was noticed."""
+    old: str
+    new: str
+    term: int
+    """The new leader's term; 0 for a Lease."""
+    cause: str
+    detection: float
+    """Until a member began an election. For a Lease: until a candidate found it vacant."""
+    election: float
+    first_commit: float | None
+    """Until the new leader's first commit. None: there was none, or this is a Lease."""
+    recovery: float | None
+    """Until a client's write was acknowledged again. None: no load shows it."""
+
+    @property
+    def phases(self) -> list[tuple[str, float]]:
+        """The name and duration of each phase that was seen."""
+        names = ("detection", "election", "first commit", "recovery of clients")
+        spans = (self.detection, self.election, self.first_commit, self.recovery)
+        return [(name, span) for name, span in zip(names, spans, strict=True) if span is not None]
+
+    @property
+    def total(self) -> float:
+        return sum(span for _, span in self.phases)
+
+
+@frozen
+class Verdict:
+    """All checks of one run."""
+
+    name: str
+    checks: Sequence[Check]
+    failovers: Sequence[Failover] = ()
+    duration: float = 0.0
+    world: str = "processes"
+    seed: int | None = None
+    command: str = ""
+    """The command that repeats the run."""
+
+    @property
+    def result(self) -> Result:
+        """The gravest result of a check. Without a check that passed, nothing was shown."""
+        results = {check.result for check in self.checks}
+        return next((each for each in GRAVEST_FIRST if each in results), Result.INCONCLUSIVE)
+
+    @property
+    def exit_code(self) -> int:
+        return self.result.exit_code
+
+    @property
+    def decisive(self) -> Check | None:
+        """The check that kept the run from passing; of several, that with the first violation."""
+        result = self.result
+        same = [each for each in self.checks if each.result is result and result is not Result.PASS]
+        return min(same, key=lambda c: c.violation.t if c.violation else float("inf"), default=None)
+
+    @property
+    def reason(self) -> str:
+        """One sentence on why the run has its result."""
+        check = self.decisive
+        if check is not None:
+            return f"{check.name}: {check.text}"
+        passed = sum(each.result is Result.PASS for each in self.checks)
+        return f"all {passed} checks passed" if passed else "nothing was checked"
+
+    def check(self, name: str) -> Check:
+        """The check of this name. Raises KeyError."""
+        return {check.name: check for check in self.checks}[name]
+
+    def to_json(self) -> dict[str, Any]:
+        """What `-o json` prints. Times are in seconds."""
+        return {
+            "name": self.name,
+            "result": self.result.value,
+            "exitCode": self.exit_code,
+            "reason": self.reason,
+            "world": self.world,
+            "seed": self.seed,
+            "duration": self.duration,
+            "command": self.command,
+            "checks": [_check_json(check) for check in self.checks],
+            "failovers": [_failover_json(failover) for failover in self.failovers],
+        }
+
+
+def _check_json(check: Check) -> dict[str, Any]:
+    violation = check.violation
+    return {
+        "name": check.name,
+        "group": check.group,
+        "result": check.result.value,
+        "text": check.text,
+        "measurements": [
+            {
+                "name": each.name,
+                "value": round(each.value, 6),
+                "unit": each.unit,
+                "limit": each.limit,
+                "atLeast": each.at_least,
+                "holds": each.holds,
+                "text": str(each),
+            }
+            for each in check.measurements
+        ],
+        "violation": violation
+        and {
+            "t": round(violation.t, 6),
+            "text": violation.text,
+            "details": list(violation.details),
+            "faults": list(violation.faults),
+            "logs": [line._asdict() for line in violation.logs],
+            "repeat": violation.repeat,
+        },
+    }
+
+
+def _failover_json(failover: Failover) -> dict[str, Any]:
+    return {
+        "role": failover.role,
+        "start": failover.start,
+        "old": failover.old,
+        "new": failover.new,
+        "term": failover.term,
+        "cause": failover.cause,
+        "phases": [{"name": name, "seconds": round(span, 6)} for name, span in failover.phases],
+        "total": round(failover.total, 6),
+    }

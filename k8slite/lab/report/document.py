@@ -1,0 +1,234 @@
+"""The page of a report: the verdict, the viewer, and how to repeat the run."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
+
+import yaml
+
+from k8slite.lab.journal import FaultSpan, Journal, LogLine, Op
+from k8slite.lab.journal.verdict import Check, Measurement, Result, Verdict, Violation, seconds
+from k8slite.lab.report import updates, views
+from raftkv.base.page import (
+    Child,
+    Html,
+    badge,
+    banner,
+    code,
+    command,
+    facts,
+    page,
+    section,
+    table,
+    tag,
+)
+
+__all__ = ["report_page"]
+
+GROUPS: Final = {
+    "expect": "Expected by the scenario",
+    "always": "Always checked",
+    "run": "Can the run be trusted?",
+}
+FAULTS_LISTED_MAX: Final = 500
+
+
+def report_page(journal: Journal, verdict: Verdict) -> str:
+    """Return the report as one HTML document."""
+    failed = [(check.violation, check) for check in verdict.checks if check.violation]
+    failed.sort(key=lambda pair: pair[0].t)
+    return page(
+        f"{verdict.result.value}: {verdict.name}",
+        _banner(journal, verdict),
+        (
+            _violation(check, violation, is_first=not n)
+            for n, (violation, check) in enumerate(failed)
+        ),
+        views.timeline("Reset"),
+        views.failovers(),
+        views.cluster(),
+        _checks(verdict.checks),
+        _faults(journal.faults),
+        views.events(),
+        _repeat(journal, verdict),
+        style=views.asset("report/assets/viewer.css"),
+        script=views.script("report/assets/report.js"),
+        data=updates.whole_run(journal, verdict),
+    )
+
+
+def _sentence(text: str) -> str:
+    return text[:1].upper() + text[1:] + ("" if text.endswith((".", "!", "?")) else ".")
+
+
+def _banner(journal: Journal, verdict: Verdict) -> Html:
+    ops = journal.of(Op)
+    unanswered = sum(op.outcome != "ok" for op in ops)
+    slowest = max((failover.total for failover in verdict.failovers), default=None)
+    known = {
+        "Ran on": "virtual time" if verdict.world == "simulation" else "real processes",
+        "Duration": seconds(journal.duration),
+        "Faults": f"{len(journal.faults):,}",
+        "Requests": f"{len(ops):,}" if ops else None,
+        "Failed or unknown": f"{unanswered:,}" if ops else None,
+        "Slowest failover": None if slowest is None else seconds(slowest),
+        "Seed": None if verdict.seed is None else str(verdict.seed),
+    }
+    reason = verdict.reason + "." if verdict.decisive else _sentence(verdict.reason)
+    spec = journal.run.scenario.get("spec", journal.run.scenario)
+    description = spec.get("description") if isinstance(spec, dict) else None
+    about = tag("span", " ", _sentence(str(description).strip()), class_="muted")
+    return banner(
+        verdict.result.value,
+        verdict.name or "Chaos run",
+        [tag("strong", reason), about if description else None],
+        facts((name, value) for name, value in known.items() if value),
+        _overview(verdict.checks),
+    )
+
+
+def _overview(checks: Sequence[Check]) -> Html:
+    """Sum up the checks in one row: first those that did not pass, then the user's own."""
+
+    def label(check: Check) -> str:
+        limited = [each for each in check.measurements if each.limit is not None]
+        shown = [each for each in limited if check.group == "expect" or not each.holds]
+        values = [
+            str(each).removeprefix(f"{each.name} " if check.name.startswith(each.name) else "")
+            for each in shown
+        ]
+        return f"{check.name}: {', '.join(values)}" if values else check.name
+
+    telling = [
+        check
+        for check in checks
+        if check.result is not Result.SKIPPED
+        and (check.group != "run" or check.result is not Result.PASS)
+    ]
+    telling.sort(key=lambda check: (check.result is Result.PASS, check.group != "expect"))
+    links = (
+        tag("a", badge(check.result.value, label(check)), href="#checks", title=check.text)
+        for check in telling
+    )
+    return tag("nav", links, class_="overview", aria_label="Checks")
+
+
+def _time(start: float, end: float | None = None) -> Html:
+    """Show a time as a button that zooms the timeline to it."""
+    reveal = f"{start} {start if end is None else end}"
+    return tag("button", f"{start:.3f}s", class_="link", data_reveal=reveal)
+
+
+def _violation(check: Check, violation: Violation, *, is_first: bool) -> Html:
+    """Show a violation with its circumstances. The log lines of all but the first are folded."""
+    title = f"{'First violation' if is_first else 'Violation'}: {check.name}"
+    faults = "; ".join(violation.faults) or "none"
+    logs = tag(
+        "details",
+        tag("summary", "Log lines around it"),
+        code("\n".join(_log_lines(violation.logs, violation.t))),
+        open=is_first,
+    )
+    return tag(
+        "section",
+        tag("h2", title),
+        tag("p", violation.text),
+        facts([("At", _time(violation.t)), ("Faults", faults)]),
+        code("\n".join(violation.details)) if violation.details else None,
+        logs if violation.logs else None,
+        command(violation.repeat) if violation.repeat else None,
+        class_=f"card violation {check.result.value}",
+    )
+
+
+def _log_lines(lines: Sequence[LogLine], violated: float) -> Iterator[str]:
+    width = max((len(line.source) for line in lines), default=0)
+    rows = [(line.t, f"{line.source:<{width}}  {line.text}") for line in lines]
+    rows.append((violated, "───── the violation ─────"))
+    return (f"{t:9.3f}  {text}" for t, text in sorted(rows, key=lambda row: row[0]))
+
+
+def _checks(checks: Sequence[Check]) -> Html:
+    def group(name: str) -> Child:
+        rows = [_check(check) for check in checks if check.group == name]
+        if not rows:
+            return None
+        listed = tag("div", tag("table", rows, class_="checks"), class_="scroll")
+        return tag("div", tag("h3", GROUPS[name]), listed, class_="group")
+
+    columns = [[group("always")], [group("expect"), group("run")]]
+    filled = (tag("div", column, class_="details") for column in columns if any(column))
+    return section("Checks", tag("div", filled, class_="two"), anchor="checks")
+
+
+def _check(check: Check) -> Html:
+    words = tag("span", " ", check.text, class_=None if check.result is Result.FAIL else "muted")
+    return tag(
+        "tr",
+        tag("td", badge(check.result.value)),
+        tag("td", tag("strong", check.name), words),
+        tag("td", map(_measurement, check.measurements), class_="number"),
+    )
+
+
+def _measurement(measured: Measurement) -> Html:
+    value = tag(
+        "strong", measured.show(measured.value), class_=None if measured.holds else "exceeded"
+    )
+    limit = None
+    if measured.limit is not None:
+        words = "at least" if measured.at_least else "limit"
+        limit = tag("span", f" ({words} {measured.show(measured.limit)})", class_="muted")
+    return tag("div", tag("span", measured.name, " ", class_="muted"), value, limit)
+
+
+def _faults(faults: Sequence[FaultSpan]) -> Child:
+    if not faults:
+        return None
+
+    def row(span: FaultSpan) -> list[Child]:
+        evidence = [tag("div", each.text) for each in span.evidence[:5]]
+        is_proven = any(each.effective for each in span.evidence)
+        return [
+            _time(span.start, span.end),
+            seconds(span.end - span.start) if span.healed else "not healed",
+            [tag("div", span.text), tag("code", span.fault.command, class_="muted")],
+            [None if is_proven else badge("inconclusive", "none"), evidence],
+        ]
+
+    columns = ["At", "For", "Fault", "Evidence that it took effect"]
+    listed = table(columns, map(row, faults[:FAULTS_LISTED_MAX]), numeric=("At", "For"))
+    is_cut = len(faults) > FAULTS_LISTED_MAX
+    note = f"The first {FAULTS_LISTED_MAX} of {len(faults):,}." if is_cut else None
+    return section("Faults", listed, note=note, anchor="faults")
+
+
+def _repeat(journal: Journal, verdict: Verdict) -> Html:
+    run = journal.run
+    about: dict[str, Any] = {"started": run.started, **run.about}
+    scenario = None
+    if run.scenario:
+        text = _scenario_text(run.scenario)
+        scenario = tag("details", tag("summary", "The scenario"), code(text))
+    return section(
+        "Repeat this run",
+        command(verdict.command) if verdict.command else None,
+        facts((str(name), str(value)) for name, value in about.items() if value != ""),
+        scenario,
+        anchor="repeat",
+    )
+
+
+def _scenario_text(scenario: Mapping[str, Any]) -> str:
+    """Write a scenario as YAML, without the values of Secrets: reports are passed around."""
+
+    def hide(obj: dict[str, Any]) -> dict[str, Any]:
+        for field in ("data", "stringData") if obj.get("kind") == "Secret" else ():
+            if isinstance(obj.get(field), dict):
+                obj[field] = dict.fromkeys(obj[field], "(hidden)")
+        return obj
+
+    plain = json.loads(json.dumps(scenario, default=dict), object_hook=hide)
+    return yaml.safe_dump(plain, sort_keys=False, allow_unicode=True)

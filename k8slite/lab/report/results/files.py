@@ -1,0 +1,25 @@
+"""Writes the files of `--report`, except for the journal, from which they are made."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from k8slite.lab.journal import Journal
+from k8slite.lab.journal.verdict import Verdict
+from k8slite.lab.report import write_report
+from k8slite.lab.report.results.junit import junit_xml
+
+__all__ = ["write_junit", "write_results"]
+
+
+def write_results(journal: Journal, verdict: Verdict, directory: str | Path) -> Path:
+    """Write `junit.xml`, `trace.json` and `report.html`; return the last path. Raises OSError."""
+    write_junit([verdict], directory)
+    return write_report(journal, verdict, directory)
+
+
+def write_junit(verdicts: Sequence[Verdict], directory: str | Path) -> None:
+    """Write `junit.xml` for any number of runs. Raises OSError."""
+    Path(directory).mkdir(parents=True, exist_ok=True)
+    Path(directory, "junit.xml").write_bytes(junit_xml(verdicts))

@@ -1,0 +1,59 @@
+"""Verdicts in JUnit's XML: a suite for each run, and a case for each check. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+from xml.etree.ElementTree import Element, SubElement, indent, tostring
+
+from k8slite.lab.journal.verdict import Check, Result, Verdict
+from k8slite.lab.report.results.summary import printable, violation_lines
+
+__all__ = ["junit_xml"]
+
+TAGS: Final = {
+    Result.FAIL: "failure",
+    Result.ERROR: "error",
+    # A skipped case looks green in most systems, and an inconclusive run must not.
+    Result.INCONCLUSIVE: "error",
+    Result.SKIPPED: "skipped",
+}
+
+
+def junit_xml(verdicts: Sequence[Verdict]) -> bytes:
+    root = Element("testsuites", name="k8slite chaos")
+    for verdict in verdicts:
+        name = printable(verdict.name)
+        suite = SubElement(root, "testsuite", name=name, time=f"{verdict.duration:.3f}")
+        properties = SubElement(suite, "properties")
+        facts = {"result": verdict.result, "world": verdict.world, "seed": verdict.seed}
+        for key, value in {**facts, "command": verdict.command or None}.items():
+            if value is not None:
+                SubElement(properties, "property", name=key, value=printable(str(value)))
+        suite.extend(_case(name, check) for check in verdict.checks)
+        _count(suite)
+    _count(root)
+    root.set("time", f"{sum(verdict.duration for verdict in verdicts):.3f}")
+    indent(root)
+    document: bytes = tostring(root, encoding="utf-8", xml_declaration=True)
+    return document + b"\n"
+
+
+def _case(suite: str, check: Check) -> Element:
+    case = Element("testcase", classname=f"{suite}.{check.group}", name=printable(check.name))
+    lines = [printable(check.text), *(printable(str(each)) for each in check.measurements)]
+    if check.result in TAGS:
+        problem = SubElement(case, TAGS[check.result], message=lines[0])
+        if check.result is not Result.SKIPPED:
+            problem.set("type", check.result.value)
+            evidence = violation_lines(check.violation) if check.violation else lines[:1]
+            problem.text = "\n".join([*evidence, *lines[1:]])
+    else:
+        SubElement(case, "system-out").text = "\n".join(lines)
+    return case
+
+
+def _count(element: Element) -> None:
+    tags = {"tests": "testcase", "failures": "failure", "errors": "error", "skipped": "skipped"}
+    for attribute, tag in tags.items():
+        element.set(attribute, str(sum(1 for _ in element.iter(tag))))

@@ -1,0 +1,107 @@
+"""The summary of a verdict for a terminal."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from k8slite.lab.journal.verdict import Check, Failover, Result, Verdict, Violation, seconds
+from raftkv.base.cli.colour import colour
+from raftkv.base.cli.table import format_table
+
+__all__ = ["printable", "show_verdict", "violation_lines"]
+
+COLOURS: Final = {
+    "pass": "green",
+    "fail": "red",
+    "error": "red",
+    "inconclusive": "yellow",
+    "skipped": "dim",
+}
+UNPRINTABLE: Final = re.compile(
+    "[\x00-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff\ufffe\uffff]"
+)
+TROUBLES: Final = (Result.FAIL, Result.ERROR, Result.INCONCLUSIVE)
+FAILOVERS_MAX: Final = 8
+CHECKS_MAX: Final = 30
+"""Of more checks, those that passed are only counted."""
+LINE_MAX: Final = 200
+
+
+def printable(text: str) -> str:
+    """One line, in which nothing can control a terminal or is forbidden in XML."""
+    return UNPRINTABLE.sub(lambda found: ascii(found[0])[1:-1], text.replace("\t", " "))
+
+
+def show_verdict(verdict: Verdict, color: bool = True) -> str:
+    """The checks, the failovers, the first violation, and at the end the result with its reason.
+
+    Colours are used only if standard output shows them.
+    """
+    result, check = verdict.result.value, verdict.decisive
+    parts = [_checks(verdict.checks, color), _failovers(verdict.failovers)]
+    if check is not None and check.violation is not None:
+        parts.append("".join(f"{line}\n" for line in violation_lines(check.violation, LINE_MAX)))
+    word = colour(result.upper(), COLOURS[result]) if color else result.upper()
+    last = f"{word} {printable(verdict.name)}: {printable(verdict.reason)}"
+    if check is not None and verdict.command:
+        last += f"\nRepeat it with: {printable(verdict.command)}"
+    return "\n".join([*filter(None, parts), last])
+
+
+def _checks(checks: Sequence[Check], color: bool) -> str:
+    shown = [c for c in checks if c.group != "run" or c.measurements or c.result in TROUBLES]
+    notable = shown if len(shown) <= CHECKS_MAX else [c for c in shown if c.result in TROUBLES]
+    rows = [(printable(c.name), c.result.value, printable(_measured(c))) for c in notable]
+    if len(notable) < len(shown):
+        rows.append((f"{len(shown) - len(notable)} more", "pass", ""))
+    return format_table(
+        ("CHECK", "RESULT", "MEASURED"), rows, colours={1: COLOURS} if color else {}
+    )
+
+
+def _measured(check: Check) -> str:
+    values = ", ".join(map(str, check.measurements))
+    if values and check.result in TROUBLES:
+        return f"{values}: {check.text}"
+    return values or check.text
+
+
+def _failovers(failovers: Sequence[Failover]) -> str:
+    if not failovers:
+        return ""
+    longest = sorted(failovers, key=lambda each: -each.total)[:FAILOVERS_MAX]
+    rows = [
+        (
+            printable(each.role.removeprefix("kube-system/")),
+            printable(f"{each.old} -> {each.new}"),
+            f"{each.start:.2f}s",
+            *("-" if span is None else seconds(span) for span in _phases(each)),
+            seconds(each.total),
+        )
+        for each in sorted(longest, key=lambda each: each.start)
+    ]
+    headings = ("FAILOVER", "LEADER", "AT", "DETECTION", "ELECTION", "COMMIT", "CLIENTS", "TOTAL")
+    more = len(failovers) - len(longest)
+    return format_table(headings, rows) + (f"and {more} shorter ones\n" if more else "")
+
+
+def _phases(failover: Failover) -> tuple[float | None, ...]:
+    return failover.detection, failover.election, failover.first_commit, failover.recovery
+
+
+def violation_lines(violation: Violation, width: int | None = None) -> Iterator[str]:
+    """A violation with its evidence, faults and log lines. `width` limits the evidence's lines."""
+    yield f"First violation, at {violation.t:.3f}s: {printable(violation.text)}"
+    details = (line for each in violation.details for line in each.splitlines())
+    yield from (f"    {printable(line)[:width]}" for line in details)
+    if violation.faults:
+        yield "  Faults:"
+        yield from (f"    {printable(line)[:width]}" for line in violation.faults)
+    if violation.logs:
+        yield "  Logs:"
+        for line in violation.logs:
+            yield f"    {line.t:.3f}s " + printable(f"{line.source}: {line.text}")[:width]
+    if violation.repeat:
+        yield f"  Repeat it with: {printable(violation.repeat)}"

@@ -1,0 +1,88 @@
+"""The data that the viewer draws, as `assets/run.js` takes it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from operator import itemgetter
+from typing import Any, Final
+
+from k8slite.lab import journal as records
+from k8slite.lab.journal import Journal, LogLine, Member, Record
+from k8slite.lab.journal.verdict import Failover, Verdict
+from k8slite.lab.report.requests import Requests
+
+__all__ = ["DRAWN", "failovers_json", "record_json", "whole_run"]
+
+DRAWN: Final[tuple[type[Record], ...]] = (
+    records.Phase,
+    records.Step,
+    records.FaultStarted,
+    records.FaultEvidence,
+    records.FaultEnded,
+    records.RoleChanged,
+    records.FirstCommit,
+    records.LeaseHeld,
+    records.Member,
+    records.Readiness,
+    records.Health,
+    records.LogLine,
+    records.Finding,
+    records.Note,
+    records.End,
+)
+"""The records that the viewer shows, besides requests."""
+SAMPLES_MAX: Final = 20_000
+LOG_LINES_MAX: Final = 5_000
+TEXT_LENGTH_MAX: Final = 2_000
+_UNUSED_FIELDS: Final = ("step", "details")
+
+
+def record_json(record: Record) -> dict[str, Any]:
+    """Encode a record as the journal does, without what no view shows."""
+    return {
+        name: value[:TEXT_LENGTH_MAX] if isinstance(value, str) else value
+        for name, value in records.to_json(record).items()
+        if name not in _UNUSED_FIELDS
+    }
+
+
+def failovers_json(failovers: Sequence[Failover]) -> Any:
+    return Verdict("", (), failovers).to_json()["failovers"]
+
+
+def whole_run(journal: Journal, verdict: Verdict) -> dict[str, Any]:
+    """Encode a finished run as one update."""
+    drawn: list[Record] = [*_samples(journal.of(Member)), *_log_lines(journal.of(LogLine))]
+    for kind in DRAWN:
+        if kind not in (Member, LogLine):
+            drawn += journal.of(kind)
+    return {
+        "fresh": True,
+        "start": 0,
+        "end": journal.duration,
+        "records": [record_json(record) for record in sorted(drawn, key=itemgetter(0))],
+        "loads": [Requests(name, ops).to_json() for name, ops in journal.ops.items()],
+        "violations": sorted(check.violation.t for check in verdict.checks if check.violation),
+        "failovers": failovers_json(verdict.failovers),
+    }
+
+
+def _samples(samples: Sequence[Member]) -> Iterable[Member]:
+    """Thin out the samples of a long run, but keep each that shows another role or term."""
+    stride = len(samples) // SAMPLES_MAX + 1
+    last: dict[str, tuple[str, int, bool]] = {}
+    seen: dict[str, int] = {}
+    for sample in samples:
+        state = (sample.role, sample.term, sample.voter)
+        number = seen[sample.member] = seen.get(sample.member, -1) + 1
+        if number % stride == 0 or state != last[sample.member]:
+            yield sample
+        last[sample.member] = state
+
+
+def _log_lines(lines: Sequence[LogLine]) -> Iterable[Record]:
+    """Keep warnings and errors in preference to other lines, and say what was left out."""
+    yield from sorted(lines, key=lambda line: line.level in ("info", "debug"))[:LOG_LINES_MAX]
+    if len(lines) > LOG_LINES_MAX:
+        text = f"This page has {LOG_LINES_MAX:,} of the journal's {len(lines):,} log lines"
+        yield records.Note(0.0, text)

@@ -1,0 +1,1 @@
+"""Runs a scenario in a world, and writes its journal."""

@@ -1,0 +1,161 @@
+"""Turns the status of a cluster and the reports of its components into records."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+from k8slite.lab.journal import (
+    Checksum,
+    Finding,
+    FirstCommit,
+    Health,
+    JournalWriter,
+    LeaseSought,
+    LeaseWrite,
+    LogLine,
+    Member,
+    Readiness,
+    RoleChanged,
+)
+from k8slite.lab.worlds.world import Report
+
+__all__ = ["Components", "members_behind"]
+
+LOG_LINES_MAX: Final = 50
+"""Of one component in one second. A line says how many more there were."""
+TEXT_MAX: Final = 500
+MEMBER_SECONDS: Final = 0.9
+"""The least time between two records of a member whose role and term stay the same."""
+
+
+class Components:
+    """Writes what has changed. It does no I/O besides the journal's."""
+
+    def __init__(self, journal: JournalWriter) -> None:
+        self._journal = journal
+        self.problems: tuple[str, ...] | None = None
+        """What was wrong at the last look, or None before the first."""
+        self.committed = 0
+        """The highest index of the store's log that was seen to be committed."""
+        self._names: dict[int, str] = {}
+        self._states: dict[str, Readiness] = {}
+        self._members: dict[str, Member] = {}
+        self._crashed: set[str] = set()
+        self._lines: Counter[tuple[str, int]] = Counter()
+
+    def saw_health(self, problems: Iterable[str], *, again: bool = False) -> None:
+        """Record the health if it has changed, or if it is wanted `again`."""
+        found = tuple(problems)
+        if again or found != self.problems:
+            self.problems = found
+            self._journal.write(Health(self._journal.now(), found))
+
+    def saw_status(self, status: Mapping[str, Any]) -> None:
+        t, rows = self._journal.now(), status["components"]
+        for name in [name for name in self._states if name not in rows]:
+            del self._states[name]
+            self._journal.write(Readiness(t, "component", name, "gone"))
+        members = _members(status)
+        self._names.update((each["id"], name) for name, each in members.items() if each)
+        for name, row in rows.items():
+            self._saw_row(t, name, row)
+        for name, each in members.items():
+            self._saw_member(t, name, each)
+
+    def _saw_row(self, t: float, name: str, row: Mapping[str, Any]) -> None:
+        reason = row["state"] if row["state"] != "running" else ""
+        if not reason and not row["status"]:
+            reason = "not answering"
+        elif not reason and row["role"] == "apiserver" and row["status"].get("ready") is False:
+            reason = "not ready"
+        state = Readiness(t, "component", name, "unready" if reason else "ready", reason)
+        if name not in self._states or self._states[name].reason != reason:
+            self._states[name] = state
+            self._journal.write(state)
+
+    def _saw_member(self, t: float, name: str, status: Mapping[str, Any]) -> None:
+        last = self._members.get(name)
+        member = Member(t, name, "down", voter=last is None or last.voter)
+        if status:
+            indexes = (status["raft_commit"], status["raft_applied"])
+            self.committed = max(self.committed, status["raft_commit"])
+            voter = status["id"] not in status["learners"]
+            member = Member(t, name, status["role"], status["term"], *indexes, voter)
+        if last is None and status:  # its own report of this role came before we listened
+            leader = self._names.get(status["leader"], "")
+            self._journal.write(RoleChanged(t, name, member.role, member.term, leader))
+        if last is None or last[2:4] != member[2:4] or t - last.t >= MEMBER_SECONDS:
+            self._members[name] = member
+            self._journal.write(member)
+
+    def saw_checksums(self, status: Mapping[str, Any]) -> bool:
+        """Record the members' checksums. Returns whether all are of the same revision."""
+        t, members = self._journal.now(), _members(status)
+        for name, each in members.items():
+            if each:
+                state = (each["raft_applied"], each["revision"], each["digest"])
+                self._journal.write(Checksum(t, name, *state))
+        return len({each.get("revision") for each in members.values()}) <= 1
+
+    def heard(self, reports: Iterable[Report]) -> None:
+        write = self._journal.write
+        # Of the writes in one term, only the last can have come too late.
+        last_writes: dict[tuple[str, str, int], LeaseWrite] = {}
+        for time, source, event, fields in reports:
+            t = time - self._journal.origin
+            if event == "log":
+                self._log(LogLine(t, source, fields["text"][:TEXT_MAX], fields["level"]))
+            elif event == "role":
+                leader = self._names.get(fields["leader"], "")
+                write(RoleChanged(t, source, **{**fields, "leader": leader}))
+            elif event == "firstCommit":
+                write(FirstCommit(t, source, **fields))
+            elif event == "checksum":
+                write(Checksum(t, source, **fields))
+            elif event == "leaseSought":
+                write(LeaseSought(t, **fields))
+            elif event == "leaseWrite":
+                new = LeaseWrite(t, **fields)
+                term = (new.lease, new.holder, new.transitions)
+                if term not in last_writes or last_writes[term].revision < new.revision:
+                    last_writes[term] = new
+        for each in last_writes.values():
+            write(each)
+        self._count_left_out(int(self._journal.now()) - 1)
+
+    def _log(self, line: LogLine) -> None:
+        # Only the handler of a process's unexpected exception logs at this level.
+        if line.level == "critical" and line.source not in self._crashed:
+            self._crashed.add(line.source)
+            self._journal.write(Finding(line.t, "no crash", "fail", line.text))
+        second = (line.source, int(line.t))
+        self._lines[second] += 1
+        if self._lines[second] <= LOG_LINES_MAX:
+            self._journal.write(line)
+
+    def _count_left_out(self, before: int) -> None:
+        for source, second in [each for each in self._lines if each[1] < before]:
+            more = self._lines.pop((source, second)) - LOG_LINES_MAX
+            if more > 0:
+                self._journal.write(LogLine(second + 1.0, source, f"({more} more lines)"))
+
+
+def members_behind(status: Mapping[str, Any], index: int) -> list[str]:
+    """A sentence for each member of the store that has not applied its log up to this index."""
+    return [
+        f"{name} has not caught up: it has applied {each['raft_applied']} of {index} entries"
+        for name, each in _members(status).items()
+        if each and each["raft_applied"] < index
+    ]
+
+
+def _members(status: Mapping[str, Any]) -> dict[str, Mapping[str, Any]]:
+    """The status of each member of the store; an empty one if it does not answer or is joining."""
+    rows = status["components"].items()
+    return {
+        name: row["status"] if "raft_applied" in row["status"] else {}
+        for name, row in rows
+        if row["role"] == "raftkv"
+    }

@@ -1,0 +1,159 @@
+"""Looks once at a condition: the state of objects, an HTTP probe, or a command."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Awaitable, Callable
+from typing import Final, NamedTuple
+from urllib.parse import urlsplit
+
+import trio
+
+from k8slite.api.kinds import KIND, Kind, by_name
+from k8slite.api.status import ApiError
+from k8slite.client.client import Client
+from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.lab.base.fields import duration_text
+from k8slite.lab.checkers.expectations import CommandProbe, Condition, HttpProbe, ObjectState
+from k8slite.lab.checkers.object_states import state_of
+from k8slite.lab.worlds.world import World, WorldError
+from raftkv.base.host import Address
+from raftkv.base.http.client import Connection, ConnectionLost, encode_request
+
+__all__ = ["Look", "look", "look_with"]
+
+BODY_BYTES_MAX: Final = 4 * 1024 * 1024
+OUTPUT_LINES: Final = 10
+RETRY_SECONDS: Final = 0.2
+HEADERS: Final = (("User-Agent", "k8slite-chaos"), ("Connection", "close"))
+
+
+class Look(NamedTuple):
+    """Whether a condition holds, and what was seen. Further lines of `seen` are details."""
+
+    ok: bool
+    seen: str
+
+
+async def look(condition: Condition, world: World, directory: str = ".") -> Look:
+    """Look at a condition. Commands run in `directory`."""
+    async with world.open_api(1) as client:
+        found = await look_with(client, condition, world, directory)
+    return found or Look(False, "the API does not answer")
+
+
+async def look_with(
+    client: Client, condition: Condition, world: World, directory: str
+) -> Look | None:
+    """Like `look`, but None if the API does not answer: that says nothing about an object."""
+    with trio.move_on_after(condition.timeout):
+        try:
+            if isinstance(condition, ObjectState):
+                return await _objects(client, condition)
+            if isinstance(condition, HttpProbe):
+                return await _http(world, condition)
+            assert isinstance(condition, CommandProbe)
+            return await _command(world, condition, directory)
+        except WorldError as error:
+            return Look(False, str(error))
+    if isinstance(condition, ObjectState):
+        return None
+    return Look(False, f"no answer within {duration_text(condition.timeout)}")
+
+
+async def _objects(client: Client, wanted: ObjectState) -> Look:
+    word, _, name = wanted.ref.partition("/")
+    while True:
+        try:
+            kind = by_name(word) or await _custom_kind(client, word.lower())
+            if kind is None:
+                return Look(False, f"the cluster has no kind {word}")
+            found = await client.list(
+                kind,
+                wanted.namespace if kind.namespaced else None,
+                labels=wanted.selector,
+                fields=f"metadata.name={name}" if name else "",
+            )
+            return Look(*state_of(wanted, found.items))
+        except REQUEST_ERRORS as error:
+            if isinstance(error, ApiError) and error.code < 500 and error.code != 429:
+                return Look(False, error.message)
+        await trio.sleep(RETRY_SECONDS)
+
+
+async def _custom_kind(client: Client, word: str) -> Kind | None:
+    definitions = await client.list(KIND["customresourcedefinitions.apiextensions.k8s.io"])
+    for spec in (each["spec"] for each in definitions.items):
+        names, group = spec["names"], spec["group"]
+        words = (names["plural"], names["kind"].lower(), *names.get("shortNames", ()))
+        served = [each["name"] for each in spec["versions"] if each["served"]]
+        if served and word.removesuffix(f".{group}") in (*words, names.get("singular")):
+            namespaced = spec["scope"] == "Namespaced"
+            return Kind(group, served[0], names["kind"], names["plural"], namespaced=namespaced)
+    return None
+
+
+async def _http(world: World, probe: HttpProbe) -> Look:
+    try:
+        connect, host, path = await _way_to(world, probe)
+        status, body = await _get(await connect(), encode_request("GET", path, host, HEADERS, None))
+    except OSError as error:
+        return Look(False, error.strerror or str(error) or "no connection")
+    except ConnectionLost as error:
+        cause = error.__cause__ and error.__cause__.__cause__
+        return Look(False, str(cause) if isinstance(cause, ssl.SSLError) else "connection lost")
+    text = body.decode(errors="replace")
+    if not (200 <= status < 400 if probe.status is None else status == probe.status):
+        return Look(False, f"status {status}\n{text[:200]}")
+    if probe.contains not in text:
+        return Look(False, f"the body lacks {probe.contains!r}\n{text[:200]}")
+    return Look(True, f"status {status}")
+
+
+async def _way_to(
+    world: World, probe: HttpProbe
+) -> tuple[Callable[[], Awaitable[trio.abc.Stream]], str, str]:
+    """How to connect, the Host header, and the path."""
+    if probe.service:
+        address, _, port = probe.service.partition(":")
+        namespace, _, name = address.rpartition("/")
+        namespace = namespace or "default"
+        return (
+            await world.reach_service(namespace, name, port),
+            f"{name}.{namespace}.svc",
+            probe.path,
+        )
+    url = urlsplit(probe.url)
+    secure, host = url.scheme == "https", url.hostname or ""
+
+    async def connect() -> trio.abc.Stream:
+        stream = await world.host.net.open_stream(
+            Address(host, url.port or (443 if secure else 80))
+        )
+        if not secure:
+            return stream
+        context = ssl.create_default_context()
+        return trio.SSLStream(stream, context, server_hostname=host, https_compatible=True)
+
+    return connect, url.netloc, (url.path or "/") + (f"?{url.query}" if url.query else "")
+
+
+async def _get(stream: trio.abc.Stream, request: bytes) -> tuple[int, bytes]:
+    connection, body = Connection(stream, Address("", 0)), bytearray()
+    try:
+        head = await connection.request(request)
+        while len(body) < BODY_BYTES_MAX and (chunk := await connection.receive()):
+            body += chunk
+    finally:
+        await connection.aclose()
+    return head.status, bytes(body)
+
+
+async def _command(world: World, probe: CommandProbe, directory: str) -> Look:
+    result = await world.run_command(probe.run, directory)
+    output = "\n".join(result.output.strip().splitlines()[-OUTPUT_LINES:])
+    if result.code != probe.exit_code:
+        return Look(False, f"exit code {result.code}, not {probe.exit_code}\n{output}")
+    if probe.contains not in result.output:
+        return Look(False, f"its output lacks {probe.contains!r}\n{output}")
+    return Look(True, f"exit code {result.code}")

@@ -1,0 +1,171 @@
+"""Records the readiness of nodes and pods, and the holders of Leases, by watching the API."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from typing import Final, Literal
+
+import trio
+
+from k8slite.api import meta
+from k8slite.api.kinds import LEASES, NODES, PODS, Kind
+from k8slite.api.meta import Obj
+from k8slite.api.status import ApiError
+from k8slite.client.client import Client
+from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.lab.journal import JournalWriter, LeaseHeld, Readiness
+
+__all__ = ["ObjectObserver"]
+
+RETRY_SECONDS: Final = 0.2
+"""An informer backs off for seconds, which would shift the times in the journal."""
+WATCH_SECONDS: Final = 10
+"""Short, so that the observer soon leaves a server that is paused or cut off."""
+LIST_SECONDS: Final = 30.0
+GONE: Final = 410
+ZONE: Final = "topology.kubernetes.io/zone"
+ELECTIONS: Final = {
+    "labels": "!apiserver.kubernetes.io/identity",
+    "fields": "metadata.namespace!=kube-node-lease",
+}
+"""Selects the Leases that are not mere heartbeats."""
+
+Handler = Callable[[Obj | None, Obj, bool], None]
+"""Called with an object as it was, as it is, and whether it is deleted."""
+
+
+class ObjectObserver:
+    """Follows nodes, pods and Leases. Its tasks never fail for want of an API server."""
+
+    def __init__(self, client: Client, journal: JournalWriter) -> None:
+        self._client = client
+        self._journal = journal
+        self._pods: dict[str, None] = {}
+        self._renewed: dict[str, float] = {}
+        """When each Lease was last seen to change."""
+        self._skipping: dict[Kind, bool] = {}
+        """Whether the changes that are being handled come from a list, which skips some."""
+        self.synced = {kind: trio.Event() for kind in (NODES, PODS, LEASES)}
+
+    def start(self, nursery: trio.Nursery) -> None:
+        nursery.start_soon(self._follow, NODES, self._node, {})
+        nursery.start_soon(self._follow, PODS, self._pod, {})
+        nursery.start_soon(self._follow, LEASES, self._lease, ELECTIONS)
+
+    async def _follow(self, kind: Kind, handle: Handler, select: dict[str, str]) -> None:
+        known: dict[str, Obj] = {}
+        version, labels, fields = "", select.get("labels", ""), select.get("fields", "")
+
+        def changed(obj: Obj, *, deleted: bool) -> None:
+            old = known.pop(meta.key(obj), None)
+            if not deleted:
+                known[meta.key(obj)] = obj
+            handle(old, obj, deleted)
+
+        while True:
+            try:
+                if not version:
+                    with trio.fail_after(LIST_SECONDS):
+                        page = await self._client.list(kind, labels=labels, fields=fields)
+                    self._skipping[kind], version = True, page.resource_version
+                    for key in sorted(known.keys() - set(map(meta.key, page.items))):
+                        changed(known[key], deleted=True)
+                    for obj in page.items:
+                        changed(obj, deleted=False)
+                    self._skipping[kind] = False
+                    self.synced[kind].set()
+                with trio.move_on_after(WATCH_SECONDS):
+                    async with self._client.watch(
+                        kind, resource_version=version, labels=labels, fields=fields
+                    ) as events:
+                        async for event, obj in events:
+                            version = meta.resource_version(obj)
+                            if event != "BOOKMARK":
+                                changed(obj, deleted=event == "DELETED")
+                    await trio.sleep(RETRY_SECONDS)
+            except (*REQUEST_ERRORS, trio.TooSlowError) as error:
+                if isinstance(error, ApiError) and error.code == GONE:
+                    version = ""
+                await trio.sleep(RETRY_SECONDS)
+
+    def _node(self, old: Obj | None, node: Obj, deleted: bool) -> None:
+        self._readiness("node", _node_state, old, node, deleted)
+
+    def _pod(self, old: Obj | None, pod: Obj, deleted: bool) -> None:
+        self._pods[meta.key(pod)] = None
+        if deleted:
+            del self._pods[meta.key(pod)]
+        self._readiness("pod", _pod_state, old, pod, deleted)
+
+    def _readiness(
+        self,
+        kind: Literal["node", "pod"],
+        state_of: Callable[[Obj], tuple[str, str]],
+        old: Obj | None,
+        obj: Obj,
+        deleted: bool,
+    ) -> None:
+        (reason, place), t = state_of(obj), self._journal.now()
+        if deleted:
+            self._journal.write(Readiness(t, kind, meta.key(obj), "gone", place=place))
+        elif old is None or state_of(old) != (reason, place):
+            ready = Readiness(t, kind, meta.key(obj), "ready", reason, place)
+            self._journal.write(ready._replace(state="unready") if reason else ready)
+
+    def _lease(self, old: Obj | None, lease: Obj, deleted: bool) -> None:
+        key, t, skipping = meta.key(lease), self._journal.now(), self._skipping[LEASES]
+        silence, self._renewed[key] = t - self._renewed.get(key, t), t
+        holder, transitions = _term(lease)
+        if deleted:
+            del self._renewed[key]
+            if skipping:
+                return  # the revision of the deletion is unknown
+            holder = ""
+        if (holder, transitions) == (_term(old) if old else ("", transitions)):
+            return
+        early = _early(old, lease) if old and holder and not skipping else 0.0
+        # client-go's identities are the name of the pod, an underscore and a random part.
+        pod = meta.make_key(meta.namespace(lease), holder.partition("_")[0])
+        component = pod if pod in self._pods else ""
+        revision = int(meta.resource_version(lease))
+        held = LeaseHeld(t, key, holder, revision, component, transitions)
+        self._journal.write(held._replace(silence=round(silence, 6), early=round(early, 6)))
+
+
+def _term(lease: Obj) -> tuple[str, int]:
+    spec = lease.get("spec") or {}
+    return spec.get("holderIdentity") or "", spec.get("leaseTransitions") or 0
+
+
+def _early(old: Obj, new: Obj) -> float:
+    """By how many seconds another holder took a Lease before it had expired."""
+    before, after = old.get("spec") or {}, new["spec"]
+    if before.get("holderIdentity") in (None, "", after["holderIdentity"]):
+        return 0.0
+    with contextlib.suppress(KeyError, TypeError, ValueError):
+        # A candidate may count with its own duration, which it writes into the Lease.
+        lasts: int = min(before["leaseDurationSeconds"], after["leaseDurationSeconds"])
+        taken = meta.parse_time(after["renewTime"])
+        return max(0.0, meta.parse_time(before["renewTime"]) + lasts - taken)
+    return 0.0
+
+
+def _node_state(node: Obj) -> tuple[str, str]:
+    """Why it is not ready, or "", and its zone."""
+    ready = meta.get_condition(node, "Ready") or {}
+    reason = "" if ready.get("status") == "True" else ready.get("reason") or "NotReady"
+    return reason, meta.labels(node).get(ZONE, "")
+
+
+def _pod_state(pod: Obj) -> tuple[str, str]:
+    """Why it is not ready, or "", and its node."""
+    status, node = pod.get("status") or {}, pod["spec"].get("nodeName", "")
+    if meta.deleting(pod):
+        return "Terminating", node
+    if meta.condition_is(pod, "Ready"):
+        return "", node
+    waiting = (each.get("state", {}).get("waiting") for each in status.get("containerStatuses", ()))
+    reason = next((each.get("reason") for each in waiting if each), None) or status.get("reason")
+    phase = status.get("phase", "Pending")
+    return reason or ("NotReady" if phase == "Running" else phase), node

@@ -1,0 +1,140 @@
+"""Collects the structured records and log lines of components: from files, or in a simulation."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import os
+import time
+from collections.abc import Callable, Iterator
+from datetime import datetime
+from pathlib import Path
+from typing import Any, Final
+
+import orjson
+import trio
+
+from k8slite.cluster.processes.reports import SUFFIX
+from k8slite.lab.worlds.world import Report
+from netsim.life import CURRENT_LIFE
+from raftkv.base.reports import LISTENERS
+
+__all__ = ["Report", "file_reports", "simulated_reports"]
+
+LOGGERS: Final = ("k8slite", "raftkv")
+READ_BYTES: Final = 4 * 1024 * 1024
+
+
+class _Tail:
+    """Follows a file, also when it is rotated."""
+
+    def __init__(self, path: Path, *, from_end: bool) -> None:
+        self._path = path
+        self._fd = os.open(path, os.O_RDONLY)
+        self._rest = b""
+        if from_end:
+            os.lseek(self._fd, 0, os.SEEK_END)
+
+    def lines(self) -> list[bytes]:
+        """The lines that were completed since the last call."""
+        successor = None
+        with contextlib.suppress(OSError):
+            if os.stat(self._path).st_ino != os.fstat(self._fd).st_ino:
+                successor = os.open(self._path, os.O_RDONLY)
+        data = self._rest + self._read()
+        if successor is not None:
+            os.close(self._fd)
+            self._fd = successor
+            data += b"\n" + self._read()
+        *lines, self._rest = data.split(b"\n")
+        return [line for line in lines if line]
+
+    def _read(self) -> bytes:
+        return b"".join(iter(lambda: os.read(self._fd, READ_BYTES), b""))
+
+    def close(self) -> None:
+        os.close(self._fd)
+
+
+@contextlib.contextmanager
+def file_reports(logs: Path) -> Iterator[Callable[[], list[Report]]]:
+    """A function that returns what was added to a cluster's logs since it was last called."""
+    tails: dict[str, _Tail] = {}
+
+    def find(*, from_end: bool) -> None:
+        with contextlib.suppress(OSError):
+            for name in sorted(os.listdir(logs)):
+                wanted = name.endswith((SUFFIX, ".log")) and not name.endswith("-audit.log")
+                if wanted and name not in tails:
+                    tails[name] = _Tail(logs / name, from_end=from_end)
+
+    def collect() -> list[Report]:
+        find(from_end=False)
+        now = trio.current_time()
+        monotonic, wall = now - time.monotonic(), now - time.time()
+        found: list[Report] = []
+        for name, tail in tails.items():
+            source = name.rpartition(".")[0]
+            for line in tail.lines():
+                if name.endswith(SUFFIX):
+                    with contextlib.suppress(ValueError, TypeError):  # cut off by a full disk
+                        at, event, fields = orjson.loads(line)
+                        found.append(Report(at + monotonic, source, event, fields))
+                else:
+                    found.append(_log_report(source, line, wall, now))
+        return sorted(found, key=lambda each: each.time)
+
+    try:
+        find(from_end=True)
+        yield collect
+    finally:
+        for tail in tails.values():
+            tail.close()
+
+
+def _log_report(source: str, line: bytes, wall: float, now: float) -> Report:
+    try:
+        entry = orjson.loads(line)
+        at = min(now, datetime.fromisoformat(entry["time"]).timestamp() + wall)
+        error = entry.get("error", "").strip().rpartition("\n")[2]
+        text = f"{entry['message']}: {error}" if error else entry["message"]
+        return Report(at, source, "log", {"text": text, "level": entry["level"]})
+    except (ValueError, LookupError, TypeError, AttributeError):  # output of the interpreter
+        return Report(now, source, "log", {"text": line.decode(errors="replace"), "level": "error"})
+
+
+class _Simulated(logging.Handler):
+    """Collects what the programs on simulated hosts report and log."""
+
+    def __init__(self) -> None:
+        super().__init__(logging.INFO)
+        self._found: list[Report] = []
+        self._token = trio.lowlevel.current_trio_token()
+
+    def hear(self, event: str, fields: dict[str, Any]) -> None:
+        life = CURRENT_LIFE.get()
+        # A crashed program runs its `finally` blocks, which a killed process would not.
+        if life is not None and life.alive and trio.lowlevel.current_trio_token() is self._token:
+            self._found.append(Report(trio.current_time(), life.machine.name, event, fields))
+
+    def emit(self, record: logging.LogRecord) -> None:
+        self.hear("log", {"text": record.getMessage(), "level": record.levelname.lower()})
+
+    def collect(self) -> list[Report]:
+        found, self._found = self._found, []
+        return found
+
+
+@contextlib.contextmanager
+def simulated_reports() -> Iterator[Callable[[], list[Report]]]:
+    """A function that returns what simulated components have said since it was last called."""
+    collector = _Simulated()
+    with contextlib.ExitStack() as stack:
+        LISTENERS.append(collector.hear)
+        stack.callback(LISTENERS.remove, collector.hear)
+        for logger in map(logging.getLogger, LOGGERS):
+            stack.callback(logger.setLevel, logger.level)
+            stack.callback(logger.removeHandler, collector)
+            logger.setLevel(min(logging.INFO, logger.getEffectiveLevel()))
+            logger.addHandler(collector)
+        yield collector.collect

@@ -1,0 +1,155 @@
+"""Carries out the steps of a scenario, and records each."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+from typing import Final
+
+import attrs
+import trio
+
+from k8slite.lab.base.command_field import command_text
+from k8slite.lab.base.fields import duration_text
+from k8slite.lab.checkers.expectations import CONDITIONS, Condition
+from k8slite.lab.journal import JournalWriter, LogLine, Step
+from k8slite.lab.runner.nemesis import Nemesis
+from k8slite.lab.runner.observers import look
+from k8slite.lab.scenario import steps as s
+from k8slite.lab.worlds.objects import Objects, Refused, label_of
+from k8slite.lab.worlds.world import CannotInject, World
+from raftkv.base.nursery import open_background
+
+__all__ = ["describe_step", "run_command", "run_steps"]
+
+APPLY_SECONDS: Final = 120.0
+LOOK_SECONDS: Final = 0.2
+OUTPUT_LINES_MAX: Final = 50
+NAMED_MAX: Final = 3
+
+
+def describe_step(step: s.Step) -> str:
+    """A step that is no fault, in a few words."""
+    match step:
+        case s.Wait():
+            return f"wait {duration_text(step.seconds)}"
+        case s.WaitUntil(until=str(word)):
+            return f"wait until {word}"
+        case s.WaitUntil(until=Condition() as condition):
+            written = CONDITIONS[condition.kind].write(condition)
+            words = written.values() if isinstance(written, dict) else [written]
+            return f"wait until {condition.name or ' '.join(map(str, words))}"
+        case s.Heal():
+            return f"heal {step.which}"
+        case s.Run():
+            first, _, more = command_text(step.command).partition("\n")
+            return f"run {first}{' ...' if more else ''}"
+        case s.Apply() | s.Delete():
+            labels = [label_of(each) for each in step.manifests.objects]
+            named = ", ".join(labels[:NAMED_MAX]) + (", ..." if labels[NAMED_MAX:] else "")
+            return f"{type(step).__name__.lower()} {step.manifests.file or named}"
+    raise AssertionError(f"{step} has no record of its own")
+
+
+async def run_command(step: s.Run, world: World, journal: JournalWriter, directory: str) -> str:
+    """Run a command, and record its output. Returns why it failed, or "" if it did not."""
+    with trio.move_on_after(float("inf") if step.background else step.timeout):
+        result = await world.run_command(step.command, directory)
+        lines = result.output.strip().splitlines()[-OUTPUT_LINES_MAX:]
+        for line in lines:
+            journal.write(LogLine(journal.now(), "command", line))
+        return ": ".join([f"exit code {result.code}", *lines[-1:]]) if result.code else ""
+    return f"it did not end within {duration_text(step.timeout)}"
+
+
+@attrs.define
+class _Steps:
+    world: World
+    journal: JournalWriter
+    nemesis: Nemesis
+    objects: Objects
+    directory: str
+    nursery: trio.Nursery
+    """Has the commands in the background. Cancelling it ends all steps."""
+
+    async def run(self, step: s.Step) -> None:
+        match step:
+            case s.Sequence():
+                for each in step.steps:
+                    await self.run(each)
+            case s.Parallel():
+                async with trio.open_nursery() as nursery:
+                    for each in step.steps:
+                        nursery.start_soon(self.run, each)
+            case s.Inject():
+                with contextlib.suppress(CannotInject):  # its record makes the run inconclusive
+                    await self.nemesis.start(step.fault, step.name)
+            case s.Run(background=True):
+                self.nursery.start_soon(self._record, step)
+            case _:
+                await self._record(step)
+
+    async def _record(self, step: s.Step) -> None:
+        began = self.journal.now()
+        error = await self._error_of(step)
+        self.journal.write(Step(began, self.journal.now(), describe_step(step), error))
+        if error:
+            self.nursery.cancel_scope.cancel()
+            await trio.lowlevel.checkpoint()
+
+    async def _error_of(self, step: s.Step) -> str:
+        match step:
+            case s.Wait():
+                await trio.sleep(step.seconds)
+            case s.WaitUntil():
+                return await self._wait_until(step)
+            case s.Heal():
+                active = self.nemesis.active.values()
+                await self.nemesis.heal(
+                    each for each in active if step.ends(s.Inject(each.injection.fault, each.name))
+                )
+            case s.Run():
+                return await run_command(step, self.world, self.journal, self.directory)
+            case s.Apply() | s.Delete():
+                return await self._change(step)
+        return ""
+
+    async def _wait_until(self, step: s.WaitUntil) -> str:
+        seen = "no answer"
+        with trio.move_on_after(step.timeout):
+            while True:
+                if isinstance(step.until, str):
+                    reasons = (await self.world.status())["reasons"]
+                    holds, seen = not reasons, "; ".join(reasons)
+                else:
+                    holds, seen = await look(step.until, self.world, self.directory)
+                if holds:
+                    return ""
+                await trio.sleep(LOOK_SECONDS if isinstance(step.until, str) else step.until.every)
+        return f"not within {duration_text(step.timeout)}: {seen}"
+
+    async def _change(self, step: s.Apply | s.Delete) -> str:
+        change = self.objects.apply if isinstance(step, s.Apply) else self.objects.delete
+        try:
+            with trio.fail_after(APPLY_SECONDS):
+                await change(step.manifests.objects)
+        except Refused as error:
+            return str(error)
+        except trio.TooSlowError:
+            return f"the API did not accept it within {duration_text(APPLY_SECONDS)}"
+        return ""
+
+
+async def run_steps(
+    steps: Sequence[s.Step],
+    world: World,
+    journal: JournalWriter,
+    nemesis: Nemesis,
+    objects: Objects,
+    directory: str,
+) -> None:
+    """Run expanded steps, and let their faults run out. A step that fails ends all others."""
+    async with open_background() as nursery:
+        runner = _Steps(world, journal, nemesis, objects, directory, nursery)
+        await runner.run(s.Sequence(tuple(steps)))
+        await nemesis.wait_for_timed()

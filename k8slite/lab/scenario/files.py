@@ -1,0 +1,110 @@
+"""Reads scenarios from files, and finds those that ship with k8slite."""
+
+from __future__ import annotations
+
+import difflib
+import functools
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Final
+
+import attrs
+
+from k8slite.lab.base.documents import BadFile, Document, read_documents
+from k8slite.lab.base.fields import Invalid, choice
+from k8slite.lab.scenario.format import scenario_from
+from k8slite.lab.scenario.values import Scenario
+
+__all__ = ["SHIPPED", "find_file", "include_from", "read_scenario", "read_scenarios", "shipped"]
+
+SHIPPED: Final = Path(__file__).resolve().parent / "shipped"
+SHIPPED_PREFIX: Final = "shipped:"
+"""Names the manifests of shipped scenarios, so that a copy of one runs in any directory."""
+SUFFIXES: Final = (".yaml", ".yml", ".json")
+
+
+def shipped() -> dict[str, Path]:
+    """The files of the scenarios that ship with k8slite, by name."""
+    return {path.stem: path for path in sorted(SHIPPED.glob("*.yaml"))}
+
+
+def _files_in(directory: Path) -> list[Path]:
+    try:
+        return sorted(path for path in directory.iterdir() if path.suffix.lower() in SUFFIXES)
+    except OSError:
+        return []
+
+
+def _nearest(name: str, known: list[str]) -> str:
+    near = difflib.get_close_matches(name, known, n=1)
+    return f": did you mean {near[0]!r}?" if near else "."
+
+
+def find_file(name: str | Path) -> Path:
+    """The file with this path, or else the shipped scenario with this name. Raises BadFile."""
+    path, names = Path(name), shipped()
+    # The directory of an earlier report often has the name of its scenario.
+    if str(name) in names and not os.path.isfile(path):
+        return names[str(name)]
+    if os.path.isdir(path):
+        raise BadFile(f"{name} is a directory: name its files, such as {path / '*.yaml'}")
+    if not os.path.exists(path):
+        hint = _nearest(str(name), [*names, *map(str, _files_in(path.parent))])
+        raise BadFile(
+            f"there is no file or shipped scenario {str(name)!r}{hint} "
+            "`k8slite chaos scenarios` lists those that ship."
+        )
+    return path
+
+
+def include_from(directory: Path, name: str, read: Callable[[Any], Any]) -> list[Any]:
+    """What `read` makes of each manifest in a file or directory. Raises Invalid, BadFile."""
+    path = directory / os.path.expanduser(name)
+    if name.startswith(SHIPPED_PREFIX):
+        paths = {SHIPPED_PREFIX + each.stem: each for each in _files_in(SHIPPED / "manifests")}
+        path = paths[choice(*paths).read(name)]
+    found = []
+    try:
+        for file in _files_in(path) if path.is_dir() else [path]:
+            for document in read_documents(file):
+                with document.located():
+                    found.append(read(document.data))
+    except FileNotFoundError:
+        beside = [str(Path(name).with_name(each.name)) for each in _files_in(path.parent)]
+        raise Invalid(f"there is no file {path}{_nearest(name, beside)}") from None
+    except OSError as error:
+        raise Invalid(f"{error.filename or path} cannot be read: {error.strerror}") from None
+    if not found:
+        raise Invalid(f"there is no manifest in {path}")
+    return found
+
+
+def read_scenarios(name: str | Path) -> list[tuple[Scenario, Document]]:
+    """The scenarios of a file, each with its document, for the lines of later refusals.
+
+    `name` can also be that of a shipped scenario. Raises BadFile.
+    """
+    path = find_file(name)
+    try:
+        documents = read_documents(path)
+    except OSError as error:
+        raise BadFile(f"{path} cannot be read: {error.strerror}") from None
+    if not documents:
+        example = "`k8slite chaos scenarios leader-kill` prints an example"
+        raise BadFile(f"{path}:1: the file has no scenario; {example}")
+    include = functools.partial(include_from, path.parent)
+    found = []
+    for document in documents:
+        with document.located():
+            scenario = scenario_from(document.data, name=path.stem, include=include)
+        found.append((attrs.evolve(scenario, directory=str(path.parent.absolute())), document))
+    return found
+
+
+def read_scenario(name: str | Path) -> Scenario:
+    """The only scenario of a file, or the shipped scenario with this name. Raises BadFile."""
+    (scenario, _), *others = read_scenarios(name)
+    if others:
+        raise BadFile(f"{name}: the file has {len(others) + 1} scenarios, not one")
+    return scenario

@@ -1,0 +1,78 @@
+"""Checks the manifests of a scenario as far as that is possible without a cluster. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from k8slite.api import schema
+from k8slite.api.kinds import KINDS, by_gvk
+from k8slite.api.meta import Obj
+from k8slite.lab.base.fields import TEXT, Invalid, at, mapping, shown, unknown
+
+__all__ = ["CHAOS_MESH", "is_chaos_mesh", "objects_of"]
+
+CHAOS_MESH: Final = "chaos-mesh.org/"
+
+
+def is_chaos_mesh(manifest: Any) -> bool:
+    """Whether this is a manifest of Chaos Mesh, which is a fault rather than an object."""
+    return isinstance(manifest, Mapping) and str(manifest.get("apiVersion")).startswith(CHAOS_MESH)
+
+
+def objects_of(manifest: Any) -> list[Obj]:
+    """The object of a manifest, or the items of a `List`. Raises Invalid."""
+    if not isinstance(manifest, Mapping):
+        raise Invalid(f"must be a manifest with apiVersion and kind, not {shown(manifest)}")
+    for key in ("apiVersion", "kind"):
+        if key not in manifest:
+            raise Invalid(f"{key!r} is missing in the manifest")
+        with at(key):
+            TEXT.read(manifest[key])
+    if manifest["kind"].endswith("List") and isinstance(manifest.get("items"), list):
+        objects = []
+        for index, item in enumerate(manifest["items"]):
+            with at("items", index):
+                objects += objects_of(item)
+        return objects
+    _check_kind(manifest["apiVersion"], manifest["kind"])
+    with at("metadata"):
+        metadata = mapping(manifest.get("metadata"))
+        for key in ("name", "generateName", "namespace"):
+            with at(key):
+                TEXT.read(metadata.get(key) or "")
+        if not metadata.get("name") and not metadata.get("generateName"):
+            raise Invalid("'name' is missing")
+    if kind := by_gvk(manifest["apiVersion"], manifest["kind"]):
+        _check_fields(schema.type_of(kind), manifest)
+    return [dict(manifest)]
+
+
+def _check_fields(struct: schema.Type | None, value: Any) -> None:
+    """Refuse misspelt fields of a built-in kind. All else is left to the API server."""
+    if struct is None or not isinstance(value, Mapping):
+        return
+    for key, inner in value.items():
+        field = struct.fields.get(key)
+        if field is None:
+            raise Invalid(unknown("field", key, struct.fields), key)
+        if field.code == "@" and field.shape == "":
+            with at(key):
+                _check_fields(field.type, inner)
+        elif field.code == "@" and field.shape == "[" and isinstance(inner, list):
+            for index, item in enumerate(inner):
+                with at(key, index):
+                    _check_fields(field.type, item)
+
+
+def _check_kind(api_version: str, kind: str) -> None:
+    if api_version.startswith(CHAOS_MESH):
+        raise Invalid(f"{kind} is a fault of Chaos Mesh: make it a step", "kind")
+    group = api_version.rpartition("/")[0]
+    is_custom = "." in group and all(each.group != group for each in KINDS)
+    if is_custom or by_gvk(api_version, kind):
+        return
+    versions = [each.api_version for each in KINDS if each.kind == kind]
+    if versions:
+        raise Invalid(f"{kind} is in {versions[0]!r}, not in {api_version!r}", "apiVersion")
+    raise Invalid(unknown("kind", kind, [each.kind for each in KINDS]), "kind")

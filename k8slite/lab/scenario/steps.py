@@ -1,0 +1,252 @@
+"""The steps of a scenario, as values. Pure.
+
+`expand` replaces repetitions and random choices by what they stand for. The result depends only on
+the seed, so the runner and the shrinker see the same faults.
+"""
+
+from __future__ import annotations
+
+import math
+import random
+from collections.abc import Iterator
+from typing import Final, TypeAlias
+
+import attrs
+
+from k8slite.api.meta import Obj
+from k8slite.lab.base.command_field import COMMAND, Command
+from k8slite.lab.base.fields import (
+    BOOLEAN,
+    DURATION,
+    POSITIVE_DURATION,
+    Invalid,
+    Key,
+    integer,
+    option,
+)
+from k8slite.lab.checkers.expectations import Condition
+from k8slite.lab.faults.values import Fault
+from k8slite.lab.faults.vocabulary import targets_of
+
+__all__ = [
+    "Apply", "Delete", "Heal", "Inject", "Manifests", "Parallel", "Random", "Repeat", "Run",
+    "Sequence", "Step", "Wait", "WaitUntil", "expand", "planned_seconds", "size",
+    "walk",
+]  # fmt: skip
+
+STEPS_MAX: Final = 100_000
+TIMES: Final = integer(1, STEPS_MAX)
+HEALTHY: Final = "healthy"
+
+
+@attrs.frozen
+class Manifests:
+    """Objects of the API. `file` says where they came from, if they were not in the scenario."""
+
+    objects: tuple[Obj, ...]
+    file: str = attrs.field(default="", eq=False)
+
+
+@attrs.frozen
+class Inject:
+    """Start a fault. The next step follows at once. `heal` and windows can refer to its name."""
+
+    fault: Fault
+    name: str = ""
+
+
+@attrs.frozen
+class Heal:
+    """End the faults that have this name, kind or target, or all faults."""
+
+    which: str = "all"
+
+    def ends(self, step: Inject) -> bool:
+        targets = map(str, targets_of(step.fault))
+        return self.which in ("all", step.name, step.fault.kind, *targets)
+
+
+@attrs.frozen
+class Wait:
+    """Wait for a time."""
+
+    seconds: float
+
+
+@attrs.frozen
+class WaitUntil:
+    """Wait for a condition. The experiment fails if it does not come true in time."""
+
+    until: Condition | str = option(None, "`healthy`, or a condition as in `expect`")
+    timeout: float = option(POSITIVE_DURATION, "how long it may take (default: 2m)", 120.0)
+
+
+@attrs.frozen
+class Apply:
+    """Apply manifests. The next step follows as soon as the API has accepted them."""
+
+    manifests: Manifests
+
+
+@attrs.frozen
+class Delete:
+    """Delete the objects of manifests."""
+
+    manifests: Manifests
+
+
+@attrs.frozen
+class Run:
+    """Run a command to its end. The experiment fails if the command does."""
+
+    command: Command = option(COMMAND, "a line for the shell, or a list of words")
+    timeout: float = option(POSITIVE_DURATION, "how long it may take (default: 2m)", 120.0)
+    background: bool = option(BOOLEAN, "go on at once, and kill it at the end of the run", False)
+
+
+@attrs.frozen
+class Sequence:
+    """Steps one after the other."""
+
+    steps: tuple[Step, ...]
+
+
+@attrs.frozen
+class Parallel:
+    """Steps at the same time. The next step follows when all of them are done."""
+
+    steps: tuple[Step, ...]
+
+
+@attrs.frozen
+class Repeat:
+    """Repeat steps a number of times, or for a time."""
+
+    steps: tuple[Step, ...] = option(None, "the steps of each round")
+    times: int = option(TIMES, "the number of rounds", 0)
+    seconds: float = option(
+        POSITIVE_DURATION, "instead of `times`: until the waits add up to this", 0.0, key="for"
+    )
+
+    def __attrs_post_init__(self) -> None:
+        _check_rounds(self.times, self.seconds, planned_seconds(self.steps))
+
+
+@attrs.frozen
+class Random:
+    """In each round, draw one of the steps by the seed, run it, and wait."""
+
+    steps: tuple[Step, ...] = option(None, "the steps to draw from", key="from")
+    every: float = option(DURATION, "the wait after each drawn step (default: 5s)", 5.0)
+    times: int = option(TIMES, "the number of rounds", 0)
+    seconds: float = option(
+        POSITIVE_DURATION, "instead of `times`: until the waits add up to this", 0.0, key="for"
+    )
+
+    def __attrs_post_init__(self) -> None:
+        _check_rounds(self.times, self.seconds, self.shortest_round)
+
+    @property
+    def shortest_round(self) -> float:
+        return self.every + min(planned_seconds((step,)) for step in self.steps)
+
+
+Step: TypeAlias = (
+    Inject | Heal | Wait | WaitUntil | Apply | Delete | Run | Sequence | Parallel | Repeat | Random
+)
+
+
+def _check_rounds(times: int, seconds: float, round_seconds: float) -> None:
+    if bool(times) == bool(seconds):
+        raise Invalid("needs either 'times' or 'for'")
+    if seconds and not round_seconds:
+        raise Invalid("a round takes no time, so this would never end: add a 'wait'", "for")
+
+
+def _rounds(step: Repeat | Random) -> int:
+    """The largest number of rounds."""
+    one = step.shortest_round if isinstance(step, Random) else planned_seconds(step.steps)
+    return step.times or math.ceil(round(step.seconds / one, 6))
+
+
+def planned_seconds(steps: tuple[Step, ...]) -> float:
+    """The least time that the steps take: the sum of their waits."""
+    total = 0.0
+    for step in steps:
+        match step:
+            case Wait():
+                total += step.seconds
+            case Sequence():
+                total += planned_seconds(step.steps)
+            case Parallel():
+                total += max((planned_seconds((each,)) for each in step.steps), default=0.0)
+            case Repeat():
+                total += _rounds(step) * planned_seconds(step.steps)
+            case Random():
+                total += step.seconds or step.times * step.shortest_round
+    return total
+
+
+def size(steps: tuple[Step, ...]) -> int:
+    """The largest number of steps that `expand` can make of these."""
+    total = 0
+    for step in steps:
+        match step:
+            case Sequence() | Parallel():
+                total += size(step.steps)
+            case Repeat():
+                total += _rounds(step) * size(step.steps)
+            case Random():
+                total += _rounds(step) * (1 + max(size((each,)) for each in step.steps))
+            case _:
+                total += 1
+    return total
+
+
+def walk(steps: tuple[Step, ...], *path: Key) -> Iterator[tuple[tuple[Key, ...], Step]]:
+    """All steps, also the nested ones, each with its path in the file."""
+    for index, step in enumerate(steps):
+        yield (*path, index), step
+        match step:
+            case Sequence():
+                yield from walk(step.steps, *path, index, "sequence")
+            case Parallel():
+                yield from walk(step.steps, *path, index, "parallel")
+            case Repeat():
+                yield from walk(step.steps, *path, index, "repeat", "steps")
+            case Random():
+                yield from walk(step.steps, *path, index, "random", "from")
+
+
+def expand(steps: tuple[Step, ...], seed: int) -> tuple[Step, ...]:
+    """The same steps without `Repeat` and `Random`. `Sequence` remains only within `Parallel`."""
+    return _expand(steps, random.Random(f"steps {seed}"))
+
+
+def _expand(steps: tuple[Step, ...], rng: random.Random) -> tuple[Step, ...]:
+    flat: list[Step] = []
+    for step in steps:
+        match step:
+            case Sequence():
+                flat += _expand(step.steps, rng)
+            case Parallel():
+                branches = (_expand((each,), rng) for each in step.steps)
+                flat.append(Parallel(tuple(b[0] if len(b) == 1 else Sequence(b) for b in branches)))
+            case Repeat():
+                flat += _expand(step.steps * _rounds(step), rng)
+            case Random():
+                flat += _draw(step, rng)
+            case _:
+                flat.append(step)
+    return tuple(flat)
+
+
+def _draw(step: Random, rng: random.Random) -> Iterator[Step]:
+    pause = (Wait(step.every),) if step.every else ()
+    elapsed = 0.0
+    for _ in range(_rounds(step)):
+        drawn = _expand((rng.choice(step.steps), *pause), rng)
+        yield from drawn
+        elapsed += planned_seconds(drawn)
+        if step.seconds and elapsed >= step.seconds:
+            return

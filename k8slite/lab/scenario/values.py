@@ -1,0 +1,88 @@
+"""A scenario as a whole, and the cluster that it asks for. Pure."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import attrs
+
+from k8slite.lab.base.fields import (
+    BOOLEAN,
+    POSITIVE_DURATION,
+    TEXT,
+    Invalid,
+    choice,
+    integer,
+    list_of,
+    option,
+    record,
+)
+from k8slite.lab.checkers.expectations import EXPECTATION, Expectation
+from k8slite.lab.scenario.loads import LOAD, ApiLoad, Load, StoreLoad
+from k8slite.lab.scenario.steps import STEPS_MAX, Manifests, Run, Step, size
+
+__all__ = ["SEED", "Cluster", "Scenario"]
+
+SEED: Final = integer(0, 2**63 - 1)
+
+
+@attrs.frozen(kw_only=True)
+class Cluster:
+    """The cluster that is made for the run. The fields are the flags of `k8slite up`."""
+
+    control_planes: int = option(integer(1, 9), "the number of control planes (default: 3)", 3)
+    nodes: int = option(integer(0, 5000), "the number of nodes (default: 2)", 2)
+    zones: int = option(integer(1, 26), "the number of zones (default: 1)", 1)
+    fast: bool = option(BOOLEAN, "short Leases and timeouts (default: true)", True)
+    runtime: str = option(
+        choice("auto", "oci", "cri", "process", "fake"), "what runs the pods", "auto"
+    )
+    proxy: str = option(
+        choice("auto", "iptables", "nftables", "ipvs", "userspace", "none"),
+        "what implements Services",
+        "auto",
+    )
+
+
+@attrs.frozen(kw_only=True)
+class Scenario:
+    """An experiment: a cluster, load on it, steps that break it, and what must hold."""
+
+    name: str = "scenario"
+    description: str = option(TEXT, "what the experiment shows, for the report", "")
+    seed: int | None = option(SEED, "decides all random choices; --seed overrides it", None)
+    cluster: Cluster = option(record(Cluster), "not used with --name", Cluster())
+    setup: tuple[Manifests | Run, ...] = option(
+        None, "files of manifests, or `run: COMMAND`; the steps wait until all is ready", ()
+    )
+    load: tuple[Load, ...] | None = option(list_of(LOAD), "requests during the steps", None)
+    steps: tuple[Step, ...] = option(None, "faults, waits, manifests and commands")
+    expect: tuple[Expectation, ...] = option(
+        list_of(EXPECTATION), "what must hold, besides what is always checked", ()
+    )
+    setup_timeout: float = option(
+        POSITIVE_DURATION, "how long `setup` may take to get ready (default: 2m)", 120.0
+    )
+    recovery_timeout: float = option(
+        POSITIVE_DURATION, "how long the cluster may take to be healthy again (default: 2m)", 120.0
+    )
+    directory: str = attrs.field(default=".", eq=False)
+    """Where its commands run: the directory of its file."""
+
+    def __attrs_post_init__(self) -> None:
+        names = [load.name for load in self.load or ()]
+        for index, name in enumerate(names):
+            if name in names[:index]:
+                raise Invalid(f"two loads are called {name!r}: give each a 'name'", "load", index)
+        if size(self.steps) > STEPS_MAX:
+            raise Invalid(f"with their repetitions, these are over {STEPS_MAX} steps", "steps")
+
+    @property
+    def loads(self) -> tuple[Load, ...]:
+        """The loads that run. What is always checked needs writes, so a light load on the API is
+        added if none writes. Only `load: []` means no load at all."""
+        given = self.load or ()
+        if self.load == () or any(isinstance(load, ApiLoad | StoreLoad) for load in given):
+            return given
+        is_taken = any(load.name == "api" for load in given)
+        return (*given, ApiLoad(name="background") if is_taken else ApiLoad())

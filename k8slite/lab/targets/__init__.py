@@ -1,0 +1,1 @@
+"""The targets of faults: components, nodes and pods."""

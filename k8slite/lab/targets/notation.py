@@ -1,0 +1,206 @@
+"""The targets of faults as values, and their notation.
+
+A target says what to hit, such as `raft-leader`. `resolution.py` finds what that is at a moment.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
+
+import attrs
+
+from k8slite.lab.base.fields import Invalid, Type, at, shown, unknown
+from k8slite.lab.targets.pods import PODS, Pods, parse_pods
+
+__all__ = [
+    "CONTROL_ROLES", "TARGET", "TARGETS_HELP", "Host", "LeaseHolder", "Named", "Pods", "Role",
+    "Several", "Target", "TargetLike", "Zone", "parse_target", "parts_of", "write_target",
+]  # fmt: skip
+
+CONTROL_ROLES: Final = ("raftkv", "apiserver", "scheduler", "controller-manager")
+_ELECTED: Final = ("raftkv", "scheduler", "controller-manager", "control-plane")
+_ROLES: Final = (*CONTROL_ROLES, "control-plane", "node", "kubelet", "proxy", "fleet")
+_BY_ELECTION: Final = ("leader", "follower", "followers")
+_BY_NUMBER: Final = ("any", "all", "minority", "majority")
+
+TARGETS_HELP: Final = """\
+A TARGET is one of these, or several joined by commas:
+  raftkv-1, apiserver-2, kubelet-1   a component, as `k8slite status` names it
+  raft-leader, raft-follower         also scheduler-leader and controller-manager-leader
+  control-plane-1                    its store member, API server, scheduler and controller manager
+  node-1                             its kubelet, proxy and pods
+  node-any, apiserver-all            one at random, or all; also -minority and -majority
+  zone:local-a                       the nodes and control planes of a zone
+  pod:default/web-0                  a pod
+  pods:default/app=web               pods by label; add :1 or :50% to draw some of them
+  lease:default/my-operator          the pod or component that holds a Lease
+"""
+
+
+@attrs.frozen
+class Named:
+    """A component, a node or a control plane by its number: `raftkv-1`, `node-2`."""
+
+    role: str
+    number: int
+
+    def __str__(self) -> str:
+        return f"{self.role}-{self.number}"
+
+
+@attrs.frozen
+class Role:
+    """Members of a role that are chosen when the fault begins: `raft-leader`, `node-any`.
+
+    `which` is leader, follower, followers, any, all, minority or majority. A minority includes the
+    leader, and a majority leaves it out. A control plane leads if its store member does.
+    """
+
+    role: str
+    which: str
+
+    def __str__(self) -> str:
+        return f"{'raft' if self.role == 'raftkv' else self.role}-{self.which}"
+
+
+@attrs.frozen
+class Zone:
+    """The nodes and control planes of a zone: `zone:local-a`, or `zone:a` for short."""
+
+    name: str
+
+    def __str__(self) -> str:
+        return f"zone:{self.name}"
+
+
+@attrs.frozen
+class LeaseHolder:
+    """The component, pod or simulated program that holds a Lease: `lease:default/my-operator`."""
+
+    namespace: str
+    name: str
+
+    def __str__(self) -> str:
+        return f"lease:{self.namespace}/{self.name}"
+
+
+@attrs.frozen
+class Host:
+    """A host of a simulation that runs a program of the user: `host:operator`."""
+
+    name: str
+
+    def __str__(self) -> str:
+        return f"host:{self.name}"
+
+
+@attrs.frozen
+class Several:
+    """All of several targets: a list in files, and joined by commas in text."""
+
+    targets: tuple[Target, ...]
+
+    def __str__(self) -> str:
+        has_commas = any(isinstance(each, Pods) for each in self.targets)
+        return ("+" if has_commas else ",").join(map(str, self.targets))
+
+
+Target = Named | Role | Zone | LeaseHolder | Host | Pods | Several
+TargetLike = Target | str | Mapping[str, Any] | Sequence[Target | str]
+"""What Python methods accept as a target."""
+
+
+def parts_of(target: Target | None) -> Iterator[Target]:
+    """The target itself, or each of several."""
+    if isinstance(target, Several):
+        for each in target.targets:
+            yield from parts_of(each)
+    elif target is not None:
+        yield target
+
+
+def parse_target(value: object) -> Target:
+    """Parse text, a list of targets, or `{pods: {...}}`. Raises ValueError."""
+    if isinstance(value, Target):
+        return value
+    if isinstance(value, str) and value.startswith(("{", "[")):
+        value = _from_json(value)  # as `command_of` writes a target that has no short form
+    if isinstance(value, Mapping) and list(value) == ["pods"]:
+        with at("pods"):
+            pods: Pods = PODS.read(value["pods"])
+        return pods
+    if isinstance(value, str):
+        # Commas are part of label selectors, so only a plus sign can join those.
+        texts = re.split(r"\+" if "pods:" in value else "[+,]", value)
+        parts = [_parse_text(text.strip()) for text in texts]
+    elif isinstance(value, (list, tuple)) and value:
+        parts = [part for each in value for part in parts_of(parse_target(each))]
+    else:
+        raise Invalid(f"must be a target such as raft-leader or node-1, not {shown(value)}")
+    return parts[0] if len(parts) == 1 else Several(tuple(parts))
+
+
+def write_target(target: Target) -> Any:
+    """The form of a target in a scenario, which `parse_target` reads."""
+    if isinstance(target, Several):
+        return [write_target(each) for each in target.targets]
+    return target.written() if isinstance(target, Pods) else str(target)
+
+
+def _from_json(text: str) -> object:
+    try:
+        return json.loads(text)
+    except ValueError as error:
+        raise Invalid(f"{text!r} is neither a target nor JSON: {error}") from None
+
+
+def _parse_text(text: str) -> Target:
+    prefix, colon, rest = text.partition(":")
+    if colon:
+        return _parse_prefixed(prefix, rest)
+    role, _, which = text.rpartition("-")
+    role = "raftkv" if role == "raft" else role
+    if role in _ROLES and re.fullmatch("[1-9][0-9]{0,8}", which):
+        return Named(role, int(which))
+    if role in _ROLES and (which in _BY_NUMBER or (role in _ELECTED and which in _BY_ELECTION)):
+        return Role(role, which)
+    number = int(which) if re.fullmatch("[1-9][0-9]{0,8}", which) else 1
+    known = [str(Role(role, which)) for role in _ELECTED for which in _BY_ELECTION[:2]]
+    known += [str(Named(role, number)) for role in _ROLES[:-1]]
+    if role in _ROLES and which not in _BY_ELECTION:
+        known += [str(Role(role, which)) for which in _BY_NUMBER]
+    raise Invalid(unknown("target", text, known))
+
+
+def _parse_prefixed(prefix: str, rest: str) -> Target:
+    if prefix in ("pod", "pods"):
+        return parse_pods(f"{prefix}:{rest}")
+    if prefix not in ("zone", "lease", "host"):
+        known = ("pod:", "pods:", "lease:", "zone:", "host:")
+        raise Invalid(unknown("kind of target", f"{prefix}:", known))
+    namespace, slash, name = rest.rpartition("/")
+    if not name or (slash and (prefix != "lease" or not re.fullmatch("[-a-z0-9]+", namespace))):
+        form = "NAMESPACE/NAME" if prefix == "lease" else "NAME"
+        raise Invalid(f"'{prefix}:{rest}' is not a target: write {prefix}:{form}")
+    if prefix == "lease":
+        return LeaseHolder(namespace or "default", name)
+    return Zone(name) if prefix == "zone" else Host(name)
+
+
+_ONE: Final = [
+    {"type": "string", "examples": ["raft-leader", "node-1", "pods:default/app=web"]},
+    {
+        "type": "object",
+        "required": ["pods"],
+        "additionalProperties": False,
+        "properties": {"pods": PODS.schema},
+    },
+]
+TARGET: Final = Type(
+    parse_target,
+    {"anyOf": [*_ONE, {"type": "array", "minItems": 1, "items": {"anyOf": _ONE}}]},
+    write_target,
+)

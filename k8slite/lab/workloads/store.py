@@ -1,0 +1,88 @@
+"""Registers that are keys of the store, below a prefix of their own."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator, Awaitable
+from typing import Final, TypeVar
+
+import trio
+
+from k8slite.lab.workloads.registers import Failed, HistoryGone, Items, OnChange, Registers
+from k8slite.lab.worlds.world import World
+from raftkv.client import KvClient
+from raftkv.client.types import compare, prefix_end, put_op
+from raftkv.errors import Compacted, KvError, NoSpace, NotApplied
+
+__all__ = ["open_store_registers"]
+
+T = TypeVar("T")
+
+CLIENTS: Final = 2
+CLEAN_SECONDS: Final = 5.0
+
+
+async def _answer(request: Awaitable[T]) -> T:
+    try:
+        return await request
+    except KvError as error:
+        raise Failed(error.code, certain=isinstance(error, NotApplied | NoSpace)) from None
+
+
+class _Keys:
+    concurrency = 32
+
+    def __init__(self, client: KvClient, prefix: bytes) -> None:
+        self._client, self._prefix = client, prefix
+
+    def _name(self, key: bytes) -> str:
+        return key.removeprefix(self._prefix).decode(errors="replace")
+
+    async def create(self, key: str, value: str) -> None:
+        await self.cas(key, value, 0)
+
+    async def get(self, key: str) -> tuple[str | None, int]:
+        found = await _answer(self._client.get(self._prefix + key.encode()))
+        return (found.value.decode(errors="replace"), found.mod_revision) if found else (None, 0)
+
+    async def put(self, key: str, value: str) -> int:
+        return await _answer(self._client.put(self._prefix + key.encode(), value.encode()))
+
+    async def cas(self, key: str, value: str, expected: int) -> int:
+        whole = self._prefix + key.encode()
+        condition, write = compare(whole, "mod", "=", expected), put_op(whole, value.encode())
+        result = await _answer(self._client.txn([condition], [write]))
+        return result.revision if result.succeeded else 0
+
+    async def list(self) -> tuple[int, Items]:
+        found = await _answer(self._client.range(self._prefix, prefix_end(self._prefix)))
+        return found.revision, [
+            (self._name(kv.key), kv.value.decode(errors="replace"), kv.mod_revision)
+            for kv in found.kvs
+        ]
+
+    async def watch(self, after: int, on_change: OnChange) -> None:
+        end = prefix_end(self._prefix)
+        try:
+            async with self._client.watch(self._prefix, end, start_revision=after + 1) as watch:
+                async for batch in watch:
+                    for kind, kv, _ in batch.events:
+                        value = None if kind == "delete" else kv.value.decode(errors="replace")
+                        on_change(kv.mod_revision, self._name(kv.key), value)
+        except Compacted:
+            raise HistoryGone from None
+        except KvError as error:
+            raise Failed(error.code, certain=True) from None
+
+
+@contextlib.asynccontextmanager
+async def open_store_registers(world: World, namespace: str) -> AsyncIterator[list[Registers]]:
+    """Clients of the registers below `/NAMESPACE/`, which are deleted at the end."""
+    prefix = f"/{namespace}/".encode()
+    async with contextlib.AsyncExitStack() as stack:
+        clients = [await stack.enter_async_context(world.open_store()) for _ in range(CLIENTS)]
+        try:
+            yield [_Keys(client, prefix) for client in clients]
+        finally:
+            with trio.move_on_after(CLEAN_SECONDS, shield=True), contextlib.suppress(KvError):
+                await clients[0].delete(prefix, prefix_end(prefix))

@@ -1,0 +1,1 @@
+"""The clusters in which a scenario can run, behind one interface."""

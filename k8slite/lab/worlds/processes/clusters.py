@@ -1,0 +1,114 @@
+"""Makes or finds the cluster of a run, and refuses what that cluster cannot do."""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+from collections.abc import Callable, Iterator
+
+import attrs
+
+from k8slite.cluster.host.capabilities import UnsupportedOption
+from k8slite.cluster.janitor import deleted_if_killed
+from k8slite.cluster.launcher import start, stop
+from k8slite.cluster.layout import Layout, NoSuchCluster, find, known
+from k8slite.cluster.nodes.machines import zone_of
+from k8slite.cluster.options.reading import new_spec, parse_options
+from k8slite.cluster.spec import ClusterSpec, InvalidSpec, components
+from k8slite.lab.base.fields import Invalid, unknown
+from k8slite.lab.checkers.expectations import HttpProbe
+from k8slite.lab.faults.resolution import Process, Snapshot
+from k8slite.lab.injection.processes.targets import why_not
+from k8slite.lab.scenario.loads import HttpLoad, StoreLoad
+from k8slite.lab.scenario.references import check_targets
+from k8slite.lab.scenario.steps import Inject, walk
+from k8slite.lab.scenario.values import Cluster, Scenario
+from k8slite.lab.worlds.world import WorldError
+
+__all__ = ["check", "find_running", "open_new_cluster", "plan_cluster"]
+
+
+def plan_cluster(wanted: Cluster) -> ClusterSpec:
+    """The cluster that this machine can give, under a new name. Raises Invalid."""
+    name = f"chaos-{secrets.token_hex(3)}"
+    directory = find(name).root
+    try:
+        return new_spec(parse_options(name, attrs.asdict(wanted)), directory)[0]
+    except (UnsupportedOption, InvalidSpec) as error:
+        raise Invalid(str(error), "spec", "cluster") from None
+
+
+def find_running(name: str) -> Layout:
+    """The files of a running cluster. Raises NoSuchCluster, InvalidSpec."""
+    layout = find(name)
+    if not layout.exists():
+        problem = unknown("cluster", name, [each for each, _ in known()])
+        raise NoSuchCluster(f"{problem}\nWithout --name, a cluster is made for the run.")
+    if not layout.is_running():
+        raise NoSuchCluster(f"cluster {name!r} is not running: k8slite start --name {name}")
+    return layout
+
+
+def check(scenario: Scenario, spec: ClusterSpec) -> None:
+    """Raise Invalid for anything in the scenario that this cluster cannot do."""
+    for path, step in walk(scenario.steps, "spec", "steps"):
+        if isinstance(step, Inject) and (reason := why_not(step.fault, spec)):
+            raise Invalid(reason, *path)
+    processes = (
+        Process(
+            each.name, each.role, each.node, zone_of(spec, each.number), leading=each.number == 1
+        )
+        for each in components(spec)
+    )
+    check_targets(scenario, Snapshot(tuple(processes)))
+    no_services = ""
+    if spec.runtime == "fake" or spec.proxy == "none" or not spec.nodes:
+        no_services = "no Service can answer: that needs nodes that run pods, and a proxy"
+    for index, load in enumerate(scenario.loads):
+        if isinstance(load, HttpLoad) and no_services:
+            raise Invalid(no_services, "spec", "load", index)
+        if isinstance(load, StoreLoad) and not spec.raft_members:
+            raise Invalid(f"needs raftkv, but the store is {spec.store}", "spec", "load", index)
+    for index, expectation in enumerate(scenario.expect):
+        if isinstance(expectation, HttpProbe) and expectation.service and no_services:
+            raise Invalid(no_services, "spec", "expect", index)
+
+
+@contextlib.contextmanager
+def open_new_cluster(
+    spec: ClusterSpec, keep: bool, tell: Callable[[str], None]
+) -> Iterator[Layout]:
+    """Start a cluster. Unless it is kept, it is deleted however this process ends.
+
+    Raises WorldError.
+    """
+    layout = find(spec.name)
+
+    def tell_if_slow(seconds: float, step: str) -> None:
+        if step.startswith("waiting"):
+            tell(step)
+
+    try:
+        with deleted_if_killed(spec.name, layout), contextlib.ExitStack() as deletion:
+            started = start.start(spec.name, layout, spec)
+            deletion.callback(_delete, started)
+            try:
+                for notice in started.wait_ready(tell_if_slow):
+                    tell(f"note: {notice}")
+            except start.CannotStart:
+                deletion.pop_all()  # only its logs are left, to which the message points
+                raise
+            if not keep:
+                yield layout
+                return
+            deletion.pop_all()
+            started.detach()
+    except (start.CannotStart, stop.CannotEnd) as error:
+        raise WorldError(str(error)) from error
+    yield layout
+
+
+def _delete(started: start.Started) -> None:
+    started.stop()
+    if started.layout.is_ours():
+        stop.delete(started.name, started.layout)

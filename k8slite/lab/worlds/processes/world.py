@@ -1,0 +1,181 @@
+"""A running cluster of real processes as a `World`."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import itertools
+import os
+import socket
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+import trio
+
+from k8slite.client.client import Client, ClientConfig, open_client
+from k8slite.cluster import control, tuning
+from k8slite.cluster.layout import Layout
+from k8slite.cluster.timings import timings_of
+from k8slite.lab.base.command_field import Command
+from k8slite.lab.base.commands import run_command
+from k8slite.lab.faults.injection import Injection
+from k8slite.lab.faults.values import Fault
+from k8slite.lab.injection.processes.remote import RemoteFaults
+from k8slite.lab.runner.observers.sources import file_reports
+from k8slite.lab.worlds.processes.brief_stream import open_brief_stream
+from k8slite.lab.worlds.processes.node_sockets import NodeSockets, open_node_sockets
+from k8slite.lab.worlds.services import service_address
+from k8slite.lab.worlds.world import CannotInject, CommandResult, Connect, Report, WorldError
+from raftkv import client as store
+from raftkv.base.host import Address, Tls
+from raftkv.base.linux.host import OsHost, load_tls
+
+__all__ = ["ProcessWorld", "open_process_world"]
+
+T = TypeVar("T")
+
+CLIENT_NODES_MAX: Final = 8
+
+
+class ProcessWorld:
+    """Implements `World`. Made by `open_process_world`."""
+
+    kind = "processes"
+
+    def __init__(self, layout: Layout, stack: contextlib.ExitStack) -> None:
+        self.layout = layout
+        self.spec, self.place = layout.read()
+        self.host = OsHost("chaos")
+        self._stack = stack
+        self._faults = RemoteFaults(layout.socket, owned=True)
+        stack.callback(self._faults.close)
+        self._timings = timings_of(self.spec.fast, self.spec.control_planes)
+        self._clients = itertools.count()
+        self._active: dict[int, Injection] = {}
+        self._node_sockets: tuple[list[str], NodeSockets] | None = None
+        self._services: dict[tuple[str, str, str], Connect] = {}
+
+    def _tls(self, authority: str, identity: str) -> Tls:
+        ca, own = (str(self.layout.pki / name) for name in (authority, identity))
+        return load_tls(ca=f"{ca}.crt", certificate=f"{own}.crt", key=f"{own}.key")
+
+    def open_api(self, connections: int = 32) -> AbstractAsyncContextManager[Client]:
+        """Like a component, the client knows all API servers. Each begins with another one."""
+        count, turn = self.spec.control_planes, next(self._clients)
+        config = ClientConfig(
+            endpoints=tuple(self.place.apiserver((turn + n) % count + 1) for n in range(count)),
+            tls=self._tls("ca", "admin").client,
+            user_agent="k8slite-chaos",
+            connections_max=connections,
+        )
+        return open_client(tuning.client(config, self._timings), self.host)
+
+    def open_store(self) -> AbstractAsyncContextManager[store.KvClient]:
+        return store.open_client(
+            [self.place.raft_client(n + 1) for n in range(self.spec.raft_members)],
+            self.host.net,
+            tls=self._tls("store-ca", "store-client"),
+            rng=self.host.rng,
+            quiet_seconds=self._timings.store_quiet,
+            silence_seconds=self._timings.store_silence,
+            connect_seconds=self._timings.store_connect,
+        )
+
+    def reports(self) -> AbstractContextManager[Callable[[], list[Report]]]:
+        return file_reports(self.layout.logs)
+
+    async def _ask(self, request: Callable[[], T], *, abandon: bool = False) -> T:
+        """Make a blocking request to the supervisor."""
+        try:
+            return await trio.to_thread.run_sync(request, abandon_on_cancel=abandon)
+        except (control.NotRunning, OSError) as error:
+            raise WorldError(f"cluster {self.spec.name!r} does not answer: {error}") from error
+
+    def prepare(self, *, pods: bool = False) -> None:
+        """Have the supervisor load its code for faults, so that the first one is on time."""
+        try:
+            self._faults.connect(pods=pods)
+        except control.Refused as error:
+            raise WorldError(
+                f"cluster {self.spec.name!r} was started by an older k8slite: restart it with "
+                f"`k8slite stop` and `k8slite start` ({error})"
+            ) from error
+        except (control.NotRunning, OSError) as error:
+            raise WorldError(f"cluster {self.spec.name!r} does not answer: {error}") from error
+
+    async def status(self) -> Mapping[str, Any]:
+        request = functools.partial(control.ask, self.layout.socket, {"op": "status"})
+        return await self._ask(request, abandon=True)
+
+    async def inject(self, fault: Fault, seed: int) -> Injection:
+        try:
+            injection = await self._ask(functools.partial(self._faults.begin_fault, fault, seed))
+        except control.Refused as error:
+            raise CannotInject(str(error)) from error
+        self._active[injection.id] = injection
+        return injection
+
+    async def heal(self, injection: Injection) -> Injection:
+        try:
+            return await self._ask(functools.partial(self._faults.end_fault, injection.id))
+        except control.Refused as error:
+            raise WorldError(f"a fault cannot be healed: {error}") from error
+        finally:
+            self._active.pop(injection.id, None)
+
+    async def run_command(self, command: Command, directory: str) -> CommandResult:
+        environment = {
+            **os.environ,
+            "KUBECONFIG": str(self.layout.kubeconfig),
+            "K8SLITE_CLUSTER": self.spec.name,
+            # k8slite and kubectl may be in a virtual environment that is not active.
+            "PATH": f"{os.environ.get('PATH', os.defpath)}:{Path(sys.executable).parent}",
+        }
+        return await run_command(command, directory, environment)
+
+    async def reach_service(self, namespace: str, name: str, port: str) -> Connect:
+        key = namespace, name, port
+        if key not in self._services:
+            address = await service_address(self, namespace, name, port)
+            family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
+            if self.spec.bridged:
+                self._services[key] = await self._from_nodes(address, family)
+            else:
+                self._services[key] = lambda: open_brief_stream(socket.socket(family), address)
+        return self._services[key]
+
+    async def _from_nodes(self, address: Address, family: int) -> Connect:
+        """Connections come from the nodes in turn, except from those that a fault has hit."""
+        if self._node_sockets is None:
+            rows = (await self.status())["components"].values()
+            pids = {r["node"]: r["pid"] for r in rows if r["role"] == "kubelet" and r["pid"]}
+            names = list(pids)[:CLIENT_NODES_MAX]
+            if not names:
+                raise WorldError("no node is running, so Services cannot be reached")
+            made = open_node_sockets([pids[name] for name in names])
+            self._node_sockets = names, self._stack.enter_context(made)
+        nodes, sockets = self._node_sockets
+        turns = itertools.count()
+
+        async def connect() -> trio.abc.Stream:
+            hit = {name for each in self._active.values() for name in each.targets}
+            usable = [node for node in nodes if node not in hit] or nodes
+            node = nodes.index(usable[next(turns) % len(usable)])
+            return await open_brief_stream(sockets.take(node, family), address)
+
+        return connect
+
+
+@contextlib.contextmanager
+def open_process_world(layout: Layout, *, pods: bool = False) -> Iterator[ProcessWorld]:
+    """The world of a running cluster. Its faults end at the latest when this process does.
+
+    `pods`: whether faults will hit pods.
+    """
+    with contextlib.ExitStack() as stack:
+        world = ProcessWorld(layout, stack)
+        world.prepare(pods=pods)
+        yield world

@@ -1,0 +1,131 @@
+"""Refuses the parts of a scenario that a simulation cannot do, before anything starts."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from k8slite.lab.base.fields import Invalid, Key
+from k8slite.lab.checkers.expectations import CommandProbe, HttpProbe
+from k8slite.lab.clusters.simulated.config import ClusterConfig
+from k8slite.lab.clusters.simulated.effects import TOO_FEW_MEMBERS
+from k8slite.lab.clusters.simulated.injector import why_not
+from k8slite.lab.faults.mesh import ChaosMesh
+from k8slite.lab.faults.resolution import Process, Snapshot
+from k8slite.lab.faults.values import Fault, Fill, LoseDisk, NetworkFault, Partition
+from k8slite.lab.faults.vocabulary import targets_of
+from k8slite.lab.scenario.loads import CommandLoad, HttpLoad
+from k8slite.lab.scenario.references import check_targets
+from k8slite.lab.scenario.steps import Inject, Run, WaitUntil, walk
+from k8slite.lab.scenario.values import Cluster, Scenario
+from k8slite.lab.targets.notation import (
+    CONTROL_ROLES,
+    LeaseHolder,
+    Named,
+    Pods,
+    Role,
+    Target,
+    Zone,
+    parts_of,
+)
+
+__all__ = ["check", "config_of"]
+
+NODES_MAX: Final = 250
+REMEDY: Final = "leave it out, or run without --simulate"
+NO_COMMANDS: Final = "a command runs in real time, so it cannot be part of a simulation"
+NO_POD_TRAFFIC: Final = (
+    "simulated pods run no programs: they only answer the `http` load and probes, which come from "
+    "nodes, so there is no traffic between these ends"
+)
+COMPONENT_LEASES: Final = ("kube-scheduler", "kube-controller-manager")
+
+
+def config_of(cluster: Cluster) -> ClusterConfig:
+    """The simulated counterpart of a cluster. Its runtime and its kind of proxy do not matter."""
+    return ClusterConfig.like_up(
+        control_planes=cluster.control_planes,
+        nodes=cluster.nodes,
+        zones=cluster.zones,
+        fast=cluster.fast,
+    )
+
+
+def check(scenario: Scenario) -> None:
+    """Raise Invalid, with the path in the file, for the first thing that cannot be simulated."""
+    if scenario.cluster.nodes > NODES_MAX:
+        raise Invalid(f"a simulation has at most {NODES_MAX} nodes", "spec", "cluster", "nodes")
+    for path, part in _parts(scenario):
+        is_loss = isinstance(part, Inject) and isinstance(part.fault, LoseDisk)
+        if is_loss and scenario.cluster.control_planes < 3:
+            raise Invalid(f"{TOO_FEW_MEMBERS}, or its data would be lost", *path)
+        if reason := _why_not(part, scenario.cluster):
+            raise Invalid(f"{reason}: {REMEDY}", *path)
+    check_targets(scenario, _snapshot_of(config_of(scenario.cluster)))
+
+
+def _parts(scenario: Scenario) -> Iterator[tuple[tuple[Key, ...], object]]:
+    lists = {"setup": scenario.setup, "load": scenario.load or (), "expect": scenario.expect}
+    for key, parts in lists.items():
+        for index, part in enumerate(parts):
+            yield ("spec", key, index), part
+    for path, step in walk(scenario.steps, "spec", "steps"):
+        yield path, step.until if isinstance(step, WaitUntil) else step
+
+
+def _why_not(part: object, cluster: Cluster) -> str:
+    if isinstance(part, Run | CommandLoad | CommandProbe):
+        return NO_COMMANDS
+    if isinstance(part, HttpProbe) and part.url:
+        return "a simulation reaches no URL, only its own Services"
+    if isinstance(part, HttpProbe) and (part.contains or part.status not in (None, 200)):
+        return "simulated pods run no programs: each answers with the status 200 and its name"
+    if isinstance(part, HttpLoad | HttpProbe) and (not cluster.nodes or cluster.proxy == "none"):
+        return "no Service can answer without nodes and a proxy"
+    if isinstance(part, Inject):
+        return why_not(part.fault) or _why_not_target(part.fault)
+    return ""
+
+
+def _why_not_target(fault: Fault) -> str:
+    if isinstance(fault, ChaosMesh):
+        return NO_POD_TRAFFIC if fault.manifest.fault.peers else ""
+    for target in targets_of(fault):
+        if isinstance(fault, Fill) and _is_node(target):
+            return "simulated nodes have no disk"
+        if isinstance(target, LeaseHolder) and not _is_of_component(target):
+            return f"simulated pods run no programs, so nothing holds {target}"
+    if not isinstance(fault, NetworkFault):
+        return ""
+    is_divided = isinstance(fault, Partition) and bool(fault.groups or fault.shape)
+    if not (is_divided or fault.peers):
+        return ""
+    targets = targets_of(fault)
+    has_nodes = any(_is_node(each) or isinstance(each, Zone) for each in targets)
+    ends = [targets] if is_divided else [[*parts_of(fault.target)], [*parts_of(fault.peers)]]
+    only_pods = any(all(isinstance(each, Pods) for each in end) for end in ends)
+    return NO_POD_TRAFFIC if only_pods and not has_nodes else ""
+
+
+def _is_node(target: Target) -> bool:
+    return isinstance(target, Named | Role) and target.role == "node"
+
+
+def _is_of_component(lease: LeaseHolder) -> bool:
+    is_elected = lease.namespace == "kube-system" and lease.name in COMPONENT_LEASES
+    return is_elected or lease.namespace == "kube-node-lease"
+
+
+def _snapshot_of(config: ClusterConfig) -> Snapshot:
+    """The components of a cluster that has not started, with the first of each role leading."""
+    processes = [
+        Process(f"{role}-{number}", role, "", config.zone_of(number), leading=number == 1)
+        for role in CONTROL_ROLES
+        for number in range(1, config.apiservers + 1)
+    ]
+    processes += [
+        Process(f"{role}-{number}", role, f"node-{number}", config.zone_of(number))
+        for role in ("kubelet", "proxy")
+        for number in range(1, config.nodes + 1)
+    ]
+    return Snapshot(tuple(processes))

@@ -1,0 +1,198 @@
+"""A simulated cluster as a `World`, and the function that runs a scenario in one."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import os
+import signal
+import threading
+import traceback
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from functools import partial
+from typing import IO, Any, Final
+
+import attrs
+import trio
+
+import netsim
+from k8slite.client.client import Client, open_client
+from k8slite.cluster.timings import DEFAULT
+from k8slite.lab.base.command_field import Command
+from k8slite.lab.clusters.simulated.cluster import (
+    ClusterConfig,
+    SimCluster,
+    open_cluster,
+    run_cluster,
+)
+from k8slite.lab.clusters.simulated.config import ADMIN, CLIENTS_HOST
+from k8slite.lab.clusters.simulated.process import SimProcess
+from k8slite.lab.faults.injection import Injection
+from k8slite.lab.faults.resolution import NoTarget, NotNow
+from k8slite.lab.faults.values import Fault
+from k8slite.lab.faults.vocabulary import describe
+from k8slite.lab.journal import Finding, JournalWriter, Record
+from k8slite.lab.runner.observers.sources import simulated_reports
+from k8slite.lab.runner.run import run
+from k8slite.lab.scenario.values import Scenario
+from k8slite.lab.worlds.services import service_address
+from k8slite.lab.worlds.simulation.limits import NO_COMMANDS, config_of
+from k8slite.lab.worlds.world import CannotInject, CommandResult, Connect, Report, WorldError
+from raftkv import client as store
+from raftkv.base.streams import only_error
+
+__all__ = ["SimWorld", "simulate", "warm_up"]
+
+TARGET_SECONDS: Final = 5.0
+"""How long a fault waits for its target, such as a leader that is being elected."""
+FINISH_SECONDS: Final = 30.0
+LOOK_SECONDS: Final = 0.1
+FRAMES_SHOWN: Final = 8
+
+
+class SimWorld:
+    """Implements `World`."""
+
+    kind = "simulation"
+
+    def __init__(self, cluster: SimCluster) -> None:
+        self.cluster = cluster
+        self.host = cluster.host(CLIENTS_HOST)
+        self._clients = itertools.count(1)
+        self._services: dict[tuple[str, str, str], Connect] = {}
+
+    def open_api(self, connections: int = 32) -> AbstractAsyncContextManager[Client]:
+        """Like a component, the client knows all API servers. Each begins with another one."""
+        config = self.cluster.config.client(ADMIN, next(self._clients))
+        return open_client(attrs.evolve(config, connections_max=connections), self.host)
+
+    def open_store(self) -> AbstractAsyncContextManager[store.KvClient]:
+        timings = self.cluster.config.timings or DEFAULT
+        return store.open_client(
+            list(self.cluster.config.store_endpoints),
+            self.host.net,
+            rng=self.host.rng,
+            quiet_seconds=timings.store_quiet,
+            silence_seconds=timings.store_silence,
+            connect_seconds=timings.store_connect,
+        )
+
+    def reports(self) -> AbstractContextManager[Callable[[], list[Report]]]:
+        return simulated_reports()
+
+    async def status(self) -> Mapping[str, Any]:
+        await trio.lowlevel.checkpoint()
+        return self.cluster.status()
+
+    async def inject(self, fault: Fault, seed: int) -> Injection:
+        """The choices depend on the run's seed, the fault and the time, instead of on `seed`. So
+        they stay the same when shrinking removes other faults."""
+        cluster = self.cluster
+        own_seed = cluster.world.rng(f"{describe(fault)} {cluster.now():.3f}").getrandbits(32)
+        deadline = trio.current_time() + TARGET_SECONDS
+        while True:
+            try:
+                return cluster.begin_fault(fault, own_seed)
+            except NoTarget as error:
+                if not isinstance(error, NotNow) or trio.current_time() >= deadline:
+                    raise CannotInject(str(error)) from None
+            await trio.sleep(LOOK_SECONDS)
+
+    async def heal(self, injection: Injection) -> Injection:
+        ended = self.cluster.end_fault(injection.id)
+        with trio.move_on_after(FINISH_SECONDS):
+            while not ended.evidence.took_effect and self.cluster.components.unfinished:
+                await trio.sleep(LOOK_SECONDS)
+                ended = self.cluster.inspect_fault(injection.id)
+        return ended
+
+    async def reach_service(self, namespace: str, name: str, port: str) -> Connect:
+        """Connections come from the nodes in turn, except from those that a fault has hit."""
+        if (namespace, name, port) in self._services:
+            return self._services[namespace, name, port]
+        address = await service_address(self, namespace, name, port)
+        nodes, turns = list(self.cluster.components.nodes), itertools.count()
+
+        async def connect() -> trio.abc.Stream:
+            hit = {target for each in self.cluster.active_faults() for target in each.targets}
+            usable = [node for node in nodes if node not in hit] or nodes
+            node = self.cluster.host(usable[next(turns) % len(usable)])
+            return await node.net.open_stream(address)
+
+        self._services[namespace, name, port] = connect
+        return connect
+
+    async def run_command(self, command: Command, directory: str) -> CommandResult:
+        raise WorldError(NO_COMMANDS)
+
+
+def simulate(
+    scenario: Scenario,
+    seed: int,
+    file: IO[bytes],
+    command: str = "",
+    listeners: Sequence[Callable[[Record], None]] = (),
+) -> None:
+    """Run a scenario on a new simulated cluster, and write its journal.
+
+    After Ctrl-C, the journal ends there. Raises Invalid for a mistake that only the cluster sees.
+    """
+    config = config_of(scenario.cluster)
+    about = {"cluster": f"{config.apiservers} control planes, {config.nodes} nodes, simulated"}
+
+    async def main(world: netsim.World) -> None:
+        world.fabric.detailed = False
+        async with open_cluster(seed, config, world=world) as cluster:
+            journal = JournalWriter(file, world.fabric.now)
+            journal.listeners += listeners
+            for process in cluster.components.processes.values():
+                process.on_bug = partial(_record_bug, journal)
+            options: dict[str, Any] = {"command": command, "about": about, "keep": True}
+            with _cancelled_at_signal():
+                await run(scenario, SimWorld(cluster), journal, seed=seed, **options)
+
+    netsim.run(seed, main)
+
+
+def warm_up() -> None:
+    """Start a small cluster once, so that forks inherit what is computed at first use."""
+
+    async def nothing(cluster: SimCluster) -> None:
+        await cluster.find("controller-manager-leader")
+
+    run_cluster(0, nothing, ClusterConfig.like_up(control_planes=1, nodes=1))
+
+
+def _record_bug(journal: JournalWriter, process: SimProcess, error: Exception) -> None:
+    cause = only_error(error) if isinstance(error, ExceptionGroup) else error
+    frames = traceback.extract_tb(cause.__traceback__)[-FRAMES_SHOWN:]
+    # Whole paths would make the journal depend on where k8slite is installed.
+    places = [f"{os.path.basename(f.filename)}:{f.lineno} in {f.name}" for f in frames]
+    text = f"{process.name} ended with {type(cause).__name__}: {cause}"
+    journal.write(Finding(journal.now(), "no crash", "fail", text, places))
+
+
+@contextlib.contextmanager
+def _cancelled_at_signal() -> Iterator[None]:
+    """Cancel the block at the first SIGINT or SIGTERM. A task that waited for them would change
+    the order of all others, and only the main thread can have one."""
+    token, former = trio.lowlevel.current_trio_token(), dict[int, Any]()
+
+    def restore() -> None:
+        for number, handler in former.items():
+            signal.signal(number, handler)
+
+    def cancel(*_: object) -> None:
+        restore()
+        token.run_sync_soon(scope.cancel)
+
+    with trio.CancelScope() as scope:
+        for number in (signal.SIGINT, signal.SIGTERM):
+            is_main = threading.current_thread() is threading.main_thread()
+            if is_main and signal.getsignal(number) is not signal.SIG_IGN:
+                former[number] = signal.signal(number, cancel)
+        try:
+            yield
+        finally:
+            restore()

@@ -1,0 +1,104 @@
+"""The interface between the runner and a cluster, which is real or simulated.
+
+The runner, the loads and the observers reach the cluster only through a `World`, and take the time
+only from trio. So the same code runs on real processes and on virtual time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from typing import Any, NamedTuple, Protocol, TypeAlias
+
+import attrs
+import trio
+
+from k8slite.client.client import Client
+from k8slite.lab.base.command_field import Command
+from k8slite.lab.faults.injection import Injection
+from k8slite.lab.faults.values import Fault
+from raftkv.base.host import Host
+from raftkv.client import KvClient
+
+__all__ = ["CannotInject", "CommandResult", "Connect", "Report", "World", "WorldError"]
+
+Connect: TypeAlias = Callable[[], Awaitable[trio.abc.Stream]]
+"""Opens a new connection. Raises OSError."""
+
+
+class WorldError(Exception):
+    """The cluster cannot be made or controlled. The message is for the user."""
+
+
+class CannotInject(Exception):
+    """A fault cannot start, for example because nothing matches its target."""
+
+
+@attrs.frozen
+class CommandResult:
+    """How a command ended, with the end of its output and errors."""
+
+    code: int
+    output: str
+
+
+class Report(NamedTuple):
+    """What a component reported at a time of trio's clock. The event `log` is a line of its log."""
+
+    time: float
+    source: str
+    event: str
+    fields: Mapping[str, Any]
+
+
+class World(Protocol):
+    """A running cluster, as an experiment sees it."""
+
+    @property
+    def kind(self) -> str:
+        """`processes` or `simulation`."""
+        ...
+
+    @property
+    def host(self) -> Host:
+        """The machine of the clients, with its wall clock. No fault is aimed at it."""
+        ...
+
+    def open_api(self, connections: int = 32) -> AbstractAsyncContextManager[Client]:
+        """An administrator's client, which reaches the API as a kubeconfig does."""
+        ...
+
+    def open_store(self) -> AbstractAsyncContextManager[KvClient]:
+        """A client of the store's members."""
+        ...
+
+    async def status(self) -> Mapping[str, Any]:
+        """The state of the cluster, as `k8slite status -o json` has it: at least `health`,
+        `reasons` and `components`. Raises WorldError."""
+        ...
+
+    def reports(self) -> AbstractContextManager[Callable[[], list[Report]]]:
+        """A function that returns what the components have reported since it was last called."""
+        ...
+
+    async def inject(self, fault: Fault, seed: int) -> Injection:
+        """Resolve the fault's targets, with `seed` for any choice among them, and start it.
+
+        The caller ends it with `heal`, after `Injection.seconds`. A world whose cluster can outlive
+        the caller also ends it when the caller dies. Raises CannotInject, WorldError.
+        """
+        ...
+
+    async def heal(self, injection: Injection) -> Injection:
+        """End a fault, even if it has ended or its targets are gone, and return it with its
+        evidence. Raises WorldError."""
+        ...
+
+    async def reach_service(self, namespace: str, name: str, port: str) -> Connect:
+        """The way to a Service. `port` is a name, a number, or "" for the first one. Raises
+        WorldError if there is no such Service or port."""
+        ...
+
+    async def run_command(self, command: Command, directory: str) -> CommandResult:
+        """Run a command with KUBECONFIG set. Cancelling kills it together with its children."""
+        ...

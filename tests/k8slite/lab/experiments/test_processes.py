@@ -1,0 +1,121 @@
+"""On real processes, a run leaves no fault, command or cluster behind, however it ends."""
+
+import errno
+import json
+import os
+import signal
+import subprocess
+import sys
+import time
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from k8slite.cluster.launcher.cleanup import leftovers
+from k8slite.cluster.layout import find
+from k8slite.testing import open_processes
+from raftkv.base.python import module_command
+from tests.ordinary import as_user
+
+pytestmark = pytest.mark.slow
+
+ENDLESS = """\
+apiVersion: k8slite.io/v1
+kind: Scenario
+spec:
+  cluster: {controlPlanes: 1, nodes: 0, runtime: fake}
+  setup: [{apiVersion: v1, kind: ConfigMap, metadata: {name: of-the-run}}]
+  load: [{store: {}}, {command: 'test -s "$KUBECONFIG"'}]
+  steps:
+  - pause: {target: scheduler-1}
+  - delay: {target: raftkv-1, by: 5ms, for: 1h}
+  - run: sleep 3600 & echo $K8SLITE_CLUSTER $! > new; mv new started; wait
+"""
+
+
+def eventually(holds):
+    deadline = time.monotonic() + 120
+    while not holds():
+        assert time.monotonic() < deadline
+        time.sleep(0.05)
+
+
+def is_alive(pid):
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
+    except (FileNotFoundError, ProcessLookupError):
+        return False
+
+
+@contextmanager
+def at_its_last_step(directory, *flags):
+    """The runner, and the name of its cluster. Afterwards the step's command must be gone."""
+    (directory / "endless.yaml").write_text(ENDLESS)
+    command = module_command("k8slite.cli.main", "chaos", "run", "endless.yaml", *flags)
+    with subprocess.Popen(command, cwd=directory, start_new_session=True) as runner:
+        try:
+            eventually(lambda: (directory / "started").exists() or runner.poll() is not None)
+            name, pid = (directory / "started").read_text().split()
+            yield runner, name
+        finally:
+            runner.kill()
+    eventually(lambda: not is_alive(pid))
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with open_processes(control_planes=1, nodes=0, runtime="fake") as made:
+        yield made
+
+
+def test_ctrl_c_heals_tidies_and_still_reports(cluster, tmp_path):
+    with at_its_last_step(tmp_path, "--name", cluster.name, "--report", "out") as (runner, _):
+        assert len(cluster.status()["faults"]) >= 2
+        os.killpg(runner.pid, signal.SIGINT)
+        assert runner.wait(120) == 130
+    assert cluster.status()["faults"] == []
+    records = [
+        json.loads(line) for line in (tmp_path / "out/journal.jsonl").read_text().splitlines()
+    ]
+    assert records[-1]["reason"] == "interrupted"
+    assert {"store", "command"} == {r["load"] for r in records if r.get("outcome") == "ok"}
+    assert (tmp_path / "out/report.html").exists()
+    assert "of-the-run" not in [each["metadata"]["name"] for each in cluster.list("configmaps")]
+
+
+def test_sigkill_heals(cluster, tmp_path):
+    with at_its_last_step(tmp_path, "--name", cluster.name) as (runner, _):
+        os.killpg(runner.pid, signal.SIGKILL)
+        eventually(lambda: cluster.status()["health"] == "healthy")
+
+
+def test_sigkill_deletes_the_cluster_of_the_run(tmp_path):
+    with at_its_last_step(tmp_path) as (runner, name):
+        layout = find(name)
+        assert layout.is_running()
+        os.killpg(runner.pid, signal.SIGKILL)
+        eventually(lambda: not layout.root.exists())
+    assert leftovers(name, layout) == []
+
+
+FROM_A_NODE = """
+import socket, subprocess
+from k8slite.lab.worlds.processes.node_sockets import open_node_sockets
+node = ["unshare", "--user", "--map-root-user", "--net", "sh", "-c", "echo made; read end"]
+with subprocess.Popen(node, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+    if not process.stdout.readline():
+        raise SystemExit(77)
+    with open_node_sockets([process.pid]) as sockets:
+        print({sockets.take(0, socket.AF_INET).connect_ex(("127.0.0.1", 1)) for _ in range(40)})
+"""
+
+
+@pytest.mark.tool("unshare")
+def test_an_ordinary_user_gets_sockets_in_the_network_of_a_node():
+    command = [*as_user(), sys.executable, "-c", FROM_A_NODE]
+    ran = subprocess.run(command, cwd="/", capture_output=True, text=True, check=False)
+    if ran.returncode == 77:
+        pytest.skip("ordinary users have no user namespaces here")
+    # Only in the new network is the loopback interface down.
+    assert ran.stdout == f"{{{errno.ENETUNREACH}}}\n", ran.stderr

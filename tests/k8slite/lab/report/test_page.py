@@ -1,0 +1,188 @@
+"""The report in Chromium: what a reader sees, and what mouse and keys do."""
+
+import pytest
+
+from k8slite.lab import journal as r
+from k8slite.lab.checkers import judge
+from k8slite.lab.journal.sample import sample_records
+from k8slite.lab.report import write_report
+from tests.browser import open_browser
+
+pytestmark = [pytest.mark.tool("chromium"), pytest.mark.slow]
+
+MARKUP = "</script><img src=x id=planted onerror=alert(1)>\"'&amp;"
+MEMBERS = ("raftkv-1", "raftkv-2", "raftkv-3")
+
+# Finds the pixels that have exactly a colour of the theme, in the right half of the plot.
+PIXELS = """(name => {
+  const probe = document.body.appendChild(document.createElement("i"));
+  probe.style.color = `var(--${name})`;
+  const wanted = getComputedStyle(probe).color.match(/\\d+/g).map(Number);
+  const canvas = document.getElementById("canvas"), { width, height } = canvas;
+  const { data } = canvas.getContext("2d").getImageData(0, 0, width, height), found = [];
+  for (let at = 0; at < data.length; at += 4) {
+    const [x, y] = [(at / 4) % width, Math.floor(at / 4 / width)];
+    const matches = wanted.every((value, i) => Math.abs(value - data[at + i]) < 8);
+    if (matches && data[at + 3] > 120 && x > width / 2) found.push([x, y]);
+  }
+  return found.slice(0, 50);
+})"""
+
+
+@pytest.fixture(scope="module")
+def browser():
+    with open_browser() as opened:
+        yield opened
+
+
+@pytest.fixture
+def show(browser, tmp_path):
+    def open_report(records, **window):
+        journal = r.Journal(records)
+        url = write_report(journal, judge(journal), tmp_path).as_uri()
+        browser.open(url, **window)
+        browser.settle()
+        assert browser.requested == [url]
+
+    yield open_report
+    browser.settle()
+    assert browser.problems == []
+
+
+def shown_range(browser):
+    text = browser.evaluate("document.getElementById('canvas').dataset.range")
+    return [float(word) for word in text.split()]
+
+
+def hover(browser, x, y):
+    box = browser.box("#canvas")
+    browser.mouse("Moved", box["x"] + x, box["y"] + y)
+    browser.settle()
+    return browser.text("#tooltip:not([hidden])")
+
+
+def test_a_run_is_shown_with_verdict_failover_cluster_and_command(browser, show):
+    show(sample_records())
+    assert browser.text("#outcome") == "PASS"
+    assert "(limit 2s)" in browser.text("#checks")
+    assert browser.evaluate("document.body.dataset.requests") == "2000"
+    for phase in ("Detection", "Election", "First commit", "Recovery of clients", "210ms"):
+        assert phase in browser.text("#failovers")
+    assert "No member may fail" in browser.text("#quorum")
+    assert "killed" in browser.evaluate("document.querySelector('.member.silent').textContent")
+    assert browser.text("#repeat code").startswith("k8slite chaos run leader-kill")
+
+
+def test_mouse_and_keys_zoom_and_move_through_the_run(browser, show):
+    show(sample_records())
+    whole = shown_range(browser)
+    browser.click("#failovers button")
+    start, end = shown_range(browser)
+    assert 1.5 < start < 2 < 2.3 < end < 3
+    assert "No leader" in browser.text("#quorum")
+    assert "delay" not in browser.text("#event-list")
+
+    browser.click("#zoom-reset")
+    box = browser.box("#canvas")
+    browser.drag((box["right"] - 300, box["y"] + 100), (box["right"] - 100, box["y"] + 100))
+    start, end = shown_range(browser)
+    assert 14 < start < 15.5 < 18 < end < 19
+
+    browser.press("0")
+    assert shown_range(browser) == whole
+    browser.press("+")
+    start, end = shown_range(browser)
+    assert end - start == pytest.approx((whole[1] - whole[0]) / 2)
+    told = []
+    for _ in range(6):
+        browser.press("n")
+        told.append(browser.text("#spoken"))
+    assert any("leads the store in term 2" in sentence for sentence in told)
+
+
+def test_one_failure_and_one_slow_request_stand_out_of_a_crowd(browser, show):
+    def op(t, latency, outcome="ok", error=""):
+        return r.Op(t, t, t + latency, "http", "request", outcome, error=error)
+
+    crowd = [op(n / 1000, 0.001 + n % 97 / 1e4) for n in range(100_000)]
+    show([r.Run(), *crowd, op(80.0005, 0.005, "fail", "refused"), op(70.0005, 3.0), r.End(100)])
+    assert "failed after 5ms" in hover(browser, *browser.evaluate(f"{PIXELS}('fail')")[0])
+    assert "refused" in browser.text("#tooltip")
+    topmost = hover(browser, *browser.evaluate(f"{PIXELS}('accent')")[0])
+    assert "ok after 3s" in topmost
+    assert "Due at 70.00" in topmost
+
+
+@pytest.mark.parametrize(
+    ("links", "margin", "label"),
+    [
+        ([], "1 member may fail", None),
+        ([("raftkv-3", "*"), ("*", "raftkv-3")], "No member may fail", "cut"),
+        ([("raftkv-1", "raftkv-2")], "No member may fail", "cut ↘"),
+        ([("raftkv-1", "*"), ("*", "raftkv-1")], "No leader", "cut"),
+        ([(a, b) for a in MEMBERS for b in MEMBERS if a != b], "Quorum lost", "cut"),
+    ],
+)
+def test_the_margin_of_the_quorum_follows_the_links(browser, show, links, margin, label):
+    roles = zip(MEMBERS, ("leader", "follower", "follower"), (90, 90, 75), strict=True)
+    samples = [r.Member(0, name, role, 1, 90, applied) for name, role, applied in roles]
+    show([r.Run(), *samples, r.FaultStarted(1, 1, "partition", "cut", links=links), r.End(3)])
+    assert browser.text("#quorum .badge") == margin
+    assert browser.evaluate("document.querySelector('.broken text')?.textContent") == label
+    assert "lag 15" in browser.evaluate("document.querySelector('.diagram').textContent")
+
+
+def test_a_late_sample_does_not_undo_what_a_member_has_reported(browser, show):
+    won = r.RoleChanged(1, "raftkv-1", "leader", 3)
+    show([r.Run(), won, r.Member(4, "raftkv-1", "candidate", 3), r.End(5)])
+    assert "leader" in browser.evaluate("document.querySelector('.member').textContent")
+
+
+def test_names_and_log_lines_stay_text(browser, show):
+    text = MARKUP
+    show(
+        [
+            r.Run(name=text, command=text, scenario={text: text}, about={text: text}),
+            r.Member(0, text, "leader", 1),
+            r.Member(0, "raftkv-1", text, 1),
+            r.LeaseHeld(0, text, text, 1),
+            r.Readiness(0, "node", text, "unready", text, text),
+            r.Readiness(0, "pod", text, "unready", text, text),
+            r.Health(0, [text]),
+            r.FaultStarted(1, 1, text, text, [text], command=text, links=[(text, "*")]),
+            r.FaultEvidence(1, 1, text),
+            r.Op(1, 1, 2, text, "request", "fail", error=text),
+            r.Step(1, 2, text, text),
+            r.LogLine(2, text, text + "\ud800", "error"),
+            r.Finding(2, text, "fail", text, [text], text),
+            r.End(3),
+        ]
+    )
+    browser.click("#event-logs")
+    assert any(text in (hover(browser, 900, y) or "") for y in range(30, 120, 10))
+    assert browser.evaluate("document.getElementById('planted')") is None
+    assert browser.text("#outcome") == "FAIL"
+    for selector in ("h1", ".violation", "#cluster", "#faults", "#event-list .log", "#repeat"):
+        assert text in browser.text(selector), selector
+
+
+def test_a_journal_with_only_its_first_line_is_drawn(browser, show):
+    show([r.Run()])
+    browser.click("#canvas")
+    browser.press("+", "ArrowRight", "n")
+    assert browser.text("#outcome") != "PASS"
+
+
+def test_many_nodes_and_pods_fit_a_narrow_dark_window_with_the_unready_in_sight(browser, show):
+    nodes = [r.Readiness(0, "node", f"node-{n}", "ready") for n in range(3, 1000)]
+    pods = [r.Readiness(0, "pod", f"a/{'x' * 99}-{n}", "ready", "", "node-1") for n in range(500)]
+    lost = r.Readiness(1, "node", "node-999", "unready", "NodeStatusUnknown")
+    show([*sample_records(), *nodes, *pods, lost], width=360, dark=True)
+    assert browser.evaluate("document.documentElement.scrollWidth") <= 360
+    assert browser.box("#canvas")["height"] < 800
+    assert browser.text(".chip.host.unready") == "node-999"
+
+    background = "getComputedStyle(document.body).backgroundColor"
+    dark = browser.evaluate(background)
+    browser.click("#theme")
+    assert browser.evaluate(background) != dark

@@ -1,0 +1,117 @@
+"""Observers follow the files of components, and look at conditions."""
+
+import contextlib
+import logging
+import types
+
+import pytest
+import trio
+
+from k8slite.cluster.processes import reports
+from k8slite.cluster.processes.logs import JsonLines
+from k8slite.lab.checkers.expectations import EXPECTATION
+from k8slite.lab.journal import Finding, JournalWriter, LeaseWrite, LogLine
+from k8slite.lab.runner.observers import look
+from k8slite.lab.runner.observers.components import Components
+from k8slite.lab.runner.observers.sources import Report, file_reports
+from k8slite.lab.worlds.world import CommandResult
+
+
+async def test_files_are_followed_from_their_end_and_through_rotation(tmp_path, monkeypatch):
+    monkeypatch.setattr(reports, "FILE_BYTES", 200)
+    report = reports.ReportFile(tmp_path / "raftkv-1.records")
+    report("count", {"number": -1})
+    heard = []
+    with file_reports(tmp_path) as collect:
+        before = trio.current_time()
+        for number in range(30):
+            report("count", {"number": number})
+            heard += collect()
+        line = JsonLines("a").format(logging.makeLogRecord({"msg": "hello", "levelname": "INFO"}))
+        with (tmp_path / "kubelet-1.log").open("wb", buffering=0) as log:
+            log.write(line[:20].encode())
+            assert collect() == []
+            log.write(line[20:].encode() + b"\nnot JSON \xff\n")
+        logged = collect()
+    assert [each.fields["number"] for each in heard] == list(range(30))
+    assert all(before - 1 < each.time < trio.current_time() + 1 for each in heard + logged)
+    assert [(each.source, each.fields["text"]) for each in logged] == [
+        ("kubelet-1", "hello"),
+        ("kubelet-1", "not JSON \ufffd"),
+    ]
+
+
+def test_a_crash_is_a_finding_once_for_each_component():
+    journal, records = JournalWriter(None, lambda: 0.0), []
+    journal.listeners.append(records.append)
+    lines = [("a", "error"), ("b", "critical"), ("b", "critical")]
+    Components(journal).heard(
+        Report(0.0, name, "log", {"text": f"{name} failed", "level": level})
+        for name, level in lines
+    )
+    found = [each for each in records if isinstance(each, Finding)]
+    assert found == [Finding(0.0, "no crash", "fail", "b failed")]
+
+
+def test_a_component_does_not_fail_if_its_records_cannot_be_written(tmp_path):
+    report = reports.ReportFile(tmp_path / "later" / "a.records")
+    report("role", {"term": 1})
+    (tmp_path / "later").mkdir()
+    report("role", {"term": 2})
+    assert (tmp_path / "later" / "a.records").read_text().endswith('"role",{"term":2}]\n')
+
+
+def test_floods_of_lines_and_writes_are_thinned():
+    journal, written = JournalWriter(None, iter([0.0, 9.0]).__next__), []
+    journal.listeners.append(written.append)
+    line = Report(1.5, "a", "log", {"text": "again", "level": "info"})
+    write = {"lease": "a/b", "holder": "x", "transitions": 1}
+    writes = [Report(1.5, "a", "leaseWrite", {**write, "revision": n}) for n in (5, 9, 7)]
+    Components(journal).heard([line] * 80 + writes)
+    assert written[50:] == [LeaseWrite(1.5, "a/b", "x", 9, 1), LogLine(2.0, "a", "(30 more lines)")]
+
+
+def world_with(answer):
+    """A world whose Services give this answer, and whose commands print their text and fail."""
+
+    async def connect():
+        if isinstance(answer, OSError):
+            raise answer
+        ours, theirs = trio.testing.memory_stream_pair()
+        await theirs.send_all(answer)
+        return ours
+
+    async def reach_service(namespace, name, port):
+        assert (namespace, name, port) == ("default", "web", "")
+        return connect
+
+    async def run_command(command, directory):
+        return CommandResult(3, command)
+
+    return types.SimpleNamespace(
+        open_api=contextlib.nullcontext, reach_service=reach_service, run_command=run_command
+    )
+
+
+def response(status):
+    return b"HTTP/1.1 %d X\r\nContent-Length: 4\r\n\r\nwell" % status
+
+
+@pytest.mark.parametrize(
+    ("entry", "answer", "ok", "seen"),
+    [
+        ({"http": "web"}, response(200), True, "status 200"),
+        ({"http": "web"}, response(503), False, "status 503"),
+        ({"http": {"service": "web", "status": 503}}, response(503), True, "status 503"),
+        ({"http": {"service": "web", "contains": "ok"}}, response(200), False, "lacks 'ok'"),
+        ({"http": "web"}, b"SSH-2.0\r\n", False, "connection lost"),
+        ({"http": "web"}, OSError(111, "Connection refused"), False, "Connection refused"),
+        ({"http": {"service": "web", "timeout": "2s"}}, b"", False, "no answer within 2s"),
+        ({"command": "said"}, None, False, "exit code 3, not 0\nsaid"),
+        ({"command": {"run": "said", "exitCode": 3, "contains": "ai"}}, None, True, "exit code 3"),
+        ({"command": {"run": "said", "exitCode": 3, "contains": "x"}}, None, False, "lacks 'x'"),
+    ],
+)
+async def test_a_look_says_what_it_saw(entry, answer, ok, seen, autojump_clock):
+    found = await look(EXPECTATION.read(entry), world_with(answer))
+    assert (found.ok, seen in found.seen) == (ok, True), found

@@ -1,0 +1,126 @@
+"""Steps run in order, and every fault ends, whatever becomes of the run."""
+
+import attrs
+import pytest
+import trio
+
+from k8slite.lab.faults.effects import duration_of
+from k8slite.lab.faults.injection import Evidence, Injection
+from k8slite.lab.journal import FaultEvidence, JournalWriter, Step
+from k8slite.lab.runner.nemesis import open_nemesis
+from k8slite.lab.runner.steps import run_steps
+from k8slite.lab.scenario.format import scenario_from
+from k8slite.lab.scenario.steps import expand
+from k8slite.lab.worlds.world import CannotInject, CommandResult
+
+
+class World:
+    """Notes when faults start and end. A command takes a second for each letter."""
+
+    def __init__(self):
+        self.events, self.records = [], []
+
+    def note(self, text):
+        self.events.append((round(trio.current_time(), 3), text))
+
+    async def inject(self, fault, seed):
+        if str(fault.target) == "node-9":
+            raise CannotInject("there is no node-9")
+        self.note(f"+{fault.target}")
+        return Injection(id=0, fault=fault, seconds=duration_of(fault, 8))
+
+    async def heal(self, injection):
+        await trio.lowlevel.checkpoint()
+        self.note(f"-{injection.fault.target}")
+        return attrs.evolve(injection, evidence=Evidence(True, "seen"))
+
+    async def run_command(self, command, directory):
+        await trio.sleep(len(command))
+        if command == "bug":
+            raise RuntimeError
+        return CommandResult(int(command == "false"), "first\nlast\n")
+
+    async def status(self):
+        return {"reasons": ["it is down"] * (trio.current_time() < 3)}
+
+    async def run(self, *steps):
+        document = {"apiVersion": "k8slite.io/v1", "kind": "Scenario", "spec": {"steps": steps}}
+        journal = JournalWriter(None, trio.current_time)
+        journal.listeners.append(self.records.append)
+        async with open_nemesis(self, journal) as nemesis:
+            expanded = expand(scenario_from(document).steps, 0)
+            await run_steps(expanded, self, journal, nemesis, None, ".")
+        return sorted(self.events)
+
+    @property
+    def errors(self):
+        return [each.error for each in self.records if isinstance(each, Step) and each.error]
+
+
+@pytest.fixture
+def world():
+    return World()
+
+
+def pause(node, **more):
+    return {"pause": {"target": f"node-{node}", **more}}
+
+
+async def test_the_next_step_follows_at_once_and_timed_faults_run_out(world, autojump_clock):
+    events = await world.run(pause(1, **{"for": "5s"}), pause(2), {"wait": "1s"}, pause(3))
+    started, ended = events[:3], events[3:]
+    assert started == [(0, "+node-1"), (0, "+node-2"), (1, "+node-3")]
+    assert ended == [(5, "-node-1"), (5, "-node-2"), (5, "-node-3")]
+
+
+@pytest.mark.parametrize("which", ["first", "node-1", "pause"])
+async def test_heal_ends_only_what_it_names(which, world, autojump_clock):
+    steps = [pause(1, name="first"), {"partition": "node-2"}, {"wait": "1s"}, {"heal": which}]
+    assert (await world.run(*steps, {"wait": "1s"}))[2:] == [(1, "-node-1"), (2, "-node-2")]
+
+
+async def test_parallel_waits_for_its_longest_branch(world, autojump_clock):
+    branches = [{"run": "abc"}, [{"wait": "1s"}, pause(1)]]
+    events = await world.run({"parallel": branches}, pause(2))
+    assert events[:2] == [(1, "+node-1"), (3, "+node-2")]
+
+
+async def test_a_command_in_the_background_ends_with_the_steps(world, autojump_clock):
+    events = await world.run({"run": {"command": "x" * 99, "background": True}}, pause(1))
+    assert (events, world.errors) == ([(0, "+node-1"), (0, "-node-1")], [])
+
+
+async def test_a_wait_ends_when_its_condition_holds(world, autojump_clock):
+    assert 3 <= (await world.run({"wait": "healthy"}, pause(1)))[0][0] < 3.5
+
+
+@pytest.mark.parametrize(
+    ("step", "end", "error"),
+    [
+        ({"run": "false"}, 5, "exit code 1: last"),
+        ({"run": {"command": "slow", "timeout": "2s"}}, 2, "it did not end within 2s"),
+        ({"wait": {"until": "healthy", "timeout": "1s"}}, 1, "not within 1s: it is down"),
+    ],
+)
+async def test_a_failed_step_ends_all_steps_and_faults(step, end, error, world, autojump_clock):
+    steps = [pause(1, **{"for": "1h"}), {"parallel": [step, {"wait": "1h"}]}, pause(2)]
+    assert await world.run(*steps) == [(0, "+node-1"), (end, "-node-1")]
+    assert world.errors == [error]
+
+
+async def test_cancelling_heals(world, autojump_clock):
+    with trio.move_on_after(2):
+        await world.run(pause(1), {"wait": "1h"})
+    assert world.events[-1] == (2, "-node-1")
+
+
+async def test_a_bug_heals(world, autojump_clock):
+    with pytest.raises(RuntimeError):
+        await world.run(pause(1), {"run": "bug"})
+    assert world.events[-1] == (3, "-node-1")
+
+
+async def test_a_fault_without_a_target_is_recorded_as_without_effect(world, autojump_clock):
+    await world.run(pause(9), pause(1))
+    evidence = [(r.text, r.effective) for r in world.records if isinstance(r, FaultEvidence)]
+    assert evidence == [("there is no node-9", False), ("seen", True)]

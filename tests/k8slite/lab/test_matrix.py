@@ -1,0 +1,91 @@
+"""One fault is invisible: the matrix in simulation, and that its checks can fail."""
+
+from __future__ import annotations
+
+import json
+
+import attrs
+import pytest
+import trio
+
+from k8slite.cli.command import main
+from k8slite.cluster import tuning
+from k8slite.cluster.timings import FAST
+from k8slite.lab.matrix import run
+from k8slite.lab.matrix.branches import BranchError, Branches
+from k8slite.lab.matrix.cases import TARGETS, TIMINGS, Case, cases
+from k8slite.lab.matrix.run import run_case, run_row
+from netsim.world import run as simulate
+
+
+@pytest.mark.parametrize(
+    ("timings", "target"), [*(("fast", target) for target in TARGETS), ("default", "raft-leader")]
+)
+def test_one_fault_is_invisible(timings, target):
+    """`k8slite chaos matrix` has the other rows of the default timings."""
+    results = run_row([case for case in cases() if case[:2] == (timings, target)])
+    assert {each.case.fault: each.violations for each in results if each.violations} == {}
+    if target == "raft-leader":  # the measure sees each election
+        gaps = {each.case.fault: each.gap_seconds for each in results}
+        assert 0.02 < gaps["kill"] < TIMINGS[timings].raft_election < gaps["pause"]
+
+
+def test_the_matrix_notices_that_writes_fail(monkeypatch, capsys):
+    async def majority(*_):
+        return ["raft-1", "raft-2"]
+
+    monkeypatch.setattr(run, "_choose", majority)
+    monkeypatch.setattr("logging.disable", lambda _: None)
+    cell = ["--timings", "fast", "--target", "raft-follower", "--fault", "kill"]
+    assert main(["chaos", "matrix", *cell, "-o", "json"]) == 1
+    [result] = json.loads(capsys.readouterr().out)
+    assert result["gap_seconds"] > FAST.recovery
+    assert "node-1 did not renew its Lease" in result["violations"]
+    assert any(each.startswith("no write succeeded") for each in result["violations"])
+
+
+def test_the_matrix_notices_clients_that_stay_with_a_paused_server(monkeypatch):
+    tuned = tuning.client
+    monkeypatch.setattr(tuning, "client", lambda *args: attrs.evolve(tuned(*args), ping_seconds=0))
+    assert run_case(Case("fast", "apiserver", "pause")).violations
+
+
+def test_branches_do_not_affect_each_other_and_report_errors_of_any_task():
+    seen, fail = [], trio.Event()
+
+    async def look():
+        await trio.sleep(1)
+        seen.append(trio.current_time())
+        return seen
+
+    async def trigger():
+        fail.set()
+        await trio.sleep_forever()
+
+    async def bystander():
+        await fail.wait()
+        raise KeyError("planted")
+
+    async def scenario(_):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(bystander)
+            assert await branches.run(look) == await branches.run(look) != seen
+            with pytest.raises(BranchError, match="planted"):
+                await branches.run(trigger)
+            nursery.cancel_scope.cancel()
+
+    with Branches() as branches:
+        simulate(0, scenario)
+
+
+@pytest.mark.parametrize(
+    ("change", "relation"),
+    [
+        ({"election": (2.0, 1.4, 0.4)}, "a leader outlasts a fault"),
+        ({"store_silence": 6.0}, "a dead connection to the store"),
+        ({"store_connect": 5.0}, "an attempt to reach a lost member"),
+    ],
+)
+def test_timings_that_do_not_outlast_a_fault_are_refused(change, relation):
+    with pytest.raises(ValueError, match=relation):
+        attrs.evolve(FAST, **change)
