@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cached_property
-from typing import ClassVar, Protocol, TypeVar
+from typing import Any, ClassVar, Protocol, TypeVar
 
 __all__ = ["Table", "extended"]
 
@@ -18,7 +18,7 @@ class Named(Protocol):
 
 T = TypeVar("T", bound=Named)
 
-_ADDED: ContextVar[tuple[type, ...]] = ContextVar("added", default=())
+_ADDED: ContextVar[tuple[type[Any], ...]] = ContextVar("added", default=())
 
 
 @contextmanager
@@ -38,7 +38,7 @@ class Table(Mapping[str, type[T]]):
     those of `extended`.
     """
 
-    def __init__(self, base: type, group: str, built_in: Iterable[type[T]]) -> None:
+    def __init__(self, base: type[Any], group: str, built_in: Iterable[type[T]]) -> None:
         self.base = base
         self.group = group
         self._built_in = tuple(built_in)
