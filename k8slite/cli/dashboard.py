@@ -84,7 +84,7 @@ def _loads(arguments: argparse.Namespace) -> list[Load]:
 def _run(arguments: argparse.Namespace) -> int:
     import trio
 
-    from k8slite.lab.worlds.world import WorldError
+    from k8slite.lab.world import WorldError
 
     if not 0 <= arguments.port <= 65535:
         raise UsageError(f"--port {arguments.port}: must be from 0 to 65535")

@@ -21,7 +21,7 @@ from k8slite.lab.experiments.batch import run_and_show
 from k8slite.lab.experiments.experiment import Experiment, plan
 from k8slite.lab.scenario.files import read_scenario, shipped
 from k8slite.lab.scenario.values import Cluster
-from k8slite.lab.worlds.world import WorldError
+from k8slite.lab.world import WorldError
 
 __all__ = ["tell"]
 

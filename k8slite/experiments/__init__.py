@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from k8slite.lab.explorer import Bug, Exploration, explore_operator
     from k8slite.lab.journal import read_journal
     from k8slite.lab.journal.verdict import Verdict
-    from k8slite.lab.worlds.world import WorldError
+    from k8slite.lab.world import WorldError
 
 __all__ = [
     "BadFile",
@@ -40,6 +40,6 @@ __getattr__ = lazily(
         "k8slite.lab.journal.verdict": "Verdict",
         "k8slite.lab.experiments.experiment": "Outcome run_scenario",
         "k8slite.lab.explorer": "Bug Exploration explore_operator",
-        "k8slite.lab.worlds.world": "WorldError",
+        "k8slite.lab.world": "WorldError",
     },
 )

@@ -10,12 +10,12 @@ import tempfile
 from collections.abc import Mapping
 from typing import Final
 
+import attrs
 import trio
 
 from k8slite.lab.base.command_field import Command, arguments_of
-from k8slite.lab.worlds.world import CommandResult
 
-__all__ = ["run_command"]
+__all__ = ["CommandResult", "run_command"]
 
 OUTPUT_BYTES_MAX: Final = 64 * 1024
 CANNOT_RUN: Final = 126
@@ -31,6 +31,14 @@ code=$?
 kill $guard; wait $guard 2>/dev/null
 exit $code
 """
+
+
+@attrs.frozen
+class CommandResult:
+    """How a command ended, with the end of its output and errors."""
+
+    code: int
+    output: str
 
 
 async def run_command(

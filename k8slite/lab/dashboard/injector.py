@@ -16,9 +16,10 @@ import trio
 from k8slite.lab.dashboard.recording import Episode
 from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.values import Fault
+from k8slite.lab.faults.world import FaultWorld
 from k8slite.lab.journal import FaultEnded, JournalWriter
 from k8slite.lab.runner.nemesis import evidence_record, started_record
-from k8slite.lab.worlds.world import World, WorldError
+from k8slite.lab.world import WorldError
 
 __all__ = ["Injector"]
 
@@ -30,7 +31,7 @@ class Injector:
 
     def __init__(
         self,
-        world: World,
+        world: FaultWorld,
         list_active: Callable[[], Awaitable[Sequence[Injection]]],
         journal: JournalWriter,
     ) -> None:

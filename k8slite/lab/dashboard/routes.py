@@ -17,7 +17,7 @@ from k8slite.lab.dashboard.recording import steps_of
 from k8slite.lab.faults import vocabulary
 from k8slite.lab.scenario.format import yaml_of
 from k8slite.lab.scenario.values import Scenario
-from k8slite.lab.worlds.world import CannotInject, WorldError
+from k8slite.lab.world import CannotInject, WorldError
 from raftkv.base.http.server import Answer, Request
 
 __all__ = ["Routes"]

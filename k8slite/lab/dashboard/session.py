@@ -18,6 +18,7 @@ from k8slite.lab.dashboard.feed import Feed
 from k8slite.lab.dashboard.injector import Injector
 from k8slite.lab.dashboard.routes import Routes
 from k8slite.lab.faults.injection import Injection
+from k8slite.lab.faults.world import FaultWorld
 from k8slite.lab.injection.processes.remote import RemoteFaults
 from k8slite.lab.journal import JournalWriter, Note
 from k8slite.lab.runner.observers import open_observers
@@ -25,8 +26,8 @@ from k8slite.lab.scenario.loads import HttpLoad, Load
 from k8slite.lab.scenario.values import Cluster, Scenario
 from k8slite.lab.workloads import NotReady, open_loads
 from k8slite.lab.workloads.requests import http_workload
+from k8slite.lab.world import WorldError
 from k8slite.lab.worlds.processes.world import open_process_world
-from k8slite.lab.worlds.world import World, WorldError
 from raftkv.base.host import Address
 from raftkv.base.http import server
 from raftkv.base.nursery import open_background
@@ -125,7 +126,7 @@ async def _follow_faults(injector: Injector, layout: Layout, name: str) -> None:
         await trio.sleep(LOOK_SECONDS)
 
 
-async def _send_load(loads: Sequence[Load], world: World, journal: JournalWriter) -> None:
+async def _send_load(loads: Sequence[Load], world: FaultWorld, journal: JournalWriter) -> None:
     """Keep trying, since a dashboard is also opened to look at a cluster that is broken."""
     while True:
         try:

@@ -22,7 +22,7 @@ from k8slite.lab.journal.verdict import GRAVEST_FIRST, Result
 from k8slite.lab.report.results import show_verdict
 from k8slite.lab.scenario.files import read_scenarios
 from k8slite.lab.scenario.steps import expand, planned_seconds
-from k8slite.lab.worlds.world import WorldError
+from k8slite.lab.world import WorldError
 
 __all__ = ["Batch", "UsageProblem", "run_and_show"]
 

@@ -15,8 +15,9 @@ import trio
 from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import command_of, describe, write_step
+from k8slite.lab.faults.world import FaultWorld
 from k8slite.lab.journal import FaultEnded, FaultEvidence, FaultStarted, JournalWriter, Note
-from k8slite.lab.worlds.world import CannotInject, World
+from k8slite.lab.world import CannotInject
 from raftkv.base.nursery import open_background
 
 __all__ = ["Nemesis", "RunningFault", "evidence_record", "open_nemesis", "started_record"]
@@ -59,7 +60,7 @@ class Nemesis:
     """The faults of one run, made by `open_nemesis`."""
 
     def __init__(
-        self, world: World, journal: JournalWriter, seed: int, nursery: trio.Nursery
+        self, world: FaultWorld, journal: JournalWriter, seed: int, nursery: trio.Nursery
     ) -> None:
         self._world, self._journal, self._nursery = world, journal, nursery
         self._rng = random.Random(f"faults {seed}")
@@ -127,7 +128,7 @@ class Nemesis:
 
 @contextlib.asynccontextmanager
 async def open_nemesis(
-    world: World, journal: JournalWriter, seed: int = 0
+    world: FaultWorld, journal: JournalWriter, seed: int = 0
 ) -> AsyncIterator[Nemesis]:
     """A nemesis whose faults are all healed when the block is left, however that happens."""
     async with open_background() as nursery:

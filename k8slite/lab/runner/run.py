@@ -14,7 +14,9 @@ from typing import Any, Final
 
 import trio
 
+from k8slite.lab.base.objects import Objects, Refused
 from k8slite.lab.checkers.expectations import EXPECTATION
+from k8slite.lab.faults.world import FaultWorld
 from k8slite.lab.journal import End, JournalWriter, Phase, Run, Step
 from k8slite.lab.runner.nemesis import open_nemesis
 from k8slite.lab.runner.observers import Observers, open_observers
@@ -24,8 +26,7 @@ from k8slite.lab.scenario.format import mapping_of
 from k8slite.lab.scenario.steps import expand
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.workloads import NotReady, open_loads
-from k8slite.lab.worlds.objects import Objects, Refused
-from k8slite.lab.worlds.world import World, WorldError
+from k8slite.lab.world import WorldError
 
 __all__ = ["run"]
 
@@ -37,7 +38,7 @@ CLEAN_SECONDS: Final = 10.0
 
 async def run(
     scenario: Scenario,
-    world: World,
+    world: FaultWorld,
     journal: JournalWriter,
     *,
     seed: int = 0,
@@ -93,7 +94,7 @@ def _first(error: BaseException) -> BaseException:
 
 
 async def _experiment(
-    scenario: Scenario, world: World, journal: JournalWriter, seed: int, keep: bool
+    scenario: Scenario, world: FaultWorld, journal: JournalWriter, seed: int, keep: bool
 ) -> None:
     directory = scenario.directory
     journal.write(Phase(journal.now(), "setup"))
@@ -117,7 +118,7 @@ async def _experiment(
             await loads.finish()
 
 
-async def _wait_healthy(world: World, observers: Observers) -> None:
+async def _wait_healthy(world: FaultWorld, observers: Observers) -> None:
     with trio.move_on_after(HEALTHY_SECONDS):
         await observers.healthy()
         return
@@ -126,7 +127,7 @@ async def _wait_healthy(world: World, observers: Observers) -> None:
 
 
 @contextlib.asynccontextmanager
-async def _open_objects(world: World, keep: bool) -> AsyncIterator[Objects]:
+async def _open_objects(world: FaultWorld, keep: bool) -> AsyncIterator[Objects]:
     async with world.open_api() as client:
         objects = Objects(client)
         try:

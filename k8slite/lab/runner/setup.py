@@ -9,13 +9,13 @@ import trio
 
 from k8slite.api.meta import Obj
 from k8slite.lab.base.fields import Invalid, duration_text
+from k8slite.lab.base.objects import Objects, Refused
 from k8slite.lab.journal import JournalWriter, Note
 from k8slite.lab.runner.steps import describe_step, run_command
 from k8slite.lab.scenario.steps import Run
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.workloads import NotReady
-from k8slite.lab.worlds.objects import Objects, Refused
-from k8slite.lab.worlds.world import World
+from k8slite.lab.world import World
 
 __all__ = ["set_up"]
 

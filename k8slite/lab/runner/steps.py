@@ -11,13 +11,13 @@ import trio
 
 from k8slite.lab.base.command_field import command_text
 from k8slite.lab.base.fields import duration_text
+from k8slite.lab.base.objects import Objects, Refused, label_of
 from k8slite.lab.checkers.expectations import CONDITIONS, Condition
 from k8slite.lab.journal import JournalWriter, LogLine, Step
 from k8slite.lab.runner.nemesis import Nemesis
 from k8slite.lab.runner.observers import look
 from k8slite.lab.scenario import steps as s
-from k8slite.lab.worlds.objects import Objects, Refused, label_of
-from k8slite.lab.worlds.world import CannotInject, World
+from k8slite.lab.world import CannotInject, World
 from raftkv.base.nursery import open_background
 
 __all__ = ["describe_step", "run_command", "run_steps"]

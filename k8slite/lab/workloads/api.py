@@ -15,7 +15,7 @@ from k8slite.api.status import ApiError
 from k8slite.client.client import JSON, PATCH_TYPES, Client, error_of
 from k8slite.client.errors import REQUEST_ERRORS, ClientError, UnknownOutcome
 from k8slite.lab.workloads.registers import Failed, HistoryGone, Items, OnChange, Registers
-from k8slite.lab.worlds.world import World
+from k8slite.lab.world import World
 
 __all__ = ["open_api_registers"]
 

@@ -19,7 +19,7 @@ from k8slite.lab.workloads.requests import command_workload, http_workload
 from k8slite.lab.workloads.schedule import send_on_schedule
 from k8slite.lab.workloads.store import open_store_registers
 from k8slite.lab.workloads.workload import Workload
-from k8slite.lab.worlds.world import World, WorldError
+from k8slite.lab.world import World, WorldError
 from raftkv.base.nursery import open_background
 
 __all__ = ["Loads", "NotReady", "open_loads"]

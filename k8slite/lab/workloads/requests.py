@@ -12,7 +12,7 @@ import trio
 from k8slite.lab.journal import JournalWriter, Op
 from k8slite.lab.scenario.loads import CommandLoad, HttpLoad
 from k8slite.lab.workloads.schedule import NOT_SENT, TIMEOUT, take_turn
-from k8slite.lab.worlds.world import Connect, World
+from k8slite.lab.world import Connect, World
 from raftkv.base.host import Address
 from raftkv.base.http.client import Connection, ConnectionLost, encode_request
 

@@ -9,7 +9,7 @@ from typing import Final, TypeVar
 import trio
 
 from k8slite.lab.workloads.registers import Failed, HistoryGone, Items, OnChange, Registers
-from k8slite.lab.worlds.world import World
+from k8slite.lab.world import World
 from raftkv.client import KvClient
 from raftkv.client.types import compare, prefix_end, put_op
 from raftkv.errors import Compacted, KvError, NoSpace, NotApplied

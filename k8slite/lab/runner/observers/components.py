@@ -19,7 +19,7 @@ from k8slite.lab.journal import (
     Readiness,
     RoleChanged,
 )
-from k8slite.lab.worlds.world import Report
+from k8slite.lab.world import Report
 
 __all__ = ["Components", "members_behind"]
 

@@ -16,7 +16,7 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.base.fields import duration_text
 from k8slite.lab.checkers.expectations import CommandProbe, Condition, HttpProbe, ObjectState
 from k8slite.lab.checkers.object_states import state_of
-from k8slite.lab.worlds.world import World, WorldError
+from k8slite.lab.world import World, WorldError
 from raftkv.base.host import Address
 from raftkv.base.http.client import Connection, ConnectionLost, encode_request
 

@@ -15,7 +15,7 @@ from k8slite.lab.journal import FaultStarted, JournalWriter, LoadStarted, Op, Pr
 from k8slite.lab.runner.observers.components import Components, members_behind
 from k8slite.lab.runner.observers.looking import look_with
 from k8slite.lab.runner.observers.objects import ObjectObserver
-from k8slite.lab.worlds.world import Report, World, WorldError
+from k8slite.lab.world import Report, World, WorldError
 from raftkv.base.nursery import open_background
 
 __all__ = ["Observers", "open_observers"]

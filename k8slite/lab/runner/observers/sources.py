@@ -15,7 +15,7 @@ import orjson
 import trio
 
 from k8slite.cluster.processes.reports import SUFFIX
-from k8slite.lab.worlds.world import Report
+from k8slite.lab.world import Report
 from netsim.life import CURRENT_LIFE
 from raftkv.base.reports import LISTENERS
 

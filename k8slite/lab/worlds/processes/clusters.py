@@ -23,7 +23,7 @@ from k8slite.lab.scenario.loads import HttpLoad, StoreLoad
 from k8slite.lab.scenario.references import check_targets
 from k8slite.lab.scenario.steps import Inject, walk
 from k8slite.lab.scenario.values import Cluster, Scenario
-from k8slite.lab.worlds.world import WorldError
+from k8slite.lab.world import WorldError
 
 __all__ = ["check", "find_running", "open_new_cluster", "plan_cluster"]
 

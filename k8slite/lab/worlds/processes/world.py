@@ -25,10 +25,10 @@ from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.injection.processes.remote import RemoteFaults
 from k8slite.lab.runner.observers.sources import file_reports
+from k8slite.lab.world import CannotInject, CommandResult, Connect, Report, WorldError
 from k8slite.lab.worlds.processes.brief_stream import open_brief_stream
 from k8slite.lab.worlds.processes.node_sockets import NodeSockets, open_node_sockets
 from k8slite.lab.worlds.services import service_address
-from k8slite.lab.worlds.world import CannotInject, CommandResult, Connect, Report, WorldError
 from raftkv import client as store
 from raftkv.base.host import Address, Tls
 from raftkv.base.linux.host import OsHost, load_tls

@@ -36,9 +36,9 @@ from k8slite.lab.journal import Finding, JournalWriter, Record
 from k8slite.lab.runner.observers.sources import simulated_reports
 from k8slite.lab.runner.run import run
 from k8slite.lab.scenario.values import Scenario
+from k8slite.lab.world import CannotInject, CommandResult, Connect, Report, WorldError
 from k8slite.lab.worlds.services import service_address
 from k8slite.lab.worlds.simulation.limits import NO_COMMANDS, config_of
-from k8slite.lab.worlds.world import CannotInject, CommandResult, Connect, Report, WorldError
 from raftkv import client as store
 from raftkv.base.streams import only_error
 

@@ -14,7 +14,7 @@ from k8slite.lab.journal import Finding, JournalWriter, LeaseWrite, LogLine
 from k8slite.lab.runner.observers import look
 from k8slite.lab.runner.observers.components import Components
 from k8slite.lab.runner.observers.sources import Report, file_reports
-from k8slite.lab.worlds.world import CommandResult
+from k8slite.lab.world import CommandResult
 
 
 async def test_files_are_followed_from_their_end_and_through_rotation(tmp_path, monkeypatch):

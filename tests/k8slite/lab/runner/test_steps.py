@@ -11,7 +11,7 @@ from k8slite.lab.runner.nemesis import open_nemesis
 from k8slite.lab.runner.steps import run_steps
 from k8slite.lab.scenario.format import scenario_from
 from k8slite.lab.scenario.steps import expand
-from k8slite.lab.worlds.world import CannotInject, CommandResult
+from k8slite.lab.world import CannotInject, CommandResult
 
 
 class World:

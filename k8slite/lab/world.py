@@ -10,13 +10,11 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
-import attrs
 import trio
 
 from k8slite.client.client import Client
 from k8slite.lab.base.command_field import Command
-from k8slite.lab.faults.injection import Injection
-from k8slite.lab.faults.values import Fault
+from k8slite.lab.base.commands import CommandResult
 from raftkv.base.host import Host
 from raftkv.client import KvClient
 
@@ -32,14 +30,6 @@ class WorldError(Exception):
 
 class CannotInject(Exception):
     """A fault cannot start, for example because nothing matches its target."""
-
-
-@attrs.frozen
-class CommandResult:
-    """How a command ended, with the end of its output and errors."""
-
-    code: int
-    output: str
 
 
 class Report(NamedTuple):
@@ -79,19 +69,6 @@ class World(Protocol):
 
     def reports(self) -> AbstractContextManager[Callable[[], list[Report]]]:
         """A function that returns what the components have reported since it was last called."""
-        ...
-
-    async def inject(self, fault: Fault, seed: int) -> Injection:
-        """Resolve the fault's targets, with `seed` for any choice among them, and start it.
-
-        The caller ends it with `heal`, after `Injection.seconds`. A world whose cluster can outlive
-        the caller also ends it when the caller dies. Raises CannotInject, WorldError.
-        """
-        ...
-
-    async def heal(self, injection: Injection) -> Injection:
-        """End a fault, even if it has ended or its targets are gone, and return it with its
-        evidence. Raises WorldError."""
         ...
 
     async def reach_service(self, namespace: str, name: str, port: str) -> Connect:
