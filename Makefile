@@ -22,6 +22,7 @@ lint: setup
 	.venv/bin/ruff format --check $(PACKAGES) tests
 	.venv/bin/mypy
 	.venv/bin/lint-imports --no-cache --no-logo
+	@.ci/lint-js
 
 demo: setup
 	$(WITH_VENV) k8slite demo

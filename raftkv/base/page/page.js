@@ -8,7 +8,7 @@ document.getElementById("theme").addEventListener("click", () => {
 });
 
 document.addEventListener("click", async (event) => {
-  const button = event.target.closest("[data-copy]");
+  const button = /** @type {Element} */ (event.target).closest("[data-copy]");
   if (!button) return;
   const source = button.previousElementSibling;
   try {

@@ -13,6 +13,7 @@ function fill(element, attributes, children) {
 
 const present = (children) => children.flat(Infinity).filter((child) => child || child === 0);
 
+/** @returns {any} An element of any type: an input, a button or a canvas. */
 export const byId = (id) => document.getElementById(id);
 export const el = (name, attributes = {}, ...children) =>
   fill(document.createElement(name), attributes, children);

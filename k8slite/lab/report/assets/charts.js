@@ -94,7 +94,7 @@ export class LatencyRow extends Row {
     if (paint.narrow) return;
     this.grid.totals.forEach((total, outcome) => {
       if (!total && outcome !== OK) return;
-      const y = this.top + 50 + 15 * (outcome - (outcome === UNKNOWN && !this.grid.totals[FAILED]));
+      const y = this.top + 50 + 15 * (outcome - +(outcome === UNKNOWN && !this.grid.totals[FAILED]));
       SHAPES[outcome](paint.use(COLOURS[outcome]), 4, y, 2.5);
       paint.text(`${count(total)} ${WORDS[outcome].split(" ")[0]}`, 13, y);
     });
@@ -139,7 +139,7 @@ export class LatencyRow extends Row {
         const index = slowest[each];
         const distance =
           Math.hypot(paint.x(due[index]) - x, this.#y(height[index]) - y) -
-          (outcome[index] !== OK) * 3;
+          (outcome[index] === OK ? 0 : 3);
         if (distance < least) [nearest, least] = [each, distance];
       }
     }

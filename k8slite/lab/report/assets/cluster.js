@@ -53,7 +53,9 @@ export function quorumAt(run, time) {
 
 class Snapshot {
   constructor(run, time, controls) {
-    Object.assign(this, { run, time, controls });
+    this.run = run;
+    this.time = time;
+    this.controls = controls;
     this.faults = run.faultsAt(time);
     this.aimedAt = new Set(
       this.faults.flatMap((fault) => fault.targets.map((name) => name.replace(/^pod\//, ""))),
@@ -130,6 +132,7 @@ class Snapshot {
       isNarrow ? 138 : Math.max(190, 50 * planes.length),
       planes.length > 2 ? 36 * planes.length : 0,
     ];
+    /** @type {[number, number][]} */
     const places = planes.map((_, index) => {
       const angle = (2 * Math.PI * index) / planes.length - (planes.length === 2 ? Math.PI / 2 : 0);
       return [Math.round(rx * Math.sin(angle)), Math.round(-ry * Math.cos(angle))];
@@ -276,7 +279,7 @@ class Snapshot {
     // Where there are too many to show, those in trouble must not be the ones left out.
     const pick = (all, limit) =>
       all.length > limit
-        ? [...all].sort((a, b) => isTroubled(b) - isTroubled(a)).slice(0, limit)
+        ? [...all].sort((a, b) => +isTroubled(b) - +isTroubled(a)).slice(0, limit)
         : all;
     const chip = (each, target, text, kind) =>
       this.chip(

@@ -14,7 +14,8 @@ export class Painter {
     this.context.textBaseline = "middle";
     this.theme = theme;
     this.height = height;
-    [this.start, this.end] = range;
+    this.start = range[0];
+    this.end = range[1];
     this.narrow = width < 640;
     this.left = this.narrow ? 84 : 168;
     this.right = Math.max(width, this.left + 10);
@@ -91,7 +92,7 @@ export class Painter {
     texts,
     x,
     y,
-    { colour = "muted", align = "left", weight = 400, size = 11, room = Infinity, plate } = {},
+    { colour = "muted", align = "left", weight = 400, size = 11, room = Infinity, plate = null } = {},
   ) {
     if (room < 18) return;
     const { context } = this;

@@ -5,8 +5,12 @@ export class Row {
   gap = 0;
 
   /** `detail` stands below the label; `hint` is the label's tooltip. */
-  constructor(label, { height, detail, hint, strong = false }) {
-    Object.assign(this, { label, height, detail, hint, strong });
+  constructor(label, { height, detail = null, hint = null, strong = false }) {
+    this.label = label;
+    this.height = height;
+    this.detail = detail;
+    this.hint = hint;
+    this.strong = strong;
   }
 
   drawLabel(paint, room = paint.left - 8) {

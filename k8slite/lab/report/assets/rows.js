@@ -31,12 +31,12 @@ class BarRow extends Row {
     }
     // The narrowest come last, so that a short outage is never covered by its neighbours.
     const order = [...this.drawn].sort(
-      (a, b) => (a.style !== "line") - (b.style !== "line") || b.width - a.width,
+      (a, b) => +(a.style !== "line") - +(b.style !== "line") || b.width - a.width,
     );
     for (const bar of order) this.#drawBar(paint, bar);
-    this.drawn.forEach((bar, index) =>
-      this.#drawText(paint, bar, this.drawn[index + 1]?.x ?? paint.right),
-    );
+    for (const [index, bar] of this.drawn.entries()) {
+      this.#drawText(paint, bar, this.drawn[index + 1]?.x ?? paint.right);
+    }
   }
 
   #drawBar(paint, { x, width, style, colour }) {
@@ -67,7 +67,7 @@ class BarRow extends Row {
     }
   }
 
-  describe(paint, x) {
+  describe(_paint, x) {
     const near = this.drawn.filter((bar) => x >= bar.x - 3 && x <= bar.x + bar.width + 3);
     const bar = near.sort((a, b) => a.width - b.width)[0];
     return bar && [bar.lines[0], interval(bar.from, bar.to), ...bar.lines.slice(1)];

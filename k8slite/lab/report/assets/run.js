@@ -72,7 +72,11 @@ export class Run {
       await loads.get(requests.name).add(requests);
     }
     const { start, end, violations, failovers } = update;
-    Object.assign(this, { loads, start, end, violations, failovers });
+    this.loads = loads;
+    this.start = start;
+    this.end = end;
+    this.violations = violations;
+    this.failovers = failovers;
     if (!update.fresh && !update.records.length) return;
     this.#records = (update.fresh ? [] : this.#records)
       .concat(update.records)
@@ -81,8 +85,12 @@ export class Run {
   }
 
   #derive() {
-    for (const name of ["roles", "samples", "leases", "nodes", "pods", "components"])
-      this[name] = new Tracks();
+    this.roles = new Tracks();
+    this.samples = new Tracks();
+    this.leases = new Tracks();
+    this.nodes = new Tracks();
+    this.pods = new Tracks();
+    this.components = new Tracks();
     this.health = new Track("health");
     this.steps = [];
     this.story = [];
@@ -136,7 +144,7 @@ export class Run {
     }
   }
 
-  #setRole({ t, member, role, term = 0, type }) {
+  #setRole({ t, member, role, term = 0, type = null }) {
     const { states } = this.roles.of(member);
     const last = states.at(-1);
     const fault = this.stopped.get(member);

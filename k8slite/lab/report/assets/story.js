@@ -17,7 +17,7 @@ export function faultTitle({ text, targets = [] }) {
 }
 
 /** Tell whether a step only lets time pass, or waits for what was nearly true already. */
-export const isPause = ({ t, end, text, error }) =>
+export const isPause = ({ t, end, text, error = null }) =>
   !error && (/^wait \d/.test(text) || (text.startsWith("wait ") && end - t < 0.5));
 
 function readiness({ kind, name, state, reason }, run) {
