@@ -21,12 +21,14 @@ from typing import IO, Any, Final
 import attrs
 import trio
 
+from k8slite.cluster.lock import holder
 from k8slite.cluster.spec import ClusterSpec
 from k8slite.lab.checkers import judge
 from k8slite.lab.faults.pods import hits_pods
 from k8slite.lab.journal import Journal, JournalWriter, Note, Record, read_journal
 from k8slite.lab.journal.verdict import Result, Verdict
 from k8slite.lab.report.results import write_results
+from k8slite.lab.runner.observers.starvation import observe_starvation
 from k8slite.lab.runner.run import run
 from k8slite.lab.scenario.files import include_from, read_scenario
 from k8slite.lab.scenario.format import scenario_from
@@ -46,8 +48,6 @@ for _package in ("k8slite", "raftkv"):
 
 JOURNAL: Final = "journal.jsonl"
 RESULTS: Final = ("report.html", "junit.xml", "trace.json")
-LOAD_SECONDS: Final = 5.0
-LOAD_PER_PROCESSOR_MAX: Final = 4
 
 
 @attrs.frozen
@@ -120,7 +120,7 @@ class Experiment:
             async with open_background() as nursery:
                 if threading.current_thread() is threading.main_thread():
                     await nursery.start(_cancel_at_signal, nursery.cancel_scope)
-                nursery.start_soon(_note_overload, journal)
+                nursery.start_soon(observe_starvation, journal, holder(world.layout.lock))
                 options: dict[str, Any] = {"command": self.command, "about": _about(spec)}
                 await run(self.scenario, world, journal, seed=self.seed, keep=keep, **options)
 
@@ -155,17 +155,6 @@ async def _cancel_at_signal(
         task_status.started()
         await anext(received)
     scope.cancel()
-
-
-async def _note_overload(journal: JournalWriter) -> None:
-    """Say once if processes are starved, since their timeouts then act like further faults."""
-    processors = os.cpu_count() or 1
-    while True:
-        await trio.sleep(LOAD_SECONDS)
-        if (load := os.getloadavg()[0]) > LOAD_PER_PROCESSOR_MAX * processors:
-            break
-    text = f"this machine is overloaded (load {load:.0f}, processors: {processors})"
-    journal.write(Note(journal.now(), f"note: {text}, so limits on time may be exceeded"))
 
 
 def _allow_many_sockets() -> None:

@@ -318,6 +318,24 @@ class Health(NamedTuple):
     problems: Sequence[str] = ()
 
 
+class ProcessorTime(NamedTuple):
+    """For how many seconds between `t` and `end` processes ran, and waited for a processor."""
+
+    t: float
+    end: float
+    group: Literal["cluster", "runner"]
+    ran: float
+    waited: float
+    """Like `ran`, the sum over the group's processes."""
+    longest: float
+    """The wait of the one process that waited longest."""
+
+    @property
+    def starved(self) -> bool:
+        """Whether they waited for twice as long as they ran, and one for a quarter of the time."""
+        return self.waited > 2 * self.ran and 4 * self.longest > self.end - self.t
+
+
 class LogLine(NamedTuple):
     """A line of a component's log. It is shown, and never judged."""
 
@@ -380,6 +398,7 @@ Record = (
     | Member
     | Readiness
     | Health
+    | ProcessorTime
     | LogLine
     | Probe
     | Finding

@@ -25,6 +25,7 @@ DRAWN: Final[tuple[type[Record], ...]] = (
     records.Member,
     records.Readiness,
     records.Health,
+    records.ProcessorTime,
     records.LogLine,
     records.Finding,
     records.Note,

@@ -6,6 +6,7 @@ import { phasesOf } from "./failovers.js";
 import { leaseTitle } from "./names.js";
 import { Row } from "./row.js";
 import { SILENT } from "./run.js";
+import { StarvationRow } from "./starvation.js";
 import { faultTitle, isPause } from "./story.js";
 
 const GROUP_GAP = 10;
@@ -347,6 +348,7 @@ export function rowsOf(run) {
       .map((load) => [new LatencyRow(run, load), new RateRow(run, load)]),
     [
       ...healthRows(run),
+      ...(run.processorTimes.length ? [new StarvationRow(run.processorTimes)] : []),
       ...readinessRows(run, "Nodes", run.nodes),
       ...readinessRows(run, "Pods", run.pods),
     ],

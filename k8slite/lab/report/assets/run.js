@@ -92,6 +92,7 @@ export class Run {
     this.pods = new Tracks();
     this.components = new Tracks();
     this.health = new Track("health");
+    this.processorTimes = [];
     this.steps = [];
     this.story = [];
     this.stepsStart = this.start;
@@ -126,6 +127,8 @@ export class Run {
         return this[`${record.kind}s`].of(record.name).states.push(record);
       case "health":
         return this.health.states.push({ problems: [], ...record });
+      case "processorTime":
+        return this.processorTimes.push(record);
       case "step":
         return this.steps.push(record);
       case "phase":

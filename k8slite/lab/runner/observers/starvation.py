@@ -1,0 +1,87 @@
+"""Measures how long the processes of a cluster, and the runner, wait for a processor.
+
+Linux counts for each process the time that it has run, and the time that it could have run but had
+to wait. The load average does not tell that: it also counts processes that compete with none of
+ours, and those that wait for a disk.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Final, Literal, NamedTuple
+
+import trio
+
+from k8slite.lab.journal import JournalWriter, Note, ProcessorTime
+
+__all__ = ["observe_starvation"]
+
+SAMPLE_SECONDS: Final = 1.0
+NOTE_SAMPLES: Final = 3
+"""The user is told when so many samples in a row were starved."""
+
+
+class Times(NamedTuple):
+    """The seconds for which a process has run, and has waited for a processor, since its start."""
+
+    ran: float = 0.0
+    waited: float = 0.0
+
+
+async def observe_starvation(journal: JournalWriter, supervisor: int) -> None:
+    """Write a sample each second, until cancelled. `supervisor` is the pid of the cluster's."""
+
+    def read() -> dict[Literal["cluster", "runner"], dict[int, Times]]:
+        return {"cluster": _times(_session(supervisor)), "runner": _times([os.getpid()])}
+
+    t, before, in_a_row, noted = journal.now(), read(), 0, False
+    while True:
+        await trio.sleep(SAMPLE_SECONDS)
+        end, after = journal.now(), read()
+        samples = [sample(t, end, group, before[group], after[group]) for group in after]
+        for each in samples:
+            journal.write(each)
+        in_a_row = in_a_row + 1 if any(each.starved for each in samples) else 0
+        if in_a_row >= NOTE_SAMPLES and not noted:
+            noted, text = True, "this machine is busy: processes wait for a processor"
+            journal.write(Note(end, f"note: {text}, so limits on time may be inconclusive"))
+        t, before = end, after
+
+
+def sample(
+    t: float,
+    end: float,
+    group: Literal["cluster", "runner"],
+    before: Mapping[int, Times],
+    after: Mapping[int, Times],
+) -> ProcessorTime:
+    """The difference between two readings. A process that has started since counts from zero."""
+    ran, waits = 0.0, [0.0]
+    for pid, now in after.items():
+        earlier = before.get(pid, Times())
+        ran += max(0.0, now.ran - earlier.ran)
+        waits.append(max(0.0, now.waited - earlier.waited))
+    return ProcessorTime(t, end, group, round(ran, 4), round(sum(waits), 4), round(max(waits), 4))
+
+
+def _session(leader: int) -> list[int]:
+    """The processes of a session. All components are in the supervisor's; containers are not."""
+    found = []
+    for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
+        with contextlib.suppress(OSError):  # it has ended
+            if os.getsid(pid) == leader:
+                found.append(pid)
+    return found
+
+
+def _times(pids: Iterable[int]) -> dict[int, Times]:
+    """The times of the main threads, which run the event loops. Some kernels do not count them."""
+    found = {}
+    for pid in pids:
+        with contextlib.suppress(OSError):
+            ran, waited, _ = Path(f"/proc/{pid}/schedstat").read_bytes().split()
+            found[pid] = Times(int(ran) / 1e9, int(waited) / 1e9)
+    return found
