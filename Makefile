@@ -2,17 +2,21 @@
 
 PACKAGES := raftkv netsim k8slite bench
 WITH_VENV := PATH="$(CURDIR)/.venv/bin:$$PATH:/usr/sbin:/sbin"
+PYTEST := $(WITH_VENV) python -m pytest -q -n auto
 
-.PHONY: setup test quick lint docs demo soak lock clean
+.PHONY: setup test test-long quick lint docs demo soak lock clean
 
 setup:
 	@.ci/setup
 
 test: lint
-	$(WITH_VENV) python -m pytest -q -n auto --durations=15
+	$(PYTEST) -m "not long" --durations=15
+
+test-long: setup
+	$(PYTEST) -m long --durations=15
 
 quick: lint
-	$(WITH_VENV) python -m pytest -q -n auto --quick
+	$(PYTEST) --quick
 
 docs: setup
 	.venv/bin/python -m k8slite.codegen.pages
@@ -27,7 +31,7 @@ lint: setup
 demo: setup
 	$(WITH_VENV) k8slite demo
 
-# Real members under real faults, until stopped. Simulated ones: SIM_SEEDS=0:5000 make test
+# Real members under real faults, until stopped. Simulated ones: SIM_SEEDS=0:5000 make test-long
 soak: setup
 	.venv/bin/python -m tests.campaign --seconds 0
 

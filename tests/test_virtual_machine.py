@@ -18,7 +18,7 @@ FILES = ("tests/k8slite/proxy/test_kernel.py", "tests/k8slite/kubelet/test_limit
 TESTS = "(ipvs and (ipv6 or who_a_pod_sees)) or (iptables and sctp) or runc"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.root
 @pytest.mark.tool("qemu-system-x86_64")
 @pytest.mark.tool("apt-get")

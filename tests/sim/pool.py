@@ -23,7 +23,7 @@ from typing import Any, NamedTuple
 
 from tests.sim import reshaping, scenario
 
-__all__ = ["STORIES", "Played", "Pool", "play_one", "seeds_of"]
+__all__ = ["STORIES", "Played", "Pool", "play_one"]
 
 STORIES: dict[str, Any] = {"kv": scenario, "reshaping": reshaping}
 
@@ -35,12 +35,6 @@ class Played(NamedTuple):
     reached: Counter[str]
     trace_hash: str
     failure: str
-
-
-def seeds_of(variable: str, default: str) -> range:
-    """Read a range `FIRST:LAST` from the environment."""
-    first, _, last = os.environ.get(variable, default).partition(":")
-    return range(int(first), int(last))
 
 
 def play_one(story: str, seed: int) -> Played:

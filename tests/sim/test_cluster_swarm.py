@@ -5,17 +5,15 @@
 
 from __future__ import annotations
 
-import os
-
 import pytest
 
+from tests.seeds import batches, seeds_of
 from tests.sim.cluster_story import play
 
-_first, _, _last = os.environ.get("CLUSTER_SEEDS", "0:8").partition(":")
 
-
-@pytest.mark.parametrize("seed", range(int(_first), int(_last)))
-def test_a_seed(seed: int) -> None:
+@pytest.mark.parametrize("seeds", batches(seeds_of("CLUSTER_SEEDS", "0:10"), 1, short=2))
+def test_a_seed(seeds: range) -> None:
+    (seed,) = seeds
     try:
         told = play(seed).result
     except BaseException as error:

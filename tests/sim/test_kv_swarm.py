@@ -13,10 +13,10 @@ from collections import Counter
 import pytest
 
 from netsim.swarm import FAULT_KINDS
-from tests.sim.pool import Pool, seeds_of
+from tests.seeds import batches, seeds_of
+from tests.sim.pool import Pool
 
-SEEDS = seeds_of("SIM_SEEDS", "0:150")
-BATCH = 50
+SEEDS = seeds_of("SIM_SEEDS", "0:500")
 
 REACHED: Counter[str] = Counter()
 
@@ -43,10 +43,10 @@ SOMETIMES = (
 """What a campaign must have met, or it tests less than it seems to."""
 
 
-@pytest.mark.parametrize("first", range(SEEDS.start, SEEDS.stop, BATCH))
-def test_seeds(first: int, pool: Pool) -> None:
+@pytest.mark.parametrize("seeds", batches(SEEDS, 50, short=50))
+def test_seeds(seeds: range, pool: Pool) -> None:
     failures = []
-    for played in pool.play("kv", range(first, min(first + BATCH, SEEDS.stop))):
+    for played in pool.play("kv", seeds):
         REACHED.update(played.reached)
         REACHED["seeds"] += 1
         if played.failure:
@@ -55,6 +55,7 @@ def test_seeds(first: int, pool: Pool) -> None:
         pytest.fail("\n".join(failures), pytrace=False)
 
 
+@pytest.mark.long
 def test_the_campaign_met_what_it_is_for() -> None:
     if REACHED["seeds"] < 150:
         pytest.skip("too few seeds were played")

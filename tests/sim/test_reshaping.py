@@ -9,19 +9,19 @@ from collections import Counter
 
 import pytest
 
-from tests.sim.pool import Pool, seeds_of
+from tests.seeds import batches, seeds_of
+from tests.sim.pool import Pool
 
-SEEDS = seeds_of("RESHAPING_SEEDS", "0:50")
-BATCH = 25
+SEEDS = seeds_of("RESHAPING_SEEDS", "0:100")
 
 REACHED: Counter[str] = Counter()
 SOMETIMES = ("members added", "members promoted", "members removed", "snapshots installed")
 
 
-@pytest.mark.parametrize("first", range(SEEDS.start, SEEDS.stop, BATCH))
-def test_seeds(first: int, pool: Pool) -> None:
+@pytest.mark.parametrize("seeds", batches(SEEDS, 25, short=25))
+def test_seeds(seeds: range, pool: Pool) -> None:
     failures = []
-    for played in pool.play("reshaping", range(first, min(first + BATCH, SEEDS.stop))):
+    for played in pool.play("reshaping", seeds):
         REACHED.update(played.reached)
         REACHED["seeds"] += 1
         if played.failure:
@@ -30,6 +30,7 @@ def test_seeds(first: int, pool: Pool) -> None:
         pytest.fail("\n".join(failures), pytrace=False)
 
 
+@pytest.mark.long
 def test_members_did_come_and_go() -> None:
     if REACHED["seeds"] < 40:
         pytest.skip("too few seeds were played")

@@ -13,9 +13,14 @@ DEMO = (sys.executable, "-m", "k8slite.cli.main", "demo")
 
 
 @pytest.mark.slow
-def test_the_demo_passes() -> None:
-    """With containers as root, and with processes otherwise."""
-    done = subprocess.run(DEMO, capture_output=True, text=True, check=False)
+@pytest.mark.machine
+@pytest.mark.parametrize(
+    "runtime", ["auto", pytest.param("process", marks=[pytest.mark.long, pytest.mark.root])]
+)
+def test_the_demo_passes(runtime: str) -> None:
+    """`auto` runs containers as root, and processes otherwise."""
+    command = [*DEMO, "--runtime", runtime]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     assert "All checks succeeded" in done.stdout
     report = Path(done.stdout.split()[-1])

@@ -1,6 +1,6 @@
 """Many seeds of the swarm with faults, and the proof that it detects bugs.
 
-RAFT_SWARM_SEEDS sets the number of fixed seeds (default 150); EXPLORE=1 adds random ones. A failure
+RAFT_SWARM_SEEDS sets the number of fixed seeds (default 400); EXPLORE=1 adds random ones. A failure
 prints the command that replays its seed.
 """
 
@@ -17,9 +17,9 @@ import pytest
 
 from tests.raftkv.raft.planted import PLANTED, found_by
 from tests.raftkv.raft.swarm import World, run_seed
+from tests.seeds import batches
 
-SEEDS = int(os.environ.get("RAFT_SWARM_SEEDS", "150"))
-BATCH = 10
+SEEDS = int(os.environ.get("RAFT_SWARM_SEEDS", "400"))
 
 # Events that must have occurred somewhere in the fixed seeds; otherwise they test too little.
 REACHED = (
@@ -53,12 +53,13 @@ REACHED = (
 _reached: Counter[str] = Counter()
 
 
-@pytest.mark.parametrize("first", range(1, SEEDS + 1, BATCH))
-def test_seeds(first: int) -> None:
-    for seed in range(first, min(first + BATCH, SEEDS + 1)):
+@pytest.mark.parametrize("seeds", batches(range(1, SEEDS + 1), 10, short=50))
+def test_seeds(seeds: range) -> None:
+    for seed in seeds:
         _reached.update(run_seed(seed))
 
 
+@pytest.mark.long
 @pytest.mark.skipif(SEEDS < 100, reason="too few seeds to reach everything")
 def test_interesting_states_were_reached() -> None:
     if not _reached:
@@ -99,4 +100,6 @@ def test_worlds_differ() -> None:
 @pytest.mark.parametrize("name", PLANTED)
 def test_planted_bugs_are_found(name: str) -> None:
     """This proves that the swarm detects bugs at all."""
-    assert found_by(name) is not None, "look what finds it: python -m tests.raftkv.raft.planted"
+    seed = found_by(name)
+    assert seed is not None, "look what finds it: python -m tests.raftkv.raft.planted"
+    run_seed(seed)  # Without the bug, the same seed passes.

@@ -35,19 +35,28 @@ WEB = {
 
 
 @pytest.fixture
-def chaos_run(tmp_path, capsys):
-    """Runs these steps in a simulation; gives the exit code and the verdict."""
+def chaos_run(tmp_path, capsys, monkeypatch):
+    """Runs these steps in a simulation with the planted bug, and gives the exit code and the
+    verdict. The same scenario must pass without the bug, or its failure would prove nothing."""
     (tmp_path / "web.yaml").write_text(json.dumps(WEB))
 
-    def run(*steps, load="api", **more):
+    def run(*steps, load="api", has_bug=True, **more):
         spec = {
             "cluster": {"nodes": 1},
             "load": [{load: {"rate": 20}}],
             "steps": [*steps],
-            "recoveryTimeout": "2s",
+            "recoveryTimeout": "8s",
         }
         header = {"apiVersion": "k8slite.io/v1", "kind": "Scenario", "metadata": {"name": "bug"}}
         (tmp_path / "bug.yaml").write_text(json.dumps({**header, "spec": spec | more}))
+        outcome = simulate()
+        if has_bug:
+            monkeypatch.undo()
+            code, verdict = simulate()
+            assert code == 0, verdict["reason"]
+        return outcome
+
+    def simulate():
         code = main(["chaos", "run", str(tmp_path / "bug.yaml"), "--simulate", "-o", "json"])
         return code, json.loads(capsys.readouterr().out)
 
@@ -65,7 +74,7 @@ def here():
     return CURRENT_LIFE.get().machine.name
 
 
-def test_without_a_bug_the_faults_of_these_tests_pass(chaos_run):
+def test_overlapping_faults_on_every_leader_pass(chaos_run):
     code, verdict = chaos_run(
         {"partition": {"target": "apiserver-2", "peers": "raft-all", "for": "1s"}},
         {"partition": {"target": "controller-manager-leader", "for": "inf"}},
@@ -76,6 +85,7 @@ def test_without_a_bug_the_faults_of_these_tests_pass(chaos_run):
         {"wait": "4s"},
         expect=[{"object": {"ref": "deployment/web", "condition": "Available"}}],
         recoveryTimeout="1m",
+        has_bug=False,
     )
     assert code == 0, verdict["reason"]
     assert {check["result"] for check in verdict["checks"]} == {"pass"}
@@ -182,7 +192,7 @@ def test_candidates_that_never_take_over_leave_the_cluster_unhealthy(chaos_run, 
     decide, take, wait = leader.decide, leader.Decision.TAKE, leader.Decision.WAIT
     monkeypatch.setattr(leader, "decide", lambda *a: wait if decide(*a) is take else decide(*a))
     kill = {"kill": {"target": "scheduler-leader", "for": "1s"}}
-    outcome = chaos_run(kill, {"wait": "1s"}, recoveryTimeout="8s")
+    outcome = chaos_run(kill, {"wait": "1s"})
     assert "no scheduler leads" in violation(outcome, "healthy")["text"]
 
 
