@@ -8,24 +8,49 @@ from raftkv.base.exports import lazily
 
 if TYPE_CHECKING:
     from k8slite.lab.base.documents import BadFile
-    from k8slite.lab.base.fields import Invalid
-    from k8slite.lab.checkers import judge
+    from k8slite.lab.base.fields import (
+        BOOLEAN,
+        DURATION,
+        PERCENT,
+        TEXT,
+        Invalid,
+        integer,
+        number,
+        option,
+    )
+    from k8slite.lab.checkers import Checker, judge
     from k8slite.lab.experiments.experiment import Outcome, run_scenario
     from k8slite.lab.explorer import Bug, Exploration, explore_operator
-    from k8slite.lab.journal import read_journal
-    from k8slite.lab.journal.verdict import Verdict
+    from k8slite.lab.journal import Journal, Observation, Op, read_journal
+    from k8slite.lab.journal.verdict import Check, Measurement, Result, Subject, Verdict, Violation
     from k8slite.lab.world import WorldError
 
 __all__ = [
+    "BOOLEAN",
     "BadFile",
     "Bug",
+    "Check",
+    "Checker",
+    "DURATION",
     "Exploration",
     "Invalid",
+    "Journal",
+    "Measurement",
+    "Observation",
+    "Op",
     "Outcome",
+    "PERCENT",
+    "Result",
+    "Subject",
+    "TEXT",
     "Verdict",
+    "Violation",
     "WorldError",
     "explore_operator",
+    "integer",
     "judge",
+    "number",
+    "option",
     "read_journal",
     "run_scenario",
 ]
@@ -33,11 +58,11 @@ __all__ = [
 __getattr__ = lazily(
     __name__,
     {
-        "k8slite.lab.base.fields": "Invalid",
-        "k8slite.lab.journal": "read_journal",
-        "k8slite.lab.checkers": "judge",
+        "k8slite.lab.base.fields": "BOOLEAN DURATION PERCENT TEXT integer number option Invalid",
+        "k8slite.lab.journal": "Journal Observation Op read_journal",
+        "k8slite.lab.checkers": "Checker judge",
         "k8slite.lab.base.documents": "BadFile",
-        "k8slite.lab.journal.verdict": "Verdict",
+        "k8slite.lab.journal.verdict": "Check Measurement Result Subject Violation Verdict",
         "k8slite.lab.experiments.experiment": "Outcome run_scenario",
         "k8slite.lab.explorer": "Bug Exploration explore_operator",
         "k8slite.lab.world": "WorldError",

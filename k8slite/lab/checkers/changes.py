@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from k8slite.lab.journal import Journal, Listing, LoadStarted, Op, WatchEvent
 
 __all__ = [
-    "Changes", "Seen", "Sighting", "describe", "register_loads", "time_of",
+    "Changes", "Seen", "Sighting", "all_changes", "describe", "register_loads", "time_of",
 ]  # fmt: skip
 
 REGISTER_KINDS: Final = ("api", "store")
@@ -38,6 +38,11 @@ def register_loads(journal: Journal) -> list[str]:
     named = [each.load for each in journal.of(LoadStarted) if each.kind in REGISTER_KINDS]
     others = (name for name, ops in journal.ops.items() if ops[0].kind != "request")
     return list(dict.fromkeys([*named, *others]))
+
+
+def all_changes(journal: Journal) -> list[Changes]:
+    """The changes of each load that writes and reads keys."""
+    return [Changes(journal, name) for name in register_loads(journal)]
 
 
 def time_of(sighting: Sighting) -> float:

@@ -2,22 +2,24 @@
 
 from __future__ import annotations
 
+import traceback
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from operator import itemgetter
 from typing import Final
 
 from attrs import evolve
 
-from k8slite.lab.checkers.cluster import check_cluster
-from k8slite.lab.checkers.consistency import check_consistency
-from k8slite.lab.checkers.expected import check_expectations
-from k8slite.lab.checkers.trust import check_baseline, check_faults, check_load, check_run
-from k8slite.lab.journal import Finding, Journal, LogLine
+from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.checkers.findings import Findings
+from k8slite.lab.checkers.run.baseline import Baseline
+from k8slite.lab.checkers.run.completion import Completion
+from k8slite.lab.checkers.table import CHECKERS, always_applied, expect_entry
+from k8slite.lab.journal import Journal, LogLine
 from k8slite.lab.journal.contents import without_collector
 from k8slite.lab.journal.failovers import failovers
-from k8slite.lab.journal.verdict import Check, Result, Verdict, Violation
+from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict
 
 __all__ = ["judge"]
 
@@ -31,33 +33,66 @@ FAULT_LINGERS: Final = 60.0
 @without_collector()
 def judge(journal: Journal) -> Verdict:
     """The verdict on a run. The same journal always gives the same one."""
-    run, changes = journal.run, failovers(journal)
-    trust, always = [check_run(journal)], []
-    expected = check_expectations(journal, changes)
-    if run.always:
-        baseline = check_baseline(journal)
-        trust += [baseline, check_faults(journal), check_load(journal)]
-        always = [*check_consistency(journal), *check_cluster(journal)]
-        if baseline.result is not Result.PASS:
-            # Safety must hold in any state. The rest says nothing about the faults.
-            why = "the system was unhealthy before"
-            always = [_doubted(c, why) if c.name == "healthy" else c for c in always]
-            expected = [_doubted(check, why) for check in expected]
-        if journal.phase("steps") is None:
+    run = journal.run
+    checkers, checks = _checkers(journal)
+    doubt = "the journal is damaged" if journal.holes else ""
+    if run.always and Baseline().check(journal).result is not Result.PASS:
+        doubt = "the system was unhealthy before"
+    began = not run.always or journal.phase("steps") is not None
+    for checker in checkers:
+        made = _checks_of(checker, journal)
+        if doubt and not checker.safety:
+            made = [_doubted(check, doubt) for check in made]
+        if not began and not isinstance(checker, Completion | Baseline):
             # Nothing was tried, and a list of all that is missing would hide why.
-            trust, expected = trust[:2], []
-            always = [check for check in always if check.result is Result.FAIL]
-    if journal.holes:
-        # These checks conclude from what is missing.
-        why = "the journal is damaged"
-        always = [_doubted(c, why) if c.name in ("watches", "healthy") else c for c in always]
-        expected = [_doubted(check, why) for check in expected]
-    checks = [*(evolve(check, group="run") for check in trust), *always, *expected]
-    checks += map(_found, journal.of(Finding))
-    if all(check.group == "run" and check.result is Result.PASS for check in checks):
-        checks.append(Check("checks", Result.INCONCLUSIVE, "nothing was checked", group="run"))
+            made = [check for check in made if check.result is Result.FAIL]
+        checks += made
+    if all(c.result is Result.PASS and c.subject is Subject.RUN for c in checks):
+        checks.append(_unjudged("checks", "nothing was checked"))
     checks = [_in_context(journal, check) for check in _named_apart(checks)]
+    changes = journal.derived(failovers)
     return Verdict(run.name, checks, changes, journal.duration, run.world, run.seed, run.command)
+
+
+def _checkers(journal: Journal) -> tuple[list[Checker], list[Check]]:
+    """The checkers of a run, and an inconclusive check for each that the table lacks."""
+    run, entry = journal.run, expect_entry()
+    always = [CHECKERS[kind]() for kind in always_applied()]
+    checkers = always if run.always else [Completion(), Findings()]
+    missing = [
+        _unjudged(kind, f"the run had the checker {kind}, which is not loaded now")
+        for kind in run.checkers
+        if kind not in CHECKERS
+    ]
+    for index, written in enumerate(run.expect):
+        try:
+            checkers.append(evolve(entry.read(written), position=index))
+        except ValueError as error:
+            text = f"this entry of expect cannot be read: {error}"
+            missing.append(_unjudged(f"expect[{index}]", text))
+    return sorted(checkers, key=lambda each: isinstance(each, Findings)), missing
+
+
+def _checks_of(checker: Checker, journal: Journal) -> list[Check]:
+    """What a checker concludes. A mistake in it must neither pass nor hide the other checks."""
+    try:
+        made = checker.check(journal)
+        checks = list(made) if isinstance(made, Iterable) else [made]
+        if not all(isinstance(check, Check) for check in checks):
+            raise TypeError("it must return a Check, such as self.conclude(...), or several")
+    except Exception as error:
+        place = traceback.extract_tb(error.__traceback__)[-1]
+        text = f"{type(error).__name__}: {error} ({place.filename}:{place.lineno})"
+        checks = [checker.result(Result.ERROR, f"the checker failed: {text}")]
+    if not checks and not checker.always:
+        checks = [checker.result(Result.INCONCLUSIVE, "the checker made no check")]
+    if checker.subject is Subject.RUN:
+        return [evolve(check, group="run") for check in checks]
+    return [evolve(check, group="always" if checker.always else "expect") for check in checks]
+
+
+def _unjudged(name: str, why: str) -> Check:
+    return Check(name, Result.INCONCLUSIVE, why, group="run", subject=Subject.RUN)
 
 
 def _doubted(check: Check, why: str) -> Check:
@@ -65,14 +100,6 @@ def _doubted(check: Check, why: str) -> Check:
         return check
     return evolve(
         check, result=Result.INCONCLUSIVE, text=f"{check.text}; but {why}", violation=None
-    )
-
-
-def _found(finding: Finding) -> Check:
-    violation = Violation(finding.t, finding.text, finding.details, repeat=finding.repeat)
-    failed = finding.result == "fail"
-    return Check(
-        finding.check, Result(finding.result), finding.text, (), violation if failed else None
     )
 
 

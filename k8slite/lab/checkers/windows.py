@@ -1,21 +1,75 @@
-"""Finds the times of a run that the window of an expectation stands for. Pure."""
+"""The window of an entry of `expect`, and the times of a run that it stands for. Pure."""
 
 from __future__ import annotations
 
 import math
 from bisect import bisect_left
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from operator import itemgetter
 from typing import Final, NamedTuple
 
-from k8slite.lab.base.fields import duration_text
-from k8slite.lab.checkers.expectations import Window
-from k8slite.lab.journal import FaultSpan, Journal, Op
+from attrs import frozen
 
-__all__ = ["Interval", "due_in", "intervals", "merged", "window_text", "without"]
+from k8slite.lab.base.fields import (
+    DURATION,
+    TEXT,
+    Invalid,
+    Type,
+    choice,
+    duration_text,
+    option,
+    record,
+    unknown,
+)
+from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.journal import (
+    FaultSpan,
+    Journal,
+    Op,
+)
 
 LEAD_SECONDS: Final = 1.0
 """So much of the load before the first step counts. Earlier, the cluster may still be settling."""
+
+
+@frozen(kw_only=True)
+class Span:
+    """The time of a fault, or a time counted from the first step."""
+
+    fault: str = option(TEXT, "the name or the kind of a fault", "")
+    start: float = option(DURATION, "the time since the first step", 0.0, key="from")
+    stop: float | None = option(DURATION, "the time since the first step", None, key="to")
+
+    def __attrs_post_init__(self) -> None:
+        if self.fault and (self.start or self.stop is not None):
+            raise Invalid("give either a fault, or from and to", "fault")
+        if self.stop is not None and self.stop <= self.start:
+            raise Invalid("must be later than from", "to")
+
+
+Window = str | Span
+_WORDS: Final = choice("before", "during", "after", "always")
+_SPAN: Final = record(Span)
+WINDOW: Final = Type(
+    lambda value: (_SPAN if isinstance(value, Mapping) else _WORDS).read(value),
+    {"anyOf": [_WORDS.schema, _SPAN.schema]},
+    lambda window: window if isinstance(window, str) else _SPAN.write(window),
+)
+WINDOW_HELP: Final = (
+    "before, during or after the faults, always, {fault: NAME} or {from: 2s, to: 8s}"
+)
+
+
+@frozen(kw_only=True)
+class Expectation(Checker):
+    """A checker that judges only the part of a run that its `window` names."""
+
+    window: Window = option(WINDOW, WINDOW_HELP, "always")
+
+    def check_references(self, loads: Collection[str], faults: Collection[str]) -> None:
+        fault = self.window.fault if isinstance(self.window, Span) else ""
+        if fault and fault not in faults:
+            raise Invalid(unknown("fault", fault, faults), "window", "fault")
 
 
 class Interval(NamedTuple):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import gc
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property
 from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeVar
@@ -14,6 +14,7 @@ from k8slite.lab.journal.records import (
     FaultEnded,
     FaultEvidence,
     FaultStarted,
+    Observation,
     Op,
     Phase,
     Record,
@@ -24,6 +25,7 @@ __all__ = ["Damage", "FaultSpan", "Journal", "without_collector"]
 
 MOMENT_SECONDS: Final = 0.25
 R = TypeVar("R", bound=Record)
+T = TypeVar("T")
 
 
 @contextlib.contextmanager
@@ -79,6 +81,7 @@ class Journal:
 
     def __init__(self, records: Iterable[Record | Damage]) -> None:
         self._records: dict[type, list[Any]] = {}
+        self._derived: dict[object, Any] = {}
         for record in records:
             self._records.setdefault(type(record), []).append(record)
         self.damage: Sequence[Damage] = self._records.pop(Damage, [])
@@ -88,6 +91,17 @@ class Journal:
     def of(self, kind: type[R]) -> Sequence[R]:
         """All records of one type, ordered by `t`, and as they were written where that is equal."""
         return self._records.get(kind, ())
+
+    def observations(self, topic: str) -> list[Observation]:
+        """The observations with this topic, in order of time."""
+        return [each for each in self.of(Observation) if each.topic == topic]
+
+    def derived(self, function: Callable[[Journal], T]) -> T:
+        """`function(self)`, computed only once, for costly results that several checkers need."""
+        if function not in self._derived:
+            self._derived[function] = function(self)
+        found: T = self._derived[function]
+        return found
 
     @property
     def run(self) -> Run:

@@ -39,6 +39,8 @@ class Run(NamedTuple):
     """Whether the checks of the cluster itself apply. Without them, `Finding`s and `expect` do."""
     about: Mapping[str, Any] = NOTHING
     """Facts for the reader, such as versions and the load of the machine."""
+    checkers: Sequence[str] = ()
+    """The checkers that always applied. If one is missing later, the verdict says so."""
 
 
 class Phase(NamedTuple):
@@ -368,6 +370,16 @@ class Finding(NamedTuple):
     """A command that repeats it."""
 
 
+class Observation(NamedTuple):
+    """Data of a user's own workload or fault, for a user's own checker."""
+
+    t: float
+    topic: str
+    """What kind of data it is. `Journal.observations` selects by it."""
+    data: Mapping[str, Any] = NOTHING
+    """Anything that JSON can hold."""
+
+
 class Note(NamedTuple):
     """A sentence for the reader."""
 
@@ -402,5 +414,6 @@ Record = (
     | LogLine
     | Probe
     | Finding
+    | Observation
     | Note
 )

@@ -11,8 +11,8 @@ from attrs import frozen
 from k8slite.lab.journal.records import LogLine
 
 __all__ = [
-    "GRAVEST_FIRST", "Check", "Failover", "Measurement", "Result", "Verdict", "Violation",
-    "seconds",
+    "GRAVEST_FIRST", "Check", "Failover", "Measurement", "Result", "Subject", "Verdict",
+    "Violation", "seconds",
 ]  # fmt: skip
 
 
@@ -28,6 +28,15 @@ class Result(StrEnum):
     @property
     def exit_code(self) -> int:
         return {"fail": 1, "inconclusive": 3, "error": 4}.get(self.value, 0)
+
+
+class Subject(StrEnum):
+    """What a check is about. Reports list the checks in this order."""
+
+    APPLICATION = "application"
+    CONTROL_PLANE = "controlPlane"
+    RUN = "run"
+    """The experiment itself: whether the other checks can be trusted."""
 
 
 GRAVEST_FIRST: Final = (Result.FAIL, Result.ERROR, Result.INCONCLUSIVE, Result.PASS)
@@ -98,6 +107,9 @@ class Check:
     violation: Violation | None = None
     group: Literal["always", "expect", "run"] = "always"
     """`run`: a condition for trusting the others, such as enough load."""
+    subject: Subject = Subject.APPLICATION
+    timed: bool = False
+    """Whether it limits a time, so that a machine without free processors can make it fail."""
 
 
 @frozen
@@ -197,6 +209,7 @@ def _check_json(check: Check) -> dict[str, Any]:
     return {
         "name": check.name,
         "group": check.group,
+        "subject": check.subject.value,
         "result": check.result.value,
         "text": check.text,
         "measurements": [

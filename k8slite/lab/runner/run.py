@@ -15,7 +15,7 @@ from typing import Any, Final
 import trio
 
 from k8slite.lab.base.objects import Objects, Refused
-from k8slite.lab.checkers.expectations import EXPECTATION
+from k8slite.lab.checkers.table import EXPECTATION, always_applied
 from k8slite.lab.faults.world import FaultWorld
 from k8slite.lab.journal import End, JournalWriter, Phase, Run, Step
 from k8slite.lab.runner.nemesis import open_nemesis
@@ -56,6 +56,7 @@ async def run(
     header = Run(name=scenario.name, world=world.kind, seed=seed, command=command, started=started)
     expect = [EXPECTATION.write(each) for each in scenario.expect]
     written = _without_secrets(mapping_of(scenario))
+    header = header._replace(checkers=always_applied())
     journal.write(header._replace(scenario=written, expect=expect, about=about or {}))
     try:
         await _experiment(scenario, world, journal, seed, keep)

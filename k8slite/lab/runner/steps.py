@@ -12,7 +12,8 @@ import trio
 from k8slite.lab.base.command_field import command_text
 from k8slite.lab.base.fields import duration_text
 from k8slite.lab.base.objects import Objects, Refused, label_of
-from k8slite.lab.checkers.expectations import CONDITIONS, Condition
+from k8slite.lab.checkers.conditions.condition import Condition
+from k8slite.lab.checkers.table import CONDITIONS
 from k8slite.lab.journal import JournalWriter, LogLine, Step
 from k8slite.lab.runner.nemesis import Nemesis
 from k8slite.lab.runner.observers import look

@@ -20,7 +20,7 @@ from k8slite.lab.base.fields import (
     record,
     unknown,
 )
-from k8slite.lab.checkers.expectations import CONDITIONS
+from k8slite.lab.checkers.table import CONDITIONS, expect_entry
 from k8slite.lab.faults import vocabulary
 from k8slite.lab.faults.mesh import ChaosMesh
 from k8slite.lab.faults.values import Fault
@@ -347,5 +347,5 @@ def json_schema() -> dict[str, Any]:
             "spec": {**_PLAIN_SPEC.schema, **anchors},
         },
         **anchors,
-        "definitions": {"step": _step(_no_files)[1]},
+        "definitions": {"expectation": expect_entry().schema, "step": _step(_no_files)[1]},
     }

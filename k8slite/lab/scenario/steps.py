@@ -24,7 +24,7 @@ from k8slite.lab.base.fields import (
     integer,
     option,
 )
-from k8slite.lab.checkers.expectations import Condition
+from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import targets_of
 

@@ -17,7 +17,8 @@ from k8slite.lab.base.fields import (
     option,
     record,
 )
-from k8slite.lab.checkers.expectations import EXPECTATION, Expectation
+from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.checkers.table import EXPECTATION
 from k8slite.lab.scenario.loads import LOAD, ApiLoad, Load, StoreLoad
 from k8slite.lab.scenario.steps import STEPS_MAX, Manifests, Run, Step, size
 
@@ -57,7 +58,7 @@ class Scenario:
     )
     load: tuple[Load, ...] | None = option(list_of(LOAD), "requests during the steps", None)
     steps: tuple[Step, ...] = option(None, "faults, waits, manifests and commands")
-    expect: tuple[Expectation, ...] = option(
+    expect: tuple[Checker, ...] = option(
         list_of(EXPECTATION), "what must hold, besides what is always checked", ()
     )
     setup_timeout: float = option(

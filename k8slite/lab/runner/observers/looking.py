@@ -14,8 +14,10 @@ from k8slite.api.status import ApiError
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.base.fields import duration_text
-from k8slite.lab.checkers.expectations import CommandProbe, Condition, HttpProbe, ObjectState
-from k8slite.lab.checkers.object_states import state_of
+from k8slite.lab.checkers.conditions.command import CommandProbe
+from k8slite.lab.checkers.conditions.condition import Condition
+from k8slite.lab.checkers.conditions.http import HttpProbe
+from k8slite.lab.checkers.conditions.object_state import ObjectState, state_of
 from k8slite.lab.world import World, WorldError
 from raftkv.base.host import Address
 from raftkv.base.http.client import Connection, ConnectionLost, encode_request

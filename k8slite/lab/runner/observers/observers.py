@@ -10,7 +10,10 @@ from typing import Any, Final
 import trio
 
 from k8slite.client.client import Client
-from k8slite.lab.checkers.expectations import Condition, Expectation, Recovery, Window
+from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.checkers.conditions.condition import Condition
+from k8slite.lab.checkers.limits.recovery import Recovery
+from k8slite.lab.checkers.windows import Window
 from k8slite.lab.journal import FaultStarted, JournalWriter, LoadStarted, Op, Probe, Record
 from k8slite.lab.runner.observers.components import Components, members_behind
 from k8slite.lab.runner.observers.looking import look_with
@@ -38,7 +41,7 @@ class Observers:
         world: World,
         client: Client,
         journal: JournalWriter,
-        expect: Sequence[Expectation],
+        expect: Sequence[Checker],
         directory: str,
         nursery: trio.Nursery,
     ) -> None:
@@ -201,7 +204,7 @@ class Observers:
 
 @contextlib.asynccontextmanager
 async def open_observers(
-    world: World, journal: JournalWriter, expect: Sequence[Expectation] = (), directory: str = "."
+    world: World, journal: JournalWriter, expect: Sequence[Checker] = (), directory: str = "."
 ) -> AsyncIterator[Observers]:
     """Observe a cluster during the block. The commands of `expect` run in `directory`."""
     with world.reports() as collect:

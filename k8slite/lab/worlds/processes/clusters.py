@@ -16,7 +16,7 @@ from k8slite.cluster.nodes.machines import zone_of
 from k8slite.cluster.options.reading import new_spec, parse_options
 from k8slite.cluster.spec import ClusterSpec, InvalidSpec, components
 from k8slite.lab.base.fields import Invalid, unknown
-from k8slite.lab.checkers.expectations import HttpProbe
+from k8slite.lab.checkers.conditions.http import HttpProbe
 from k8slite.lab.faults.resolution import Process, Snapshot
 from k8slite.lab.injection.processes.targets import why_not
 from k8slite.lab.scenario.loads import HttpLoad, StoreLoad

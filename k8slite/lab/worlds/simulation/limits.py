@@ -6,7 +6,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from k8slite.lab.base.fields import Invalid, Key
-from k8slite.lab.checkers.expectations import CommandProbe, HttpProbe
+from k8slite.lab.checkers.conditions.command import CommandProbe
+from k8slite.lab.checkers.conditions.http import HttpProbe
 from k8slite.lab.clusters.simulated.config import ClusterConfig
 from k8slite.lab.clusters.simulated.effects import TOO_FEW_MEMBERS
 from k8slite.lab.clusters.simulated.injector import why_not

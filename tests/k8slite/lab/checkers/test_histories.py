@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from k8slite.lab.checkers.consistency import check_consistency
+from k8slite.lab.checkers.control_plane import check_consistency
 from k8slite.lab.journal import (
     End,
     Journal,

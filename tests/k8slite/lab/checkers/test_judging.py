@@ -4,8 +4,8 @@ import pytest
 
 from k8slite.lab.base.fields import Invalid
 from k8slite.lab.checkers import check_references, judge
-from k8slite.lab.checkers.expectations import EXPECTATION
-from k8slite.lab.checkers.object_states import state_of
+from k8slite.lab.checkers.conditions.object_state import state_of
+from k8slite.lab.checkers.table import EXPECTATION
 from k8slite.lab.journal import (
     Checksum,
     End,

@@ -9,7 +9,7 @@ import trio
 
 from k8slite.cluster.processes import reports
 from k8slite.cluster.processes.logs import JsonLines
-from k8slite.lab.checkers.expectations import EXPECTATION
+from k8slite.lab.checkers.table import EXPECTATION
 from k8slite.lab.journal import Finding, JournalWriter, LeaseWrite, LogLine
 from k8slite.lab.runner.observers import look
 from k8slite.lab.runner.observers.components import Components

@@ -1,17 +1,75 @@
-"""Decides whether objects are in the state that a scenario expects. Pure."""
+"""The entry `object` of `expect`, and whether objects are in the state that it asks for."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Final
+
+from attrs import frozen
 
 from k8slite.api import meta
 from k8slite.api.meta import Obj
-from k8slite.api.tables.json_path import find
-from k8slite.lab.checkers.expectations import ObjectState
+from k8slite.api.selectors import parse_labels
+from k8slite.api.tables.json_path import find, is_supported
+from k8slite.lab.base.fields import (
+    BOOLEAN,
+    TEXT,
+    Invalid,
+    Type,
+    integer,
+    matching,
+    option,
+    shown,
+)
+from k8slite.lab.checkers.conditions.condition import Condition
 
-__all__ = ["state_of"]
+
+def _read_scalar(value: Any) -> str:
+    if not isinstance(value, str | int | float):
+        raise Invalid(f"must be text, a number, true or false, not {shown(value)}")
+    return str(value).lower() if isinstance(value, bool) else str(value)
+
+
+_SCALAR: Final = Type(_read_scalar, {"type": ["string", "number", "boolean"]})
+
+
+@frozen(kw_only=True)
+class ObjectState(Condition):
+    """Objects are in a state. Without further fields they must exist."""
+
+    kind = "object"
+    short = "ref"
+    ref: str = option(
+        matching(r"[A-Za-z][\w.-]*(/[^/\s]+)?", "KIND/NAME, or KIND with a selector"),
+        "as for kubectl: deployment/web, or pods with a selector",
+    )
+    namespace: str = option(matching(r"[a-z0-9-]+", "a namespace"), "its namespace", "default")
+    selector: str = option(TEXT, "labels, such as app=web", "")
+    condition: str = option(TEXT, "a condition of its status: Available, or Ready=False", "")
+    path: str = option(TEXT, "a JSONPath, such as .status.readyReplicas", "", key="jsonPath")
+    equals: str | None = option(_SCALAR, "the value at jsonPath", None)
+    at_least: int | None = option(integer(0, 10**9), "the least value at jsonPath", None)
+    count: int | None = option(integer(0, 10**6), "how many objects must be in the state", None)
+    absent: bool = option(BOOLEAN, "whether there must be no such object", False)
+
+    def __attrs_post_init__(self) -> None:
+        if self.selector and "/" in self.ref:
+            raise Invalid("give either a name in ref or a selector", "selector")
+        try:
+            parse_labels(self.selector)
+        except ValueError as error:
+            raise Invalid(str(error), "selector") from None
+        if self.path and not is_supported(self.path):
+            raise Invalid(f"must be a JSONPath such as .status.phase, not {self.path}", "jsonPath")
+        if not self.path and (self.equals is not None or self.at_least is not None):
+            raise Invalid("'jsonPath' is missing: the field to compare")
+        if self.absent and (self.condition or self.path or self.count is not None):
+            raise Invalid("an absent object has no condition, field or count", "absent")
+
+    @property
+    def description(self) -> str:
+        return f"{self.ref} -l {self.selector}" if self.selector else self.ref
 
 
 def state_of(wanted: ObjectState, objects: Sequence[Obj]) -> tuple[bool, str]:

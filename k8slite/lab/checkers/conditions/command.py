@@ -1,0 +1,32 @@
+"""The entry `command` of `expect`."""
+
+from __future__ import annotations
+
+import textwrap
+
+from attrs import frozen
+
+from k8slite.lab.base.command_field import COMMAND, Command, command_text
+from k8slite.lab.base.fields import (
+    POSITIVE_DURATION,
+    TEXT,
+    integer,
+    option,
+)
+from k8slite.lab.checkers.conditions.condition import Condition
+
+
+@frozen(kw_only=True)
+class CommandProbe(Condition):
+    """A command succeeds. It runs beside the scenario's file, with the cluster's KUBECONFIG."""
+
+    kind = "command"
+    short = "run"
+    run: Command = option(COMMAND, "a line for the shell, or a list of words")
+    exit_code: int = option(integer(0, 255), "its exit code", 0)
+    contains: str = option(TEXT, "text that its output must contain", "")
+    every: float = option(POSITIVE_DURATION, "the time between two looks", 2.0)
+
+    @property
+    def description(self) -> str:
+        return f"`{textwrap.shorten(command_text(self.run), 60, placeholder=' ...')}`"

@@ -1,0 +1,61 @@
+"""The entry `http` of `expect`."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+from attrs import frozen
+
+from k8slite.lab.base.fields import (
+    TEXT,
+    Invalid,
+    Type,
+    integer,
+    matching,
+    option,
+    shown,
+)
+from k8slite.lab.checkers.conditions.condition import Condition
+
+
+def _read_url(value: Any) -> str:
+    text: str = TEXT.read(value)
+    with contextlib.suppress(ValueError):
+        url = urlsplit(text)
+        plain = re.fullmatch("https?://[!-~]+", text) and "@" not in url.netloc
+        if plain and url.hostname and url.port != 0:
+            return text
+    raise Invalid(f"must be a URL such as http://localhost:8080/healthz, not {shown(value)}")
+
+
+_URL: Final = Type(_read_url, {"type": "string", "pattern": "^https?://"})
+
+
+@frozen(kw_only=True)
+class HttpProbe(Condition):
+    """A GET of a Service or a URL succeeds."""
+
+    kind = "http"
+    short = "service"
+    service: str = option(
+        matching(r"([a-z0-9-]+/)?[a-z0-9-]+(:[a-z0-9-]+)?", "NAMESPACE/NAME, perhaps with :PORT"),
+        "a Service, as NAMESPACE/NAME or NAMESPACE/NAME:PORT",
+        "",
+    )
+    path: str = option(matching(r"/[!-~]*", "a path such as /healthz"), "a path of it", "/")
+    url: str = option(_URL, "a URL, instead of a Service", "")
+    status: int | None = option(integer(100, 599), "the status; by default 200 to 399", None)
+    contains: str = option(TEXT, "text that the body must contain", "")
+
+    def __attrs_post_init__(self) -> None:
+        if bool(self.service) == bool(self.url):
+            raise Invalid("needs either a service or a url")
+        if self.url and self.path != "/":
+            raise Invalid("write the path into the url", "path")
+
+    @property
+    def description(self) -> str:
+        return f"GET {self.url or self.service + self.path}"

@@ -1,0 +1,12 @@
+"""The checkers of k8slite's own components, which always apply."""
+
+from k8slite.lab.checkers.control_plane.linearizable import Linearizable
+from k8slite.lab.checkers.control_plane.watches import Watches
+from k8slite.lab.checkers.control_plane.writes import Writes
+from k8slite.lab.journal import Journal
+from k8slite.lab.journal.verdict import Check
+
+
+def check_consistency(journal: Journal) -> list[Check]:
+    """The checks of what clients saw, for a history that is not part of a whole run."""
+    return [checker.check(journal) for checker in (Writes(), Linearizable(), Watches())]

@@ -1,0 +1,57 @@
+"""Checks that the members of the store hold the same data at the same revision."""
+
+from __future__ import annotations
+
+from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.journal import (
+    Checksum,
+    Journal,
+    Member,
+)
+from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation
+
+
+class Checksums(Checker):
+    kind = "checksums"
+    subject = Subject.CONTROL_PLANE
+    always = True
+    safety = True
+
+    def check(self, journal: Journal) -> Check:
+        sums = journal.of(Checksum)
+        members = {each.member for each in sums} | {each.member for each in journal.of(Member)}
+        if len(members) < 2:
+            return self.skip(
+                "the store has one member" if members else "the store has no members of its own"
+            )
+        found: list[Violation] = []
+        by_revision: dict[int, Checksum] = {}
+        by_index: dict[int, Checksum] = {}
+        compared: dict[int, None] = {}
+        for each in sums:
+            same = (
+                by_revision.setdefault(each.revision, each),
+                by_index.setdefault(each.applied, each),
+            )
+            if same[0].member != each.member:
+                compared[each.revision] = None
+            for other in same:
+                if (other.revision, other.digest) != (each.revision, each.digest):
+                    text = f"{other.member} and {each.member} hold different data"
+                    found.append(Violation(each.t, text, (_sum_text(other), _sum_text(each))))
+                    break
+        recovery = journal.phase("recovery")
+        late = recovery is not None and any(
+            s.t >= recovery and s.revision in compared for s in sums
+        )
+        doubt = "" if late else "no checksums of the same revision were seen after the recovery"
+        measured = [
+            Measurement("compared", len(compared)),
+            Measurement("different", len(found), limit=0),
+        ]
+        return self.conclude("the members have equal checksums", found, measured, doubt)
+
+
+def _sum_text(each: Checksum) -> str:
+    where = f"index {each.applied}, revision {each.revision}"
+    return f"{each.t:.3f}s: {each.member} has checksum {each.digest:08x} at {where}"

@@ -1,0 +1,43 @@
+"""Checks that the cluster is healthy again after healing."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from k8slite.lab.checkers.changes import (
+    register_loads,
+)
+from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.journal import (
+    Health,
+    Journal,
+)
+from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation, seconds
+
+WRITES_MIN: Final = 10
+"""So many writes must fail in a row to show that a cluster which looks healthy is not."""
+
+
+class Healthy(Checker):
+    kind = "healthy"
+    subject = Subject.CONTROL_PLANE
+    always = True
+    timed = True
+
+    def check(self, journal: Journal) -> Check:
+        claim, recovery = "the cluster is healthy again after healing", journal.phase("recovery")
+        seen = [each for each in journal.of(Health) if recovery is not None and each.t >= recovery]
+        well = next((each for each in seen if not each.problems), None)
+        if recovery is None or not seen or (well is None and not journal.completed):
+            return self.conclude(claim, doubt="the run ended before the cluster could recover")
+        if well is None:
+            waited = seconds(journal.duration - recovery)
+            text = f"the cluster is not healthy {waited} after healing: {seen[-1].problems[0]}"
+            return self.conclude(claim, [Violation(seen[-1].t, text, seen[-1].problems)])
+        found = []
+        for load in register_loads(journal) if journal.completed else ():
+            writes = [op for op in journal.ops.get(load, ()) if op.t >= recovery and op.is_write]
+            if len(writes) >= WRITES_MIN and not any(op.acknowledged for op in writes):
+                text = f"none of the {len(writes)} writes of {load} succeeded after healing"
+                found.append(Violation(writes[0].end, text, (writes[-1].error,)))
+        return self.conclude(claim, found, [Measurement("after", well.t - recovery, "seconds")])

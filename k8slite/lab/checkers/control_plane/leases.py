@@ -1,0 +1,64 @@
+"""Checks that no two holders of a Lease acted at once."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterator
+from typing import Final
+
+from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.journal import (
+    Journal,
+    LeaseHeld,
+    LeaseWrite,
+)
+from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation, seconds
+
+EARLY_SECONDS: Final = 1.0
+"""By how much a Lease may seem to be taken early: some clients write their times in seconds."""
+
+
+class Leases(Checker):
+    kind = "leases"
+    subject = Subject.CONTROL_PLANE
+    always = True
+    safety = True
+
+    def check(self, journal: Journal) -> Check:
+        holders: dict[str, list[LeaseHeld]] = {}
+        for held in sorted(journal.of(LeaseHeld), key=lambda held: held.revision):
+            holders.setdefault(held.lease, []).append(held)
+        found = [*_late_writes(journal, holders), *_early_takeovers(journal)]
+        measured = [
+            Measurement("holders", sum(bool(held.holder) for held in journal.of(LeaseHeld))),
+            Measurement("overlaps", len(found), limit=0),
+        ]
+        doubt = "" if holders else "no Lease was seen"
+        return self.conclude("no two holders of a Lease acted at once", found, measured, doubt)
+
+
+def _late_writes(journal: Journal, holders: dict[str, list[LeaseHeld]]) -> Iterator[Violation]:
+    """Writes that were committed after their author's term had ended. Revisions decide."""
+    for write in journal.of(LeaseWrite):
+        line = holders.get(write.lease, [])
+        position = bisect_left(line, write.revision, key=lambda held: held.revision)
+        held = line[position - 1] if position else None
+        if held is None or held.transitions < write.transitions:
+            continue  # the start of the author's term was not seen
+        if (held.holder, held.transitions) != (write.holder, write.transitions):
+            since = f"{held.holder} had taken it" if held.holder else "it had been released"
+            lines = (
+                f"{held.t:.3f}s: {held.holder or 'nobody'} holds it from revision {held.revision}",
+                f"{write.t:.3f}s: {write.holder} writes revision {write.revision}",
+            )
+            text = f"{write.holder} wrote as the holder of {write.lease} after {since}"
+            yield Violation(write.t, text, lines)
+
+
+def _early_takeovers(journal: Journal) -> Iterator[Violation]:
+    """Leases that were taken while they were valid. With a wrong clock, their times say nothing."""
+    skewed = [span.start for span in journal.faults if span.fault.kind == "skew"]
+    for held in journal.of(LeaseHeld):
+        if held.early > EARLY_SECONDS and not any(start <= held.t for start in skewed):
+            text = f"{held.holder} took {held.lease} {seconds(held.early)} before it expired"
+            yield Violation(held.t, text)

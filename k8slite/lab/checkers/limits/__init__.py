@@ -1,0 +1,1 @@
+"""The entries of `expect` that limit a measured time or share."""

@@ -1,0 +1,41 @@
+"""The entry `errors` of `expect`."""
+
+from __future__ import annotations
+
+from attrs import frozen
+
+from k8slite.lab.base.fields import (
+    PERCENT,
+    option,
+)
+from k8slite.lab.checkers.limits.limit import Limit
+from k8slite.lab.checkers.loads import (
+    Scope,
+    op_text,
+    too_few,
+)
+from k8slite.lab.checkers.windows import (
+    due_in,
+    window_text,
+)
+from k8slite.lab.journal.verdict import Check, Measurement, Violation
+
+
+@frozen(kw_only=True)
+class Errors(Limit):
+    """Limits the share of requests that failed or got no answer."""
+
+    kind = "errors"
+    short = "max"
+    share: float = option(PERCENT, "the largest share, such as 1%", key="max")
+
+    def measure(self, scope: Scope) -> Check:
+        where, ops = f"{scope.load}{window_text(self.window)}", due_in(scope.ops, scope.parts)
+        failed = [op for op in ops if op.outcome != "ok"]
+        measured = (
+            [Measurement("errors", len(failed) / len(ops), "share", self.share)] if ops else []
+        )
+        text, found = f"{len(failed):,} of {len(ops):,} requests of {where} failed", []
+        if measured and not measured[0].holds:
+            found.append(Violation(failed[0].end, text, [op_text(op) for op in failed[:3]]))
+        return self.conclude(text, found, measured, too_few(ops, where))

@@ -1,0 +1,69 @@
+"""The entry `latency` of `expect`."""
+
+from __future__ import annotations
+
+import math
+
+from attrs import frozen
+
+from k8slite.lab.base.fields import (
+    POSITIVE_DURATION,
+    Invalid,
+    option,
+)
+from k8slite.lab.checkers.limits.limit import Limit
+from k8slite.lab.checkers.loads import (
+    Scope,
+    op_text,
+    too_few,
+)
+from k8slite.lab.checkers.windows import (
+    due_in,
+    window_text,
+)
+from k8slite.lab.journal.verdict import Check, Measurement, Violation, seconds
+
+
+@frozen(kw_only=True)
+class Latency(Limit):
+    """Limits the latency of requests, counted from when they were due."""
+
+    kind = "latency"
+    p50: float | None = option(POSITIVE_DURATION, "the limit of the median", None)
+    p90: float | None = option(POSITIVE_DURATION, "the limit for 90% of the requests", None)
+    p95: float | None = option(POSITIVE_DURATION, "the limit for 95% of the requests", None)
+    p99: float | None = option(POSITIVE_DURATION, "the limit for 99% of the requests", None)
+    p999: float | None = option(POSITIVE_DURATION, "the limit for 99.9% of the requests", None)
+    longest: float | None = option(POSITIVE_DURATION, "the limit for all requests", None, key="max")
+
+    def __attrs_post_init__(self) -> None:
+        if not self.quantiles:
+            raise Invalid("needs a limit: p50, p90, p95, p99, p999 or max")
+
+    @property
+    def quantiles(self) -> list[tuple[str, float, float]]:
+        """The name, the quantile and the limit of each limit that is given."""
+        names = ("p50", "p90", "p95", "p99", "p999", "max")
+        limits = (self.p50, self.p90, self.p95, self.p99, self.p999, self.longest)
+        rows = zip(names, (0.5, 0.9, 0.95, 0.99, 0.999, 1.0), limits, strict=True)
+        return [(name, quantile, limit) for name, quantile, limit in rows if limit is not None]
+
+    def measure(self, scope: Scope) -> Check:
+        where, ops = f"{scope.load}{window_text(self.window)}", due_in(scope.ops, scope.parts)
+        times = sorted(op.end - op.t for op in ops)
+        measured, found = [], []
+        for name, quantile, most in self.quantiles if ops else ():
+            value = times[max(0, math.ceil(quantile * len(times) - 1e-9) - 1)]
+            measured.append(Measurement(name, value, "seconds", most))
+            if value > most:
+                slow = [op for op in ops if op.end - op.t > most]
+                text = (
+                    f"{len(slow):,} of {len(ops):,} requests of {where} took over {seconds(most)}"
+                )
+                found.append(Violation(slow[0].t + most, text, [op_text(op) for op in slow[:3]]))
+        if ops and all(op.outcome != "ok" for op in ops):
+            text = f"no request of {where} succeeded"
+            found.append(Violation(ops[0].end, text, [op_text(ops[0])]))
+        return self.conclude(
+            f"requests of {where} were fast enough", found, measured, too_few(ops, where)
+        )

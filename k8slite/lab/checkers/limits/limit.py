@@ -1,0 +1,107 @@
+"""What the limits on a load have in common, and the expected outages that they leave out."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Collection, Iterator, Sequence
+
+from attrs import evolve, frozen
+
+from k8slite.lab.base.fields import (
+    DURATION,
+    TEXT,
+    Invalid,
+    option,
+    unknown,
+)
+from k8slite.lab.checkers.loads import (
+    Scope,
+    load_subject,
+    loads_named,
+)
+from k8slite.lab.checkers.windows import (
+    WINDOW,
+    WINDOW_HELP,
+    Expectation,
+    Interval,
+    Window,
+    due_in,
+    intervals,
+    window_text,
+    without,
+)
+from k8slite.lab.journal import (
+    Journal,
+)
+from k8slite.lab.journal.verdict import Check, Measurement
+
+
+@frozen(kw_only=True)
+class Limit(Expectation):
+    """An entry that is measured on the requests of a load. It makes one check for each load."""
+
+    timed = True
+    load: str = option(TEXT, "the name or the kind of a load; by default each load", "")
+
+    @abstractmethod
+    def measure(self, scope: Scope) -> Check:
+        """The check for one load."""
+
+    def loads(self, journal: Journal) -> list[str]:
+        """The loads that are measured."""
+        return loads_named(journal, self.load)
+
+    def parts(self, journal: Journal, load: str) -> list[Interval]:
+        """The times that are measured: the window, without the expected outages of the load."""
+        return unexcused(journal, intervals(journal, self.window), load)
+
+    def check(self, journal: Journal) -> Iterator[Check]:
+        loads = self.loads(journal)
+        if not loads:
+            yield self.conclude("", doubt=f"there was no load {self.load}".strip())
+        for load in loads:
+            check = self.measure(Scope(journal, load, self.parts(journal, load)))
+            name = check.name if len(loads) == 1 else f"{check.name}/{load}"
+            yield evolve(check, name=name, subject=load_subject(journal, load))
+
+    def check_references(self, loads: Collection[str], faults: Collection[str]) -> None:
+        if self.load and self.load not in loads:
+            raise Invalid(unknown("load", self.load, loads), "load")
+        super().check_references(loads, faults)
+
+
+@frozen(kw_only=True)
+class Outage(Limit):
+    """Declares an outage as expected: other entries leave its time out."""
+
+    kind = "outage"
+    window: Window = option(WINDOW, WINDOW_HELP, "during")
+    grace: float = option(DURATION, "for how long it may go on after its window", 5.0)
+
+    def parts(self, journal: Journal, load: str) -> list[Interval]:
+        """The whole window, since it is the outage."""
+        return intervals(journal, self.window)
+
+    def measure(self, scope: Scope) -> Check:
+        where, ops = f"{scope.load}{window_text(self.window)}", due_in(scope.ops, scope.parts)
+        if not ops:
+            return self.conclude("", doubt=f"no request of {where} was due")
+        writes = any(op.is_write for op in ops)
+        gaps = scope.gaps(lambda op: op.acknowledged if writes else op.outcome == "ok")
+        measured = [
+            Measurement(
+                "longest gap", max((g.stop - g.start for g in gaps), default=0.0), "seconds"
+            ),
+            Measurement("errors", sum(op.outcome != "ok" for op in ops) / len(ops), "share"),
+        ]
+        return self.conclude(f"an outage of {where} is expected", (), measured)
+
+
+def unexcused(journal: Journal, parts: Sequence[Interval], load: str = "") -> list[Interval]:
+    """The parts without the expected outages of a load; without a load, those of all loads."""
+    left = list(parts)
+    for outage in Outage.entries(journal):
+        if not outage.load or load in loads_named(journal, outage.load):
+            expected = intervals(journal, outage.window)
+            left = without(left, (Interval(a, b + outage.grace) for a, b in expected))
+    return left

@@ -1,0 +1,96 @@
+"""The entry `recovery` of `expect`."""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_right
+from collections.abc import Sequence
+from itertools import pairwise
+from operator import itemgetter
+
+from attrs import frozen
+
+from k8slite.lab.base.fields import (
+    POSITIVE_DURATION,
+    option,
+)
+from k8slite.lab.checkers.limits.limit import Limit
+from k8slite.lab.checkers.loads import (
+    SAMPLES_MIN,
+    Scope,
+)
+from k8slite.lab.checkers.windows import (
+    Interval,
+    due_in,
+    intervals,
+    merged,
+)
+from k8slite.lab.journal import (
+    Health,
+    Journal,
+    Op,
+)
+from k8slite.lab.journal.verdict import Check, Measurement, Violation, seconds
+
+
+@frozen(kw_only=True)
+class Recovery(Limit):
+    """Limits the time from the end of a fault until the cluster is healthy and requests succeed."""
+
+    kind = "recovery"
+    short = "max"
+    longest: float = option(POSITIVE_DURATION, "the longest time to recover", key="max")
+
+    def parts(self, journal: Journal, load: str) -> list[Interval]:
+        """The whole window, since the time to recover from an expected outage counts too."""
+        return intervals(journal, self.window)
+
+    def measure(self, scope: Scope) -> Check:
+        # Measure from each moment at which no fault is left, until the next fault at the latest.
+        journal, found, times = scope.journal, [], []
+        busy = merged(
+            Interval(f.start, max(f.end, f.start + 1e-9)) for f in journal.faults if f.healed
+        )
+        for part, following in pairwise([*busy, Interval(math.inf, math.inf)]):
+            if not any(each.start <= part.stop <= each.stop + 1e-6 for each in scope.parts):
+                continue
+            calm = Interval(part.stop, following.start)
+            well, working = _healthy_from(journal, calm), _working_from(scope.ops, calm)
+            until = min(max(well, working), calm.stop, journal.duration)
+            if max(well, working) < math.inf or until - calm.start > self.longest:
+                times.append(until - calm.start)
+            if until - calm.start > self.longest:
+                what = "the cluster was unhealthy" if well > working else f"{scope.load} had errors"
+                text = (
+                    f"{what} for {seconds(until - calm.start)} after healing at {calm.start:.2f}s"
+                )
+                found.append(Violation(calm.start + self.longest, text))
+        if not times:
+            return self.conclude("", doubt="no recovery from a fault was seen to its end")
+        measured = [Measurement("longest recovery", max(times), "seconds", self.longest)]
+        return self.conclude(f"the cluster and {scope.load} recovered in time", found, measured)
+
+
+def _healthy_from(journal: Journal, calm: Interval) -> float:
+    """When the cluster was healthy again; infinity if not before the next fault."""
+    seen = journal.of(Health)
+    first = max(0, bisect_right(seen, calm.start, key=itemgetter(0)) - 1)
+    well = (each.t for each in seen[first:] if not each.problems and each.t < calm.stop)
+    return max(calm.start, next(well, math.inf))
+
+
+def _working_from(ops: Sequence[Op], calm: Interval) -> float:
+    """When the first of ten requests in a row succeeded, or of all that were left."""
+    streak: list[Op] = []
+    failed = False
+    for op in due_in(ops, [calm]):
+        if op.outcome != "ok":
+            streak, failed = [], True
+            continue
+        streak.append(op)
+        if len(streak) == SAMPLES_MIN:
+            break
+    if not streak:
+        return math.inf
+    # Without a failure, the wait until the first request was due is not the system's.
+    return streak[0].end if failed else calm.start + streak[0].end - streak[0].t

@@ -1,0 +1,78 @@
+"""The entry `writeGap` of `expect`."""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_left
+from collections.abc import Sequence
+from operator import itemgetter
+
+from attrs import frozen
+
+from k8slite.lab.base.fields import (
+    POSITIVE_DURATION,
+    option,
+)
+from k8slite.lab.checkers.changes import (
+    register_loads,
+)
+from k8slite.lab.checkers.limits.limit import Limit
+from k8slite.lab.checkers.loads import (
+    Scope,
+)
+from k8slite.lab.checkers.windows import (
+    Interval,
+    due_in,
+    window_text,
+)
+from k8slite.lab.journal import (
+    Journal,
+    Op,
+)
+from k8slite.lab.journal.verdict import Check, Measurement, Violation, seconds
+
+
+@frozen(kw_only=True)
+class WriteGap(Limit):
+    """Limits the longest time without an acknowledged write."""
+
+    kind = "writeGap"
+    short = "max"
+    longest: float = option(POSITIVE_DURATION, "the longest time without a write", key="max")
+
+    def loads(self, journal: Journal) -> list[str]:
+        return super().loads(journal) if self.load else register_loads(journal)
+
+    def measure(self, scope: Scope) -> Check:
+        where = f"{scope.load}{window_text(self.window)}"
+        writes = [op for op in scope.ops if op.is_write]
+        gaps = list(scope.gaps(lambda op: op.acknowledged)) if writes else []
+        if not gaps:
+            return self.conclude("", doubt=f"no write of {where} was due")
+        longest = max(gap.stop - gap.start for gap in gaps)
+        found, doubt = [], ""
+        for gap in gaps:
+            if gap.stop - gap.start <= self.longest:
+                continue
+            without = (
+                f"no write of {scope.load} was acknowledged for {seconds(gap.stop - gap.start)}"
+            )
+            if _waited(writes, gap) > self.longest:
+                found.append(
+                    Violation(gap.start + self.longest, f"{without}, from {gap.start:.2f}s")
+                )
+                break
+            doubt = f"{without}, but too few were due to show a gap; raise the rate"
+        measured = [Measurement("longest gap", longest, "seconds", self.longest)]
+        return self.conclude(f"writes of {where} went on", found, measured, doubt)
+
+
+def _waited(writes: Sequence[Op], gap: Interval) -> float:
+    """For how long of a gap a write was wanted. Rejected writes show that the store worked."""
+    first = bisect_left(writes, gap.start, key=itemgetter(0))
+    earlier = writes[max(0, first - 1) : first]
+    if any(op.end > gap.start for op in earlier):
+        first -= 1
+    wanted = due_in(writes[first:], [Interval(-math.inf, gap.stop)])
+    since = next((op.t for op in wanted if not op.rejected or op.end >= gap.stop), gap.stop)
+    return gap.stop - max(since, gap.start)

@@ -1,0 +1,70 @@
+"""Selects the loads of a journal, and their requests within a window. Pure."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Iterator, Sequence
+from itertools import pairwise
+from typing import Final, NamedTuple
+
+from k8slite.lab.checkers.windows import (
+    Interval,
+)
+from k8slite.lab.journal import (
+    Journal,
+    LoadEnded,
+    LoadStarted,
+    Op,
+)
+from k8slite.lab.journal.verdict import Subject, seconds
+
+SAMPLES_MIN: Final = 10
+
+
+def loads_named(journal: Journal, word: str) -> list[str]:
+    """The loads with this name, or else of this kind; all for the empty word."""
+    kinds = dict.fromkeys(journal.ops, "")
+    kinds.update((each.load, each.kind) for each in journal.of(LoadStarted))
+    return [word] if word in kinds else [n for n, kind in kinds.items() if word in ("", kind)]
+
+
+def load_subject(journal: Journal, load: str) -> Subject:
+    """What a load's requests go to."""
+    ours = any(e.load == load and e.kind in ("api", "store") for e in journal.of(LoadStarted))
+    return Subject.CONTROL_PLANE if ours else Subject.APPLICATION
+
+
+class Scope(NamedTuple):
+    """The requests that a limit is measured on: those of one load, in the parts of a window."""
+
+    journal: Journal
+    load: str
+    parts: Sequence[Interval]
+
+    @property
+    def ops(self) -> Sequence[Op]:
+        """All operations of the load, also outside of the window."""
+        return self.journal.ops.get(self.load, ())
+
+    def gaps(self, counts: Callable[[Op], bool]) -> Iterator[Interval]:
+        """The times between successes, cut to the window and to the time in which the load ran."""
+        ops = self.ops
+        ends = sorted(op.end for op in ops if counts(op))
+        stopped = [each.t for each in self.journal.of(LoadEnded) if each.load == self.load]
+        last = stopped[0] if stopped else ops[-1].t
+        for part in self.parts:
+            start, stop = max(part.start, ops[0].t), min(part.stop, last)
+            if start < stop:
+                inside = ends[bisect_right(ends, start) : bisect_left(ends, stop)]
+                yield from map(Interval._make, pairwise([start, *inside, stop]))
+
+
+def too_few(ops: Sequence[Op], where: str) -> str:
+    if len(ops) >= SAMPLES_MIN:
+        return ""
+    return f"too little load: {len(ops)} requests of {where}, and {SAMPLES_MIN} are needed"
+
+
+def op_text(op: Op) -> str:
+    outcome = f"{op.outcome}: {op.error}" if op.error else op.outcome
+    return f"due at {op.t:.3f}s, ended after {seconds(op.end - op.t)}: {outcome}"

@@ -1,0 +1,1 @@
+"""The checkers of the run itself: whether its other checks can be trusted."""

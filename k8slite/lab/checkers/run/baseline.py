@@ -1,0 +1,49 @@
+"""Checks that the cluster was healthy when the steps began, and the loads worked until a fault."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterator
+from operator import itemgetter
+from typing import Final
+
+from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.journal import (
+    Health,
+    Journal,
+    Step,
+)
+from k8slite.lab.journal.verdict import Check, Subject
+
+BASELINE_OPS_MIN: Final = 3
+
+
+class Baseline(Checker):
+    kind = "baseline"
+    subject = Subject.RUN
+    always = True
+
+    def check(self, journal: Journal) -> Check:
+        doubt = next(_troubles_before(journal), "")
+        return self.conclude("the system was healthy before the faults", doubt=doubt)
+
+
+def _troubles_before(journal: Journal) -> Iterator[str]:
+    begin = journal.phase("steps")
+    for step in journal.of(Step):
+        if step.error and (begin is None or step.t < begin):
+            yield f"the setup failed: {step.text}: {step.error}"
+    seen = [each for each in journal.of(Health) if begin is None or each.t <= begin]
+    if seen and seen[-1].problems:
+        yield f"the cluster was unhealthy before the faults: {'; '.join(seen[-1].problems[:3])}"
+    if begin is None:
+        yield "the steps did not begin"
+    elif not seen:
+        yield "the health of the cluster was not seen before the steps"
+    first = journal.faults[0].start if journal.faults else 0.0
+    for load, ops in journal.ops.items():
+        before = [op for op in ops[: bisect_left(ops, first, key=itemgetter(0))] if op.end < first]
+        failed = [op for op in before if op.outcome != "ok"]
+        if len(before) >= BASELINE_OPS_MIN and 2 * len(failed) > len(before):
+            count = f"{len(failed)} of {len(before)} requests of {load}"
+            yield f"{count} failed before the first fault: {failed[-1].error}"

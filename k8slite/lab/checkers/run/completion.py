@@ -1,0 +1,49 @@
+"""Checks that the steps succeeded, the run came to its end, and its journal is whole."""
+
+from __future__ import annotations
+
+from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.journal import (
+    Journal,
+    Step,
+)
+from k8slite.lab.journal.verdict import Check, Result, Subject, Violation
+
+
+class Completion(Checker):
+    kind = "run"
+    subject = Subject.RUN
+    always = True
+    safety = True
+
+    def check(self, journal: Journal) -> Check:
+        end, begin = journal.end, journal.phase("steps")
+        failed = [
+            Violation(
+                step.end, f"the step `{step.text}` failed: {_first_line(step.error)}", _rest(step)
+            )
+            for step in journal.of(Step)
+            if step.error and begin is not None and step.t >= begin
+        ]
+        if end is not None and end.reason == "error" and not failed:
+            return self.result(Result.ERROR, end.detail or "the run ended with an error")
+        doubt = ""
+        if journal.holes:
+            first, more = journal.holes[0], len(journal.holes) - 1
+            others = f", and {more} more" if more else ""
+            doubt = f"line {first.line} of the journal is damaged ({first.problem}){others}"
+        elif end is None:
+            doubt = f"the journal is cut short at {journal.duration:.1f}s"
+        elif end.reason == "interrupted":
+            doubt = f"the run was interrupted at {end.t:.1f}s" + f": {end.detail}" * bool(
+                end.detail
+            )
+        return self.conclude("all steps ran, and the journal is whole", failed, doubt=doubt)
+
+
+def _first_line(text: str) -> str:
+    return text.strip().partition("\n")[0]
+
+
+def _rest(step: Step) -> list[str]:
+    return step.error.strip().splitlines()[1:][-20:]
