@@ -116,11 +116,12 @@ def read_status(
     """
     from k8slite.cluster import control
     from k8slite.cluster.health.verdict import UNAVAILABLE, Health, judge
+    from k8slite.cluster.requests import Status
 
     layout = existing(name)
     try:
         if layout.is_running():
-            status = control.ask(layout.socket, {"op": "status", "memory": memory}, seconds=seconds)
+            status = control.ask(layout.socket, Status(memory), seconds=seconds)
             # The supervisor of an earlier release gives no verdict.
             verdict = {} if "health" in status else judge(status).to_json()
             return {**verdict, **status, "running": True}

@@ -1,9 +1,10 @@
 """Client and server for the control socket: a request and its response, each a line of JSON.
 
-    -> {"op": "kill", "target": "raft-leader", "seconds": 20}
-    <- {"done": [{"component": "raftkv-2", "pid": 4711}]}
-    <- {"error": "there is no target 'raft'; ..."}
+    -> {"op": "restart", "component": "raftkv-2"}
+    <- {}
+    <- {"error": "restart: there is no 'raftkv-2'"}
 
+A `messages.Request` gets its typed answer, and a plain JSON object gets one in return.
 A `Line` stays open after its response, so that the server learns when its client is gone.
 The socket is in the cluster's directory, to which only its owner has access.
 """
@@ -15,18 +16,26 @@ import json
 import os
 import socket
 import weakref
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, Generic, TypeVar, cast, overload
 
 import trio
 
-__all__ = ["Line", "NotRunning", "OpenAnswer", "Refused", "ask", "listen", "request", "serve"]
+from k8slite.cluster.messages import Json, Request, as_line, parse, to_json
+
+__all__ = [
+    "Handler", "Line", "NotRunning", "OpenAnswer", "Refused", "Routes", "ask", "listen", "request",
+    "route", "serve",
+]  # fmt: skip
 
 LINE_BYTES_MAX: Final = 64 * 1024
 ASK_SECONDS: Final = 60.0
 
-Handler = Callable[[dict[str, Any]], Awaitable[dict[str, Any]]]
+T = TypeVar("T")
+Handler = Callable[[Json], Awaitable[object]]
+Routes = Mapping[type[Request[Any]], Callable[[Any], Awaitable[object]]]
+"""The function that answers each kind of request."""
 
 
 class NotRunning(Exception):
@@ -40,8 +49,8 @@ class Refused(Exception):
 class OpenAnswer(dict[str, Any]):
     """A response after which the connection stays open. `on_close` is called when it ends."""
 
-    def __init__(self, answer: dict[str, Any], on_close: Callable[[], None]) -> None:
-        super().__init__(answer)
+    def __init__(self, answer: object, on_close: Callable[[], None]) -> None:
+        super().__init__(to_json(answer))
         self.on_close = on_close
 
 
@@ -66,6 +75,26 @@ def listen(path: Path) -> trio.SocketListener:
     return trio.SocketListener(trio.socket.from_stdlib_socket(sock))
 
 
+def route(routes: Routes, otherwise: Handler | None = None) -> Handler:
+    """A handler that checks each request and passes it to its function, or else to `otherwise`."""
+
+    async def handle(message: Json) -> object:
+        try:
+            typed = parse(message, routes)
+        except ValueError as error:
+            raise Refused(str(error)) from error
+        if typed is not None:
+            return await routes[type(typed)](typed)
+        if otherwise is not None:
+            return await otherwise(message)
+        raise Refused(
+            f"unknown request {message.get('op')!r}: the cluster runs an older k8slite; "
+            "stop and start it"
+        )
+
+    return handle
+
+
 async def serve(listener: trio.SocketListener, handle: Handler) -> None:
     """Serve forever. The handler raises Refused for error responses."""
 
@@ -83,9 +112,9 @@ async def serve(listener: trio.SocketListener, handle: Handler) -> None:
     await trio.serve_listeners(answer, [listener])
 
 
-async def _send_reply(stream: trio.SocketStream, reply: dict[str, Any]) -> None:
+async def _send_reply(stream: trio.SocketStream, reply: object) -> None:
     try:
-        await stream.send_all(json.dumps(reply).encode() + b"\n")
+        await stream.send_all(as_line(reply))
         if isinstance(reply, OpenAnswer):
             await stream.receive_some(1)
     finally:
@@ -93,7 +122,7 @@ async def _send_reply(stream: trio.SocketStream, reply: dict[str, Any]) -> None:
             reply.on_close()
 
 
-def _request(line: bytes) -> dict[str, Any]:
+def _request(line: bytes) -> Json:
     """Raises Refused."""
     try:
         request = json.loads(line)
@@ -117,31 +146,35 @@ async def _receive_line(stream: trio.SocketStream) -> bytes:
     return data
 
 
-async def request(path: Path, message: dict[str, Any]) -> dict[str, Any]:
+async def request(path: Path, message: Request[T] | Json) -> T:
     """Like `ask`, but under trio and without a time limit. Raises NotRunning and Refused."""
     data = b""
     try:
         with _short(path) as address:
             stream = await trio.open_unix_socket(address)
         async with stream:
-            await stream.send_all(json.dumps(message).encode() + b"\n")
+            await stream.send_all(as_line(message))
             async for chunk in stream:
                 data += chunk
     except (OSError, trio.BrokenResourceError) as error:
         raise NotRunning(str(error)) from error
     if not data.endswith(b"\n"):
         raise NotRunning("it ended before it answered")
-    return _answer(data)
+    return _answer(message, data)
 
 
-def _answer(data: bytes) -> dict[str, Any]:
-    answer: dict[str, Any] = json.loads(data)
+def _answer(request: Request[T] | Json, data: bytes) -> T:
+    answer: Json = json.loads(data)
     if "error" in answer:
         raise Refused(answer["error"])
-    return answer
+    return request.read_answer(answer) if isinstance(request, Request) else cast(T, answer)
 
 
-def ask(path: Path, request: dict[str, Any], *, seconds: float = ASK_SECONDS) -> dict[str, Any]:
+@overload
+def ask(path: Path, request: Request[T], *, seconds: float = ...) -> T: ...
+@overload
+def ask(path: Path, request: Json, *, seconds: float = ...) -> Json: ...
+def ask(path: Path, request: Request[Any] | Json, *, seconds: float = ASK_SECONDS) -> Any:
     """Send a request from a program without an event loop.
 
     Raises NotRunning, Refused, and TimeoutError after `seconds` without an answer.
@@ -150,14 +183,12 @@ def ask(path: Path, request: dict[str, Any], *, seconds: float = ASK_SECONDS) ->
         return _exchange(sock, path, request, seconds)
 
 
-def _exchange(
-    sock: socket.socket, path: Path, request: dict[str, Any], seconds: float
-) -> dict[str, Any]:
+def _exchange(sock: socket.socket, path: Path, request: Request[T] | Json, seconds: float) -> T:
     sock.settimeout(seconds)
     try:
         with _short(path) as address:
             sock.connect(address)
-        sock.sendall(json.dumps(request).encode() + b"\n")
+        sock.sendall(as_line(request))
         data = b""
         while not data.endswith(b"\n"):
             chunk = sock.recv(65536)
@@ -166,15 +197,15 @@ def _exchange(
             data += chunk
     except (FileNotFoundError, ConnectionError) as error:
         raise NotRunning("it is starting or stopping") from error
-    return _answer(data)
+    return _answer(request, data)
 
 
-class Line:
+class Line(Generic[T]):
     """A request whose connection stays open after its `answer`, until `close` or the end of this
     process. Child processes do not keep it open. Raises what `ask` raises.
     """
 
-    def __init__(self, path: Path, request: dict[str, Any]) -> None:
+    def __init__(self, path: Path, request: Request[T] | Json) -> None:
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         self.close = weakref.finalize(self, self._socket.close)
         _LINES.add(self)
@@ -194,5 +225,5 @@ class Line:
         return False
 
 
-_LINES: Final[weakref.WeakSet[Line]] = weakref.WeakSet()
+_LINES: Final[weakref.WeakSet[Line[Any]]] = weakref.WeakSet()
 os.register_at_fork(after_in_child=lambda: [line.close() for line in list(_LINES)])

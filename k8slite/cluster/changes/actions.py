@@ -17,13 +17,14 @@ from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
 from k8slite.client.client import Client, open_client
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.cluster import control
+from k8slite.cluster import control, requests
 from k8slite.cluster.changes import steps
 from k8slite.cluster.changes.node_plan import DRAINING, node_of, pod_of
 from k8slite.cluster.changes.runner import NotChanged, NotYet
 from k8slite.cluster.changes.view import View, view_of
 from k8slite.cluster.context import Context
 from k8slite.cluster.layout import Layout
+from k8slite.cluster.messages import Request
 from k8slite.cluster.spec import Component
 from k8slite.lab.injection.processes.faulty_host import FaultyHost
 from raftkv.client import KvClient
@@ -58,7 +59,7 @@ class LiveCluster:
         """The report of `store.recovery.force_quorum`, once it has run."""
 
     async def observe(self, *, nodes: bool) -> View:
-        view = view_of(await self._ask("observe"), self._damage)
+        view = view_of(await self._ask(requests.Observe()), self._damage)
         now = trio.current_time()
         self._led_at = now if view.leader else min(self._led_at, now)
         view = attrs.evolve(view, leaderless_seconds=now - self._led_at)
@@ -80,13 +81,13 @@ class LiveCluster:
     async def carry_out(self, step: steps.Step) -> None:
         match step:
             case steps.Resize():
-                await self._ask("resize", control_planes=step.control_planes, nodes=step.nodes)
+                await self._ask(requests.Resize(step.control_planes, step.nodes))
             case steps.Restart():
-                await self._ask("restart", component=step.component)
+                await self._ask(requests.Restart(step.component))
             case steps.ReplaceMember():
-                await self._ask("replace-member", component=step.component)
+                await self._ask(requests.ReplaceMember(step.component))
             case steps.ForceQuorum():
-                self.forced = await self._ask("force-quorum")
+                self.forced = await self._ask(requests.ForceQuorum())
                 self._led_at = math.inf
             case steps.MoveLeader(to=to):
                 await self._in_store(lambda store: store.move_leader(to))
@@ -104,9 +105,10 @@ class LiveCluster:
             case _:
                 raise AssertionError(f"{step} is not an action")
 
-    async def _ask(self, operation: str, **arguments: Any) -> dict[str, Any]:
-        socket, request = self._context.layout.socket, {"op": operation, **arguments}
-        ask = partial(control.ask, socket, request, seconds=SUPERVISOR_SECONDS)
+    async def _ask(self, request: Request[T]) -> T:
+        def ask() -> T:
+            return control.ask(self._context.layout.socket, request, seconds=SUPERVISOR_SECONDS)
+
         try:
             return await trio.to_thread.run_sync(ask, abandon_on_cancel=True)
         except control.NotRunning as error:

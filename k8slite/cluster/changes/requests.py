@@ -8,27 +8,37 @@ from __future__ import annotations
 import logging
 from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import ExitStack, asynccontextmanager
-from typing import Any, Final
+from typing import Final, get_args
 
 import attrs
 import trio
 
 from k8slite.cluster import control
 from k8slite.cluster.changes.jobs import surplus
+from k8slite.cluster.messages import Json
 from k8slite.cluster.nodes import machines
 from k8slite.cluster.nodes.making_network import place_in_network
 from k8slite.cluster.processes.supervised import SupervisedProcess
+from k8slite.cluster.requests import (
+    ForceQuorum,
+    Observation,
+    Observe,
+    ReplaceMember,
+    Resize,
+    Restart,
+)
 from k8slite.cluster.spec import CONTROL_ROLES, ClusterSpec, components
 from k8slite.cluster.store import members
 from k8slite.cluster.supervision.observing import rows_of
 from k8slite.cluster.supervision.supervisor import StartFailed, Supervisor
 from k8slite.cluster.timings import timings_of
 
-__all__ = ["OPERATIONS", "Requests", "remove_surplus"]
+__all__ = ["Requests", "remove_surplus"]
 
 log = logging.getLogger(__name__)
 
-OPERATIONS: Final = ("observe", "resize", "restart", "replace-member", "force-quorum")
+Change = Observe | Resize | Restart | ReplaceMember | ForceQuorum
+
 ELECTED_ROLES: Final = ("scheduler", "controller-manager")
 LOOK_AGAIN_SECONDS: Final = 0.05
 
@@ -40,13 +50,16 @@ async def remove_surplus(supervisor: Supervisor) -> None:
 
 
 class Requests:
-    """`handle` answers the requests in OPERATIONS."""
+    """Answers the requests that change a cluster."""
 
     def __init__(self, supervisor: Supervisor) -> None:
         self._supervisor = supervisor
         self._turn = trio.Lock()
 
-    async def handle(self, operation: str, request: dict[str, Any]) -> dict[str, Any]:
+    def routes(self) -> control.Routes:
+        return dict.fromkeys(get_args(Change), self._handle)
+
+    async def _handle(self, request: Change) -> object:
         """Raises control.Refused."""
         # Observing waits its turn too, so that no plan is made from half of a step.
         async with self._turn:
@@ -55,38 +68,32 @@ class Requests:
             if self._supervisor.ready_seconds is None:
                 raise control.Refused("the cluster is still starting: see `k8slite wait`")
             try:
-                if operation == "observe":
+                if isinstance(request, Observe):
                     return await self._observe()
                 log.warning("change %s", request)
-                return await self._change(operation, request)
+                return await self._change(request)
             except (StartFailed, OSError, ValueError) as error:
                 raise control.Refused(str(error)) from error
 
-    async def _change(self, operation: str, request: dict[str, Any]) -> dict[str, Any]:
-        if operation == "force-quorum":
-            return await self._force_quorum()
-        if operation == "resize":
-            size = request.get("control_planes"), request.get("nodes")
-            if not (isinstance(size[0], int) and isinstance(size[1], int)):
-                raise ValueError("resize needs the numbers control_planes and nodes")
-            spec = self._supervisor.spec
-            await self._resize(attrs.evolve(spec, control_planes=size[0], nodes=size[1]))
-            return {}
-        kept = self._supervisor.kept.get(str(request.get("component")))
-        if kept is None or (operation == "replace-member" and kept.component.role != "raftkv"):
-            raise ValueError(f"{operation}: there is no {request.get('component')!r}")
-        await (self._restart(kept) if operation == "restart" else self._replace(kept))
-        return {}
+    async def _change(self, request: Change) -> Json | None:
+        match request:
+            case ForceQuorum():
+                return await self._force_quorum()
+            case Resize(control_planes, nodes):
+                spec = self._supervisor.spec
+                await self._resize(attrs.evolve(spec, control_planes=control_planes, nodes=nodes))
+            case Restart(name) | ReplaceMember(name):
+                kept, replace = self._supervisor.kept.get(name), isinstance(request, ReplaceMember)
+                if kept is None or (replace and kept.component.role != "raftkv"):
+                    raise ValueError(f"{request.op}: there is no {name!r}")
+                await (self._replace(kept) if replace else self._restart(kept))
+        return None
 
-    async def _observe(self) -> dict[str, Any]:
+    async def _observe(self) -> Observation:
         supervisor = self._supervisor
         record = members.load(supervisor.layout, supervisor.spec)
-        return {
-            "spec": supervisor.spec.to_json(),
-            "components": await rows_of(supervisor),
-            "member_ids": record.ids,
-            "forcing": record.forcing,
-        }
+        rows = await rows_of(supervisor)
+        return Observation(supervisor.spec.to_json(), rows, tuple(record.ids), record.forcing)
 
     def _of(self, *roles: str) -> list[SupervisedProcess]:
         return [kept for kept in self._supervisor.kept.values() if kept.component.role in roles]
@@ -134,7 +141,7 @@ class Requests:
             members.renew(layout, members.load(layout, spec), [kept.component.number])
             await self._supervisor.faults.heal([kept.name])  # it stands for a new machine
 
-    async def _force_quorum(self) -> dict[str, Any]:
+    async def _force_quorum(self) -> Json:
         """All components restart, since their caches may hold writes that are now lost."""
         supervisor, store = self._supervisor, self._of("raftkv")
         others = [k for k in self._of(*CONTROL_ROLES, "kubelet", "fleet") if k not in store]

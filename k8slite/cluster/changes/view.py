@@ -9,6 +9,7 @@ import attrs
 
 from k8slite.cluster.changes.steps import Pod
 from k8slite.cluster.health.store import needs_repair
+from k8slite.cluster.requests import Observation
 from k8slite.cluster.store.advice import cause_of
 
 __all__ = ["Node", "Process", "View", "view_of"]
@@ -131,12 +132,12 @@ class View:
         return ""
 
 
-def view_of(answer: Mapping[str, Any], damage: Mapping[int, str]) -> View:
+def view_of(answer: Observation, damage: Mapping[int, str]) -> View:
     """The view from the supervisor's answer. `damage`: what was found on disk, by member id."""
     processes = []
-    for name, row in answer["components"].items():
+    for name, row in answer.components.items():
         number, state = int(name.rpartition("-")[2]), row["state"]
-        id_ = answer["member_ids"][number - 1] if row["role"] == "raftkv" else 0
+        id_ = answer.member_ids[number - 1] if row["role"] == "raftkv" else 0
         exited = id_ and state not in ("running", "paused") and needs_repair(row["last_words"])
         reported = row["last_words"] if exited else row["status"].get("data_lost")
         processes.append(
@@ -152,8 +153,8 @@ def view_of(answer: Mapping[str, Any], damage: Mapping[int, str]) -> View:
             )
         )
     return View(
-        control_planes=answer["spec"]["control_planes"],
-        node_count=answer["spec"]["nodes"],
+        control_planes=answer.spec["control_planes"],
+        node_count=answer.spec["nodes"],
         processes=tuple(processes),
-        forcing=answer["forcing"],
+        forcing=answer.forcing,
     )

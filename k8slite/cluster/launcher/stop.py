@@ -81,6 +81,7 @@ def _stop_supervisor(layout: Layout) -> bool:
     if not layout.is_running():
         return False
     from k8slite.cluster import control  # with an event loop, which most commands do without
+    from k8slite.cluster.requests import Stop
 
     began = time.monotonic()
     ask_until, kill_at = began + ANSWER_SECONDS, began + STOP_SECONDS
@@ -89,7 +90,7 @@ def _stop_supervisor(layout: Layout) -> bool:
         now = time.monotonic()
         if not asked and now < ask_until:
             try:
-                control.ask(layout.socket, {"op": "stop"}, seconds=ANSWER_SECONDS)
+                control.ask(layout.socket, Stop(), seconds=ANSWER_SECONDS)
                 asked = True
             except control.NotRunning:
                 pass  # it is just starting, or ending by itself

@@ -19,7 +19,7 @@ from k8slite.cluster.nodes import machines
 from k8slite.cluster.nodes.making_network import make_network
 from k8slite.cluster.spec import NODE_ROLES, ROLES, ClusterSpec, Place
 from k8slite.cluster.store.starting import prepare_members, watch_for_loss
-from k8slite.cluster.supervision.operations import Operations
+from k8slite.cluster.supervision.operations import handler_of
 from k8slite.cluster.supervision.reporter import Reporter
 from k8slite.cluster.supervision.rotation import balance_apiservers
 from k8slite.cluster.supervision.supervisor import StartFailed, Supervisor, open_supervisor
@@ -54,7 +54,7 @@ def live(
             trio.open_nursery() as nursery,
         ):
             listener = control.listen(layout.socket)
-            nursery.start_soon(control.serve, listener, Operations(supervisor, stop).handle)
+            nursery.start_soon(control.serve, listener, handler_of(supervisor, stop))
             nursery.start_soon(
                 balance_apiservers, lambda: supervisor.kept.values(), place.port, supervisor.timings
             )

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
-import attrs
 import trio
 
 from k8slite.cluster import control
 from k8slite.cluster.changes import requests as changes
+from k8slite.cluster.messages import Json
+from k8slite.cluster.requests import Status, Stop
 from k8slite.cluster.supervision.observing import observe
 from k8slite.cluster.supervision.supervisor import Supervisor
 
-__all__ = ["Operations"]
+__all__ = ["handler_of"]
 
 
 CHAOS_OPERATIONS: Final = (
@@ -21,40 +22,29 @@ CHAOS_OPERATIONS: Final = (
 )  # fmt: skip
 
 
-@attrs.frozen
-class Operations:
-    """`handle` is for `control.serve`."""
+def handler_of(supervisor: Supervisor, stop: trio.Event) -> control.Handler:
+    """The handler for `control.serve`. A request to stop sets `stop`."""
 
-    supervisor: Supervisor
-    stop: trio.Event
-    _changes: changes.Requests = attrs.field(init=False)
+    async def status(request: Status) -> Json:
+        return await observe(supervisor, memory=request.memory)
 
-    @_changes.default
-    def _make_changes(self) -> changes.Requests:
-        return changes.Requests(self.supervisor)
+    async def begin_stop(request: Stop) -> None:
+        stop.set()
 
-    async def handle(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Raises control.Refused."""
-        operation = request.get("op")
-        if operation == "status":
-            return await observe(self.supervisor, memory=bool(request.get("memory", True)))
-        if operation == "stop":
-            self.stop.set()
-            return {"stopping": True}
-        if operation in CHAOS_OPERATIONS:
-            return await self._chaos(operation, request)
-        if operation in changes.OPERATIONS:
-            return await self._changes.handle(operation, request)
-        raise control.Refused(
-            f"unknown request {operation!r}: the cluster runs an older k8slite; stop and start it"
-        )
-
-    async def _chaos(self, operation: str, request: dict[str, Any]) -> dict[str, Any]:
+    async def chaos(request: Json) -> object:
         """Chaos is imported only now, so that it does not slow down the cluster's start."""
+        if request.get("op") not in CHAOS_OPERATIONS:
+            return await control.route({})(request)
         from k8slite.lab.injection.processes.injector import FaultInjector
         from k8slite.lab.injection.processes.requests import Requests
 
-        supervisor = self.supervisor
         if not isinstance(supervisor.faults, FaultInjector):
             supervisor.faults = FaultInjector(supervisor, supervisor.nursery)
-        return await Requests(supervisor, supervisor.faults).handle(operation, request)
+        return await Requests(supervisor, supervisor.faults).handle(request["op"], request)
+
+    routes: control.Routes = {
+        Status: status,
+        Stop: begin_stop,
+        **changes.Requests(supervisor).routes(),
+    }
+    return control.route(routes, chaos)

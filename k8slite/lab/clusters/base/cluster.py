@@ -199,7 +199,10 @@ class Cluster(Objects):
 
     def status(self) -> dict[str, Any]:
         """The output of `k8slite status -o json`: `components` by name, and more."""
-        return self._ask({"op": "status"})
+        from k8slite.cluster import control
+        from k8slite.cluster.requests import Status
+
+        return control.ask(self.layout.socket, Status())
 
     def logs(self) -> str:
         """The last lines of all components' logs, for debugging."""
@@ -236,11 +239,6 @@ class Cluster(Objects):
                     f"`{operator.command}` has ended with exit code {operator.returncode}: {last}"
                 )
         return "" if self.layout.is_running() else "the cluster has ended"
-
-    def _ask(self, request: dict[str, Any]) -> dict[str, Any]:
-        from k8slite.cluster import control
-
-        return control.ask(self.layout.socket, request)
 
 
 def _split_account(text: str) -> tuple[str, str]:

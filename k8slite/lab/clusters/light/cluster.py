@@ -24,6 +24,7 @@ from k8slite.cluster.layout import MARK, Layout, home
 from k8slite.cluster.spec import APISERVER_FILES, ClusterSpec, InvalidSpec
 from k8slite.lab.clusters.base.durations import Duration, seconds_of
 from k8slite.lab.clusters.base.options import plan_cluster
+from k8slite.lab.clusters.light.requests import Advance, ReadClock
 from k8slite.lab.clusters.processes import ProcessCluster
 from k8slite.lab.faults.api_evidence import PATH as API_FAULTS
 from k8slite.lab.faults.api_evidence import evidence_of
@@ -106,14 +107,13 @@ class LightCluster(ProcessCluster):
         other processes, such as an operator's, do not move. Timers may be late by `step`: by
         default not at all up to an hour, and by a hundredth of a longer duration.
         """
-        request = {"op": "advance", "seconds": seconds_of(duration)}
-        if step is not None:
-            request["step"] = seconds_of(step)
+        request = Advance(seconds_of(duration), None if step is None else seconds_of(step))
         control.ask(self.layout.socket, request, seconds=ADVANCE_SECONDS)
 
     def now(self) -> datetime.datetime:
         """The cluster's time: that of the machine, plus all advances."""
-        return datetime.datetime.fromtimestamp(self._ask({"op": "now"})["now"], datetime.UTC)
+        reading = control.ask(self.layout.socket, ReadClock())
+        return datetime.datetime.fromtimestamp(reading.now, datetime.UTC)
 
 
 class _Template:

@@ -6,10 +6,12 @@ import os
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from k8slite.cluster.control import Refused
+from k8slite.cluster.control import Refused, Routes, route
 from k8slite.cluster.health.verdict import judge
+from k8slite.cluster.requests import Status, Stop
 from k8slite.lab.base.fields import Invalid
 from k8slite.lab.clusters.light.kills import NEEDS_PROCESSES, Kills
+from k8slite.lab.clusters.light.requests import Advance, ClockReading, ReadClock
 from k8slite.lab.clusters.light.running import Members
 from k8slite.lab.faults.resolution import NoTarget
 
@@ -25,10 +27,6 @@ class Operations:
         self._members = members
         self._kills = kills = Kills(members)
         self._handlers: dict[str, Callable[[Message], Awaitable[Message]]] = {
-            "stop": self._stop,
-            "status": self._status,
-            "advance": self._advance,
-            "now": self._now,
             "own": kills.own,
             **dict.fromkeys(("inject", "kill", "pause", "break"), kills.inject),
             "inspect": kills.inspect,
@@ -39,21 +37,30 @@ class Operations:
             "resume": kills.resume,
         }
 
-    async def handle(self, request: Message) -> Message:
+    async def handle(self, request: Message) -> object:
         """Raises Refused."""
+        await self._members.wait_started()
+        routes: Routes = {
+            Stop: self._stop,
+            Status: self._status,
+            Advance: self._advance,
+            ReadClock: self._now,
+        }
+        return await route(routes, self._on_faults)(request)
+
+    async def _on_faults(self, request: Message) -> Message:
         handler = self._handlers.get(str(request.get("op")))
         if handler is None:
             raise Refused(NEEDS_PROCESSES)
-        await self._members.wait_started()
         try:
             return await handler(request)
         except (Invalid, NoTarget) as error:
             raise Refused(str(error)) from error
 
-    async def _stop(self, request: Message) -> Message:
+    async def _stop(self, request: Stop) -> None:
         os._exit(0)  # nothing needs to be saved
 
-    async def _status(self, request: Message) -> Message:
+    async def _status(self, request: Status) -> Message:
         members = self._members
         status = {
             "name": members.layout.owner(),
@@ -70,9 +77,9 @@ class Operations:
         }
         return {**judge(status).to_json(), **status}
 
-    async def _advance(self, request: Message) -> Message:
-        await self._members.advance(request["seconds"], request.get("step"))
-        return await self._now(request)
+    async def _advance(self, request: Advance) -> ClockReading:
+        await self._members.advance(request.seconds, request.step)
+        return ClockReading(self._members.clock.now())
 
-    async def _now(self, request: Message) -> Message:
-        return {"now": self._members.clock.now()}
+    async def _now(self, request: ReadClock) -> ClockReading:
+        return ClockReading(self._members.clock.now())

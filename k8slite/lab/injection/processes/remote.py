@@ -71,8 +71,8 @@ class RemoteFaults(FaultMethods):
         self._socket = socket
         self._owned = owned
         self._turn = threading.Lock()
-        self._line: control.Line | None = None
-        self._blocks: dict[int, control.Line] = {}
+        self._line: control.Line[Any] | None = None
+        self._blocks: dict[int, control.Line[Any]] = {}
 
     def connect(self, *, pods: bool = False) -> int:
         """Become the owner of the faults that follow, and return the owner's id. This happens by

@@ -18,6 +18,7 @@ import trio
 from k8slite.client.client import Client, ClientConfig, open_client
 from k8slite.cluster import control, tuning
 from k8slite.cluster.layout import Layout
+from k8slite.cluster.requests import Status
 from k8slite.cluster.timings import timings_of
 from k8slite.lab.base.command_field import Command
 from k8slite.lab.base.commands import run_command
@@ -107,7 +108,7 @@ class ProcessWorld:
             raise WorldError(f"cluster {self.spec.name!r} does not answer: {error}") from error
 
     async def status(self) -> Mapping[str, Any]:
-        request = functools.partial(control.ask, self.layout.socket, {"op": "status"})
+        request = functools.partial(control.ask, self.layout.socket, Status())
         return await self._ask(request, abandon=True)
 
     async def inject(self, fault: Fault, seed: int) -> Injection:

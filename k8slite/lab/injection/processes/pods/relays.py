@@ -57,7 +57,7 @@ class Relays:
     async def _tell(self, path: Path, filters: list[list[Any]]) -> None:
         # A proxy may be dead or paused by another fault.
         with trio.move_on_after(ASK_SECONDS), contextlib.suppress(control.NotRunning):
-            answer = await control.request(path, {"filters": filters})
+            answer: dict[str, Any] = await control.request(path, {"filters": filters})
             for fault_id, counted in answer["counters"]:
                 self._traffic.counters[fault_id] += Counter(counted)
 

@@ -1,0 +1,75 @@
+"""The requests that a supervisor answers on its control socket, except for those about faults."""
+
+from __future__ import annotations
+
+import attrs
+
+from k8slite.cluster.messages import Json, Request
+
+__all__ = [
+    "ForceQuorum", "Observation", "Observe", "ReplaceMember", "Resize", "Restart", "Status", "Stop",
+]  # fmt: skip
+
+
+@attrs.frozen
+class Status(Request[Json]):
+    """Asks for the document of `k8slite status -o json`. Without `memory`, all sizes are 0."""
+
+    op = "status"
+    memory: bool = True
+
+
+@attrs.frozen
+class Stop(Request[None]):
+    """Makes the cluster begin to stop. The answer does not wait for the end."""
+
+    op = "stop"
+
+
+@attrs.frozen
+class Observation:
+    """What the plan of a change needs. `spec` and `components` are those of `Status`."""
+
+    spec: Json
+    components: dict[str, Json]
+    member_ids: tuple[int, ...]
+    forcing: bool
+
+
+@attrs.frozen
+class Observe(Request[Observation]):
+    """Asks for the state of the cluster between two steps of a change."""
+
+    op = "observe"
+
+
+@attrs.frozen
+class Resize(Request[None]):
+    """Saves a new size, and starts or stops components to match it."""
+
+    op = "resize"
+    control_planes: int
+    nodes: int
+
+
+@attrs.frozen
+class Restart(Request[None]):
+    """Shuts a component down gracefully, and starts it again."""
+
+    op = "restart"
+    component: str
+
+
+@attrs.frozen
+class ReplaceMember(Request[None]):
+    """Starts a member of the store again, without data and with a new id."""
+
+    op = "replace-member"
+    component: str
+
+
+@attrs.frozen
+class ForceQuorum(Request[Json]):
+    """Makes the most advanced member the only voter. The answer is the report for the user."""
+
+    op = "force-quorum"

@@ -1,0 +1,32 @@
+"""The requests that only a light cluster answers: those about its clock."""
+
+from __future__ import annotations
+
+import attrs
+
+from k8slite.cluster.messages import Request
+
+__all__ = ["Advance", "ClockReading", "ReadClock"]
+
+
+@attrs.frozen
+class ClockReading:
+    """The cluster's time, in seconds since 1970."""
+
+    now: float
+
+
+@attrs.frozen
+class ReadClock(Request[ClockReading]):
+    """Asks for the cluster's time."""
+
+    op = "now"
+
+
+@attrs.frozen
+class Advance(Request[ClockReading]):
+    """Moves the cluster's time forward. Timers may be late by `step` seconds."""
+
+    op = "advance"
+    seconds: float
+    step: float | None = None
