@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, Literal
@@ -156,7 +156,9 @@ def findings_of(t: float, bugs: Sequence[Bug], outcomes: Sequence[Outcome]) -> I
         if ran and oracle not in violated and (has_restarts or oracle != "idempotent"):
             yield Finding(t, oracle, "pass", text)
     missed = [each.plan.text for each in outcomes if each.result == "untriggered"]
-    text = f"{len(ran)} of {len(ran) + len(missed)} plans took effect"
+    skipped = Counter(each.reason for each in outcomes if each.result == "skipped")
+    text = f"{len(ran)} of {len(outcomes)} plans took effect"
+    text += "".join(f"; {count} skipped, as {reason}" for reason, count in skipped.items())
     is_enough = ran and len(ran) >= TRIGGERED_SHARE_MIN * (len(ran) + len(missed))
     text += f"; not triggered: {'; '.join(missed[:OTHERS_SHOWN])}" if missed else ""
     yield Finding(t, "triggered", "pass" if is_enough else "inconclusive", text)
