@@ -162,7 +162,7 @@ def _print_record(line: Line, output: str, width: int) -> None:
 
 
 def _export(arguments: argparse.Namespace, layout: Layout) -> int:
-    from k8slite.cluster.health.export import CannotExport, export
+    from k8slite.cluster.export import CannotExport, export
 
     if arguments.targets or arguments.follow or arguments.tail is not None:
         raise UsageError("--export writes all logs in full: it takes no TARGET, --follow or --tail")

@@ -1,27 +1,26 @@
-"""A cluster of processes on one machine: the implementation of `k8slite up`, `down` and `chaos`.
+"""A cluster of processes on one machine: the implementation of `k8slite up`, `stop` and `down`.
 
-Configuration:
+Each group imports only from the groups before it.
+
+What a cluster is:
 spec.py           the requested cluster, and the names and addresses that follow from it (pure)
 timings.py        the timings of Kubernetes, and the shorter ones of `--fast` (pure)
 layout.py         the files of a cluster; which clusters exist
-lock.py           who may start, stop or delete a cluster
-placing.py        finds and reserves ports and address ranges
-machine.py        what is possible on this machine: containers or processes, iptables or not
-identity/         certificates and kubeconfig
-cleanup.py        removes everything that a cluster leaves outside its directory
+identity/, host/  certificates and kubeconfig; what is possible on this machine
+messages.py       typed messages (pure); requests.py has those of the control socket, control.py
 
-The supervisor:
-daemon.py         its entry point
-lifecycle.py      starts and stops the components in order
-supervisor.py     starts components and keeps them running
-operations.py     answers requests on the control socket: status, stop, chaos, changes
-control.py        both ends of the control socket
-reporter.py       reports progress to the waiting `up`
-chaos/            targets such as raft-leader or node-1, and faults
-changes/          scale, restart and repair
-store/            the ids of the store's members, how they join, and disaster recovery
+Its components:
+context.py        what a component gets, with the hooks by which a program changes it
+nodes/, store/    the components of nodes; the ids of the store's members, and disaster recovery
+health/           judges the status of a cluster
+control_plane.py  opens the components of the control plane
 
-Forked processes:
-processes/        the zygote from which components are forked, and their supervision
-context.py        what a component gets; control_plane.py and nodes/ start them
+Its processes:
+processes/        the zygote from which components are forked, and the supervisor's link to them
+launcher/         starts, stops and cleans up a cluster, for commands
+backup/, changes/ backup and restore; scale, restart and repair
+supervision/      the supervisor, which keeps the components running and answers requests
+forked/           the main function of forked processes
+
+`k8slite.programs` has the entry points of the supervisor and the zygote.
 """

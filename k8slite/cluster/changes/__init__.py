@@ -5,7 +5,6 @@ again. It keeps no state, so running it again continues wherever it was interrup
 touch processes and files are requests to the supervisor, which finishes them even if the command
 ends. Each leaves files from which the cluster can start.
 
-In the command:
 view.py        the observed state (pure)
 steps.py       what a plan can ask for (pure)
 plans.py       the next step for control planes, restarts and repairs (pure)
@@ -13,8 +12,7 @@ node_plan.py   the next step for nodes (pure)
 targets.py     the components that a name means (pure)
 runner.py      the loop
 actions.py     observes the cluster and carries out steps
-
-In the supervisor:
-requests.py    answers the command's requests
 jobs.py        the parts that run in forked processes
+
+`supervision/changes.py` answers the command's requests in the supervisor.
 """

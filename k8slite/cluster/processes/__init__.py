@@ -1,1 +1,1 @@
-"""How the processes of a cluster are forked, what runs in them, and how they are supervised."""
+"""How the processes of a cluster are forked and how they are supervised."""

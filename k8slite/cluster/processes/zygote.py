@@ -104,7 +104,7 @@ class Zygote:
         """Import the modules of a role. Later roles share them."""
         if role in self._prepared:
             return
-        from k8slite.cluster.processes.components import load
+        from k8slite.cluster.forked.components import load
 
         load(role)
         self._prepared.add(role)
@@ -128,7 +128,7 @@ class Zygote:
             self._socket.close()
             os.close(self._wake_read)
             os.close(self._wake_write)
-            from k8slite.cluster.processes.child import run
+            from k8slite.cluster.forked.child import run
 
             code = run(request, fds)
         finally:

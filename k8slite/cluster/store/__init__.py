@@ -4,5 +4,4 @@ members.py    which id each member has, and which members must have data
 joining.py    a new member adds itself to the running store
 advice.py     what users are told when a majority is lost
 recovery.py   examines the members' directories, and forces a new quorum
-starting.py   ends a start that has no majority
 """

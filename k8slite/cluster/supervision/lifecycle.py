@@ -12,16 +12,16 @@ from typing import Final
 import trio
 
 from k8slite.cluster import control
-from k8slite.cluster.changes.requests import remove_surplus
 from k8slite.cluster.identity.certificates import FAILED, Certificates
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.nodes import machines
-from k8slite.cluster.nodes.making_network import make_network
 from k8slite.cluster.spec import NODE_ROLES, ROLES, ClusterSpec, Place
-from k8slite.cluster.store.starting import prepare_members, watch_for_loss
+from k8slite.cluster.supervision.changes import remove_surplus
+from k8slite.cluster.supervision.making_network import make_network
 from k8slite.cluster.supervision.operations import handler_of
 from k8slite.cluster.supervision.reporter import Reporter
 from k8slite.cluster.supervision.rotation import balance_apiservers
+from k8slite.cluster.supervision.starting_store import prepare_members, watch_for_loss
 from k8slite.cluster.supervision.supervisor import StartFailed, Supervisor, open_supervisor
 from k8slite.cluster.supervision.waiting import Waiting
 

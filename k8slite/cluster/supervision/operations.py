@@ -7,9 +7,9 @@ from typing import Final
 import trio
 
 from k8slite.cluster import control
-from k8slite.cluster.changes import requests as changes
 from k8slite.cluster.messages import Json
 from k8slite.cluster.requests import Status, Stop
+from k8slite.cluster.supervision import changes
 from k8slite.cluster.supervision.observing import observe
 from k8slite.cluster.supervision.supervisor import Supervisor
 

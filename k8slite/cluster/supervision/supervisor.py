@@ -27,7 +27,6 @@ import trio
 from k8slite.cluster.health.store import needs_repair
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.nodes import machines
-from k8slite.cluster.nodes.making_network import make_network
 from k8slite.cluster.processes.launch import start_zygote
 from k8slite.cluster.processes.link import SIGKILLED, Link, LinkLost, Spawned
 from k8slite.cluster.processes.logs import end_of, last_error
@@ -41,6 +40,7 @@ from k8slite.cluster.processes.supervised import (
 from k8slite.cluster.spec import ClusterSpec, Place, components
 from k8slite.cluster.store import members
 from k8slite.cluster.store.advice import cause_of
+from k8slite.cluster.supervision.making_network import make_network
 from k8slite.cluster.timings import timings_of
 
 __all__ = ["StartFailed", "Supervisor", "open_supervisor"]

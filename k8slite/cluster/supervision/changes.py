@@ -17,7 +17,6 @@ from k8slite.cluster import control
 from k8slite.cluster.changes.jobs import surplus
 from k8slite.cluster.messages import Json
 from k8slite.cluster.nodes import machines
-from k8slite.cluster.nodes.making_network import place_in_network
 from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.requests import (
     ForceQuorum,
@@ -29,6 +28,7 @@ from k8slite.cluster.requests import (
 )
 from k8slite.cluster.spec import CONTROL_ROLES, ClusterSpec, components
 from k8slite.cluster.store import members
+from k8slite.cluster.supervision.making_network import place_in_network
 from k8slite.cluster.supervision.observing import rows_of
 from k8slite.cluster.supervision.supervisor import StartFailed, Supervisor
 from k8slite.cluster.timings import timings_of

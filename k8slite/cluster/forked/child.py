@@ -24,8 +24,8 @@ import attrs
 import trio
 
 from k8slite.cluster.context import Running
-from k8slite.cluster.processes import components
-from k8slite.cluster.processes.jobs import JOBS
+from k8slite.cluster.forked import components
+from k8slite.cluster.forked.jobs import JOBS
 from k8slite.cluster.processes.logs import open_log
 from k8slite.lab.injection.processes.faulty_host import FaultyHost
 from k8slite.lab.injection.processes.faulty_net import FaultyNet

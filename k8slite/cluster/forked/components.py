@@ -84,7 +84,7 @@ def load(role: str) -> None:
 @functools.cache
 def _warm_up() -> None:
     """Do once what every component does first, so that they share the memory that it takes."""
-    importlib.import_module("k8slite.cluster.processes.child")
+    importlib.import_module("k8slite.cluster.forked.child")
     importlib.import_module("encodings.idna")
     logging.getLogger().setLevel(logging.INFO)
     for protocol in (ssl.PROTOCOL_TLS_CLIENT, ssl.PROTOCOL_TLS_SERVER):

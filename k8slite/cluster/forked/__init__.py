@@ -1,0 +1,1 @@
+"""What runs in the processes that are forked from the zygote: components and jobs."""
