@@ -20,6 +20,8 @@ class Findings(Checker):
     def check(self, journal: Journal) -> Iterator[Check]:
         subject = Subject.CONTROL_PLANE if journal.run.always else Subject.APPLICATION
         for found in journal.of(Finding):
-            violation = Violation(found.t, found.text, found.details, repeat=found.repeat)
+            violation = Violation(
+                found.t, found.text, found.details, (), (), found.repeat, found.timeline
+            )
             proof = violation if found.result == "fail" else None
             yield Check(found.check, Result(found.result), found.text, (), proof, subject=subject)

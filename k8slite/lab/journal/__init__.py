@@ -9,6 +9,7 @@ from k8slite.lab.journal.contents import Damage, FaultSpan, Journal
 from k8slite.lab.journal.files import JournalError, JournalWriter, read_journal, read_records
 from k8slite.lab.journal.records import (
     VERSION,
+    Checkpoint,
     Checksum,
     End,
     FaultEnded,
@@ -26,8 +27,11 @@ from k8slite.lab.journal.records import (
     LogLine,
     Member,
     Note,
+    ObjectChanged,
     Observation,
     Op,
+    OperatorProcess,
+    OperatorRequest,
     Phase,
     Probe,
     ProcessorTime,
@@ -41,6 +45,7 @@ from k8slite.lab.journal.records import (
 )
 
 __all__ = [
+    "Checkpoint",
     "Checksum",
     "Damage",
     "End",
@@ -63,8 +68,11 @@ __all__ = [
     "LogLine",
     "Member",
     "Note",
+    "ObjectChanged",
     "Observation",
     "Op",
+    "OperatorProcess",
+    "OperatorRequest",
     "Phase",
     "Probe",
     "ProcessorTime",

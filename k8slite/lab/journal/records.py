@@ -26,7 +26,7 @@ class Run(NamedTuple):
     version: int = VERSION
     name: str = ""
     world: str = "processes"
-    """`processes` or `simulation`."""
+    """`processes`, `light` or `simulation`."""
     seed: int | None = None
     command: str = ""
     """The command that repeats the run."""
@@ -362,12 +362,14 @@ class Finding(NamedTuple):
 
     t: float
     check: str
-    result: Literal["pass", "fail", "inconclusive"]
+    result: Literal["pass", "fail", "inconclusive", "skipped"]
     text: str
     details: Sequence[str] = ()
     """Lines of evidence, such as the difference between two objects."""
     repeat: str = ""
     """A command that repeats it."""
+    timeline: Sequence[tuple[float, str, str]] = ()
+    """What led to a failure, as in `Violation.timeline`."""
 
 
 class Observation(NamedTuple):
@@ -385,6 +387,56 @@ class Note(NamedTuple):
 
     t: float
     text: str
+
+
+# An operator under test
+
+
+class OperatorProcess(NamedTuple):
+    """A process of the operator was started or signalled, or has exited by itself."""
+
+    t: float
+    event: Literal["started", "killed", "paused", "resumed", "exited"]
+    replica: int = 1
+    code: int = 0
+    allowed: bool = False
+    """Of an exit: whether it is no fault of the operator."""
+
+
+class OperatorRequest(NamedTuple):
+    """A request of the operator became known. `request` has the fields of an `ApiRequest`."""
+
+    t: float
+    arrived: float
+    request: Mapping[str, Any]
+
+
+class ObjectChanged(NamedTuple):
+    """An object was changed by anybody, between the times `after` and `t`."""
+
+    t: float
+    after: float
+    revision: int
+    event: Literal["ADDED", "MODIFIED", "DELETED"]
+    resource: str
+    object: Mapping[str, Any]
+    """The values of a Secret are replaced by digests."""
+    workload: bool = False
+    """Whether a manifest of the workload describes it."""
+
+
+class Checkpoint(NamedTuple):
+    """The operator has had its time for the step that began at `since`, and is judged now."""
+
+    t: float
+    since: float
+    action: Literal["start", "apply", "delete", "restart"]
+    text: str
+    at_rest: bool = True
+    """Whether the objects had stopped changing."""
+    ignore: Sequence[str] = ()
+    expected: Mapping[str, Any] = NOTHING
+    """What the undisturbed runs had after this step. Empty in an undisturbed run."""
 
 
 Record = (
@@ -416,4 +468,8 @@ Record = (
     | Finding
     | Observation
     | Note
+    | OperatorProcess
+    | OperatorRequest
+    | ObjectChanged
+    | Checkpoint
 )

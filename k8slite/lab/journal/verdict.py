@@ -92,6 +92,9 @@ class Violation:
     logs: Sequence[LogLine] = ()
     repeat: str = ""
     """A command that repeats this violation, if it is not that of the run."""
+    timeline: Sequence[tuple[float, str, str]] = ()
+    """What led to it. Each row has a time, a sentence, and between them its kind: `cluster`,
+    `read`, `write`, `hit` (a request that a fault has hit), `fault`, `gap` or `violation`."""
 
 
 @frozen

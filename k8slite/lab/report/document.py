@@ -10,7 +10,7 @@ import yaml
 
 from k8slite.lab.journal import FaultSpan, Journal, LogLine, Op
 from k8slite.lab.journal.verdict import Check, Measurement, Result, Verdict, Violation, seconds
-from k8slite.lab.report import updates, views
+from k8slite.lab.report import sequence, updates, views
 from raftkv.base.page import (
     Child,
     Html,
@@ -131,6 +131,8 @@ def _violation(check: Check, violation: Violation, *, is_first: bool) -> Html:
         code("\n".join(_log_lines(violation.logs, violation.t))),
         open=is_first,
     )
+    if violation.timeline:
+        return sequence.card(check.name, violation)
     return tag(
         "section",
         tag("h2", title),

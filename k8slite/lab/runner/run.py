@@ -51,15 +51,16 @@ async def run(
     `command` repeats the run. `keep`: leave the objects that the scenario has created. Raises
     Invalid for a mistake in the scenario that only the cluster can see.
     """
-    is_real = world.kind == "processes"
+    is_real = world.kind != "simulation"
     started = datetime.fromtimestamp(world.host.now(), UTC).isoformat() if is_real else ""
     header = Run(name=scenario.name, world=world.kind, seed=seed, command=command, started=started)
     expect = [EXPECTATION.write(each) for each in scenario.expect]
     written = _without_secrets(mapping_of(scenario))
-    header = header._replace(checkers=always_applied())
+    header = header._replace(checkers=always_applied(), always=scenario.checks_cluster)
     journal.write(header._replace(scenario=written, expect=expect, about=about or {}))
     try:
-        await _experiment(scenario, world, journal, seed, keep)
+        phases = _experiment if scenario.checks_cluster else _steps_only
+        await phases(scenario, world, journal, seed, keep)
     except BaseException as error:
         cause = _first(error)
         if isinstance(cause, NotReady):
@@ -117,6 +118,17 @@ async def _experiment(
             await observers.recover(scenario.recovery_timeout)
             await trio.sleep(MARGIN_SECONDS)
             await loads.finish()
+
+
+async def _steps_only(
+    scenario: Scenario, world: FaultWorld, journal: JournalWriter, seed: int, keep: bool
+) -> None:
+    journal.write(Phase(journal.now(), "setup"))
+    async with _open_objects(world, keep) as objects, open_nemesis(world, journal, seed) as nemesis:
+        await set_up(scenario, world, objects, journal)
+        journal.write(Phase(journal.now(), "steps"))
+        steps = expand(scenario.steps, seed)
+        await run_steps(steps, world, journal, nemesis, objects, scenario.directory)
 
 
 async def _wait_healthy(world: FaultWorld, observers: Observers) -> None:

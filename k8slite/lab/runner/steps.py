@@ -23,7 +23,6 @@ from raftkv.base.nursery import open_background
 
 __all__ = ["describe_step", "run_command", "run_steps"]
 
-APPLY_SECONDS: Final = 120.0
 LOOK_SECONDS: Final = 0.2
 OUTPUT_LINES_MAX: Final = 50
 NAMED_MAX: Final = 3
@@ -85,10 +84,23 @@ class _Steps:
             case s.Inject():
                 with contextlib.suppress(CannotInject):  # its record makes the run inconclusive
                     await self.nemesis.start(step.fault, step.name)
+            case s.Action():
+                await self._perform(step)
             case s.Run(background=True):
                 self.nursery.start_soon(self._record, step)
             case _:
                 await self._record(step)
+
+    async def _perform(self, step: s.Action) -> None:
+        began, following = self.journal.now(), None
+        try:
+            following = await step.perform()
+        except s.StopSteps:
+            self.nursery.cancel_scope.cancel()
+        self.journal.write(Step(began, self.journal.now(), step.text))
+        await trio.lowlevel.checkpoint()
+        if following is not None:
+            await self.run(following)
 
     async def _record(self, step: s.Step) -> None:
         began = self.journal.now()
@@ -132,12 +144,12 @@ class _Steps:
     async def _change(self, step: s.Apply | s.Delete) -> str:
         change = self.objects.apply if isinstance(step, s.Apply) else self.objects.delete
         try:
-            with trio.fail_after(APPLY_SECONDS):
+            with trio.fail_after(step.timeout):
                 await change(step.manifests.objects)
         except Refused as error:
             return str(error)
         except trio.TooSlowError:
-            return f"the API did not accept it within {duration_text(APPLY_SECONDS)}"
+            return f"the API did not accept it within {duration_text(step.timeout)}"
         return ""
 
 

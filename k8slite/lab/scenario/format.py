@@ -196,7 +196,10 @@ def _step(include: Include) -> tuple[Type, Mapping[str, Any]]:
             return applied
         return s.Heal() if value == "heal" else keyed.read(value)
 
-    step = Type(read, {"$ref": "#/definitions/step"}, lambda value: keyed.write(value))
+    def write(value: s.Step) -> Any:
+        return {"action": value.text} if isinstance(value, s.Action) else keyed.write(value)
+
+    step = Type(read, {"$ref": "#/definitions/step"}, write)
     steps = list_of(step, at_least=1)
     which = Type(lambda value: TEXT.read("all" if value in (None, {}) else value), TEXT.schema)
     kinds = {

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 import random
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Final, TypeAlias
 
 import attrs
@@ -29,9 +29,9 @@ from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import targets_of
 
 __all__ = [
-    "Apply", "Delete", "Heal", "Inject", "Manifests", "Parallel", "Random", "Repeat", "Run",
-    "Sequence", "Step", "Wait", "WaitUntil", "expand", "planned_seconds", "size",
-    "walk",
+    "Action", "Apply", "Delete", "Heal", "Inject", "Manifests", "Parallel", "Random", "Repeat",
+    "Run", "Sequence", "Step", "StopSteps", "Wait", "WaitUntil", "expand", "planned_seconds",
+    "size", "walk",
 ]  # fmt: skip
 
 STEPS_MAX: Final = 100_000
@@ -86,6 +86,8 @@ class Apply:
     """Apply manifests. The next step follows as soon as the API has accepted them."""
 
     manifests: Manifests
+    timeout: float = 120.0
+    """For how long it is tried again while the API does not answer."""
 
 
 @attrs.frozen
@@ -93,6 +95,22 @@ class Delete:
     """Delete the objects of manifests."""
 
     manifests: Manifests
+    timeout: float = 120.0
+
+
+@attrs.frozen
+class Action:
+    """Await a function. Only a generated scenario can have this step, and no file.
+
+    The function may return a step that depends on what it saw, which is then run.
+    """
+
+    text: str
+    perform: Callable[[], Awaitable[Step | None]]
+
+
+class StopSteps(Exception):
+    """An `Action` raises this to skip all further steps. Checkers judge what was recorded."""
 
 
 @attrs.frozen
@@ -152,8 +170,9 @@ class Random:
 
 
 Step: TypeAlias = (
-    Inject | Heal | Wait | WaitUntil | Apply | Delete | Run | Sequence | Parallel | Repeat | Random
-)
+    Inject | Heal | Wait | WaitUntil | Apply | Delete | Run | Action | Sequence | Parallel | Repeat
+    | Random
+)  # fmt: skip
 
 
 def _check_rounds(times: int, seconds: float, round_seconds: float) -> None:

@@ -67,6 +67,8 @@ class Scenario:
     recovery_timeout: float = option(
         POSITIVE_DURATION, "how long the cluster may take to be healthy again (default: 2m)", 120.0
     )
+    checks_cluster: bool = True
+    """False if only an application is under test: then no load or observer of the cluster runs."""
     directory: str = attrs.field(default=".", eq=False)
     """Where its commands run: the directory of its file."""
 

@@ -10,7 +10,7 @@ from k8slite.lab.journal import FaultEvidence, JournalWriter, Step
 from k8slite.lab.runner.nemesis import open_nemesis
 from k8slite.lab.runner.steps import run_steps
 from k8slite.lab.scenario.format import scenario_from
-from k8slite.lab.scenario.steps import expand
+from k8slite.lab.scenario.steps import Action, StopSteps, Wait, expand
 from k8slite.lab.world import CannotInject, CommandResult
 
 
@@ -124,3 +124,18 @@ async def test_a_fault_without_a_target_is_recorded_as_without_effect(world, aut
     await world.run(pause(9), pause(1))
     evidence = [(r.text, r.effective) for r in world.records if isinstance(r, FaultEvidence)]
     assert evidence == [("there is no node-9", False), ("seen", True)]
+
+
+async def test_an_action_may_return_a_step_or_stop_the_steps_without_an_error(autojump_clock):
+    async def choose():
+        return Wait(2.0)
+
+    async def stop():
+        raise StopSteps
+
+    records, journal = [], JournalWriter(None, trio.current_time)
+    journal.listeners.append(records.append)
+    steps = Action("choose", choose), Action("stop", stop), Wait(1.0)
+    async with open_nemesis(World(), journal) as nemesis:
+        await run_steps(steps, World(), journal, nemesis, None, ".")
+    assert records == [Step(0, 0, "choose"), Step(0, 2, "wait 2s"), Step(2, 2, "stop")]
