@@ -32,12 +32,12 @@ __all__ = ["add_commands"]
 
 BACKUP: Final = """\
 Write a running cluster into one file: all objects at one revision, its keys and certificates, its
-options, and the files that these name. The cluster keeps working meanwhile.
+options, and the files that these name, as the cluster uses them. It keeps working meanwhile.
 
   k8slite backup lab.backup --volumes
 
 The file contains private keys and Secrets, so only you can read it. It is replaced only when the
-new backup is complete.
+new backup has been read back, and every object in it could be decrypted and decoded.
 """
 RESTORE: Final = """\
 Make a cluster from a backup, and start it. It has the name and options of the original, and may run
@@ -110,6 +110,8 @@ def _backup(arguments: argparse.Namespace) -> int:
     except CannotSave as error:
         raise CommandFailed(f"no backup of cluster {name!r} was made: {error}") from error
     revision = saved.manifest.revision
+    for note in saved.notes:
+        _tell(f"note: {note}")
     if arguments.output == "json":
         counts = {"revision": revision, "objects": saved.objects, "bytes": saved.size}
         print_json(
@@ -236,6 +238,8 @@ def _runtime(arguments: argparse.Namespace, old: ClusterSpec, layout: Layout) ->
 
 def _differences(contents: Contents, spec: ClusterSpec, place: Place) -> list[str]:
     """What the user should know about the new cluster."""
+    from k8slite.cluster.backup.contents import unreadable
+
     manifest = contents.manifest
     old, notes = manifest.spec, []
     for flag, before, now in (
@@ -251,4 +255,10 @@ def _differences(contents: Contents, spec: ClusterSpec, place: Place) -> list[st
         notes.append(f"Services have new addresses, in {place.service_cidr}")
     if not manifest.volumes and (count := len(contents.volumes())):
         notes.append(f"the backup was made without --volumes: {pluralize(count, 'volume')} empty")
+    if lost := unreadable(contents.items, contents.encryption):  # of a backup that was not verified
+        notes.append(
+            f"{pluralize(len(lost), 'object')} cannot be read with the backup's keys, such as "
+            f"{lost[0]}: add the keys that they were written with to the EncryptionConfiguration "
+            f"in the cluster's data/config, and run `k8slite restart apiserver --name {spec.name}`"
+        )
     return notes

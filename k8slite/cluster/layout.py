@@ -103,6 +103,10 @@ class Layout:
         """Exists until a restore is complete: see `backup/restoring.py`."""
         return self.root / "run" / "restoring"
 
+    def config_in_use(self, component: str) -> Path:
+        """The configuration files that a component was started with: see `config_files.py`."""
+        return self.root / "run" / f"{component}.config"
+
     @property
     def socket(self) -> Path:
         return self.root / "run" / "control.sock"

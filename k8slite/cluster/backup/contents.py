@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import IO, Final
 
@@ -13,15 +13,16 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from k8slite.api.meta import Obj
-from k8slite.apiserver.objects import encode, parse_key, resource_prefix
+from k8slite.apiserver.objects import ROOT, encode, parse_key, resource_prefix
 from k8slite.apiserver.store.base import Item
 from k8slite.apiserver.store.encryption import Chosen, Encryption, Undecipherable, read_encryption
 from k8slite.cluster.backup import archive, objects, settings
 from k8slite.cluster.backup.archive import BadBackup
 from k8slite.cluster.backup.manifest import Manifest
 from k8slite.cluster.backup.relocation import RESOURCES, Key, Site, relocate, volume_names
+from raftkv.base.text_files import decode_text
 
-__all__ = ["Contents", "read_contents"]
+__all__ = ["Contents", "encryption_in", "read_contents", "unreadable"]
 
 NEEDED: Final = ("ca.crt", "ca.key", "service-accounts.key")
 """Without these, certificates and tokens in the objects would be worthless."""
@@ -71,16 +72,33 @@ class Contents:
         for key, value, _ in self.items:
             group, plural, path = parse_key(key)
             resource = f"{plural}.{group}" if group else plural
-            if resource in RESOURCES:
-                try:
-                    found[resource, path] = orjson.loads(self._keys(key).open(value, key)[0])
-                except Undecipherable:
-                    continue
+            if resource in RESOURCES and (obj := _decode(key, value, self.encryption)):
+                found[resource, path] = obj
         return found
 
     def _keys(self, key: bytes) -> Chosen:
         group, plural, _ = parse_key(key)
         return self.encryption.of(group, plural)
+
+
+def encryption_in(data: bytes) -> Encryption:
+    """The keys of an EncryptionConfiguration, read as API servers do. Raises ValueError."""
+    return read_encryption(decode_text(data, "the EncryptionConfiguration"))
+
+
+def unreadable(items: Iterable[Item], encryption: Encryption) -> list[str]:
+    """The objects that do not decrypt or decode, by names such as `secrets/default/db`."""
+    lost = (key for key, value, _ in items if not _decode(key, value, encryption))
+    return [key.removeprefix(ROOT).decode() for key in lost]
+
+
+def _decode(key: bytes, value: bytes, encryption: Encryption) -> Obj | None:
+    group, plural, _ = parse_key(key)
+    try:
+        obj = orjson.loads(encryption.of(group, plural).open(value, key)[0])
+    except (Undecipherable, orjson.JSONDecodeError):  # AES-CBC may not notice a wrong key
+        return None
+    return obj if isinstance(obj, dict) and isinstance(obj.get("metadata"), dict) else None
 
 
 def _stored_key(key: Key) -> bytes:
@@ -111,7 +129,7 @@ def read_contents(file: IO[bytes], room: int) -> Contents:
     items = objects.decode(files.pop(archive.OBJECTS, b""), manifest.revision)
     try:
         name = manifest.spec.encryption_provider_config
-        encryption = read_encryption(config[name].decode()) if name else Encryption(())
+        encryption = encryption_in(config[name]) if name else Encryption(())
         contents = Contents(manifest, files, items, encryption)
         contents.items_for(contents.site, manifest.revision)
         contents.volumes()

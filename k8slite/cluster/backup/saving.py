@@ -1,14 +1,16 @@
 """Writes the backup of a running cluster.
 
-The file is written under a hidden name beside its target, and renamed when it is complete. A backup
-that was killed leaves the target as it was, and the next one replaces the hidden file.
+The file is written under a hidden name beside its target, read back, and then renamed. A backup
+that fails or is killed leaves the target as it was, and the next one replaces the hidden file.
 """
 
 from __future__ import annotations
 
 import contextlib
 import fcntl
+import functools
 import os
+import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -16,13 +18,17 @@ from typing import BinaryIO, Final
 
 import attrs
 
+from k8slite.apiserver.store.base import Item
 from k8slite.cluster import lock
 from k8slite.cluster.backup import archive, objects, settings, trees
+from k8slite.cluster.backup.contents import encryption_in, read_contents, unreadable
 from k8slite.cluster.backup.manifest import Manifest
 from k8slite.cluster.backup.reading import CannotRead, read_objects
+from k8slite.cluster.config_files import ConfigFile
 from k8slite.cluster.host import user_namespace
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.nodes import machines
+from k8slite.cluster.spec import ClusterSpec
 
 __all__ = ["CannotSave", "Saved", "save"]
 
@@ -39,6 +45,7 @@ class Saved:
     manifest: Manifest
     objects: int
     size: int
+    notes: list[str] = attrs.field(factory=list)
 
 
 def save(
@@ -53,15 +60,16 @@ def save(
     """Write a backup. `step` is told what is being copied. Raises CannotSave, OSError."""
     with _operation_lock(layout), _replacing(path) as file:
         spec, place = layout.read()
-        try:
-            named, config = settings.gather(spec)
-        except (OSError, ValueError) as error:
-            raise CannotSave(f"a file that a flag of `up` named cannot be read: {error}") from error
         step("objects")
         try:
             revision, items = read_objects(layout, spec, place)
         except CannotRead as error:
             raise CannotSave(str(error)) from error
+        try:
+            chosen, notes = settings.choose(layout, spec, functools.partial(_fits, items))
+            named, config = settings.gather(spec, chosen)
+        except (OSError, ValueError) as error:
+            raise CannotSave(f"a file that a flag of `up` named cannot be read: {error}") from error
         manifest = Manifest(
             version=version,
             created=time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),
@@ -94,7 +102,35 @@ def save(
             user_namespace.as_root(write)  # containers make files of other users
         else:
             write()
-        return Saved(manifest, len(items), os.fstat(file.fileno()).st_size)
+        step("verifying")
+        _verify(file, spec, items)
+        return Saved(manifest, len(items), os.fstat(file.fileno()).st_size, notes)
+
+
+def _fits(items: list[Item], option: str, file: ConfigFile) -> bool:
+    """Whether the objects can be read with this version of a file."""
+    return option != "encryption_provider_config" or not unreadable(items, encryption_in(file.data))
+
+
+def _verify(file: BinaryIO, spec: ClusterSpec, items: list[Item]) -> None:
+    """Read the archive as `restore` does, and every object in it. Raises CannotSave, OSError."""
+    try:
+        contents = read_contents(file, sys.maxsize)
+    except archive.BadBackup as error:
+        raise CannotSave(f"it could not have been restored: {error}") from error
+    if contents.items != items:
+        raise CannotSave("the objects in the file are not those that were written: check the disk")
+    if lost := unreadable(contents.items, contents.encryption):
+        advice = "delete them from the store"
+        if spec.encryption_provider_config:
+            advice = (
+                f"add the keys that they were written with to {spec.encryption_provider_config}, "
+                f"and run `k8slite restart apiserver --name {spec.name}`"
+            )
+        raise CannotSave(
+            f"{len(lost)} of its objects cannot be read with the configuration that it uses "
+            f"({', '.join(lost[:3])}{', ...' * (len(lost) > 3)}): {advice}"
+        )
 
 
 def _operation_lock(layout: Layout) -> lock.Lock:
@@ -126,7 +162,7 @@ def _replacing(path: Path) -> Iterator[BinaryIO]:
         raise CannotSave(f"another backup is being written to {path}") from error
     except OSError as error:
         raise CannotSave(f"{path} cannot be written: {error.strerror}") from error
-    with open(fd, "wb") as file:
+    with open(fd, "w+b") as file:
         try:
             os.fchmod(fd, 0o600)  # whatever the umask is
             yield file
@@ -144,7 +180,7 @@ def _replacing(path: Path) -> Iterator[BinaryIO]:
 
 def _create_locked(path: Path) -> int:
     """Create and lock a file, in place of one that a dead process has left. Raises OSError."""
-    flags = os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
+    flags = os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
     with contextlib.suppress(FileNotFoundError), open(os.open(path, flags), "wb") as left:
         fcntl.flock(left, fcntl.LOCK_EX | fcntl.LOCK_NB)
         path.unlink()

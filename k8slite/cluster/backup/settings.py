@@ -6,59 +6,85 @@ cluster reads only its own copies: a backup cannot make it read another file of 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
 import attrs
 
-from k8slite.api.encoding import yaml_codec
-from k8slite.cluster.backup.archive import FILE_BYTES_MAX, BadBackup
-from k8slite.cluster.spec import APISERVER_FILES, ClusterSpec
-from k8slite.network.cni.files import find_conf
+from k8slite.apiserver.checks import check_file
+from k8slite.cluster.backup.archive import BadBackup
+from k8slite.cluster.config_files import READERS, ConfigFile, in_use, read_option, with_references
+from k8slite.cluster.layout import Layout
+from k8slite.cluster.spec import ClusterSpec
+from raftkv.base.text_files import decode_text
 
-__all__ = ["gather", "install"]
+__all__ = ["choose", "gather", "install"]
 
-OPTIONS: Final = ("token_auth_file", "scheduler_config", "cni_conf", *APISERVER_FILES)
-"""The options of a cluster that are files. Those for etcd are not needed after a restore."""
-
-KUBECONFIG: Final = "authentication_token_webhook_config_file"
-REFERENCES: Final[Mapping[str, Mapping[str, str]]] = {
-    "admission_control_config_file": {"plugins.*.path": ""},
-    "authorization_config": {"authorizers.*.webhook.connectionInfo.kubeConfigFile": KUBECONFIG},
-    KUBECONFIG: {
-        "clusters.*.cluster.certificate-authority": "",
-        "users.*.user.client-certificate": "",
-        "users.*.user.client-key": "",
-        "users.*.user.tokenFile": "",
-    },
-}
-"""For each kind of file: its fields that name files, and the kinds of these."""
+OPTIONS: Final = tuple(READERS)
 
 
-def gather(spec: ClusterSpec) -> tuple[ClusterSpec, dict[str, bytes]]:
-    """The spec with names instead of paths, and the files by name. Raises OSError, ValueError."""
+def choose(
+    layout: Layout, spec: ClusterSpec, fits: Callable[[str, ConfigFile], bool]
+) -> tuple[dict[str, ConfigFile], list[str]]:
+    """The file to save for each option, and notes for the user. Raises OSError, ValueError.
+
+    Components that were started at different times may run with different versions. Of those that
+    `fits` accepts for the option, the one that was read last is taken.
+    """
+    chosen, notes, recorded = {}, [], in_use(layout, spec)
+    for option in (each for each in OPTIONS if getattr(spec, each)):
+        path, versions = getattr(spec, option), recorded.get(option)
+        if not versions:
+            chosen[option] = read_option(spec, option)
+            try:
+                check_file(option, decode_text(chosen[option].data, path))
+            except ValueError as error:
+                raise ValueError(f"{path}: {error}") from None
+            notes.append(f"no component has recorded {path}, so it was saved as it is on the disk")
+            continue
+        name = max(versions, key=lambda name: fits(option, versions[name]))
+        file = chosen[option] = versions[name]
+        if others := sorted(other for other in versions if versions[other] != file):
+            notes.append(
+                f"{path} was saved as {name} uses it; another version is in {', '.join(others)}"
+            )
+        elif not _is_on_disk(spec, option, file):
+            notes.append(
+                f"{path}{', or a file that it names,' * bool(file.named)} was changed or deleted "
+                "after the cluster had read it; it was saved as the cluster uses it"
+            )
+    return chosen, notes
+
+
+def _is_on_disk(spec: ClusterSpec, option: str, file: ConfigFile) -> bool:
+    try:
+        return read_option(spec, option) == file
+    except (OSError, ValueError):
+        return False
+
+
+def gather(
+    spec: ClusterSpec, chosen: Mapping[str, ConfigFile] | None = None
+) -> tuple[ClusterSpec, dict[str, bytes]]:
+    """The spec with names instead of paths, and the files by name. Raises OSError, ValueError.
+
+    `chosen`: the file of each option; by default that on the disk.
+    """
     files: dict[str, bytes] = {}
 
-    def add(path: Path, kind: str) -> str:
-        with open(path, "rb") as file:
-            data = file.read(FILE_BYTES_MAX + 1)
-        if len(data) > FILE_BYTES_MAX:
-            raise ValueError(f"{path} is too large for a configuration file")
-
+    def add(file: ConfigFile, kind: str) -> str:
         def add_named(given: str, kind: str) -> str:
-            # A kubeconfig may name missing files in contexts that are not used.
-            return add(path.parent / given, kind) if (path.parent / given).is_file() else ""
+            return add(file.named[given], kind) if given in file.named else ""
 
-        data = _with_references(data, kind, add_named)
-        name = f"{len(files) + 1}-{path.name[-100:]}"
+        data = with_references(file.data, kind, add_named)
+        name = f"{len(files) + 1}-{file.name[-50:]}"
         files[name] = data
         return name
 
-    names: dict[str, Any] = {}
-    for option in OPTIONS:
-        if given := getattr(spec, option):
-            names[option] = add(find_conf(Path(given)), option)
+    if chosen is None:
+        chosen = {option: read_option(spec, option) for option in OPTIONS if getattr(spec, option)}
+    names: dict[str, Any] = {option: add(file, option) for option, file in chosen.items()}
     return attrs.evolve(spec, **names), files
 
 
@@ -75,35 +101,10 @@ def install(
         if kinds.setdefault(name, kind) != kind:
             raise BadBackup(f"its configuration uses the file {name!r} for two purposes")
         try:
-            installed[name] = _with_references(files[name], kind, add)
+            installed[name] = with_references(files[name], kind, add)
         except ValueError as error:
             raise BadBackup(f"its file config/{name} is invalid: {error}") from error
         return str(directory / name)
 
     paths: dict[str, Any] = {o: add(getattr(spec, o), o) for o in OPTIONS if getattr(spec, o)}
     return attrs.evolve(spec, **paths), installed
-
-
-def _with_references(data: bytes, kind: str, replace: Callable[[str, str], str]) -> bytes:
-    """The file with other names for the files that it names. Raises ValueError."""
-    if kind not in REFERENCES:
-        return data
-    document = yaml_codec.load(data)
-    found = {
-        (id(holder), field): (holder, field, its_kind)  # YAML's aliases may repeat a holder
-        for path, its_kind in REFERENCES[kind].items()
-        for holder, field in _fields(document, path.split("."))
-    }
-    for holder, field, its_kind in found.values():
-        holder[field] = replace(str(holder[field]), its_kind)
-    return yaml_codec.dump(document).encode() if found else data
-
-
-def _fields(value: Any, path: list[str]) -> Iterator[tuple[dict[str, Any], str]]:
-    """The objects that have the field at this path, in which `*` is every item of a list."""
-    step, *rest = path
-    if step == "*":
-        for item in value if isinstance(value, list) else ():
-            yield from _fields(item, rest)
-    elif isinstance(value, dict) and value.get(step):
-        yield from _fields(value[step], rest) if rest else [(value, step)]

@@ -10,12 +10,12 @@ import functools
 import importlib
 import logging
 import ssl
-from collections.abc import Callable, Mapping
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any, Final
 
-from k8slite.cluster import control_plane
+from k8slite.cluster import config_files, control_plane
 from k8slite.cluster.context import Context, Running
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.nodes import kubelet, network
@@ -111,5 +111,9 @@ def make_context(request: dict[str, Any], abroad: NetnsThread | None = None) -> 
     return Context(component, spec, place, root, FaultyHost(component.name), abroad)
 
 
-def open_component(context: Context) -> AbstractAsyncContextManager[Running]:
-    return OPENERS[context.component.role](context)
+@asynccontextmanager
+async def open_component(context: Context) -> AsyncIterator[Running]:
+    async with AsyncExitStack() as stack:
+        with config_files.recording(context.layout, context.spec, context.component):
+            running = await stack.enter_async_context(OPENERS[context.component.role](context))
+        yield running
