@@ -14,19 +14,19 @@ import time
 from collections.abc import Callable
 from typing import Any, Final
 
+import attrs
+
 from k8slite.cli.common import add_name, ask, running
 from k8slite.cli.output import CommandFailed, UsageError, print_json, print_table
 from k8slite.cluster.durations import parse_seconds
 from k8slite.cluster.health.reasons import fault_words, listed
 from k8slite.lab.base.fields import Invalid, duration_text
-from k8slite.lab.faults import values as faults
+from k8slite.lab.faults.effects import Killed
 from k8slite.lab.faults.options import OFFSET, RATE, Option, options_of
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import (
     FAULTS,
-    POSITIONAL,
     describe,
-    flag_of,
     help_of,
     make_fault,
     parse_step,
@@ -35,15 +35,6 @@ from k8slite.lab.targets.notation import TARGET, TARGETS_HELP, parse_target
 
 __all__ = ["add_commands", "fault_of"]
 
-FOR_HELP: Final = {
-    "kill": "restart it after this time: 20s, 2m, 0, or inf (default: 20s, or 8s with `up --fast`)",
-    "restart": "start it again after this time (default: at once)",
-    "reset": "go on resetting for this time (default: reset once)",
-    "lose-disk": "replace it after this time (default: at once)",
-}
-FOR_HELP_DEFAULT: Final = "heal it after this time (default: only by `k8slite chaos heal`)"
-FAULTS_OF_LEADERS: Final = (faults.Kill, faults.Restart, faults.LoseDisk)
-"""The faults after which the command waits for a new leader."""
 LOOK_AGAIN_SECONDS: Final = 0.2
 
 
@@ -52,9 +43,10 @@ def add_commands(actions: Any) -> None:
         _add_fault(actions, cls)
     _add(actions, "list", "List the active faults, and what they have done so far.", _list)
     words = "Continue what is paused, and restart what was killed."
-    resume = _add(actions, "resume", words, _resume)
+    resume = _add(actions, "resume", words, _resume, epilog=TARGETS_HELP)
     resume.add_argument("target", metavar="TARGET", help="what to resume")
-    heal = _add(actions, "heal", "Undo all faults, or only those of a TARGET.", _heal)
+    words = "Undo all faults, or only those of a TARGET."
+    heal = _add(actions, "heal", words, _heal, epilog=TARGETS_HELP)
     which = heal.add_mutually_exclusive_group()
     which.add_argument("target", metavar="TARGET", nargs="?", help="undo its faults of every kind")
     which.add_argument("--id", type=int, metavar="N", help="undo this fault of `chaos list`")
@@ -68,7 +60,6 @@ def _add(
         action,
         help=f"{first[0].lower()}{first[1:]}".removesuffix(".").replace("%", "%%"),
         description=words,
-        epilog=None if action in ("list", "api") else TARGETS_HELP,
         formatter_class=argparse.RawDescriptionHelpFormatter,
         **more,
     )
@@ -82,21 +73,22 @@ def _add(
 
 def _add_fault(actions: Any, cls: type[Fault]) -> None:
     words = inspect.getdoc(cls) or help_of(cls)
-    parser = _add(actions, cls.kind, words, _inject, aliases=cls.aliases)
+    epilog = None if "target" not in attrs.fields_dict(cls) else TARGETS_HELP
+    parser = _add(actions, cls.kind, words, _inject, aliases=cls.aliases, epilog=epilog)
     for option in options_of(cls):
         dest, text = f"fault_{option.attribute}", _help_of(option, cls).replace("%", "%%")
-        if option.key in POSITIONAL and option.type is TARGET:
+        if option.is_positional and option.type is TARGET:
             count = "*" if option.key == "peers" else None if option.required else "?"
             name = "PEER" if option.key == "peers" else "TARGET"
             parser.add_argument(dest, metavar=name, nargs=count, default=None, help=text)
-        elif option.key in POSITIONAL:
+        elif option.is_positional:
             parser.add_argument(dest, metavar=option.key.upper(), help=text)
         elif option.type.schema.get("type") == "boolean":
             action = argparse.BooleanOptionalAction
-            parser.add_argument(flag_of(option), dest=dest, action=action, help=text)
+            parser.add_argument(option.flag, dest=dest, action=action, help=text)
         else:
             parser.add_argument(
-                flag_of(option),
+                option.flag,
                 dest=dest,
                 action="append" if option.is_list else "store",
                 metavar=_metavar(option),
@@ -105,18 +97,18 @@ def _add_fault(actions: Any, cls: type[Fault]) -> None:
             )
     words = "stay until the fault ends, and heal it if this command is interrupted or killed"
     parser.add_argument("--hold", action="store_true", help=words)
-    if cls in FAULTS_OF_LEADERS:
+    if cls.ends_leaders:
         words = "do not wait until another takes over from a leader"
         parser.add_argument("--no-wait", action="store_true", help=words)
 
 
 def _help_of(option: Option, cls: type[Fault]) -> str:
     if option.key == "for":
-        return FOR_HELP.get(cls.kind, FOR_HELP_DEFAULT)
+        return cls.for_help
     text = option.help + (" (repeat the flag)" if option.is_list else "")
     if option.type is OFFSET:
         return f"{text}, as in --{option.key}=-30s"
-    if option.default and not option.required and option.key not in POSITIONAL:
+    if option.default and not option.required and not option.is_positional:
         return f"{text} (default: {option.type.write(option.default)})"
     return text
 
@@ -128,14 +120,10 @@ def _is_time(option: Option) -> bool:
 def _metavar(option: Option) -> str:
     if "enum" in option.type.schema:
         return f"{{{','.join(map(str, option.type.schema['enum']))}}}"
-    if option.key == "groups":
+    if option.type.schema.get("items") == TARGET.schema:
         return "TARGET"
     return (
-        "TIME"
-        if _is_time(option)
-        else "RATE"
-        if option.type is RATE
-        else flag_of(option)[2:].upper()
+        "TIME" if _is_time(option) else "RATE" if option.type is RATE else option.flag[2:].upper()
     )
 
 
@@ -155,9 +143,9 @@ def fault_of(arguments: argparse.Namespace) -> Fault:
     except Invalid as error:
         key = str(error.path[1]) if len(error.path) > 1 else ""
         _fail_if_unknown_target(arguments, error)
-        if key not in options or key in POSITIONAL:
+        if key not in options or options[key].is_positional:
             raise UsageError(f"{arguments.action}: {error.message}") from None
-        flag, value = flag_of(options[key]), given[key]
+        flag, value = options[key].flag, given[key]
         if key == "for":
             try:
                 parse_seconds(value)
@@ -198,9 +186,9 @@ def _follow(arguments: argparse.Namespace, fault: Fault, answer: dict[str, Any])
     """Wait for what the fault leads to, print it, and add it to the answer."""
     number, is_text = answer["injection"]["id"], arguments.output == "text"
     waits = not getattr(arguments, "no_wait", False)
-    is_momentary = waits and answer["seconds"] == 0 and not isinstance(fault, faults.Kill)
+    is_momentary = waits and answer["seconds"] == 0 and fault.effect != Killed()
     try:
-        if isinstance(fault, FAULTS_OF_LEADERS) and waits:
+        if fault.ends_leaders and waits:
             sys.stdout.flush()
             answer["takeovers"] = _ask(arguments, "takeovers", id=number)["takeovers"]
             for takeover in answer["takeovers"] if is_text else ():

@@ -2,37 +2,17 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any
 
+import attrs
 import yaml
 
 from k8slite.lab.base.fields import Invalid
 from k8slite.lab.faults import vocabulary
+from k8slite.lab.faults.values import Fault
 from k8slite.lab.targets.notation import Named, Role, Target, parse_target
 
 __all__ = ["offers"]
-
-OFFERED: Final[dict[str, dict[str, str]]] = {
-    "kill": {},
-    "pause": {},
-    "restart": {},
-    "partition": {},
-    "drop": {},
-    "delay": {},
-    "bandwidth": {"rate": "100kbit"},
-    "reset": {},
-    "fail-dns": {},
-    "slow-disk": {},
-    "hang-disk": {},
-    "fill": {},
-    "skew": {"by": "30s"},
-}
-"""With values for the options that have no default. Losing a disk takes more than one click."""
-_ON_DISKS: Final = {
-    "slow-disk": ("raftkv", "control-plane"),
-    "hang-disk": ("raftkv", "control-plane"),
-    "fill": ("raftkv", "control-plane", "node"),
-}
 
 
 def offers(target: str, lasts: str, options: str, cluster: str) -> list[dict[str, Any]]:
@@ -43,11 +23,11 @@ def offers(target: str, lasts: str, options: str, cluster: str) -> list[dict[str
     aimed = parse_target(target.strip())
     given = {**_options(options), "target": target.strip(), "for": lasts}
     found, problems = [], []
-    for word, defaults in OFFERED.items():
-        if not _has_disk(aimed, word):
+    for word, cls in vocabulary.FAULTS.items():
+        if not _suits(cls, aimed):
             continue
         try:
-            fault = vocabulary.parse_fault(word, {**defaults, **given})
+            fault = vocabulary.parse_fault(word, {**cls.example, **given})
         except Invalid as problem:
             problems.append(problem)
             continue
@@ -65,10 +45,10 @@ def offers(target: str, lasts: str, options: str, cluster: str) -> list[dict[str
     return found
 
 
-def _has_disk(target: Target, word: str) -> bool:
-    if word not in _ON_DISKS or not isinstance(target, Named | Role):
-        return True
-    return target.role in _ON_DISKS[word]
+def _suits(cls: type[Fault], target: Target) -> bool:
+    if not cls.in_menu or "processes" in cls.unavailable or "target" not in attrs.fields_dict(cls):
+        return False
+    return not (cls.roles and isinstance(target, Named | Role)) or target.role in cls.roles
 
 
 def _options(text: str) -> dict[str, Any]:

@@ -24,6 +24,7 @@ from k8slite.lab.base.fields import (
     shown,
 )
 from k8slite.lab.faults.api_requests import WRITES, ApiRequest
+from k8slite.lab.faults.effects import ApiDisturbance
 from k8slite.lab.faults.options import bounded_duration, options_of
 from k8slite.lab.faults.values import Fault
 
@@ -89,6 +90,8 @@ class ApiFault(Fault):
     """
 
     kind = "api"
+    effect = ApiDisturbance()
+    positional = ("fault", "identity")
 
     perturbation: str = option(choice(*PERTURBATIONS), "what happens to it", key="fault")
     identity: str = option(TEXT, "a user name, or NAMESPACE/NAME of a service account")

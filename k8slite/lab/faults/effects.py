@@ -1,39 +1,39 @@
-"""Computes the state of links, disks and clocks from the set of active faults. Pure.
+"""The effects that a fault can have, as values. They are all that a cluster knows of a fault.
 
-Real and simulated clusters both apply these states, and nothing else. So faults combine in the
-same way in both, and can be healed in any order.
+Each kind of cluster has one `match` over `Effect`, so a new effect is a type error until every
+cluster carries it out or refuses it. A new fault with one of these effects changes no cluster.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from typing import TypeAlias
 
 import attrs
 
-from k8slite.lab.faults.mesh import ChaosMesh
-from k8slite.lab.faults.resolution import Resolved
-from k8slite.lab.faults.values import (
-    Bandwidth,
-    Delay,
-    Drop,
-    Fault,
-    Fill,
-    HangDisk,
-    Kill,
-    LoseDisk,
-    Partition,
-    PowerLoss,
-    Reset,
-    Restart,
-    Skew,
-    SlowDisk,
-)
-from k8slite.lab.targets.notation import Pods, parts_of
+from k8slite.lab.faults.pod_faults import PodFault
 
 __all__ = [
-    "DiskState", "LinkState", "clock_offset", "combine", "disk_state", "duration_of", "link_state",
+    "ApiDisturbance", "ClockOffset", "DiskLoss", "DiskState", "DnsFailure", "Effect", "Killed",
+    "LinkState", "Paused", "ProcessEffect", "Resets", "Scripted", "ShutDown",
 ]  # fmt: skip
+
+
+@attrs.frozen
+class Killed:
+    """Processes end at once and stay down. With `power`, they lose what they have not synced."""
+
+    power: bool = False
+
+
+@attrs.frozen
+class Paused:
+    """Processes keep their memory, but do not run."""
+
+
+@attrs.frozen
+class ShutDown:
+    """Processes end gracefully and stay down."""
 
 
 @attrs.frozen
@@ -51,6 +51,21 @@ class LinkState:
 
 
 @attrs.frozen
+class Resets:
+    """Connections are reset at the start, and then at intervals of `every` seconds."""
+
+    every: float
+
+
+@attrs.frozen
+class DnsFailure:
+    """The queries of pods for `names`, or for all names if there are none, get `answer`."""
+
+    answer: str
+    names: tuple[str, ...]
+
+
+@attrs.frozen
 class DiskState:
     """A disk. `delay` is added to each sync, and syncs do not return while it `hangs`."""
 
@@ -59,54 +74,30 @@ class DiskState:
     full: bool = False
 
 
-def combine(faults: Iterable[Fault]) -> LinkState:
-    """The state of a link with all these faults: delays add up, each loss applies, and the lowest
-    rate holds.
-    """
-    passes, delay, jitter, rate = 1.0, 0.0, 0.0, math.inf
-    for fault in faults:
-        if isinstance(fault, Partition):
-            passes = 0.0
-        elif isinstance(fault, Drop):
-            passes *= 1 - fault.percent / 100
-        elif isinstance(fault, Delay):
-            delay, jitter = delay + fault.by, jitter + fault.jitter
-        elif isinstance(fault, Bandwidth):
-            rate = min(rate, fault.rate)
-    return LinkState(1 - passes, delay, jitter, rate)
+@attrs.frozen
+class DiskLoss:
+    """Store members are killed and lose their data. At the end, empty members replace them."""
 
 
-def link_state(active: Iterable[Resolved], source: str, destination: str) -> LinkState:
-    """The state of the link that carries packets from one host to another."""
-    return combine(
-        each.fault for each in active if any(f.carries(source, destination) for f in each.flows)
-    )
+@attrs.frozen
+class ClockOffset:
+    """Wall clocks are ahead by `seconds`, which may be negative."""
+
+    seconds: float
 
 
-def disk_state(active: Iterable[Resolved], host: str) -> DiskState:
-    """The state of the disk of a store member or a node."""
-    faults = [each.fault for each in active if host in each.hit.hosts]
-    return DiskState(
-        delay=sum(fault.by for fault in faults if isinstance(fault, SlowDisk)),
-        hangs=any(isinstance(fault, HangDisk) for fault in faults),
-        full=any(isinstance(fault, Fill) for fault in faults),
-    )
+@attrs.frozen
+class ApiDisturbance:
+    """The API servers get the fault as a step, and carry it out."""
 
 
-def clock_offset(active: Iterable[Resolved], component: str) -> float:
-    """The seconds by which the wall clock of a component is ahead."""
-    skews = [each.fault for each in active if component in each.hit.components]
-    return sum(fault.by for fault in skews if isinstance(fault, Skew))
+@attrs.frozen
+class Scripted:
+    """The process that injects the fault carries it out. The cluster only keeps its record."""
 
 
-def duration_of(fault: Fault, takeover_seconds: float) -> float:
-    """How long a fault lasts. `takeover_seconds` is long enough for any standby to take over."""
-    if isinstance(fault, ChaosMesh) and not fault.manifest.fault.lasts:
-        return 0.0
-    if fault.seconds is not None:
-        return fault.seconds
-    if isinstance(fault, Kill) and all(isinstance(part, Pods) for part in parts_of(fault.target)):
-        return 0.0
-    if isinstance(fault, Kill | PowerLoss):
-        return takeover_seconds
-    return 0.0 if isinstance(fault, Restart | Reset | LoseDisk) else math.inf
+ProcessEffect: TypeAlias = Killed | Paused | ShutDown
+Effect: TypeAlias = (
+    ProcessEffect | LinkState | Resets | DnsFailure | DiskState | DiskLoss | ClockOffset | PodFault
+    | ApiDisturbance | Scripted
+)  # fmt: skip

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
 
 import attrs
 
-from k8slite.lab.faults.resolution import Flow, Resolved
-from k8slite.lab.faults.values import Fault
+from k8slite.lab.faults.values import Fault, Resolved
 from k8slite.lab.faults.vocabulary import parse_step, write_step
+from k8slite.lab.targets.resolution import Flow
 
-__all__ = ["Evidence", "Injection"]
+__all__ = ["SCRIPTED", "Evidence", "Injection"]
 
 
 @attrs.frozen
@@ -27,6 +27,10 @@ class Evidence:
     took_effect: bool = False
     text: str = ""
     counters: Mapping[str, float] = attrs.field(factory=dict, hash=False)
+
+
+SCRIPTED: Final = Evidence(False, "known only to the process that has injected it")
+"""What a cluster knows of the evidence of a scripted fault."""
 
 
 @attrs.frozen(kw_only=True)

@@ -4,8 +4,10 @@ Python need them. `fields.py` declares, reads and writes options in general.
 
 from __future__ import annotations
 
+import functools
 import math
 import re
+from collections.abc import Sequence
 from typing import Any, Final
 
 import attrs
@@ -13,8 +15,7 @@ import attrs
 from k8slite.lab.base.fields import DURATION, Invalid, Type, duration_text, key_of, shown
 
 __all__ = [
-    "LIFETIME", "OFFSET", "PERCENTAGE", "RATE", "Option", "bounded_duration", "loosely",
-    "options_of",
+    "DELAY", "LIFETIME", "OFFSET", "RATE", "Option", "bounded_duration", "loosely", "options_of",
 ]  # fmt: skip
 
 _NUMBER: Final = r"[0-9]+(\.[0-9]+)?"
@@ -35,6 +36,10 @@ class Option:
     type: Type
     help: str
     default: Any
+    flag: str
+    """Its flag on the command line, such as `--for`."""
+    is_positional: bool
+    """Whether it is an argument on the command line instead."""
 
     @property
     def required(self) -> bool:
@@ -45,12 +50,14 @@ class Option:
         return "items" in self.type.schema
 
 
-def options_of(cls: type) -> list[Option]:
+@functools.cache
+def options_of(cls: type) -> Sequence[Option]:
     """The options of a class, with `target` first and `for` last."""
-    found = [
-        Option(key_of(each), each.name, each.metadata["type"], each.metadata["help"], each.default)
-        for each in attrs.fields(cls)
-    ]
+    flags, positional, found = getattr(cls, "flags", {}), getattr(cls, "positional", ()), []
+    for field in attrs.fields(cls):
+        key, kind, words = key_of(field), field.metadata["type"], field.metadata["help"]
+        flag = "--" + re.sub("[A-Z]", lambda match: f"-{match[0].lower()}", flags.get(key, key))
+        found.append(Option(key, field.name, kind, words, field.default, flag, key in positional))
     return sorted(found, key=lambda each: (each.key != "target", each.key == "for"))
 
 
@@ -116,26 +123,8 @@ def bounded_duration(most: float, *, zero: bool = False) -> Type:
     return attrs.evolve(DURATION, read=read)
 
 
-def _read_percentage(value: Any) -> float:
-    if not re.fullmatch(f"-?{_NUMBER}(e-[0-9]+)? ?%?", str(value)):
-        raise Invalid(f"must be a percentage such as 20, not {shown(value)}")
-    percent = float(str(value).removesuffix("%"))
-    if not 0 < percent <= 100:
-        raise Invalid("must be above 0 and at most 100")
-    return percent
-
-
-PERCENTAGE: Final = Type(
-    _read_percentage,
-    {
-        "type": ["number", "string"],
-        "exclusiveMinimum": 0,
-        "maximum": 100,
-        "pattern": f"^{_NUMBER} ?%?$",
-    },
-    lambda percent: int(percent) if percent == int(percent) else percent,
-)
-"""A number above 0 and up to 100, for a key that says "percent". It may have the sign as well."""
+DELAY: Final = bounded_duration(60.0)
+"""What is added to a packet or a sync."""
 
 
 def _read_rate(value: Any) -> float:

@@ -2,30 +2,20 @@
 
 from __future__ import annotations
 
-import itertools
+import math
 import random
 from collections.abc import Sequence
 from typing import Final
 
 import attrs
 
-from k8slite.lab.faults.mesh import ChaosMesh
+from k8slite.lab.faults.effects import DnsFailure, Killed, LinkState, Paused, Scripted
+from k8slite.lab.faults.kinds.network import NetworkFault
 from k8slite.lab.faults.pod_faults import Bucket, Chance, PodFault, Shaping
-from k8slite.lab.faults.resolution import NoTarget, Snapshot, resolve
-from k8slite.lab.faults.values import (
-    Bandwidth,
-    Delay,
-    Drop,
-    FailDns,
-    Fault,
-    Kill,
-    NetworkFault,
-    Partition,
-    Pause,
-)
-from k8slite.lab.faults.vocabulary import targets_of
+from k8slite.lab.faults.values import Fault, TargetedFault
 from k8slite.lab.targets.notation import LeaseHolder, Named, Role, Target, Zone, parts_of
 from k8slite.lab.targets.pods import PodInfo, Pods
+from k8slite.lab.targets.resolution import NoTarget
 
 __all__ = ["hits_pods", "translate", "why_not"]
 
@@ -34,45 +24,32 @@ USE_CONTAINERS: Final = "use the runtime oci (`k8slite doctor` says what it need
 
 def hits_pods(fault: Fault) -> bool:
     """Whether a fault names pods, as its target or as peers."""
-    return isinstance(fault, ChaosMesh) or any(isinstance(t, Pods) for t in targets_of(fault))
+    return isinstance(fault.effect, PodFault) or any(isinstance(t, Pods) for t in fault.targets())
 
 
 def translate(
-    fault: Fault, control_planes: int, pods: Sequence[PodInfo], rng: random.Random
+    fault: Fault, control_planes: int, pods: Sequence[PodInfo] | None, rng: random.Random
 ) -> list[PodFault]:
     """The actions that make up a fault whose roles are resolved. Raises NoTarget and NotNow.
 
-    Only the shapes of partitions need `pods` and `rng`.
+    Only the shapes of partitions need `rng` and the running `pods`, if they are known yet.
     """
-    if isinstance(fault, ChaosMesh):
-        return [fault.manifest.fault]
-    if isinstance(fault, Kill):
-        return [PodFault(action="fail", pods=_only_pods(fault.target))]
-    if isinstance(fault, Pause):
-        return [PodFault(action="pause", pods=_only_pods(fault.target))]
-    if isinstance(fault, FailDns):
-        own = _only_pods(fault.target)
-        return [PodFault(action="dns", pods=own, answer=fault.answer, patterns=fault.names)]
-    if not isinstance(fault, NetworkFault) or not fault.on_pods:
-        raise NoTarget(f"{fault.kind} cannot hit pods")
-    base = PodFault(action="network", pods=(), shaping=_shaping(fault))
-    if isinstance(fault, Partition) and fault.shape:
-        _only_pods(fault.target)
-        flows = resolve(fault, Snapshot((), pods=tuple(pods)), rng).flows
-        ends = [(Pods(names=flow.sources), Pods(names=flow.destinations)) for flow in flows]
-        return [attrs.evolve(base, pods=(one,), peers=(other,)) for one, other in ends]
-    if isinstance(fault, Partition) and fault.groups:
-        pairs = itertools.combinations(fault.groups, 2)
-        return [_between(base, one, other, "both", control_planes) for one, other in pairs]
-    return [_between(base, fault.target, fault.peers, fault.direction, control_planes)]
-
-
-def _shaping(fault: NetworkFault) -> Shaping:
-    if isinstance(fault, Delay):
-        return Shaping(delay=fault.by, jitter=fault.jitter)
-    if isinstance(fault, Bandwidth):
-        return Shaping(buckets=(Bucket(fault.rate),))
-    return Shaping(loss=Chance(fault.percent / 100 if isinstance(fault, Drop) else 1.0))
+    match fault.effect:
+        case PodFault() as action:
+            return [action]
+        case Killed(power=False) if isinstance(fault, TargetedFault):
+            return [PodFault(action="fail", pods=_only_pods(fault.target))]
+        case Paused() if isinstance(fault, TargetedFault):
+            return [PodFault(action="pause", pods=_only_pods(fault.target))]
+        case DnsFailure(answer, names) if isinstance(fault, TargetedFault):
+            own = _only_pods(fault.target)
+            return [PodFault(action="dns", pods=own, answer=answer, patterns=names)]
+        case LinkState(loss, delay, jitter, rate) if isinstance(fault, NetworkFault):
+            buckets = (Bucket(rate),) if rate < math.inf else ()
+            shaping = Shaping(loss=Chance(loss), delay=delay, jitter=jitter, buckets=buckets)
+            base = PodFault(action="network", pods=(), shaping=shaping)
+            return [_between(base, *pair, control_planes) for pair in fault.pairs(pods, rng)]
+    raise NoTarget(f"{fault.kind} cannot hit pods")
 
 
 def _pods_in(target: Target | None) -> tuple[Pods, ...]:
@@ -131,19 +108,19 @@ def why_not(fault: Fault, runtime: str, control_planes: int = 1) -> str:
 
     `runtime` is oci, cri, process or fake.
     """
-    if not hits_pods(fault) and not isinstance(fault, FailDns):
+    effect = fault.effect
+    if isinstance(effect, Scripted) or not (hits_pods(fault) or isinstance(effect, DnsFailure)):
         return ""
-    if zone := next((each for each in targets_of(fault) if isinstance(each, Zone)), None):
+    if zone := next((each for each in fault.targets() if isinstance(each, Zone)), None):
         return f"a fault of pods cannot name {zone}: name the zone's nodes instead"
-    if isinstance(fault, Partition) and fault.shape:  # its pods are not known yet
-        fault = Partition(target=fault.target, peers=fault.target)
-    name = fault.manifest.name if isinstance(fault, ChaosMesh) else f"{fault.kind} of pods"
+    is_manifest = isinstance(effect, PodFault)
+    name = fault.label().partition(" for ")[0] if is_manifest else f"{fault.kind} of pods"
     try:
-        parts = translate(fault, control_planes, (), random.Random(0))
+        parts = translate(fault, control_planes, None, random.Random(0))
     except NoTarget as error:
         return str(error)
     for part in parts:
-        if runtime == "fake" and part.action != "delete" and not isinstance(fault, Kill):
+        if runtime == "fake" and part.action != "delete" and not isinstance(effect, Killed):
             return (
                 f"{name} is not possible on fake nodes, whose pods have no processes and no "
                 f"network: {USE_CONTAINERS}, or kill the pods"

@@ -1,270 +1,195 @@
-"""The faults of processes, networks, disks and clocks, as values.
+"""`Fault`, the base class of all faults, and `Resolved`, a fault with what it has hit. Pure.
 
-Each class is one word of the vocabulary: a step of a scenario, a subcommand of `k8slite chaos` and
-a method of a cluster. The first line of its docstring is its help. `vocabulary.py` reads and
-writes them.
+A fault is a frozen value. Its class declares its options, its words, where it is available and its
+effect. Its step, command, schema, Python method and menu entry are derived from the class.
 """
 
 from __future__ import annotations
 
-from typing import ClassVar, Final
+import abc
+import math
+import random
+from collections.abc import Callable, Mapping
+from typing import Any, ClassVar, Literal, NamedTuple, Self
 
 import attrs
 
-from k8slite.lab.base.fields import TEXT, Invalid, choice, list_of, option
-from k8slite.lab.faults.options import LIFETIME, OFFSET, PERCENTAGE, RATE, bounded_duration
-from k8slite.lab.targets.notation import TARGET, Role, Target
+from k8slite.lab.base.fields import option, record
+from k8slite.lab.faults.effects import Effect
+from k8slite.lab.faults.options import LIFETIME, Option, options_of
+from k8slite.lab.targets.notation import TARGET, Pods, Target, parts_of
+from k8slite.lab.targets.resolution import Flow, Hit, NoTarget, Resolver, Snapshot
 
-__all__ = [
-    "Bandwidth", "Delay", "DiskFault", "Drop", "FailDns", "Fault", "Fill", "HangDisk", "Kill",
-    "LoseDisk", "NetworkFault", "Partition", "Pause", "PowerLoss", "Reset", "Restart", "Skew",
-    "SlowDisk", "TargetedFault",
-]  # fmt: skip
+__all__ = ["EvidenceWords", "Fault", "Platform", "Resolved", "TargetedFault", "resolve"]
 
-DELAY_SECONDS_MAX: Final = 60.0
-SKEW_SECONDS_MAX: Final = 10 * 365 * 86400.0
-SHAPES: Final = ("majority", "ring", "bridge")
-_DELAY: Final = bounded_duration(DELAY_SECONDS_MAX)
+
+class Platform(NamedTuple):
+    """What a fault must know of a cluster to say whether it is available there."""
+
+    world: Literal["processes", "simulation"]
+    store_members: int
+
+
+class EvidenceWords(NamedTuple):
+    """The words in the evidence of a fault."""
+
+    counter: str
+    """What real processes count, such as "packets dropped"."""
+    verb: str
+    """What a simulation counts, such as "dropped"."""
+    nothing: str
+    """What it means if nothing was counted."""
 
 
 @attrs.frozen(kw_only=True)
-class Fault:
-    """The base of all faults.
+class Fault(abc.ABC):
+    """The base of all faults. The docstring of a subclass is its help.
 
-    `seconds` is how long it lasts: math.inf until it is healed, and None for the default of its
-    kind, which is also until it is healed unless the class says otherwise.
+    `seconds` is how long it lasts: math.inf until it is healed, and None for `default_seconds`.
     """
 
     kind: ClassVar[str]
     aliases: ClassVar[tuple[str, ...]] = ()
+    unavailable: ClassVar[Mapping[str, str]] = {}
+    """The worlds that cannot have it (`processes`, `simulation`), each with the reason."""
+    on_pods: ClassVar[bool] = False
+    """Whether pods can be its target."""
+    roles: ClassVar[tuple[str, ...]] = ()
+    """The roles that it is meant for, such as `raftkv`; empty for all."""
+    example: ClassVar[Mapping[str, Any]] = {}
+    """Values for the options without a default, except for the target."""
+    in_menu: ClassVar[bool] = True
+    """Whether the dashboard offers it with one click."""
+    ends_leaders: ClassVar[bool] = False
+    """Whether its command waits for the successor of a leader that it has hit."""
+    positional: ClassVar[tuple[str, ...]] = ("target", "peers")
+    """The options that are arguments on the command line. All others are flags."""
+    flags: ClassVar[Mapping[str, str]] = {}
+    """The flags that are not named after their options."""
+    for_help: ClassVar[str] = "heal it after this time (default: only by `k8slite chaos heal`)"
+    evidence: ClassVar[EvidenceWords] = EvidenceWords("effects seen", "hit", "no effect was seen")
 
     seconds: float | None = option(LIFETIME, "how long it lasts", None, key="for")
+
+    @property
+    @abc.abstractmethod
+    def effect(self) -> Effect:
+        """What a cluster does to the targets while the fault lasts."""
+
+    def why_not(self, platform: Platform) -> str:
+        """Why such a cluster can never have this fault; "" if it can."""
+        return self.unavailable.get(platform.world, "")
+
+    def default_seconds(self, takeover_seconds: float) -> float:
+        """How long it lasts without `for`. In `takeover_seconds`, any standby takes over."""
+        return math.inf
+
+    def duration(self, takeover_seconds: float) -> float:
+        """How long it lasts, unless it is healed earlier."""
+        return self.default_seconds(takeover_seconds) if self.seconds is None else self.seconds
+
+    # Targets
+
+    def ends(self) -> dict[str, Target | tuple[Target, ...]]:
+        """The options that say what it hits, by attribute."""
+        values = {each.attribute: getattr(self, each.attribute) for each in options_of(type(self))}
+        return {name: value for name, value in values.items() if isinstance(value, Target)}
+
+    def targets(self) -> list[Target]:
+        """All single targets that it mentions, also as peers or in groups."""
+        ends = (end if isinstance(end, tuple) else [end] for end in self.ends().values())
+        return [part for several in ends for end in several for part in parts_of(end)]
+
+    def retargeted(self, change: Callable[[Target], Target]) -> Self:
+        """The same fault with each of its ends changed, for example from a role to a name."""
+        changed: dict[str, Any] = {
+            name: tuple(map(change, end)) if isinstance(end, tuple) else change(end)
+            for name, end in self.ends().items()
+        }
+        return attrs.evolve(self, **changed)
+
+    def resolve(self, resolver: Resolver) -> Resolved:
+        """Decide what it hits. Raises NoTarget."""
+        return Resolved(self, Hit.union([resolver.find(each) for each in self.targets()]))
+
+    # Notation
+
+    @classmethod
+    def read(cls, body: Any) -> Self:
+        """Read the value of a step. A text is the target. Raises ValueError."""
+        fault: Self = record(cls, short=_short_key(cls)).read(body)
+        return fault
+
+    @classmethod
+    def schema(cls) -> Mapping[str, Any]:
+        """The JSON Schema of the value of a step."""
+        return record(cls, short=_short_key(cls)).schema
+
+    def given(self) -> list[tuple[Option, Any]]:
+        """The options that must be written down, with their values."""
+        values = [(each, getattr(self, each.attribute)) for each in options_of(type(self))]
+        return [(each, value) for each, value in values if self.is_written(each, value)]
+
+    def is_written(self, option: Option, value: Any) -> bool:
+        return bool(value != option.default)
+
+    def label(self) -> str:
+        """A short label, such as `delay raftkv-1 by 50ms for 5s`."""
+        return " ".join([self.kind, *(self.option_label(*each) for each in self.given())])
+
+    def option_label(self, option: Option, value: Any) -> str:
+        """The part of the label for one option."""
+        if option.is_positional:
+            return f"with {value}" if option.key == "peers" else str(value)
+        written = option.type.write(value)
+        text = ",".join(map(str, written)) if isinstance(written, list) else written
+        return option.key if written is True else f"{option.key} {text}"
+
+    def status_words(self, name: str) -> str:
+        """What `k8slite status` says of a component or node that it has hit."""
+        return f"{name} is hit by {self.kind}"
+
+
+def _short_key(cls: type[Fault]) -> str:
+    return "target" if "target" in attrs.fields_dict(cls) else ""
 
 
 @attrs.frozen(kw_only=True)
 class TargetedFault(Fault):
     """A fault that hits components, nodes or pods."""
 
-    on_pods: ClassVar[bool] = False
-    """Whether pods can be its target."""
-
     target: Target = option(TARGET, "what it hits")
 
 
-# --- processes -----------------------------------------------------------------------------------
-
-
-@attrs.frozen(kw_only=True)
-class Kill(TargetedFault):
-    """Kill it with SIGKILL, and restart it after a while, so that others take over.
-
-    By default a component stays dead for long enough that a standby takes over. The
-    containers of pods restart at once; with a duration, none of them starts until its end.
-    """
-
-    kind = "kill"
-    on_pods = True
-
-
-@attrs.frozen(kw_only=True)
-class Pause(TargetedFault):
-    """Stop it with SIGSTOP: it keeps its memory, but does nothing."""
-
-    kind = "pause"
-    on_pods = True
-
-
-@attrs.frozen(kw_only=True)
-class Restart(TargetedFault):
-    """Shut it down gracefully, so that a leader hands over first, and start it again.
-
-    By default it starts again at once. The pods of a node keep running.
-    """
-
-    kind = "restart"
-
-
-@attrs.frozen(kw_only=True)
-class PowerLoss(TargetedFault):
-    """Cut its power, so that it also loses what it has not synced to disk (simulation only).
-
-    By default it stays off for as long as a killed component.
-    """
-
-    kind = "power-loss"
-
-
-# --- the network ---------------------------------------------------------------------------------
-
-
-@attrs.frozen(kw_only=True)
-class NetworkFault(TargetedFault):
-    """A fault of the links between the target and its peers, by default all others."""
-
-    on_pods = True
-
-    peers: Target | None = option(TARGET, "the other end (default: all others)", None)
-    direction: str = option(
-        choice("both", "to", "from"),
-        "affect only what the target sends to its peers, or what it gets from them",
-        "both",
-    )
-
-
-EVERY_MEMBER: Final = Role("raftkv", "all")
-
-
-@attrs.frozen(kw_only=True)
-class Partition(NetworkFault):
-    """Cut it off from all others or from its peers, or split the cluster into groups.
-
-    A shape divides the target, by default the members of the store. `majority` leaves the leader
-    in a minority. In a `ring`, each member reaches only its neighbours, and so sees another
-    majority. A `bridge` is one member that reaches two halves which do not reach each other.
-    """
-
-    kind = "partition"
-
-    target: Target = option(TARGET, "what is cut off, or divided", EVERY_MEMBER)
-    groups: tuple[Target, ...] = option(list_of(TARGET), "groups that do not reach each other", ())
-    shape: str | None = option(choice(*SHAPES), "divide the target (default: the store) so", None)
-
-    def __attrs_post_init__(self) -> None:
-        if len(self.groups) == 1:
-            raise Invalid("a partition needs at least two groups", "groups")
-        if self.groups and (self.shape or self.target != EVERY_MEMBER):
-            raise Invalid("groups say everything: leave out target and shape", "groups")
-        if (self.groups or self.shape) and (self.peers or self.direction != "both"):
-            key = "groups" if self.groups else "shape"
-            raise Invalid("cannot be combined with peers or a direction", key)
-
-
-@attrs.frozen(kw_only=True)
-class Drop(NetworkFault):
-    """Drop a share of the packets from and to it."""
-
-    kind = "drop"
-    aliases = ("loss",)
-
-    percent: float = option(PERCENTAGE, "share of packets to lose", 20.0)
-
-
-@attrs.frozen(kw_only=True)
-class Delay(NetworkFault):
-    """Delay what it sends and receives.
-
-    For pods the default direction is `to`, so that a round trip gains the delay once.
-    """
-
-    kind = "delay"
-
-    by: float = option(_DELAY, "delay in each direction", 0.1)
-    jitter: float = option(
-        bounded_duration(DELAY_SECONDS_MAX, zero=True),
-        "the delay varies evenly by up to this much, up and down",
-        0.0,
-    )
-
-
-@attrs.frozen(kw_only=True)
-class Bandwidth(NetworkFault):
-    """Limit the bandwidth of each of its links."""
-
-    kind = "bandwidth"
-
-    rate: float = option(RATE, "in each direction, such as 1mbit or 50kB/s")
-
-
-@attrs.frozen(kw_only=True)
-class Reset(NetworkFault):
-    """Reset its connections, once or again and again.
-
-    By default it happens once. With a duration, it is repeated until the end.
-    """
-
-    kind = "reset"
-    on_pods = False
-
-    every: float = option(bounded_duration(3600.0), "time between resets while it lasts", 1.0)
-
-    def __attrs_post_init__(self) -> None:
-        if self.direction != "both":
-            raise Invalid("a reset ends both directions of a connection", "direction")
-
-
-@attrs.frozen(kw_only=True)
-class FailDns(TargetedFault):
-    """Make the DNS queries of pods fail."""
-
-    kind = "fail-dns"
-    aliases = ("dns",)
-    on_pods = True
-
-    names: tuple[str, ...] = option(
-        list_of(TEXT), "only these names; * is a wildcard (default: all)", ()
-    )
-    answer: str = option(
-        choice("error", "timeout", "random"), "SERVFAIL, no answer, or a random address", "error"
-    )
-
-
-# --- disks and clocks ----------------------------------------------------------------------------
-
-
-@attrs.frozen(kw_only=True)
-class DiskFault(TargetedFault):
-    """A fault of the disks of the store members in the target."""
-
-
-@attrs.frozen(kw_only=True)
-class SlowDisk(DiskFault):
-    """Make every sync of a store member's disk take longer."""
-
-    kind = "slow-disk"
-
-    by: float = option(_DELAY, "added to each sync", 0.1)
-
-
-@attrs.frozen(kw_only=True)
-class HangDisk(DiskFault):
-    """Make the syncs of a store member's disk hang."""
-
-    kind = "hang-disk"
-
-
-@attrs.frozen(kw_only=True)
-class Fill(DiskFault):
-    """Fill the disk of a store member or a node."""
-
-    kind = "fill"
-    aliases = ("full-disk", "fill-disk")
-
-
-@attrs.frozen(kw_only=True)
-class LoseDisk(DiskFault):
-    """Kill a store member and erase its data; at the end, an empty member replaces it.
-
-    By default it is replaced at once.
-    """
-
-    kind = "lose-disk"
-
-
-@attrs.frozen(kw_only=True)
-class Skew(TargetedFault):
-    """Set the wall clock of a component ahead or back."""
-
-    kind = "skew"
-    aliases = ("clock-skew",)
-
-    by: float = option(OFFSET, "how far ahead; negative for back")
-
-    def __attrs_post_init__(self) -> None:
-        if not 0 < abs(self.by) <= SKEW_SECONDS_MAX:
-            raise Invalid("must not be 0, and at most ten years", "by")
-
-
-ALL: Final = (
-    Kill, Pause, Restart, PowerLoss, Partition, Drop, Delay, Bandwidth, Reset, FailDns, SlowDisk,
-    HangDisk, Fill, LoseDisk, Skew,
-)  # fmt: skip
+@attrs.frozen
+class Resolved:
+    """A fault with what its targets stood for when it began."""
+
+    fault: Fault
+    hit: Hit = attrs.field(factory=Hit)
+    peers: Hit = attrs.field(factory=Hit)
+    """Empty if a network fault is between the target and all others."""
+    flows: tuple[Flow, ...] = ()
+    """The traffic that a network fault affects."""
+    choices: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    """For each target that is not a plain name, its text and what it stood for."""
+
+    @property
+    def on_pods(self) -> bool:
+        """Whether pods are at one end, now or once they start."""
+        selects = any(isinstance(each, Pods) for each in self.fault.targets())
+        return selects or bool(self.hit.pods or self.peers.pods)
+
+    def carries(self, source: str, destination: str) -> bool:
+        """Whether it affects the packets from one host to another."""
+        return any(flow.carries(source, destination) for flow in self.flows)
+
+
+def resolve(fault: Fault, snapshot: Snapshot, rng: random.Random) -> Resolved:
+    """Decide what a fault hits. Raises NoTarget, or NotNow if a later snapshot may do."""
+    resolver = Resolver(snapshot, rng)
+    resolved = fault.resolve(resolver)
+    if resolved.hit.pods and not fault.on_pods:
+        pod, target = resolved.hit.pods[0], ",".join(map(str, fault.targets()))
+        raise NoTarget(f"{target} is the pod {pod}, which {fault.kind} cannot hit")
+    return attrs.evolve(resolved, choices=tuple(resolver.choices.items()))

@@ -7,11 +7,11 @@ import random
 
 from k8slite.lab import checkers as judging
 from k8slite.lab.base.fields import Invalid, at, unknown
-from k8slite.lab.faults.resolution import NoTarget, NotNow, Snapshot, resolve
-from k8slite.lab.faults.values import TargetedFault
+from k8slite.lab.faults.values import resolve
 from k8slite.lab.faults.vocabulary import targets_of
 from k8slite.lab.scenario.steps import Heal, Inject, walk
 from k8slite.lab.scenario.values import Scenario
+from k8slite.lab.targets.resolution import NoTarget, NotNow, Snapshot
 
 __all__ = ["check_references", "check_targets"]
 
@@ -36,7 +36,7 @@ def check_references(scenario: Scenario) -> None:
 def check_targets(scenario: Scenario, snapshot: Snapshot) -> None:
     """Raise Invalid for a fault that a cluster with these components can never have."""
     for path, step in walk(scenario.steps, "spec", "steps"):
-        if isinstance(step, Inject) and isinstance(step.fault, TargetedFault):
+        if isinstance(step, Inject):
             try:
                 with contextlib.suppress(NotNow):
                     resolve(step.fault, snapshot, random.Random(0))

@@ -15,15 +15,48 @@ from k8slite.api.meta import Obj
 from k8slite.api.selectors import check_fields, parse_fields, parse_labels
 from k8slite.api.status import ApiError
 from k8slite.api.values.names import check_dns_label, check_dns_subdomain
-from k8slite.lab.base.fields import BOOLEAN, TEXT, Invalid, choice, integer, list_of, option, record
-from k8slite.lab.faults.options import PERCENTAGE
+from k8slite.lab.base.fields import (
+    BOOLEAN,
+    TEXT,
+    Invalid,
+    Type,
+    choice,
+    integer,
+    list_of,
+    option,
+    record,
+    shown,
+)
 
-__all__ = ["PHASES", "PODS", "PodInfo", "Pods", "parse_pods", "select_pods"]
+__all__ = ["PERCENTAGE", "PHASES", "PODS", "PodInfo", "Pods", "parse_pods", "select_pods"]
 
 _PHASES: Final = ("Pending", "Running", "Succeeded", "Failed", "Unknown")
 PHASES: Final = list_of(choice(*_PHASES, *(f"!{phase}" for phase in _PHASES)))
 """Conditions for a pod's phase. A leading "!" excludes the phase."""
 _TEXTS: Final = list_of(TEXT)
+_NUMBER: Final = r"[0-9]+(\.[0-9]+)?"
+
+
+def _read_percentage(value: Any) -> float:
+    if not re.fullmatch(f"-?{_NUMBER}(e-[0-9]+)? ?%?", str(value)):
+        raise Invalid(f"must be a percentage such as 20, not {shown(value)}")
+    percent = float(str(value).removesuffix("%"))
+    if not 0 < percent <= 100:
+        raise Invalid("must be above 0 and at most 100")
+    return percent
+
+
+PERCENTAGE: Final = Type(
+    _read_percentage,
+    {
+        "type": ["number", "string"],
+        "exclusiveMinimum": 0,
+        "maximum": 100,
+        "pattern": f"^{_NUMBER} ?%?$",
+    },
+    lambda percent: int(percent) if percent == int(percent) else percent,
+)
+"""A number above 0 and up to 100, for a key that says "percent". It may have the sign as well."""
 
 
 @attrs.frozen(kw_only=True)

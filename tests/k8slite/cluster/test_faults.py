@@ -15,11 +15,12 @@ import trio.testing
 
 from k8slite.cluster.spec import ClusterSpec, Place, components
 from k8slite.lab.faults.effects import LinkState
-from k8slite.lab.faults.resolution import Process, Snapshot, resolve
+from k8slite.lab.faults.values import resolve
 from k8slite.lab.faults.vocabulary import make_fault
 from k8slite.lab.injection.processes.addresses import Pattern, hosts_of, patterns_of, source_of
 from k8slite.lab.injection.processes.faulty_net import SO_ATTACH_FILTER, FaultyNet, program
 from k8slite.lab.injection.processes.links import dropped_by_switch, links_of, switch_rules
+from k8slite.lab.targets.resolution import Process, Snapshot
 from raftkv.base.host import Address
 
 PLACE = Place(port=6443, slot=3, first_port=20_000)

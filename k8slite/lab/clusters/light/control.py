@@ -13,7 +13,7 @@ from k8slite.lab.base.fields import Invalid
 from k8slite.lab.clusters.light.kills import NEEDS_PROCESSES, Kills
 from k8slite.lab.clusters.light.requests import Advance, ClockReading, ReadClock
 from k8slite.lab.clusters.light.running import Members
-from k8slite.lab.faults.resolution import NoTarget
+from k8slite.lab.targets.resolution import NoTarget
 
 __all__ = ["Operations"]
 

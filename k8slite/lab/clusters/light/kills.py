@@ -13,13 +13,13 @@ import trio
 from k8slite.cluster.control import OpenAnswer, Refused
 from k8slite.cluster.nodes.machines import zone_of
 from k8slite.lab.clusters.light.running import Member, Members
-from k8slite.lab.faults.effects import duration_of
 from k8slite.lab.faults.injection import Evidence, Injection
-from k8slite.lab.faults.resolution import Hit, NoTarget, Process, Snapshot, resolve, resolve_target
-from k8slite.lab.faults.values import Kill
+from k8slite.lab.faults.kinds.processes import Kill
+from k8slite.lab.faults.values import resolve
 from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.injection.processes.entries import entries_of
 from k8slite.lab.targets.notation import Pods, Role, Target, parse_target, parts_of
+from k8slite.lab.targets.resolution import Hit, NoTarget, Process, Snapshot, resolve_target
 
 __all__ = ["NEEDS_PROCESSES", "Kills"]
 
@@ -70,7 +70,7 @@ class Kills:
         if any(isinstance(part, Pods) for part in parts_of(fault.target)):
             raise Refused(f"kill of pods: {NEEDS_PROCESSES}; or delete the pods")
         resolved = resolve(fault, self._snapshot(), random.Random(request.get("seed")))
-        seconds, names = duration_of(fault, DEAD_SECONDS), resolved.hit.components
+        seconds, names = fault.duration(DEAD_SECONDS), resolved.hit.components
         injection = attrs.evolve(
             Injection.of(len(self._kills) + 1, resolved, seconds),
             evidence=Evidence(True, f"{', '.join(names)} stopped"),

@@ -12,10 +12,10 @@ from k8slite.client.client import open_client
 from k8slite.cluster.control import Refused
 from k8slite.lab.clusters.simulated.components import Components
 from k8slite.lab.clusters.simulated.config import ADMIN, CLIENTS_HOST
-from k8slite.lab.clusters.simulated.effects import Observe
+from k8slite.lab.clusters.simulated.evidence import Observe
 from k8slite.lab.faults.api_evidence import NOT_FIRED
-from k8slite.lab.faults.api_faults import ApiFault
 from k8slite.lab.faults.injection import Evidence
+from k8slite.lab.faults.values import Fault
 from k8slite.lab.injection.processes.api import ApiFaults
 
 __all__ = ["disturb_api"]
@@ -24,7 +24,7 @@ LOOK_AGAIN_SECONDS: Final = 0.1
 
 
 @contextmanager
-def disturb_api(components: Components, fault: ApiFault) -> Iterator[Observe]:
+def disturb_api(components: Components, fault: Fault) -> Iterator[Observe]:
     """As on a real cluster, the fault is switched by requests, which take a few milliseconds."""
     evidence, ended = NOT_FIRED, trio.Event()
     host = components.world.host(CLIENTS_HOST)

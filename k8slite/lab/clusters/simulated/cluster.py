@@ -33,13 +33,14 @@ from k8slite.lab.clusters.simulated.explanation import chosen_seed, open_explana
 from k8slite.lab.clusters.simulated.injector import Injector
 from k8slite.lab.clusters.simulated.routes import Routes, balance_apiservers
 from k8slite.lab.clusters.simulated.status import snapshot_of, status_of
-from k8slite.lab.faults import values as faults
+from k8slite.lab.faults.effects import Killed, Paused
 from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.methods import ActiveFault, FaultMethods, Time
-from k8slite.lab.faults.resolution import NotNow, Snapshot, resolve_target
+from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import targets_of
 from k8slite.lab.targets import notation as targets
 from k8slite.lab.targets.notation import TargetLike, parse_target, parts_of
+from k8slite.lab.targets.resolution import NotNow, Snapshot, resolve_target
 from netsim import Outcome, SimHost, World, open_world, run
 
 __all__ = ["ClusterConfig", "SimCluster", "open_cluster", "run_cluster"]
@@ -150,7 +151,7 @@ class SimCluster(FaultMethods):
 
     # Faults. `FaultMethods` has a method for each.
 
-    def begin_fault(self, fault: faults.Fault, seed: int | None = None) -> Injection:
+    def begin_fault(self, fault: Fault, seed: int | None = None) -> Injection:
         rng = self._rng if seed is None else random.Random(seed)
         return self._injector.begin(fault, self._snapshot(), rng)
 
@@ -163,7 +164,7 @@ class SimCluster(FaultMethods):
     def end_fault(self, id: int) -> Injection:  # noqa: A002
         return self._injector.end(id)
 
-    def inject(self, fault: faults.Fault | Mapping[str, Any]) -> AwaitableFault:
+    def inject(self, fault: Fault | Mapping[str, Any]) -> AwaitableFault:
         return AwaitableFault(self, super().inject(fault).injection)
 
     def active_faults(self) -> list[Injection]:
@@ -172,13 +173,13 @@ class SimCluster(FaultMethods):
 
     def heal(self, target: TargetLike | None = None) -> None:
         """End all faults, or those that have hit the target. A role stands for all its members."""
-        self._end_faults(faults.Fault, target)
+        self._end_faults(object, target)
 
     def resume(self, target: TargetLike = "", *, host: str = "") -> list[str]:
         """Continue what is paused, and start what `kill` has ended. Returns these components.
         `host` is the former name of `target`."""
         target = target or host
-        ended = self._end_faults(faults.Pause | faults.Kill | faults.PowerLoss, target)
+        ended = self._end_faults(Killed | Paused, target)
         if isinstance(target, str) and target in self.world.hosts:
             self.world.resume(target)
         return [name for each in ended for name in each.components]
@@ -268,7 +269,7 @@ class SimCluster(FaultMethods):
             is_aimed = any(part in parts for part in targets_of(each.fault))
             return is_aimed or not names.isdisjoint((*each.components, *each.targets))
 
-        active = [each for each in self._injector.active if isinstance(each.fault, kinds)]
+        active = [each for each in self._injector.active if isinstance(each.fault.effect, kinds)]
         return [self.end_fault(each.id) for each in active if target is None or is_meant(each)]
 
     # Hosts

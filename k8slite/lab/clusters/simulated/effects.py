@@ -1,242 +1,244 @@
-"""What each fault does to a simulated cluster, and how it shows that it took effect.
+"""Carries out the effects of faults in a simulated cluster, and observes their evidence.
 
-An effect is a context manager: the fault lasts as long as its block. It yields a function that
-gives its evidence. All effects are counted, so overlapping faults can end in any order.
+An effect is a context manager: it lasts as long as its block, and yields a function that gives its
+evidence. Processes count the faults that hold them, and the state of links, disks and clocks is
+computed from all active faults. So overlapping faults can end in any order.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager
-from typing import Any, Final
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, nullcontext
+from typing import Final, assert_never
 
 import trio
 
-from k8slite.cluster.health.reasons import listed
-from k8slite.lab.base.fields import DURATION
+from k8slite.lab.clusters.simulated import mesh
+from k8slite.lab.clusters.simulated.api_effects import disturb_api
 from k8slite.lab.clusters.simulated.components import Components
 from k8slite.lab.clusters.simulated.config import BALANCER_HOST
-from k8slite.lab.clusters.simulated.links import Carries, ShapedLinks, carries_of, end_of
+from k8slite.lab.clusters.simulated.evidence import Observe, Observed, counted, named
+from k8slite.lab.clusters.simulated.links import Links, carries_of, end_of, pods_of
 from k8slite.lab.clusters.simulated.nodes import SimNode
+from k8slite.lab.clusters.simulated.pod_effects import kill_pods, pause_pods
 from k8slite.lab.clusters.simulated.process import SimProcess
-from k8slite.lab.faults import values as faults
-from k8slite.lab.faults.effects import LinkState, combine
-from k8slite.lab.faults.injection import Evidence
-from k8slite.lab.faults.resolution import NoTarget, Resolved
+from k8slite.lab.faults import effects
+from k8slite.lab.faults.injection import SCRIPTED, Evidence
+from k8slite.lab.faults.pod_faults import PodFault
+from k8slite.lab.faults.states import clock_offset, disk_state
+from k8slite.lab.faults.values import Resolved
+from k8slite.lab.targets.notation import parse_target
+from k8slite.lab.targets.resolution import NoTarget
+from netsim import SimHost
 
-__all__ = ["EFFECTS", "TOO_FEW_MEMBERS", "Effect", "Observe", "counted", "named", "shape"]
+__all__ = ["Effects"]
 
-Observe = Callable[[], Evidence]
-Effect = AbstractContextManager[Observe]
-
-TOO_FEW_MEMBERS: Final = "lose-disk needs a store of at least three members"
 STOPPED_SECONDS: Final = 0.05
-DOWN: Final = Evidence(False, "it was down")
 
 
-def named(verb: str, names: Sequence[str], otherwise: str) -> Evidence:
-    """Evidence such as "killed raftkv-1"."""
-    if not names:
-        return Evidence(False, otherwise)
-    return Evidence(True, f"{verb} {listed(names)}", {verb: len(names)})
+class Effects:
+    """The effects of the active faults of one simulated cluster."""
 
+    def __init__(self, components: Components) -> None:
+        self._components = components
+        self._world = components.world
+        self._links = Links(components)
+        self._active: list[Resolved] = []
+        """The faults of disks and clocks."""
+        self._disks: dict[SimHost, ExitStack] = {}
+        self._offsets: dict[str, float] = {}
 
-def counted(verb: str, count: int, thing: str, otherwise: str) -> Evidence:
-    """Evidence such as "dropped 12 packets"."""
-    text = f"{verb} {count} {thing}{'' if count == 1 else 's'}" if count else otherwise
-    return Evidence(count > 0, text, {verb: count})
+    def of(self, resolved: Resolved) -> list[Observed]:
+        """The effects of a fault, which have not begun yet. Raises NoTarget."""
+        components, fault, hit = self._components, resolved.fault, resolved.hit
+        processes = [components.process(name) for name in hit.components]
+        match effect := fault.effect:
+            case effects.Killed() | effects.Paused():
+                is_kill = isinstance(effect, effects.Killed)
+                stop, stop_pods = (self._kill, kill_pods) if is_kill else (self._pause, pause_pods)
+                found: list[Observed] = [stop(resolved, processes)] if processes else []
+                if hit.pods:
+                    is_hit = pods_of(parse_target(fault.targets()), hit.pods)
+                    found.append(stop_pods(components, is_hit))
+                return found
+            case effects.ShutDown():
+                return [self._shut_down(resolved, processes)]
+            case effects.LinkState():
+                self._require_pod_network(resolved.on_pods)
+                return [self._links.shaped(carries_of(resolved), effect)]
+            case effects.Resets():
+                return [self._reset(resolved, effect.every)]
+            case effects.DiskState():
+                return [self._change_disks(resolved, processes, effect)]
+            case effects.DiskLoss():
+                return [self._lose_disks(resolved, processes)]
+            case effects.ClockOffset():
+                return [self._change_clocks(resolved, processes)]
+            case PodFault():
+                self._require_pod_network(effect.action == "network")
+                return [mesh.effect_of(components, self._links, effect, resolved)]
+            case effects.ApiDisturbance():
+                return [disturb_api(components, fault)]
+            case effects.Scripted():
+                return [nullcontext(lambda: SCRIPTED)]
+            case effects.DnsFailure():
+                raise NoTarget("the simulation has no DNS")
+            case _:
+                assert_never(effect)
 
+    def _require_pod_network(self, is_needed: bool) -> None:
+        if is_needed and not self._components.config.complete:
+            raise NoTarget("pods have no network in this cluster: use ClusterConfig.like_up()")
 
-def _processes(components: Components, resolved: Resolved) -> list[SimProcess]:
-    return [components.process(name) for name in resolved.hit.components]
+    # Processes
 
+    @contextmanager
+    def _kill(self, resolved: Resolved, processes: list[SimProcess]) -> Iterator[Observe]:
+        nodes = [self._components.nodes[name] for name in resolved.hit.nodes]
+        running = [process.name for process in processes if process.is_up]
+        for node in nodes:
+            node.power_off()  # also a killed node answers no packets
+        for process in processes:
+            process.kill(power=resolved.fault.effect == effects.Killed(power=True))
+        words = resolved.fault.evidence
+        yield lambda: named(words.verb, running, words.nothing)
+        for node in nodes:
+            node.release()
+        for process in processes:
+            process.release()
 
-# Processes
+    @contextmanager
+    def _pause(self, resolved: Resolved, processes: list[SimProcess]) -> Iterator[Observe]:
+        nodes = [self._components.nodes[name] for name in resolved.hit.nodes]
+        pods = [(node, pod) for node in nodes for pod in node.pods.values()]
+        running = [process.name for process in processes if process.is_up]
+        stopped: list[SimProcess | SimNode] = [*processes, *nodes]
+        for each in stopped:
+            each.pause()
+        for node, pod in pods:
+            node.pause_pod(pod)
+        words = resolved.fault.evidence
+        yield lambda: named(words.verb, running, words.nothing)
+        for node, pod in pods:
+            node.resume_pod(pod)
+        for each in stopped:
+            each.resume()
 
+    @contextmanager
+    def _shut_down(self, resolved: Resolved, processes: list[SimProcess]) -> Iterator[Observe]:
+        running = {process: process.starts for process in processes if process.is_up}
+        words = resolved.fault.evidence
+        for process in processes:
+            process.terminate()
 
-@contextmanager
-def _kill(components: Components, resolved: Resolved) -> Iterator[Observe]:
-    processes, power = _processes(components, resolved), resolved.fault.kind == "power-loss"
-    nodes = [components.nodes[name] for name in resolved.hit.nodes]
-    running = [process.name for process in processes if process.is_up]
-    for node in nodes:
-        node.power_off()  # also a killed node answers no packets
-    for process in processes:
-        process.kill(power=power)
-    yield lambda: named("powered off" if power else "killed", running, "it was down already")
-    for node in nodes:
-        node.release()
-    for process in processes:
-        process.release()
+        def observe() -> Evidence:
+            ended = [p.name for p, starts in running.items() if not p.is_up or p.starts > starts]
+            return named(words.verb, ended, "it has not stopped yet" if running else words.nothing)
 
+        async def wait_stopped() -> None:
+            while any(p.is_up and p.starts == starts for p, starts in running.items()):
+                await trio.sleep(STOPPED_SECONDS)
 
-@contextmanager
-def _pause(components: Components, resolved: Resolved) -> Iterator[Observe]:
-    processes = _processes(components, resolved)
-    nodes = [components.nodes[name] for name in resolved.hit.nodes]
-    pods = [(node, pod) for node in nodes for pod in node.pods.values()]
-    running = [process.name for process in processes if process.is_up]
-    stopped: list[SimProcess | SimNode] = [*processes, *nodes]
-    for each in stopped:
-        each.pause()
-    for node, pod in pods:
-        node.pause_pod(pod)
-    yield lambda: named("paused", running, "it was down")
-    for node, pod in pods:
-        node.resume_pod(pod)
-    for each in stopped:
-        each.resume()
+        self._components.in_background(wait_stopped)
+        yield observe
+        for process in processes:
+            process.release()
 
+    # Connections
 
-@contextmanager
-def _restart(components: Components, resolved: Resolved) -> Iterator[Observe]:
-    processes = _processes(components, resolved)
-    running = {process: process.starts for process in processes if process.is_up}
-    for process in processes:
-        process.terminate()
+    @contextmanager
+    def _reset(self, resolved: Resolved, every: float) -> Iterator[Observe]:
+        world, carries, words = self._world, carries_of(resolved), resolved.fault.evidence
+        count, scope = 0, trio.CancelScope()
 
-    def observe() -> Evidence:
-        ended = [p.name for p, starts in running.items() if not p.is_up or p.starts > starts]
-        return named("stopped", ended, "it has not stopped yet" if running else "it was down")
+        def reset() -> None:
+            nonlocal count
+            for link in world.fabric.links():
+                ends = end_of(self._components, link.source), end_of(self._components, link.target)
+                if link.source < link.target and carries(*ends):
+                    count += world.reset_connections(link.source, link.target)
 
-    async def wait_stopped() -> None:
-        while any(p.is_up and p.starts == starts for p, starts in running.items()):
-            await trio.sleep(STOPPED_SECONDS)
+        async def repeat() -> None:
+            with scope:
+                while True:
+                    await trio.sleep(every)
+                    reset()
 
-    components.in_background(wait_stopped)
-    yield observe
-    for process in processes:
-        process.release()
+        reset()
+        world.host(BALANCER_HOST).start(repeat)
+        yield lambda: counted(words.verb, count, "connection", words.nothing)
+        scope.cancel()
 
+    # Disks and clocks
 
-@contextmanager
-def _skew(components: Components, resolved: Resolved) -> Iterator[Observe]:
-    assert isinstance(resolved.fault, faults.Skew)
-    processes, by = _processes(components, resolved), resolved.fault.by
-    starts = {process: process.starts - process.is_up for process in processes}
-    for process in processes:
-        process.host.clock_offset += by
+    @contextmanager
+    def _applied(self, resolved: Resolved, processes: list[SimProcess]) -> Iterator[None]:
+        """Count a fault as active during the block."""
+        self._active.append(resolved)
+        self._apply(processes)
+        yield
+        self._active.remove(resolved)
+        self._apply(processes)
 
-    def observe() -> Evidence:
-        ran = [process.name for process in processes if process.starts > starts[process]]
-        text = f"the clock of {listed(ran or [''])} was {DURATION.write(abs(by))} "
-        return Evidence(True, text + ("ahead" if by > 0 else "behind")) if ran else DOWN
+    def _apply(self, processes: list[SimProcess]) -> None:
+        """Bring the disks and clocks of these processes into line with the active faults."""
+        for process in processes:
+            host, offset = process.host, clock_offset(self._active, process.name)
+            host.clock_offset += offset - self._offsets.get(process.name, 0.0)
+            self._offsets[process.name] = offset
+            state = disk_state(self._active, process.name)
+            with self._disks.pop(host, ExitStack()):  # ends last, so that a hang has no gap
+                stack = self._disks[host] = ExitStack()
+                if state.delay:
+                    stack.enter_context(self._world.slow_disk(host, state.delay))
+                if state.hangs:
+                    stack.enter_context(self._world.hung_disk(host))
+                if state.full:
+                    stack.enter_context(self._world.full_disk(host))
 
-    yield observe
-    for process in processes:
-        process.host.clock_offset -= by
+    @contextmanager
+    def _change_disks(
+        self, resolved: Resolved, processes: list[SimProcess], state: effects.DiskState
+    ) -> Iterator[Observe]:
+        processes = [process for process in processes if not process.node]
+        if not processes:
+            name = resolved.hit.names[0]
+            raise NoTarget(f"{name} has no disk in a simulation: use a store member")
+        disks = [disk for process in processes for disk in process.host.platters()]
 
+        def count() -> int:
+            return sum(disk.refused if state.full else disk.held_up for disk in disks)
 
-# The network
+        before, words, thing = count(), resolved.fault.evidence, "write" if state.full else "sync"
+        with self._applied(resolved, processes):
+            yield lambda: counted(words.verb, count() - before, thing, words.nothing)
 
+    @contextmanager
+    def _change_clocks(self, resolved: Resolved, processes: list[SimProcess]) -> Iterator[Observe]:
+        starts = {process: process.starts - process.is_up for process in processes}
+        words = resolved.fault.evidence
 
-@contextmanager
-def shape(components: Components, carries: Carries, state: LinkState) -> Iterator[Observe]:
-    """Add a state to the links that `carries` selects."""
-    links = ShapedLinks(components, carries, state)
+        def observe() -> Evidence:
+            ran = [process.name for process in processes if process.starts > starts[process]]
+            return named(words.verb, ran, words.nothing)
 
-    def observe() -> Evidence:
-        if state.loss and (links.lost or state == LinkState(loss=state.loss)):
-            return counted("dropped", links.lost, "packet", "no packet was dropped")
-        verb = "delayed" if state.delay or state.jitter else "throttled"
-        return counted(verb, links.sent, "packet", "no packet was sent")
+        with self._applied(resolved, processes):
+            yield observe
 
-    yield observe
-    links.end()
+    @contextmanager
+    def _lose_disks(self, resolved: Resolved, processes: list[SimProcess]) -> Iterator[Observe]:
+        erased, words = 0, resolved.fault.evidence
+        for process in processes:
+            process.kill()
+            for disk in process.host.platters():
+                erased += disk.used
+                disk.wipe()
 
+        async def replace(process: SimProcess) -> None:
+            if process.role == "raftkv":
+                await self._components.replace_member(process)
+            process.release()
 
-def _network(components: Components, resolved: Resolved) -> Effect:
-    return shape(components, carries_of(resolved), combine([resolved.fault]))
-
-
-@contextmanager
-def _reset(components: Components, resolved: Resolved) -> Iterator[Observe]:
-    assert isinstance(resolved.fault, faults.Reset)
-    world, carries, every = components.world, carries_of(resolved), resolved.fault.every
-    count, scope = 0, trio.CancelScope()
-
-    def reset() -> None:
-        nonlocal count
-        for link in world.fabric.links():
-            ends = end_of(components, link.source), end_of(components, link.target)
-            if link.source < link.target and carries(*ends):
-                count += world.reset_connections(link.source, link.target)
-
-    async def repeat() -> None:
-        with scope:
-            while True:
-                await trio.sleep(every)
-                reset()
-
-    reset()
-    world.host(BALANCER_HOST).start(repeat)
-    yield lambda: counted("reset", count, "connection", "there was no connection")
-    scope.cancel()
-
-
-# Disks
-
-
-@contextmanager
-def _disk(components: Components, resolved: Resolved) -> Iterator[Observe]:
-    world, fault = components.world, resolved.fault
-    hosts = [process.host for process in _processes(components, resolved) if not process.node]
-    if not hosts:
-        raise NoTarget(f"{resolved.hit.names[0]} has no disk in a simulation: use a store member")
-    disks = [disk for host in hosts for disk in host.platters()]
-
-    def count() -> int:
-        return sum(d.refused if isinstance(fault, faults.Fill) else d.held_up for d in disks)
-
-    before = count()
-    with ExitStack() as stack:
-        for host in hosts:
-            if isinstance(fault, faults.SlowDisk):
-                stack.enter_context(world.slow_disk(host, fault.by))
-            elif isinstance(fault, faults.HangDisk):
-                stack.enter_context(world.hung_disk(host))
-            else:
-                stack.enter_context(world.full_disk(host))
-        verb = {"slow-disk": "delayed", "hang-disk": "blocked", "fill": "refused"}[fault.kind]
-        thing = "write" if isinstance(fault, faults.Fill) else "sync"
-        yield lambda: counted(verb, count() - before, thing, "nothing was written")
-
-
-@contextmanager
-def _lose_disk(components: Components, resolved: Resolved) -> Iterator[Observe]:
-    processes, erased = _processes(components, resolved), 0
-    if components.config.raft_members < 3 and any(each.role == "raftkv" for each in processes):
-        raise NoTarget(TOO_FEW_MEMBERS)
-    for process in processes:
-        process.kill()
-        for disk in process.host.platters():
-            erased += disk.used
-            disk.wipe()
-
-    async def replace(process: SimProcess) -> None:
-        if process.role == "raftkv":
-            await components.replace_member(process)
-        process.release()
-
-    yield lambda: counted("erased", erased, "byte", "the disk was empty")
-    for process in processes:
-        components.world.host(BALANCER_HOST).start(replace, process)
-
-
-EFFECTS: Final[dict[type[Any], Callable[[Components, Resolved], Effect]]] = {
-    faults.Kill: _kill,
-    faults.PowerLoss: _kill,
-    faults.Pause: _pause,
-    faults.Restart: _restart,
-    faults.Skew: _skew,
-    faults.Partition: _network,
-    faults.Drop: _network,
-    faults.Delay: _network,
-    faults.Bandwidth: _network,
-    faults.Reset: _reset,
-    faults.SlowDisk: _disk,
-    faults.HangDisk: _disk,
-    faults.Fill: _disk,
-    faults.LoseDisk: _lose_disk,
-}
-"""The effect of each fault on components and nodes. Network faults also cover pods."""
+        yield lambda: counted(words.verb, erased, "byte", words.nothing)
+        for process in processes:
+            self._world.host(BALANCER_HOST).start(replace, process)

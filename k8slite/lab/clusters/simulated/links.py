@@ -1,21 +1,26 @@
-"""Applies a network fault to the links of a simulated cluster, also to those that appear later."""
+"""Applies network faults to the links of a simulated cluster, also to those that appear later."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Final
 
 import attrs
 
 from k8slite.lab.clusters.simulated.components import Components
 from k8slite.lab.clusters.simulated.config import OUTSIDE
+from k8slite.lab.clusters.simulated.evidence import Observe, counted
 from k8slite.lab.faults.effects import LinkState
-from k8slite.lab.faults.resolution import OTHERS, Resolved
+from k8slite.lab.faults.injection import Evidence
+from k8slite.lab.faults.states import combine
+from k8slite.lab.faults.values import Resolved
 from k8slite.lab.targets.notation import Target, parts_of
 from k8slite.lab.targets.pods import PodInfo, Pods
+from k8slite.lab.targets.resolution import OTHERS
 from netsim.link import Link
 
-__all__ = ["Carries", "End", "ShapedLinks", "carries_of", "end_of", "pods_of"]
+__all__ = ["Carries", "End", "Links", "carries_of", "end_of", "pods_of"]
 
 UNSHAPED: Final = LinkState()
 
@@ -55,7 +60,7 @@ def carries_of(resolved: Resolved) -> Carries:
     """The traffic that a resolved fault affects."""
     fault, hit, peers = resolved.fault, resolved.hit, resolved.peers
     targets: dict[Sequence[str], Target | None] = {
-        (*hit.hosts, *hit.pods): fault.target,
+        (*hit.hosts, *hit.pods): getattr(fault, "target", None),
         (*peers.hosts, *peers.pods): getattr(fault, "peers", None),
     }
     groups = {group for flow in resolved.flows for group in (flow.sources, flow.destinations)}
@@ -85,48 +90,66 @@ def carries_of(resolved: Resolved) -> Carries:
     return carries
 
 
-class ShapedLinks:
-    """Keeps a state added to all links that `carries` selects, until `end`."""
+@attrs.define(eq=False)
+class _LinkFault:
+    carries: Carries
+    state: LinkState
+    before: dict[Link, tuple[int, int]] = attrs.field(factory=dict)
+    """Its links, each with the segments that were sent and lost before the fault reached it."""
 
-    def __init__(self, components: Components, carries: Carries, state: LinkState) -> None:
+    def evidence(self) -> Evidence:
+        state = self.state
+        lost = sum(link.lost - before for link, (_, before) in self.before.items())
+        if state.loss and (lost or state == LinkState(loss=state.loss)):
+            return counted("dropped", lost, "packet", "no packet was dropped")
+        sent = sum(link.sent - before for link, (before, _) in self.before.items())
+        verb = "delayed" if state.delay or state.jitter else "throttled"
+        return counted(verb, sent, "packet", "no packet was sent")
+
+
+class Links:
+    """Keeps each link of a cluster in the state that its active faults combine to."""
+
+    def __init__(self, components: Components) -> None:
         self._components = components
-        self._carries = carries
-        self._state = state
-        self._before: dict[Link, tuple[int, int]] = {}
-        fabric = components.world.fabric
+        self._faults: list[_LinkFault] = []
+        self._states: dict[Link, LinkState] = {}
+
+    @contextmanager
+    def shaped(self, carries: Carries, state: LinkState) -> Iterator[Observe]:
+        """Add a state to all links that `carries` selects, during the block."""
+        fault, fabric = _LinkFault(carries, state), self._components.world.fabric
+
+        def add(link: Link) -> None:
+            ends = (end_of(self._components, name) for name in (link.source, link.target))
+            if link.source != link.target and carries(*ends):
+                fault.before[link] = link.sent, link.lost
+                self._update(link)
+
+        self._faults.append(fault)
         for link in fabric.links():
-            self._add(link)
-        fabric.on_link.append(self._add)
+            add(link)
+        fabric.on_link.append(add)
+        yield fault.evidence
+        fabric.on_link.remove(add)
+        self._faults.remove(fault)
+        for link in fault.before:
+            self._update(link)
 
-    def end(self) -> None:
-        self._components.world.fabric.on_link.remove(self._add)
-        for link in self._before:
-            self._change(link, adding=False)
+    def _update(self, link: Link) -> None:
+        _change(link, self._states.get(link, UNSHAPED), adding=False)
+        self._states[link] = combine(each.state for each in self._faults if link in each.before)
+        _change(link, self._states[link], adding=True)
 
-    @property
-    def sent(self) -> int:
-        """The segments that were sent over its links."""
-        return sum(link.sent - before for link, (before, _) in self._before.items())
 
-    @property
-    def lost(self) -> int:
-        return sum(link.lost - before for link, (_, before) in self._before.items())
-
-    def _add(self, link: Link) -> None:
-        ends = (end_of(self._components, name) for name in (link.source, link.target))
-        if link.source != link.target and self._carries(*ends):
-            self._before[link] = link.sent, link.lost
-            self._change(link, adding=True)
-
-    def _change(self, link: Link, *, adding: bool) -> None:
-        state = self._state
-        if state.loss >= 1:
-            link.blocks += 1 if adding else -1
-        elif state.loss:
-            (link.add_loss if adding else link.remove_loss)(state.loss)
-        if state.delay or state.jitter:
-            least = max(0.0, state.delay - state.jitter)
-            spread = state.delay + state.jitter - least
-            (link.add_delay if adding else link.remove_delay)(least, spread)
-        if state.rate != UNSHAPED.rate:
-            (link.add_cap if adding else link.remove_cap)(state.rate)
+def _change(link: Link, state: LinkState, *, adding: bool) -> None:
+    if state.loss >= 1:
+        link.blocks += 1 if adding else -1
+    elif state.loss:
+        (link.add_loss if adding else link.remove_loss)(state.loss)
+    if state.delay or state.jitter:
+        least = max(0.0, state.delay - state.jitter)
+        spread = state.delay + state.jitter - least
+        (link.add_delay if adding else link.remove_delay)(least, spread)
+    if state.rate != UNSHAPED.rate:
+        (link.add_cap if adding else link.remove_cap)(state.rate)

@@ -16,48 +16,38 @@ from k8slite.client.client import open_client
 from k8slite.client.errors import UnknownOutcome, Unreachable
 from k8slite.lab.clusters.simulated.components import Components
 from k8slite.lab.clusters.simulated.config import ADMIN, BALANCER_HOST
-from k8slite.lab.clusters.simulated.effects import Effect, Observe, named, shape
-from k8slite.lab.clusters.simulated.links import End
+from k8slite.lab.clusters.simulated.evidence import Observe, Observed, named
+from k8slite.lab.clusters.simulated.links import End, Links
 from k8slite.lab.clusters.simulated.pod_effects import kill_pods
 from k8slite.lab.faults.effects import LinkState
 from k8slite.lab.faults.pod_faults import PodFault
-from k8slite.lab.faults.resolution import NotNow
+from k8slite.lab.faults.values import Fault, Resolved
 from k8slite.lab.targets.pods import PodInfo, Pods, select_pods
+from k8slite.lab.targets.resolution import Hit, NotNow
 
-__all__ = ["BURST_NOTE", "choose", "effect_of", "lacking"]
+__all__ = ["BURST_NOTE", "aim", "effect_of"]
 
 DELETE_SECONDS: Final = 10.0
 BURST_NOTE: Final = "the simulation limits only the rate: it has no bursts, and its queue no limit"
 
 
-def lacking(fault: PodFault) -> str:
-    """The kind or field of a manifest that the simulation lacks; "" if there is none."""
-    shaping = fault.shaping
-    correlations = shaping.loss.correlation, shaping.corruption.correlation
-    found = {
-        "DNSChaos": fault.action == "dns",
-        "externalTargets": fault.addresses,
-        "reorder": shaping.reordering.share,
-        "correlation": any(correlations) or (shaping.delay_correlation and shaping.jitter),
-    }
-    return next((name for name, is_used in found.items() if is_used), "")
+def aim(fault: Fault, action: PodFault, pods: Sequence[PodInfo], rng: random.Random) -> Resolved:
+    """Choose the pods and their peers once, as Chaos Mesh does. Raises NotNow."""
+    return Resolved(fault, _choose(action.pods, pods, rng), _choose(action.peers, pods, rng))
 
 
-def choose(targets: Sequence[Pods], pods: Sequence[PodInfo], rng: random.Random) -> list[PodInfo]:
-    """The pods that are hit. As in Chaos Mesh, they are chosen once. Raises NotNow."""
+def _choose(targets: Sequence[Pods], pods: Sequence[PodInfo], rng: random.Random) -> Hit:
     for target in targets:
         if not any(map(target.matches, pods)):
             raise NotNow(f"no running pod matches {target}")
-    return [pod for target in targets for pod in select_pods(target, pods, rng)]
+    return Hit(pods=tuple(pod.key for each in targets for pod in select_pods(each, pods, rng)))
 
 
-def effect_of(
-    components: Components, fault: PodFault, pods: list[PodInfo], peers: list[PodInfo]
-) -> Effect:
+def effect_of(components: Components, links: Links, fault: PodFault, aimed: Resolved) -> Observed:
     """The effect of a manifest on the pods and peers that were chosen for it."""
-    near, far = {pod.key for pod in pods}, {pod.key for pod in peers}
+    near, far = aimed.hit.pods, aimed.peers.pods
     if fault.action == "delete":
-        return _delete(components, pods, fault.grace_seconds)
+        return _delete(components, near, fault.grace_seconds)
     if fault.action != "network":
         return kill_pods(components, lambda pod: pod.key in near, fault.containers)
 
@@ -72,22 +62,23 @@ def effect_of(
     shaping = fault.shaping
     passes = (1 - shaping.loss.share) * (1 - shaping.corruption.share)  # TCP drops damaged ones
     rate = min((bucket.rate for bucket in shaping.buckets), default=math.inf)
-    return shape(components, carries, LinkState(1 - passes, shaping.delay, shaping.jitter, rate))
+    return links.shaped(carries, LinkState(1 - passes, shaping.delay, shaping.jitter, rate))
 
 
 @contextmanager
-def _delete(components: Components, pods: list[PodInfo], grace_seconds: int) -> Iterator[Observe]:
+def _delete(components: Components, pods: Sequence[str], grace_seconds: int) -> Iterator[Observe]:
     host, deleted = components.world.host(BALANCER_HOST), list[str]()
 
     async def delete() -> None:
         async with open_client(components.config.client(ADMIN), host) as client:
             for pod in pods:
+                namespace, _, name = pod.partition("/")
                 with trio.move_on_after(DELETE_SECONDS):
                     with suppress(ApiError, UnknownOutcome, Unreachable):
                         await client.delete(
-                            PODS, pod.name, pod.namespace, grace_period_seconds=grace_seconds
+                            PODS, name, namespace, grace_period_seconds=grace_seconds
                         )
-                        deleted.append(pod.key)
+                        deleted.append(pod)
 
     components.in_background(delete)
     yield lambda: named("deleted", deleted, "the API has not deleted a pod")

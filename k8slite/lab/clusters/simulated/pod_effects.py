@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 
 from k8slite.lab.clusters.simulated.components import Components
-from k8slite.lab.clusters.simulated.effects import Observe, named
+from k8slite.lab.clusters.simulated.evidence import Observe, named
 from k8slite.lab.clusters.simulated.nodes import SimNode, SimPod
 from k8slite.lab.targets.pods import PodInfo
 

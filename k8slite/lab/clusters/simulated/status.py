@@ -13,7 +13,7 @@ from k8slite.cluster.health.probe import node_problem
 from k8slite.cluster.health.verdict import judge
 from k8slite.lab.clusters.simulated.components import Components
 from k8slite.lab.clusters.simulated.process import SimProcess
-from k8slite.lab.faults.resolution import PodInfo, Process, Snapshot
+from k8slite.lab.targets.resolution import PodInfo, Process, Snapshot
 
 __all__ = ["is_leading", "snapshot_of", "status_of"]
 

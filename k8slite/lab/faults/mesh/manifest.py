@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any, Final, Self
 
 import attrs
 
@@ -19,8 +19,9 @@ from k8slite.lab.base.fields import (
     unknown,
 )
 from k8slite.lab.faults.mesh.kinds import KINDS, Spec
+from k8slite.lab.faults.options import Option
 from k8slite.lab.faults.pod_faults import PodFault
-from k8slite.lab.faults.values import Fault
+from k8slite.lab.faults.values import Fault, Platform
 
 __all__ = ["API_VERSION", "MESH", "ChaosMesh", "Manifest"]
 
@@ -143,6 +144,42 @@ class ChaosMesh(Fault):
     def __attrs_post_init__(self) -> None:
         if self.seconds is None:
             object.__setattr__(self, "seconds", self.manifest.duration)
+
+    @property
+    def effect(self) -> PodFault:
+        return self.manifest.fault
+
+    def why_not(self, platform: Platform) -> str:
+        shaping = self.effect.shaping
+        correlations = shaping.loss.correlation, shaping.corruption.correlation
+        used = {
+            "DNSChaos": self.effect.action == "dns",
+            "externalTargets": self.effect.addresses,
+            "reorder": shaping.reordering.share,
+            "correlation": any(correlations) or (shaping.delay_correlation and shaping.jitter),
+        }
+        lacking = [name for name in used if used[name] and platform.world == "simulation"]
+        return f"the simulation has no {lacking[0]}" if lacking else ""
+
+    def duration(self, takeover_seconds: float) -> float:
+        return super().duration(takeover_seconds) if self.effect.lasts else 0.0
+
+    @classmethod
+    def read(cls, body: Any) -> Self:
+        """Read a bare manifest, or a mapping with the options."""
+        has_options = isinstance(body, Mapping) and "manifest" in body
+        return super().read(body) if has_options else cls(manifest=_read(body))
+
+    @classmethod
+    def schema(cls) -> Mapping[str, Any]:
+        return {"anyOf": [SCHEMA, super().schema()]}
+
+    def label(self) -> str:
+        return super().label().removeprefix(f"{self.kind} ")
+
+    def option_label(self, option: Option, value: Any) -> str:
+        is_manifest = option.key == "manifest"
+        return self.manifest.name if is_manifest else super().option_label(option, value)
 
 
 MESH: Final = Type(

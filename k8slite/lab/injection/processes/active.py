@@ -13,11 +13,11 @@ from k8slite.cluster.layout import Layout
 from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.spec import ClusterSpec, Place
 from k8slite.cluster.timings import Timings
-from k8slite.lab.faults.injection import Evidence, Injection
-from k8slite.lab.faults.resolution import Hit, Resolved
-from k8slite.lab.faults.values import Fault
+from k8slite.lab.faults.injection import SCRIPTED, Evidence, Injection
+from k8slite.lab.faults.values import Fault, Resolved
+from k8slite.lab.targets.resolution import Hit
 
-__all__ = ["Active", "Cluster", "Mechanism"]
+__all__ = ["Active", "Cluster", "Mechanism", "NoEffect"]
 
 
 class Cluster(Protocol):
@@ -111,3 +111,16 @@ class Mechanism(Protocol):
 
     async def evidence(self, active: Active) -> Evidence:
         """What was observed until now. Called once more after `end`."""
+
+
+class NoEffect:
+    """The `Mechanism` for scripted faults, which the process that has injected them carries out."""
+
+    async def begin(self, active: Active) -> None:
+        pass
+
+    async def end(self, active: Active) -> None:
+        pass
+
+    async def evidence(self, active: Active) -> Evidence:
+        return SCRIPTED

@@ -16,6 +16,7 @@ from k8slite.cluster.control import Refused
 from k8slite.lab.faults.api_evidence import PATH, evidence_of
 from k8slite.lab.faults.api_faults import ApiFault
 from k8slite.lab.faults.injection import Evidence
+from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import write_step
 
 __all__ = ["ApiFaults"]
@@ -34,7 +35,8 @@ class ApiFaults:
         self._names: dict[int, str] = {}
         self._evidence: dict[int, Evidence] = {}
 
-    async def begin(self, id: int, fault: ApiFault, seed: int) -> Mapping[str, Any]:  # noqa: A002
+    async def begin(self, id: int, fault: Fault, seed: int) -> Mapping[str, Any]:  # noqa: A002
+        assert isinstance(fault, ApiFault)
         step = write_step(attrs.evolve(fault, seconds=None))  # its duration is the caller's concern
         state = await self._ask("POST", f"{PATH}?lease={LEASE_SECONDS:.0f}", orjson.dumps(step))
         self._names[id], self._evidence[id] = state["id"], evidence_of(state)

@@ -8,6 +8,7 @@ from typing import Any, Final, Protocol
 import attrs
 import trio
 
+from k8slite.lab.faults.effects import ApiDisturbance
 from k8slite.lab.faults.injection import Evidence
 from k8slite.lab.injection.processes.active import Active, Cluster
 
@@ -74,7 +75,7 @@ class Delegated:
 
     async def begin(self, active: Active) -> None:
         fault = active.pinned or active.fault
-        delegate = self._delegate(fault.kind if fault.kind in DELEGATES else "pods")
+        delegate = self._delegate("api" if fault.effect == ApiDisturbance() else "pods")
         result = await delegate.begin(active.id, fault, active.seed)
         self._begun[active.id] = delegate
         seconds = active.injection.seconds

@@ -12,20 +12,20 @@ import math
 import random
 import time
 from collections.abc import Collection, Iterable
-from typing import Any, Final
+from typing import Any, Final, assert_never
 
 import attrs
 import trio
 
 from k8slite.cluster import control
 from k8slite.cluster.processes.supervised import StartFailed
-from k8slite.lab.faults import values as faults
-from k8slite.lab.faults.effects import duration_of
+from k8slite.lab.faults import effects
 from k8slite.lab.faults.injection import Injection
-from k8slite.lab.faults.resolution import Resolved
+from k8slite.lab.faults.pod_faults import PodFault
+from k8slite.lab.faults.values import Fault, Resolved
 from k8slite.lab.faults.vocabulary import describe
 from k8slite.lab.injection.processes import targets
-from k8slite.lab.injection.processes.active import Active, Cluster, Mechanism
+from k8slite.lab.injection.processes.active import Active, Cluster, Mechanism, NoEffect
 from k8slite.lab.injection.processes.addresses import hosts_of
 from k8slite.lab.injection.processes.delegates import Delegated
 from k8slite.lab.injection.processes.entries import entries_of
@@ -61,7 +61,7 @@ class FaultInjector:
 
     async def begin(
         self,
-        fault: faults.Fault,
+        fault: Fault,
         *,
         seed: int | None = None,
         owner: int | None = None,
@@ -75,7 +75,7 @@ class FaultInjector:
         if reason := targets.why_not(fault, self._cluster.spec):
             raise control.Refused(reason)
         aimed = None
-        if isinstance(fault, faults.TargetedFault):
+        if fault.targets() or fault.effect == effects.Scripted():
             try:
                 aimed = await targets.aim(self._cluster, fault, seed)
             except targets.NoTarget as error:
@@ -90,20 +90,20 @@ class FaultInjector:
 
     def _make(
         self,
-        fault: faults.Fault,
+        fault: Fault,
         aimed: Resolved | targets.OnPods | None,
         seed: int,
         owner: int | None,
     ) -> Active:
         cluster, number, now = self._cluster, next(self._ids), trio.current_time()
         pinned = aimed.fault if isinstance(aimed, targets.OnPods) else None
-        seconds = duration_of(pinned or fault, cluster.timings.chaos_dead)
+        seconds = (pinned or fault).duration(cluster.timings.chaos_dead)
         resolved = aimed if isinstance(aimed, Resolved) else None
         active = Active(
             injection=Injection(id=number, fault=fault, seconds=seconds),
             resolved=resolved,
             pinned=pinned,
-            mechanism=self._mechanism_for(fault) if resolved else self.delegated,
+            mechanism=self._mechanism_for(fault.effect) if resolved else self.delegated,
             seed=seed,
             owner=owner,
             began=now,
@@ -118,10 +118,22 @@ class FaultInjector:
         active.injection = attrs.evolve(active.injection, began=time.time())
         return active
 
-    def _mechanism_for(self, fault: faults.Fault) -> Mechanism:
-        if isinstance(fault, faults.Kill | faults.Pause | faults.Restart):
-            return self.processes
-        return self._lost_disks if isinstance(fault, faults.LoseDisk) else self._settings
+    def _mechanism_for(self, effect: effects.Effect) -> Mechanism:
+        match effect:
+            case effects.Killed() | effects.Paused() | effects.ShutDown():
+                return self.processes
+            case (
+                effects.LinkState() | effects.Resets() | effects.DiskState() | effects.ClockOffset()
+            ):
+                return self._settings
+            case effects.DiskLoss():
+                return self._lost_disks
+            case effects.DnsFailure() | PodFault() | effects.ApiDisturbance():
+                return self.delegated
+            case effects.Scripted():
+                return NoEffect()
+            case _:
+                assert_never(effect)
 
     async def _live(self, active: Active, task_status: trio.TaskStatus[None]) -> None:
         """The whole life of a fault."""
@@ -274,7 +286,7 @@ class FaultInjector:
                 self.adopt(active, owner)
 
 
-def _ends(fault: faults.Fault) -> tuple[object, ...]:
+def _ends(fault: Fault) -> tuple[object, ...]:
     """What a fault is aimed at; empty if it has no target."""
     keys = ("target", "peers", "groups", "direction")
     return tuple(getattr(fault, key) for key in keys if hasattr(fault, key))

@@ -12,19 +12,15 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from k8slite.cluster.spec import ClusterSpec
-from k8slite.lab.faults.effects import LinkState, combine
-from k8slite.lab.faults.resolution import Resolved
+from k8slite.lab.faults.effects import LinkState
+from k8slite.lab.faults.states import link_state
+from k8slite.lab.faults.values import Resolved
 from k8slite.lab.injection.processes.addresses import hosts_of, is_node
 
-__all__ = ["carries", "dropped_by_switch", "links_of", "switch_rules"]
+__all__ = ["dropped_by_switch", "links_of", "switch_rules"]
 
 SWITCH_PORT_OF_CONTROL: Final = "host"
 """The port of the switch (`network.topology`) that leads to the control plane."""
-
-
-def carries(fault: Resolved, source: str, destination: str) -> bool:
-    """Whether a fault affects the packets from one host to another."""
-    return any(flow.carries(source, destination) for flow in fault.flows)
 
 
 def links_of(
@@ -35,19 +31,20 @@ def links_of(
     control = [each for each in hosts if not is_node(each)]
 
     def state(source: str, destination: str) -> LinkState:
-        return combine(
-            each.fault
+        own = (
+            each
             for each in faults
-            if carries(each, source, destination)
-            and not (spec.bridged and _is_on_switch(each, source, destination, control))
+            if not (spec.bridged and _is_on_switch(each, source, destination, control))
         )
+        return link_state(own, source, destination)
 
     links = {peer: (state(host, peer), state(peer, host)) for peer in hosts if peer != host}
     return {peer: link for peer, link in links.items() if link != (LinkState(), LinkState())}
 
 
 def _loss_of(fault: Resolved) -> float:
-    return combine([fault.fault]).loss
+    effect = fault.fault.effect
+    return effect.loss if isinstance(effect, LinkState) else 0.0
 
 
 def _is_on_switch(fault: Resolved, source: str, destination: str, control: Sequence[str]) -> bool:
@@ -60,7 +57,7 @@ def _is_on_switch(fault: Resolved, source: str, destination: str, control: Seque
         return False
     sources = [source] if is_node(source) else control
     destinations = [destination] if is_node(destination) else control
-    return all(carries(fault, one, other) for one in sources for other in destinations)
+    return all(fault.carries(one, other) for one in sources for other in destinations)
 
 
 def switch_rules(faults: Mapping[int, Resolved], spec: ClusterSpec) -> str:
@@ -81,7 +78,7 @@ def switch_rules(faults: Mapping[int, Resolved], spec: ClusterSpec) -> str:
             for source in (ports if loss else ())
             for destination in ports
             if source != destination
-            and carries(fault, source, destination)
+            and fault.carries(source, destination)
             and _is_on_switch(fault, source, destination, control)
         ]
         if jumps:

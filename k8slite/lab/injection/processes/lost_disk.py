@@ -34,7 +34,7 @@ END_SECONDS: Final = 10.0
 
 
 class LostDisks:
-    """A `Mechanism`."""
+    """The `Mechanism` for the loss of disks."""
 
     def __init__(self, cluster: Cluster, nursery: trio.Nursery) -> None:
         self._cluster = cluster
@@ -63,7 +63,7 @@ class LostDisks:
             await replaced.wait()
 
     async def evidence(self, active: Active) -> Evidence:
-        counters = {"disks lost": len(active.observed)}
+        counters = {active.fault.evidence.counter: len(active.observed)}
         return Evidence(bool(active.observed), "; ".join(active.observed), counters)
 
     def _id_of(self, kept: SupervisedProcess) -> int:

@@ -17,8 +17,8 @@ import trio
 from k8slite.cluster import control
 from k8slite.cluster.processes.link import Spawned
 from k8slite.cluster.processes.supervised import StartFailed, SupervisedProcess, how_ended
+from k8slite.lab.faults.effects import Killed, Paused, ShutDown
 from k8slite.lab.faults.injection import Evidence
-from k8slite.lab.faults.values import Kill, Pause, Restart
 from k8slite.lab.injection.processes.active import Active, Cluster
 from k8slite.lab.injection.processes.settings import Settings
 from k8slite.lab.injection.processes.takeover import wait_for_successor
@@ -30,9 +30,6 @@ DONE_SECONDS: Final = 30.0
 STOP_SECONDS: Final = 1.0
 """How long a process may take to obey SIGSTOP."""
 LOOK_AGAIN_SECONDS: Final = 0.005
-COUNTERS: Final = {
-    "kill": "processes killed", "pause": "processes stopped", "restart": "processes shut down",
-}  # fmt: skip
 
 
 def summary_of(kept: SupervisedProcess) -> dict[str, Any]:
@@ -42,7 +39,7 @@ def summary_of(kept: SupervisedProcess) -> dict[str, Any]:
 
 
 class ProcessFaults:
-    """A `Mechanism`."""
+    """The `Mechanism` for the effects on processes."""
 
     def __init__(self, cluster: Cluster, settings: Settings, nursery: trio.Nursery) -> None:
         self._cluster = cluster
@@ -58,9 +55,9 @@ class ProcessFaults:
         active.done = [summary_of(kept) for kept in held.values()]
         processes = {name: kept.process for name, kept in held.items() if kept.process}
         self._active.append(active)
-        if isinstance(active.fault, Pause):
+        if isinstance(active.fault.effect, Paused):
             await self._pause(active, processes)
-        elif isinstance(active.fault, Restart):
+        elif isinstance(active.fault.effect, ShutDown):
             self._shut_down[active.id] = trio.Event()
             self._set_dead_times(held.values())
             self._nursery.start_soon(self._restart, active, processes)
@@ -101,15 +98,16 @@ class ProcessFaults:
         await self.release(active, list(active.held.values()))
 
     async def evidence(self, active: Active) -> Evidence:
-        counters = {COUNTERS[active.fault.kind]: len(active.observed)}
-        nothing = "it is shutting down" if active.id in self._shut_down else "it was not running"
+        words = active.fault.evidence
+        counters = {words.counter: len(active.observed)}
+        nothing = "it is shutting down" if active.id in self._shut_down else words.nothing
         return Evidence(bool(active.observed), "; ".join(active.observed) or nothing, counters)
 
     async def release(self, active: Active, components: Collection[SupervisedProcess]) -> None:
         """Undo a fault for components that it no longer holds, unless another fault does."""
-        if isinstance(active.fault, Pause):
+        if isinstance(active.fault.effect, Paused):
             for kept in components:
-                if kept.paused and not self._holding(kept, Pause):
+                if kept.paused and not self._holding(kept, Paused):
                     self._cluster.resume(kept)
         else:
             self._set_dead_times([kept for kept in components if kept.dead_until is not None])
@@ -117,13 +115,13 @@ class ProcessFaults:
 
     def reschedule(self, active: Active) -> None:
         """Follow a change of the time at which a fault ends."""
-        if isinstance(active.fault, Kill):
+        if isinstance(active.fault.effect, Killed):
             self._set_dead_times([k for k in active.held.values() if k.dead_until is not None])
 
     def forget_undone(self) -> None:
         """Release the components whose fault was undone otherwise, as by `k8slite restart`."""
         for active in self._active:
-            is_pause = isinstance(active.fault, Pause)
+            is_pause = isinstance(active.fault.effect, Paused)
             undone = [
                 name
                 for name, kept in active.held.items()
@@ -135,13 +133,15 @@ class ProcessFaults:
     async def settle(self) -> None:
         """Bring the pods and networks of nodes into line with the faults of their components."""
         self.forget_undone()
-        paused = {n for a in self._active if isinstance(a.fault, Pause) for n in a.hit.nodes}
+        paused = {
+            n for a in self._active if isinstance(a.fault.effect, Paused) for n in a.hit.nodes
+        }
         for node in sorted(self._paused_nodes - paused):
             self._paused_nodes.discard(node)
             await self._signal_pods(node, "resume")
         off = self._deleted_nodes & self._cluster.deleted
         for active in self._active:
-            if isinstance(active.fault, Kill) and active.resolved:
+            if isinstance(active.fault.effect, Killed) and active.resolved:
                 back = {p.node for p in active.resolved.hit.processes if p.name not in active.held}
                 off |= set(active.hit.nodes) - back
         await self._settings.silence(off)
@@ -154,13 +154,15 @@ class ProcessFaults:
 
     # --- the three faults -----------------------------------------------------------------------
 
-    def _holding(self, kept: SupervisedProcess, *kinds: type) -> list[Active]:
-        return [a for a in self._active if isinstance(a.fault, kinds) and kept.name in a.held]
+    def _holding(self, kept: SupervisedProcess, effect: type) -> list[Active]:
+        return [
+            a for a in self._active if isinstance(a.fault.effect, effect) and kept.name in a.held
+        ]
 
     def _dead_until(self, kept: SupervisedProcess) -> float:
-        if kept.component.node in self._cluster.deleted or self._holding(kept, Restart):
+        if kept.component.node in self._cluster.deleted or self._holding(kept, ShutDown):
             return math.inf
-        return max((a.until for a in self._holding(kept, Kill)), default=trio.current_time())
+        return max((a.until for a in self._holding(kept, Killed)), default=trio.current_time())
 
     def _set_dead_times(self, components: Collection[SupervisedProcess]) -> None:
         for kept in components:

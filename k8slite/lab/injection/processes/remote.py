@@ -9,13 +9,15 @@ from typing import Any, Final
 
 from k8slite.cluster import control
 from k8slite.lab.base.fields import Invalid
-from k8slite.lab.faults.effects import combine
 from k8slite.lab.faults.injection import Injection
+from k8slite.lab.faults.kinds.disks import Fill
+from k8slite.lab.faults.kinds.network import Delay, Drop, NetworkFault, Partition
+from k8slite.lab.faults.kinds.processes import Kill, Pause
 from k8slite.lab.faults.methods import FaultMethods
-from k8slite.lab.faults.resolution import Process, known_targets
-from k8slite.lab.faults.values import Delay, Drop, Fault, Fill, Kill, NetworkFault, Partition, Pause
+from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import write_step
 from k8slite.lab.targets.notation import TargetLike, parse_target, parts_of, write_target
+from k8slite.lab.targets.resolution import Process, known_targets
 
 __all__ = ["RemoteFaults", "is_unknown_target", "no_such_target", "request_for"]
 
@@ -39,7 +41,7 @@ def request_for(fault: Fault) -> dict[str, Any]:
     is_plain = isinstance(fault, NetworkFault) and fault.direction == "both"
     is_plain &= not any(getattr(fault, key, None) for key in ("groups", "shape", "jitter"))
     if is_plain and isinstance(fault, Partition | Drop | Delay):
-        ends, link = [str(fault.target), *map(str, parts_of(fault.peers))], combine([fault])
+        ends, link = [str(fault.target), *map(str, parts_of(fault.peers))], fault.effect
         return {**request, "op": "break", "targets": ends, "loss": link.loss, "delay": link.delay}
     return request
 

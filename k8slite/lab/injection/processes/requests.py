@@ -29,7 +29,8 @@ from k8slite.cluster import control
 from k8slite.cluster.nodes import machines
 from k8slite.cluster.processes.supervised import StartFailed
 from k8slite.lab.base.fields import Invalid
-from k8slite.lab.faults.values import Fault, Kill, LoseDisk, Pause, Restart
+from k8slite.lab.faults.effects import DiskLoss, ProcessEffect
+from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import make_fault, parse_step, targets_of
 from k8slite.lab.injection.processes import targets
 from k8slite.lab.injection.processes.active import Active, Cluster
@@ -153,7 +154,7 @@ class Requests:
                 raise control.Refused(f"nothing to resume: no {target.role} is paused or killed")
         done = [summary_of(kept) for kept in components]
         concerned = [*self.injector.touching(names), *self._on_pods(target)]
-        concerned = [a for a in concerned if isinstance(a.fault, Kill | Pause | Restart | LoseDisk)]
+        concerned = [a for a in concerned if isinstance(a.fault.effect, ProcessEffect | DiskLoss)]
         await self.injector.release(concerned, names)
         for kept in components:
             if kept.state == "crashed":

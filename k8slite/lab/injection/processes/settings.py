@@ -17,15 +17,16 @@ import attrs
 import trio
 
 from k8slite.cluster.processes.supervised import StartFailed, SupervisedProcess
-from k8slite.lab.faults import values as faults
-from k8slite.lab.faults.effects import LinkState, clock_offset, disk_state
+from k8slite.lab.faults.effects import ClockOffset, DiskState, LinkState, Resets
 from k8slite.lab.faults.injection import Evidence
-from k8slite.lab.faults.resolution import OTHERS, Flow, Hit, Resolved
+from k8slite.lab.faults.kinds.network import Partition
+from k8slite.lab.faults.states import clock_offset, disk_state
+from k8slite.lab.faults.values import Resolved
 from k8slite.lab.injection.processes.active import Active, Cluster
 from k8slite.lab.injection.processes.addresses import hosts_of
 from k8slite.lab.injection.processes.faulty_net import UNKNOWN_PEER, can_filter
-from k8slite.lab.injection.processes.links import carries, dropped_by_switch, links_of, switch_rules
-from k8slite.lab.targets.notation import Host
+from k8slite.lab.injection.processes.links import dropped_by_switch, links_of, switch_rules
+from k8slite.lab.targets.resolution import OTHERS, Flow
 
 __all__ = ["Settings"]
 
@@ -34,22 +35,10 @@ log = logging.getLogger(__name__)
 COUNT_SECONDS: Final = 0.25
 """How often counters are fetched, since they are lost with their socket or their process."""
 NO_SPACE: Final = "No space left on device"
-COUNTED: Final[dict[type[faults.Fault], tuple[str, str]]] = {
-    faults.Partition: ("packets dropped", "no packet was sent on these links"),
-    faults.Drop: ("packets dropped", "no packet was dropped"),
-    faults.Delay: ("bytes delayed", "nothing was sent on these links"),
-    faults.Bandwidth: ("bytes throttled", "nothing was sent on these links"),
-    faults.Reset: ("connections reset", "there was no connection to reset"),
-    faults.SlowDisk: ("syncs delayed", "nothing was synced"),
-    faults.HangDisk: ("syncs held", "nothing was synced"),
-    faults.Fill: ("times found full", "the disk was not used"),
-    faults.Skew: ("clocks skewed", "no running component has confirmed it"),
-}
-"""For each kind of fault, the name of its counter, and what it means if that is 0."""
 
 
 class Settings:
-    """A `Mechanism`."""
+    """The `Mechanism` for the effects on links, connections, disks and clocks."""
 
     def __init__(self, cluster: Cluster, nursery: trio.Nursery) -> None:
         self._cluster = cluster
@@ -67,9 +56,9 @@ class Settings:
     async def begin(self, active: Active) -> None:
         self._wanted.append(active)
         await self.apply()
-        if isinstance(active.fault, faults.Reset):
+        if isinstance(effect := active.fault.effect, Resets):
             await self._reset(active)
-            self._nursery.start_soon(self._keep_resetting, active, active.fault.every)
+            self._nursery.start_soon(self._keep_resetting, active, effect.every)
         if not self._is_counting:
             self._is_counting = True
             self._nursery.start_soon(self._keep_counting)
@@ -84,7 +73,7 @@ class Settings:
                 await self._count()
                 if f"fault-{active.id} " in self._rules:
                     await self._run_switch(None)
-        name, nothing = COUNTED[type(active.fault)]
+        name, _, nothing = active.fault.evidence
         count = active.counters[name]
         text = f"{name}: {count}" if count else nothing
         return Evidence(count > 0, text, {name: count} | dict(active.counters))
@@ -141,7 +130,7 @@ class Settings:
     def _silence_as_fault(self) -> dict[int, Resolved]:
         ends = [((node,), OTHERS) for node in sorted(self._silent)]
         flows = tuple(flow for a, b in ends for flow in (Flow(a, b), Flow(b, a)))
-        return {0: Resolved(faults.Partition(target=Host("")), Hit(), flows=flows)}
+        return {0: Resolved(Partition(), flows=flows)}
 
     def _message_for(self, kept: SupervisedProcess, active: list[Resolved]) -> dict[str, Any]:
         """The settings of a process, as `child.take_faults` reads them. Empty without faults."""
@@ -165,7 +154,7 @@ class Settings:
         counts = dropped_by_switch(saved.get("saved", ""))
         for active in self._applied:
             if more := counts.get(active.id, 0) - self._switch_counts.get(active.id, 0):
-                active.counters["packets dropped"] += max(0, more)
+                active.counters[active.fault.evidence.counter] += max(0, more)
         self._switch_counts = counts if rules is None else {}
         self._rules = self._rules if rules is None else rules
 
@@ -176,9 +165,9 @@ class Settings:
         assert resolved is not None
 
         async def reset(kept: SupervisedProcess) -> None:
-            peers = [peer for peer in hosts if carries(resolved, _host_of(kept), peer)]
+            peers = [peer for peer in hosts if resolved.carries(_host_of(kept), peer)]
             answer = await kept.ask({"reset": peers})
-            active.counters["connections reset"] += answer.get("connections", 0)
+            active.counters[active.fault.evidence.counter] += answer.get("connections", 0)
 
         async with trio.open_nursery() as nursery:
             for kept in active.held.values():
@@ -216,31 +205,32 @@ class Settings:
         counts = Counter[str](answer.get("counters", {})) | last
         self._counts[kept.name], new = (pid, counts), counts - last
         for active in self._applied:
-            name = COUNTED[type(active.fault)][0]
+            name, effect = active.fault.evidence.counter, active.fault.effect
             active.counters[name] += sum(new[key] for key in self._keys(active, kept)) if new else 0
             if kept.name not in active.held:
                 continue
-            if isinstance(active.fault, faults.Skew) and answer.get("clock_offset"):
+            if isinstance(effect, ClockOffset) and answer.get("clock_offset"):
                 _observe_once(active, name, kept.name)
                 active.counters["clock readings"] += new["clock"]
             # A store member exits at its first failed write, and takes its counters with it.
             has_exited = kept.process is None and kept.ended_at >= active.began
-            if isinstance(active.fault, faults.Fill) and has_exited and NO_SPACE in kept.last_words:
+            is_full = isinstance(effect, DiskState) and effect.full
+            if is_full and has_exited and NO_SPACE in kept.last_words:
                 _observe_once(active, name, f"{kept.name} {kept.restarts}")
 
     def _keys(self, active: Active, kept: SupervisedProcess) -> Iterator[str]:
         """The counters of a process that a fault can have raised."""
-        fault, resolved, host = active.fault, active.resolved, _host_of(kept)
+        effect, resolved, host = active.fault.effect, active.resolved, _host_of(kept)
         assert resolved is not None
-        if isinstance(fault, faults.DiskFault) and kept.name in active.held:
-            yield "full" if isinstance(fault, faults.Fill) else "syncs"
+        if isinstance(effect, DiskState) and kept.name in active.held:
+            yield "full" if effect.full else "syncs"
         peers = hosts_of(self._cluster.spec) if resolved.flows else []
-        senders = [peer for peer in peers if carries(resolved, peer, host)]
+        senders = [peer for peer in peers if resolved.carries(peer, host)]
         links = [f"from {peer}" for peer in senders]
-        links += [f"to {peer}" for peer in peers if carries(resolved, host, peer)]
-        if isinstance(fault, faults.Delay | faults.Bandwidth):
+        links += [f"to {peer}" for peer in peers if resolved.carries(host, peer)]
+        if isinstance(effect, LinkState) and not effect.loss:
             yield from links
-        elif isinstance(fault, faults.Partition | faults.Drop):
+        elif isinstance(effect, LinkState):
             yield from (f"lost {link}" for link in links)
             if senders:
                 yield from (f"dropped {peer}" for peer in (*senders, UNKNOWN_PEER))

@@ -7,9 +7,9 @@ from typing import Any, Final
 import trio
 
 from k8slite.cluster.spec import LEADERS
-from k8slite.lab.faults.resolution import Process
 from k8slite.lab.injection.processes.active import Active, Cluster
 from k8slite.lab.injection.processes.targets import observe_processes
+from k8slite.lab.targets.resolution import Process
 
 __all__ = ["takeovers", "wait_for_successor"]
 

@@ -14,23 +14,20 @@ from k8slite.cluster.nodes.machines import zone_of
 from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.spec import LEADERS, ClusterSpec, Component
 from k8slite.lab.faults import pods
-from k8slite.lab.faults import values as faults
-from k8slite.lab.faults.resolution import (
+from k8slite.lab.faults.effects import ClockOffset, DiskState, LinkState, Resets, Scripted
+from k8slite.lab.faults.values import Fault, Platform, Resolved, resolve
+from k8slite.lab.injection.processes.active import Cluster
+from k8slite.lab.injection.processes.faulty_host import FaultyHost
+from k8slite.lab.targets.notation import LeaseHolder, Pods, Target, parse_target, parts_of
+from k8slite.lab.targets.resolution import (
     Hit,
     NoTarget,
     NotNow,
     PodInfo,
     Process,
-    Resolved,
     Snapshot,
-    resolve,
     resolve_target,
 )
-from k8slite.lab.faults.values import TargetedFault
-from k8slite.lab.faults.vocabulary import targets_of
-from k8slite.lab.injection.processes.active import Cluster
-from k8slite.lab.injection.processes.faulty_host import FaultyHost
-from k8slite.lab.targets.notation import LeaseHolder, Pods, Target, parse_target, parts_of
 
 __all__ = [
     "NoTarget", "OnPods", "admin_context", "aim", "find", "limits_of", "observe_processes",
@@ -48,30 +45,31 @@ PATIENCE_SECONDS: Final = 5.0
 class OnPods:
     """A fault with pods at one end, in which all other targets are replaced by plain names."""
 
-    fault: TargetedFault
+    fault: Fault
     choices: dict[str, tuple[str, ...]]
 
 
-def why_not(fault: faults.Fault, spec: ClusterSpec) -> str:
+def why_not(fault: Fault, spec: ClusterSpec) -> str:
     """Why a real cluster can never have this fault; "" if it depends on its targets."""
-    if isinstance(fault, faults.PowerLoss):
-        return "power-loss needs a simulated cluster (`k8slite chaos run --simulate`): use kill"
-    if isinstance(fault, faults.LoseDisk) and spec.raft_members < 3:
-        return "lose-disk needs a store of at least three members, or its data would be lost"
-    return pods.why_not(fault, spec.runtime, spec.control_planes)
+    reason = fault.why_not(Platform("processes", spec.raft_members))
+    return reason or pods.why_not(fault, spec.runtime, spec.control_planes)
 
 
-async def aim(cluster: Cluster, fault: TargetedFault, seed: int) -> Resolved | OnPods:
+async def aim(cluster: Cluster, fault: Fault, seed: int) -> Resolved | OnPods:
     """Decide what a fault hits now. Raises NoTarget."""
 
+    is_scripted = fault.effect == Scripted()
+
     def decide(snapshot: Snapshot) -> Resolved | OnPods:
-        if any(isinstance(each, Pods | LeaseHolder) for each in targets_of(fault)):
+        if is_scripted:
+            return resolve(fault, snapshot, random.Random(seed))
+        if any(isinstance(each, Pods | LeaseHolder) for each in fault.targets()):
             pinned = _pin(fault, snapshot, random.Random(seed))
-            if any(isinstance(each, Pods) for each in targets_of(pinned.fault)):
+            if any(isinstance(each, Pods) for each in pinned.fault.targets()):
                 return pinned
         return _check(resolve(fault, snapshot, random.Random(seed)), cluster)
 
-    return await _patiently(cluster, targets_of(fault), decide)
+    return await _patiently(cluster, fault.targets(), decide, with_pods=is_scripted)
 
 
 async def find(cluster: Cluster, target: Target) -> Hit:
@@ -81,13 +79,19 @@ async def find(cluster: Cluster, target: Target) -> Hit:
 
 
 async def _patiently(
-    cluster: Cluster, targets: Collection[Target], decide: Callable[[Snapshot], T]
+    cluster: Cluster,
+    targets: Collection[Target],
+    decide: Callable[[Snapshot], T],
+    *,
+    with_pods: bool = False,
 ) -> T:
+    """Decide on a new snapshot until the targets exist. `with_pods`: also resolve pods here."""
+    listed = (LeaseHolder, Pods) if with_pods else LeaseHolder
     deadline = trio.current_time() + PATIENCE_SECONDS
     while True:
         try:
             snapshot = Snapshot(await observe_processes(cluster, cluster.kept.values()))
-            if any(isinstance(each, LeaseHolder) for each in targets):
+            if any(isinstance(each, listed) for each in targets):
                 snapshot = await _with_leases(cluster, snapshot, targets)
             return decide(snapshot)
         except NotNow:
@@ -145,7 +149,9 @@ async def _with_leases(
                 lists = [await client.list(LEASES, namespace) for namespace in sorted(namespaces)]
                 listed = (await client.list(PODS)).items
     except (*REQUEST_ERRORS, trio.TooSlowError) as error:
-        raise NotNow(f"cannot read the Lease: {error or 'the API does not answer'}") from error
+        raise NotNow(
+            f"cannot read Leases and pods: {error or 'the API does not answer'}"
+        ) from error
     holders = {
         "{namespace}/{name}".format_map(lease["metadata"]): spec.get("holderIdentity") or ""
         for found in lists
@@ -155,7 +161,7 @@ async def _with_leases(
     return attrs.evolve(snapshot, holders=holders, pods=PodInfo.all_of(listed))
 
 
-def _pin(fault: TargetedFault, snapshot: Snapshot, rng: random.Random) -> OnPods:
+def _pin(fault: Fault, snapshot: Snapshot, rng: random.Random) -> OnPods:
     choices: dict[str, tuple[str, ...]] = {}
 
     def pinned(end: Target) -> Target:
@@ -170,23 +176,16 @@ def _pin(fault: TargetedFault, snapshot: Snapshot, rng: random.Random) -> OnPods
                 choices[str(part)] = names
         return parse_target(parts)
 
-    changes: dict[str, Any]
-    if isinstance(fault, faults.Partition) and fault.groups:
-        changes = {"groups": tuple(map(pinned, fault.groups))}
-    else:
-        changes = {"target": pinned(fault.target)}
-    if isinstance(fault, faults.NetworkFault) and fault.peers:
-        changes["peers"] = pinned(fault.peers)
-    return OnPods(attrs.evolve(fault, **changes), choices)
+    return OnPods(fault.retargeted(pinned), choices)
 
 
 def _check(resolved: Resolved, cluster: Cluster) -> Resolved:
     """Leave out what this cluster cannot break. Raises NoTarget if nothing remains."""
-    hit, fault = resolved.hit, resolved.fault
-    if isinstance(fault, faults.Fill) and cluster.spec.runtime == "fake":
+    hit, effect = resolved.hit, resolved.fault.effect
+    if isinstance(effect, DiskState) and cluster.spec.runtime == "fake":
         without = set(hit.nodes)
         why = f"{hit.names[0]} has no disk of its own with --runtime fake: use a store member"
-    elif not isinstance(fault, faults.NetworkFault):
+    elif not resolved.flows:
         without = cluster.deleted
         why = f"the machine is deleted: k8slite cloud restore {hit.processes[0].node}"
     else:
@@ -200,15 +199,15 @@ def _check(resolved: Resolved, cluster: Cluster) -> Resolved:
 
 def limits_of(resolved: Resolved, spec: ClusterSpec) -> list[str]:
     """Messages for the user about differences from real machines."""
-    fault = resolved.fault
+    effect = resolved.fault.effect
     if not (resolved.hit.nodes or resolved.peers.nodes):
         return []
-    if isinstance(fault, faults.Fill):
+    if isinstance(effect, DiskState):
         return ["only the kubelet sees a full disk; pods can still write"]
-    if isinstance(fault, faults.Skew):
+    if isinstance(effect, ClockOffset):
         return ["only the clocks of the node's kubelet and proxy are skewed, not those of pods"]
-    if isinstance(fault, faults.NetworkFault) and not spec.bridged:
+    if resolved.flows and not spec.bridged:
         return ["pods are processes here and use this machine's network: they are not affected"]
-    if isinstance(fault, faults.Delay | faults.Bandwidth | faults.Reset):
+    if isinstance(effect, Resets) or (isinstance(effect, LinkState) and not effect.loss):
         return ["only the connections of the node's kubelet and proxy are affected, not of pods"]
     return []

@@ -17,12 +17,12 @@ from k8slite.cluster.options.reading import new_spec, parse_options
 from k8slite.cluster.spec import ClusterSpec, InvalidSpec, components
 from k8slite.lab.base.fields import Invalid, unknown
 from k8slite.lab.checkers.conditions.http import HttpProbe
-from k8slite.lab.faults.resolution import Process, Snapshot
 from k8slite.lab.injection.processes.targets import why_not
 from k8slite.lab.scenario.loads import HttpLoad, StoreLoad
 from k8slite.lab.scenario.references import check_targets
 from k8slite.lab.scenario.steps import Inject, walk
 from k8slite.lab.scenario.values import Cluster, Scenario
+from k8slite.lab.targets.resolution import Process, Snapshot
 from k8slite.lab.world import WorldError
 
 __all__ = ["check", "find_running", "open_new_cluster", "plan_cluster"]

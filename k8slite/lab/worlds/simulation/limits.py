@@ -9,11 +9,9 @@ from k8slite.lab.base.fields import Invalid, Key
 from k8slite.lab.checkers.conditions.command import CommandProbe
 from k8slite.lab.checkers.conditions.http import HttpProbe
 from k8slite.lab.clusters.simulated.config import ClusterConfig
-from k8slite.lab.clusters.simulated.effects import TOO_FEW_MEMBERS
-from k8slite.lab.clusters.simulated.injector import why_not
+from k8slite.lab.faults.kinds.network import NetworkFault
 from k8slite.lab.faults.mesh import ChaosMesh
-from k8slite.lab.faults.resolution import Process, Snapshot
-from k8slite.lab.faults.values import Fault, Fill, LoseDisk, NetworkFault, Partition
+from k8slite.lab.faults.values import Fault, Platform
 from k8slite.lab.faults.vocabulary import targets_of
 from k8slite.lab.scenario.loads import CommandLoad, HttpLoad
 from k8slite.lab.scenario.references import check_targets
@@ -29,6 +27,7 @@ from k8slite.lab.targets.notation import (
     Zone,
     parts_of,
 )
+from k8slite.lab.targets.resolution import Process, Snapshot
 
 __all__ = ["check", "config_of"]
 
@@ -57,9 +56,6 @@ def check(scenario: Scenario) -> None:
     if scenario.cluster.nodes > NODES_MAX:
         raise Invalid(f"a simulation has at most {NODES_MAX} nodes", "spec", "cluster", "nodes")
     for path, part in _parts(scenario):
-        is_loss = isinstance(part, Inject) and isinstance(part.fault, LoseDisk)
-        if is_loss and scenario.cluster.control_planes < 3:
-            raise Invalid(f"{TOO_FEW_MEMBERS}, or its data would be lost", *path)
         if reason := _why_not(part, scenario.cluster):
             raise Invalid(f"{reason}: {REMEDY}", *path)
     check_targets(scenario, _snapshot_of(config_of(scenario.cluster)))
@@ -84,7 +80,8 @@ def _why_not(part: object, cluster: Cluster) -> str:
     if isinstance(part, HttpLoad | HttpProbe) and (not cluster.nodes or cluster.proxy == "none"):
         return "no Service can answer without nodes and a proxy"
     if isinstance(part, Inject):
-        return why_not(part.fault) or _why_not_target(part.fault)
+        platform = Platform("simulation", cluster.control_planes)
+        return part.fault.why_not(platform) or _why_not_target(part.fault)
     return ""
 
 
@@ -92,18 +89,16 @@ def _why_not_target(fault: Fault) -> str:
     if isinstance(fault, ChaosMesh):
         return NO_POD_TRAFFIC if fault.manifest.fault.peers else ""
     for target in targets_of(fault):
-        if isinstance(fault, Fill) and _is_node(target):
-            return "simulated nodes have no disk"
         if isinstance(target, LeaseHolder) and not _is_of_component(target):
             return f"simulated pods run no programs, so nothing holds {target}"
     if not isinstance(fault, NetworkFault):
         return ""
-    is_divided = isinstance(fault, Partition) and bool(fault.groups or fault.shape)
-    if not (is_divided or fault.peers):
+    if not (fault.is_divided or fault.peers):
         return ""
     targets = targets_of(fault)
     has_nodes = any(_is_node(each) or isinstance(each, Zone) for each in targets)
-    ends = [targets] if is_divided else [[*parts_of(fault.target)], [*parts_of(fault.peers)]]
+    near, far = [*parts_of(fault.target)], [*parts_of(fault.peers)]
+    ends = [targets] if fault.is_divided else [near, far]
     only_pods = any(all(isinstance(each, Pods) for each in end) for end in ends)
     return NO_POD_TRAFFIC if only_pods and not has_nodes else ""
 

@@ -29,13 +29,13 @@ from k8slite.lab.clusters.simulated.cluster import (
 from k8slite.lab.clusters.simulated.config import ADMIN, CLIENTS_HOST
 from k8slite.lab.clusters.simulated.process import SimProcess
 from k8slite.lab.faults.injection import Injection
-from k8slite.lab.faults.resolution import NoTarget, NotNow
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import describe
 from k8slite.lab.journal import Finding, JournalWriter, Record
 from k8slite.lab.runner.observers.sources import simulated_reports
 from k8slite.lab.runner.run import run
 from k8slite.lab.scenario.values import Scenario
+from k8slite.lab.targets.resolution import NoTarget, NotNow
 from k8slite.lab.world import CannotInject, CommandResult, Connect, Report, WorldError
 from k8slite.lab.worlds.services import service_address
 from k8slite.lab.worlds.simulation.limits import NO_COMMANDS, config_of

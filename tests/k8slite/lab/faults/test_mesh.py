@@ -9,7 +9,6 @@ import pytest
 import yaml
 
 from k8slite.lab.base.fields import Invalid
-from k8slite.lab.faults.effects import duration_of
 from k8slite.lab.faults.mesh import MESH
 from k8slite.lab.faults.pod_faults import Bucket, Chance, PodFault, Shaping
 from k8slite.lab.faults.vocabulary import describe, make_fault, parse_step, write_step
@@ -147,7 +146,7 @@ def test_directions_and_targets():
 )
 def test_pod_actions(spec, action, seconds):
     fault = MESH.read(manifest(spec, "PodChaos"))
-    assert (fault.manifest.fault.action, duration_of(fault, 20)) == (action, seconds)
+    assert (fault.manifest.fault.action, fault.duration(20)) == (action, seconds)
 
 
 @pytest.mark.parametrize(

@@ -7,10 +7,12 @@ import random
 import attrs
 import pytest
 
-from k8slite.lab.faults.effects import DiskState, LinkState, clock_offset, disk_state, link_state
-from k8slite.lab.faults.resolution import NoTarget, NotNow, PodInfo, Process, Snapshot, resolve
+from k8slite.lab.faults.effects import DiskState, LinkState
+from k8slite.lab.faults.states import clock_offset, disk_state, link_state
+from k8slite.lab.faults.values import resolve
 from k8slite.lab.faults.vocabulary import make_fault
 from k8slite.lab.targets.notation import CONTROL_ROLES
+from k8slite.lab.targets.resolution import NoTarget, NotNow, PodInfo, Process, Snapshot
 
 LEADER = "raftkv-2"
 

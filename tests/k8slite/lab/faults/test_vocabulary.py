@@ -10,10 +10,12 @@ import pytest
 
 from k8slite.cli import chaos_faults
 from k8slite.lab.base.fields import Invalid
-from k8slite.lab.faults import values as faults
 from k8slite.lab.faults.injection import Evidence, Injection
+from k8slite.lab.faults.kinds.dns import FailDns
+from k8slite.lab.faults.kinds.network import NetworkFault, Partition, Reset
 from k8slite.lab.faults.methods import FaultMethods
-from k8slite.lab.faults.vocabulary import command_of, describe, parse_step, write_step
+from k8slite.lab.faults.values import TargetedFault
+from k8slite.lab.faults.vocabulary import FAULTS, command_of, describe, parse_step, write_step
 from k8slite.lab.targets.notation import LeaseHolder, Named, Pods, Role, Several, parse_target
 
 HOSTS = [
@@ -29,12 +31,12 @@ TIMES = ["250us", "50ms", "1.5s", "1m"]
 
 
 def random_step(rng):
-    cls = rng.choice(faults.ALL)
-    pool = PODS if cls is faults.FailDns else HOSTS + PODS if cls.on_pods else HOSTS
+    cls = rng.choice([cls for cls in FAULTS.values() if issubclass(cls, TargetedFault)])
+    pool = PODS if cls is FailDns else HOSTS + PODS if cls.on_pods else HOSTS
     body = {"target": rng.choice(pool)}
-    if issubclass(cls, faults.NetworkFault) and rng.random() < 0.5:
+    if issubclass(cls, NetworkFault) and rng.random() < 0.5:
         body["peers"] = rng.choice(pool)
-    if issubclass(cls, faults.NetworkFault) and cls is not faults.Reset and rng.random() < 0.5:
+    if issubclass(cls, NetworkFault) and cls is not Reset and rng.random() < 0.5:
         body["direction"] = rng.choice(["both", "to", "from"])
     body |= {
         "drop": {"percent": rng.choice([0.5, 20, "100%"])},
@@ -45,7 +47,7 @@ def random_step(rng):
         "skew": {"by": rng.choice(["-", "+", ""]) + rng.choice(TIMES)},
         "fail-dns": {"names": rng.sample(["*.example.com", "db"], rng.randint(0, 2))},
     }.get(cls.kind, {})
-    if cls is faults.Partition and rng.random() < 0.5:
+    if cls is Partition and rng.random() < 0.5:
         body = rng.choice([{"shape": "ring"}, {"groups": rng.sample(HOSTS, 3)}])
     if rng.random() < 0.7:
         body["for"] = rng.choice([*TIMES, "0s", "inf"])

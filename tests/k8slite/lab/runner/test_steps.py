@@ -4,7 +4,6 @@ import attrs
 import pytest
 import trio
 
-from k8slite.lab.faults.effects import duration_of
 from k8slite.lab.faults.injection import Evidence, Injection
 from k8slite.lab.journal import FaultEvidence, JournalWriter, Step
 from k8slite.lab.runner.nemesis import open_nemesis
@@ -27,7 +26,7 @@ class World:
         if str(fault.target) == "node-9":
             raise CannotInject("there is no node-9")
         self.note(f"+{fault.target}")
-        return Injection(id=0, fault=fault, seconds=duration_of(fault, 8))
+        return Injection(id=0, fault=fault, seconds=fault.duration(8))
 
     async def heal(self, injection):
         await trio.lowlevel.checkpoint()

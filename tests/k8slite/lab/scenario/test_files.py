@@ -7,8 +7,8 @@ import pytest
 import yaml
 
 from k8slite.lab.base.documents import BadFile
+from k8slite.lab.faults.kinds.processes import Kill
 from k8slite.lab.faults.mesh import ChaosMesh
-from k8slite.lab.faults.values import Kill
 from k8slite.lab.scenario import steps as s
 from k8slite.lab.scenario.files import read_scenario, read_scenarios, shipped
 from k8slite.lab.scenario.format import json_schema, yaml_of

@@ -13,10 +13,10 @@ import attrs
 from k8slite.lab.faults.injection import Evidence
 from k8slite.lab.faults.mesh.kinds import split_address
 from k8slite.lab.faults.pod_faults import PodFault
-from k8slite.lab.faults.resolution import NoTarget
 from k8slite.lab.injection.processes.pods.packets import packed
 from k8slite.lab.injection.processes.pods.traffic import Filter
 from k8slite.lab.targets.pods import PodInfo, Pods, select_pods
+from k8slite.lab.targets.resolution import NoTarget
 
 __all__ = ["Aimed", "addresses_of", "aim", "evidence_of", "filter_of", "ips_of", "matching"]
 

@@ -12,11 +12,12 @@ import trio
 
 from k8slite.cluster import control
 from k8slite.cluster.processes.supervised import StartFailed
+from k8slite.lab.faults.effects import Killed, LinkState
 from k8slite.lab.faults.injection import Evidence
 from k8slite.lab.faults.mesh import ChaosMesh
 from k8slite.lab.faults.mesh.kinds import split_address
 from k8slite.lab.faults.pods import why_not
-from k8slite.lab.faults.values import Fault, Kill, NetworkFault
+from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import targets_of, write_step
 from k8slite.lab.injection.processes.active import Cluster
 from k8slite.lab.injection.processes.pods import channel
@@ -69,9 +70,9 @@ class PodFaults:
         self._start()
         with trio.move_on_after(BEGIN_SECONDS):
             answer = await self._request(request)
-            if isinstance(fault, Kill) and not fault.seconds and not answer["pods"]:
+            if fault.effect == Killed() and not fault.seconds and not answer["pods"]:
                 await self.end(fault_id)
-                raise control.Refused(f"no running pod matches {fault.target}")
+                raise control.Refused(f"no running pod matches {fault.ends()['target']}")
             return {"pods": answer["pods"], "notes": [*answer["notes"], *self._limits(fault)]}
         self._nursery.start_soon(self._request, {"op": "end", "id": fault_id})
         path = self._cluster.layout.log("supervisor")
@@ -92,12 +93,12 @@ class PodFaults:
 
     def _limits(self, fault: Fault) -> list[str]:
         runtime = self._cluster.spec.runtime
-        is_network = isinstance(fault, NetworkFault) or (
+        is_network = isinstance(fault.effect, LinkState) or (
             isinstance(fault, ChaosMesh) and fault.manifest.fault.action == "network"
         )
         if runtime == "process" and is_network:
             return [ONLY_RELAYS]
-        return [ONLY_DELETED] if runtime == "fake" and isinstance(fault, Kill) else []
+        return [ONLY_DELETED] if runtime == "fake" and fault.effect == Killed() else []
 
     async def _addresses(self, fault: Fault) -> dict[str, list[str]]:
         """The addresses of the peers that are no pods. Raises control.Refused.

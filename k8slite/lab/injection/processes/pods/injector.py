@@ -29,7 +29,6 @@ from k8slite.cluster.context import Context
 from k8slite.kubelet.runtime.local.records import read_json, start_time, write_json
 from k8slite.lab.faults.pod_faults import PodFault
 from k8slite.lab.faults.pods import translate
-from k8slite.lab.faults.resolution import NoTarget
 from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.injection.processes.pods import aiming, channel
 from k8slite.lab.injection.processes.pods.aiming import Aimed
@@ -39,6 +38,7 @@ from k8slite.lab.injection.processes.pods.processes import Container, ProcessTab
 from k8slite.lab.injection.processes.pods.relays import Relays
 from k8slite.lab.injection.processes.pods.traffic import Traffic
 from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.targets.resolution import NoTarget
 
 __all__ = ["run_injector"]
 

@@ -1,4 +1,4 @@
-"""Resolves the targets of a fault against a snapshot of a cluster. Pure.
+"""Resolves targets against a snapshot of a cluster. Pure.
 
 A host is what has a network address: a control plane component, a node with everything on it, or a
 simulated program. Pods are named NAMESPACE/NAME.
@@ -14,14 +14,6 @@ from typing import Final
 import attrs
 
 from k8slite.lab.base.fields import unknown
-from k8slite.lab.faults.values import (
-    DiskFault,
-    FailDns,
-    Fill,
-    NetworkFault,
-    Partition,
-    TargetedFault,
-)
 from k8slite.lab.targets.notation import (
     CONTROL_ROLES,
     Host,
@@ -32,13 +24,12 @@ from k8slite.lab.targets.notation import (
     Several,
     Target,
     Zone,
-    parts_of,
 )
 from k8slite.lab.targets.pods import PodInfo, select_pods
 
 __all__ = [
-    "OTHERS", "Flow", "Hit", "NoTarget", "NotNow", "PodInfo", "Process", "Resolved", "Snapshot",
-    "known_targets", "resolve", "resolve_target",
+    "OTHERS", "Flow", "Hit", "NoTarget", "NotNow", "PodInfo", "Process", "Resolver", "Snapshot",
+    "between", "known_targets", "resolve_target",
 ]  # fmt: skip
 
 OTHERS: Final = ("*",)
@@ -110,6 +101,14 @@ class Hit:
         named = (p.node if p.node in self.nodes else p.name for p in self.processes)
         return (*dict.fromkeys(named), *self.pods)
 
+    @classmethod
+    def union(cls, hits: Sequence[Hit]) -> Hit:
+        return cls(
+            tuple(dict.fromkeys(process for hit in hits for process in hit.processes)),
+            tuple(dict.fromkeys(node for hit in hits for node in hit.nodes)),
+            tuple(dict.fromkeys(pod for hit in hits for pod in hit.pods)),
+        )
+
 
 @attrs.frozen
 class Flow:
@@ -126,55 +125,9 @@ class Flow:
         return source in self.sources and destination in self.destinations
 
 
-@attrs.frozen
-class Resolved:
-    """A fault with what its targets stood for when it began."""
-
-    fault: TargetedFault
-    hit: Hit
-    peers: Hit = Hit()
-    """Empty if a network fault is between the target and all others."""
-    flows: tuple[Flow, ...] = ()
-    """The traffic that a network fault affects."""
-    choices: tuple[tuple[str, tuple[str, ...]], ...] = ()
-    """For each target that is not a plain name, its text and what it stood for."""
-
-    @property
-    def on_pods(self) -> bool:
-        """Whether pods are at one end, now or once they start."""
-        ends = (self.fault.target, getattr(self.fault, "peers", None))
-        selects = any(isinstance(part, Pods) for end in ends for part in parts_of(end))
-        return selects or bool(self.hit.pods or self.peers.pods)
-
-
-def resolve(fault: TargetedFault, snapshot: Snapshot, rng: random.Random) -> Resolved:
-    """Decide what a fault hits. Raises NoTarget, or NotNow if a later snapshot may do."""
-    resolver = _Resolver(snapshot, rng)
-    peers, flows = Hit(), list[Flow]()
-    if isinstance(fault, Partition) and fault.groups:
-        groups = [_with_network(resolver.find(group)) for group in fault.groups]
-        hit, flows = _union(groups), _between([(*g.hosts, *g.pods) for g in groups])
-    elif isinstance(fault, Partition) and fault.shape:
-        hit = _with_network(resolver.find(fault.target))
-        flows = resolver.divide(fault.shape, hit)
-    elif isinstance(fault, NetworkFault):
-        hit = _with_network(resolver.find(fault.target))
-        peers = _with_network(resolver.find(fault.peers, hit)) if fault.peers else peers
-        flows = _flows(fault, hit, peers)
-    else:
-        hit = resolver.find(fault.target)
-    if hit.pods and not fault.on_pods:
-        raise NoTarget(f"{fault.target} is the pod {hit.pods[0]}, which {fault.kind} cannot hit")
-    if isinstance(fault, FailDns) and hit.processes:
-        raise NoTarget(f"{fault.target} is {hit.names[0]}, but only pods use DNS")
-    if isinstance(fault, DiskFault):
-        hit = _with_disks(fault, hit)
-    return Resolved(fault, hit, peers, tuple(flows), tuple(resolver.choices.items()))
-
-
 def resolve_target(target: Target, snapshot: Snapshot, rng: random.Random) -> Hit:
     """What a target stands for. Raises NoTarget, or NotNow if a later snapshot may do."""
-    return _Resolver(snapshot, rng).find(target)
+    return Resolver(snapshot, rng).find(target)
 
 
 def known_targets(processes: Sequence[Process]) -> str:
@@ -186,47 +139,8 @@ def known_targets(processes: Sequence[Process]) -> str:
     return f"there are {', '.join(filter(None, dict.fromkeys(names)))}"
 
 
-def _union(hits: Sequence[Hit]) -> Hit:
-    return Hit(
-        tuple(dict.fromkeys(process for hit in hits for process in hit.processes)),
-        tuple(dict.fromkeys(node for hit in hits for node in hit.nodes)),
-        tuple(dict.fromkeys(pod for hit in hits for pod in hit.pods)),
-    )
-
-
-def _with_network(hit: Hit) -> Hit:
-    for process in hit.processes:
-        if process.node and process.node not in hit.nodes:
-            raise NoTarget(
-                f"{process.name} shares the network of its node: use {process.node} instead"
-            )
-    return hit
-
-
-def _with_disks(fault: DiskFault, hit: Hit) -> Hit:
-    """The part of a target that has a disk."""
-    nodes = hit.nodes if isinstance(fault, Fill) else ()
-    processes = tuple(
-        p for p in hit.processes if p.role in ("raftkv", "host") or (p.node and p.node in nodes)
-    )
-    if not processes:
-        also = ", or a node (not with --runtime fake)" if isinstance(fault, Fill) else ""
-        raise NoTarget(
-            f"{hit.names[0]} has no disk of its own: use raft-leader, a store member such as "
-            f"raftkv-1{also}"
-        )
-    return Hit(processes, nodes)
-
-
-def _flows(fault: NetworkFault, hit: Hit, peers: Hit) -> list[Flow]:
-    if both := [host for host in hit.hosts if host in peers.hosts]:
-        raise NoTarget(f"there is no network between {both[0]} and itself")
-    near, far = (*hit.hosts, *hit.pods), (*peers.hosts, *peers.pods) if fault.peers else OTHERS
-    out, back = Flow(near, far), Flow(far, near)
-    return {"both": [out, back], "to": [out], "from": [back]}[fault.direction]
-
-
-def _between(groups: Sequence[tuple[str, ...]]) -> list[Flow]:
+def between(groups: Sequence[tuple[str, ...]]) -> list[Flow]:
+    """The flows from each group to each other one. Raises NoTarget if two overlap."""
     for one, other in itertools.combinations(groups, 2):
         if both := [host for host in one if host in other]:
             raise NoTarget(f"{both[0]} is in two groups of the partition")
@@ -234,7 +148,7 @@ def _between(groups: Sequence[tuple[str, ...]]) -> list[Flow]:
 
 
 @attrs.define
-class _Resolver:
+class Resolver:
     """Finds targets in one snapshot, and remembers its choices."""
 
     snapshot: Snapshot
@@ -245,7 +159,7 @@ class _Resolver:
     def find(self, target: Target, besides: Hit | None = None) -> Hit:
         """`besides` is left out of a role, so that `raft-all` as peers means the other members."""
         if isinstance(target, Several):
-            return _union([self.find(each, besides) for each in target.targets])
+            return Hit.union([self.find(each, besides) for each in target.targets])
         if isinstance(target, Named | Host):
             hit = self._named(str(target).removeprefix("host:"))
         else:
@@ -307,7 +221,7 @@ class _Resolver:
             chosen = free if target.which == "all" else followers
         if not chosen:
             raise NoTarget(f"there is no {target}: this cluster has {len(units)} {target.role}")
-        return _union(chosen)
+        return Hit.union(chosen)
 
     def _draw(self, target: Role, units: list[Hit]) -> list[Hit]:
         """One that runs, and that this fault does not mention yet."""
@@ -372,7 +286,7 @@ class _Resolver:
             self.choices["bridge"] = ends[half]
         else:
             self.choices["minority"] = _joined(ends[:half])
-        return _between([_joined(ends[:half]), _joined(rest)])
+        return between([_joined(ends[:half]), _joined(rest)])
 
 
 def _joined(groups: Iterable[tuple[str, ...]]) -> tuple[str, ...]:

@@ -1,0 +1,1 @@
+"""The built-in faults of processes, networks, disks and clocks. `vocabulary.FAULTS` lists them."""

@@ -1,0 +1,264 @@
+"""The faults of the network: partition, loss, delay, a limit of the bandwidth, and resets."""
+
+from __future__ import annotations
+
+import itertools
+import random
+from collections.abc import Mapping, Sequence
+from typing import Any, ClassVar, Final, Self
+
+import attrs
+
+from k8slite.cluster.health.reasons import listed
+from k8slite.lab.base.fields import Invalid, choice, duration_text, list_of, option
+from k8slite.lab.faults.effects import LinkState, Resets
+from k8slite.lab.faults.options import DELAY, RATE, Option, bounded_duration
+from k8slite.lab.faults.values import EvidenceWords, Resolved, TargetedFault, resolve
+from k8slite.lab.targets.notation import TARGET, Pods, Role, Target, parts_of
+from k8slite.lab.targets.pods import PERCENTAGE, PodInfo
+from k8slite.lab.targets.resolution import OTHERS, Flow, Hit, NoTarget, Resolver, Snapshot, between
+
+__all__ = ["Bandwidth", "Delay", "Drop", "NetworkFault", "Partition", "Reset"]
+
+SHAPES: Final = ("majority", "ring", "bridge")
+EVERY_MEMBER: Final = Role("raftkv", "all")
+
+Pair = tuple[Target, Target | None, str]
+"""Two ends, of which the second is None for all others, and a direction as seen from the first."""
+
+
+@attrs.frozen(kw_only=True)
+class NetworkFault(TargetedFault):
+    """A fault of the links between the target and its peers, by default all others."""
+
+    on_pods = True
+
+    peers: Target | None = option(TARGET, "the other end (default: all others)", None)
+    direction: str = option(
+        choice("both", "to", "from"),
+        "affect only what the target sends to its peers, or what it gets from them",
+        "both",
+    )
+
+    @property
+    def is_divided(self) -> bool:
+        """Whether it lies between the parts of its target, and not between a target and peers."""
+        return False
+
+    def pairs(self, pods: Sequence[PodInfo] | None, rng: random.Random) -> list[Pair]:
+        """The ends between which it lies. `pods` are the running ones, if they are known yet."""
+        return [(self.target, self.peers, self.direction)]
+
+    def resolve(self, resolver: Resolver) -> Resolved:
+        hit = _with_network(resolver.find(self.target))
+        peers = _with_network(resolver.find(self.peers, hit)) if self.peers else Hit()
+        if both := [host for host in hit.hosts if host in peers.hosts]:
+            raise NoTarget(f"there is no network between {both[0]} and itself")
+        near, far = (*hit.hosts, *hit.pods), (*peers.hosts, *peers.pods) if self.peers else OTHERS
+        out, back = Flow(near, far), Flow(far, near)
+        flows = {"both": (out, back), "to": (out,), "from": (back,)}[self.direction]
+        return Resolved(self, hit, peers, flows)
+
+    def link_words(self, near: Sequence[str], far: str) -> str:
+        """What `k8slite status` says of the links between hosts of the target and their peers."""
+        ways = {"to": "from {0} to {1}", "from": "from {1} to {0}", "both": "between {0} and {1}"}
+        return self.status_words(ways[self.direction].format(listed(near), far))
+
+    def status_words(self, name: str) -> str:
+        """`name` stands for links, such as "between node-1 and all others"."""
+        return f"packets {name} are hit by {self.kind}"
+
+
+def _with_network(hit: Hit) -> Hit:
+    for process in hit.processes:
+        if process.node and process.node not in hit.nodes:
+            raise NoTarget(
+                f"{process.name} shares the network of its node: use {process.node} instead"
+            )
+    return hit
+
+
+@attrs.frozen(kw_only=True)
+class Partition(NetworkFault):
+    """Cut it off from all others or from its peers, or split the cluster into groups.
+
+    A shape divides the target, by default the members of the store. `majority` leaves the leader
+    in a minority. In a `ring`, each member reaches only its neighbours, and so sees another
+    majority. A `bridge` is one member that reaches two halves which do not reach each other.
+    """
+
+    kind = "partition"
+    effect = LinkState(loss=1.0)
+    flags: ClassVar[Mapping[str, str]] = {"groups": "group"}
+    evidence = EvidenceWords("packets dropped", "dropped", "no packet was sent on these links")
+
+    target: Target = option(TARGET, "what is cut off, or divided", EVERY_MEMBER)
+    groups: tuple[Target, ...] = option(list_of(TARGET), "groups that do not reach each other", ())
+    shape: str | None = option(choice(*SHAPES), "divide the target (default: the store) so", None)
+
+    def __attrs_post_init__(self) -> None:
+        if len(self.groups) == 1:
+            raise Invalid("a partition needs at least two groups", "groups")
+        if self.groups and (self.shape or self.target != EVERY_MEMBER):
+            raise Invalid("groups say everything: leave out target and shape", "groups")
+        if self.is_divided and (self.peers or self.direction != "both"):
+            key = "groups" if self.groups else "shape"
+            raise Invalid("cannot be combined with peers or a direction", key)
+
+    @property
+    def is_divided(self) -> bool:
+        return bool(self.groups or self.shape)
+
+    def ends(self) -> dict[str, Target | tuple[Target, ...]]:
+        return {"groups": self.groups} if self.groups else super().ends()
+
+    def pairs(self, pods: Sequence[PodInfo] | None, rng: random.Random) -> list[Pair]:
+        if self.groups:
+            return [(one, other, "both") for one, other in itertools.combinations(self.groups, 2)]
+        if not self.shape:
+            return super().pairs(pods, rng)
+        if pods is None:
+            return [(self.target, self.target, "both")]
+        flows = resolve(self, Snapshot((), pods=tuple(pods)), rng).flows
+        return [(Pods(names=flow.sources), Pods(names=flow.destinations), "to") for flow in flows]
+
+    def resolve(self, resolver: Resolver) -> Resolved:
+        if self.groups:
+            groups = [_with_network(resolver.find(group)) for group in self.groups]
+            flows = between([(*group.hosts, *group.pods) for group in groups])
+            return Resolved(self, Hit.union(groups), flows=tuple(flows))
+        if self.shape:
+            hit = _with_network(resolver.find(self.target))
+            return Resolved(self, hit, flows=tuple(resolver.divide(self.shape, hit)))
+        return super().resolve(resolver)
+
+    @classmethod
+    def read(cls, body: Any) -> Self:
+        fault = super().read(body)
+        has_target = "target" in body if isinstance(body, Mapping) else body is not None
+        if not (has_target or fault.is_divided):
+            raise Invalid("needs a target, groups or a shape")
+        return fault
+
+    def is_written(self, option: Option, value: Any) -> bool:
+        return super().is_written(option, value) or (option.key == "target" and not self.is_divided)
+
+    def option_label(self, option: Option, value: Any) -> str:
+        if option.key == "groups":
+            return " | ".join(map(str, value))
+        return f"from {value}" if option.key == "peers" else super().option_label(option, value)
+
+    def link_words(self, near: Sequence[str], far: str) -> str:
+        if self.direction != "both":
+            return super().link_words(near, far)
+        return f"{listed(near)} {'is' if len(near) == 1 else 'are'} cut off from {far}"
+
+    def status_words(self, name: str) -> str:
+        return f"all packets {name} are lost"
+
+
+@attrs.frozen(kw_only=True)
+class Drop(NetworkFault):
+    """Drop a share of the packets from and to it."""
+
+    kind = "drop"
+    aliases = ("loss",)
+    evidence = EvidenceWords("packets dropped", "dropped", "no packet was dropped")
+
+    percent: float = option(PERCENTAGE, "share of packets to lose", 20.0)
+
+    @property
+    def effect(self) -> LinkState:
+        return LinkState(loss=self.percent / 100)
+
+    def status_words(self, name: str) -> str:
+        return f"{self.percent:g} % of the packets {name} are lost"
+
+
+@attrs.frozen(kw_only=True)
+class Delay(NetworkFault):
+    """Delay what it sends and receives.
+
+    For pods the default direction is `to`, so that a round trip gains the delay once.
+    """
+
+    kind = "delay"
+    evidence = EvidenceWords("bytes delayed", "delayed", "nothing was sent on these links")
+
+    by: float = option(DELAY, "delay in each direction", 0.1)
+    jitter: float = option(
+        bounded_duration(60.0, zero=True),
+        "the delay varies evenly by up to this much, up and down",
+        0.0,
+    )
+
+    @property
+    def effect(self) -> LinkState:
+        return LinkState(delay=self.by, jitter=self.jitter)
+
+    @property
+    def _default_direction(self) -> str:
+        """As with netem, only what pods send is delayed."""
+        return "to" if all(isinstance(part, Pods) for part in parts_of(self.target)) else "both"
+
+    @classmethod
+    def read(cls, body: Any) -> Self:
+        fault = super().read(body)
+        is_given = isinstance(body, Mapping) and "direction" in body
+        return fault if is_given else attrs.evolve(fault, direction=fault._default_direction)
+
+    def is_written(self, option: Option, value: Any) -> bool:
+        default = self._default_direction if option.key == "direction" else option.default
+        return bool(value != default)
+
+    def status_words(self, name: str) -> str:
+        jitter = f" ± {self.jitter * 1000:g}" if self.jitter else ""
+        return f"packets {name} take {self.by * 1000:g}{jitter} ms longer"
+
+
+@attrs.frozen(kw_only=True)
+class Bandwidth(NetworkFault):
+    """Limit the bandwidth of each of its links."""
+
+    kind = "bandwidth"
+    example: ClassVar[Mapping[str, Any]] = {"rate": "100kbit"}
+    evidence = EvidenceWords("bytes throttled", "throttled", "nothing was sent on these links")
+
+    rate: float = option(RATE, "in each direction, such as 1mbit or 50kB/s")
+
+    @property
+    def effect(self) -> LinkState:
+        return LinkState(rate=self.rate)
+
+    def status_words(self, name: str) -> str:
+        return f"each link {name} carries at most {RATE.write(self.rate)}"
+
+
+@attrs.frozen(kw_only=True)
+class Reset(NetworkFault):
+    """Reset its connections, once or again and again.
+
+    By default it happens once. With a duration, it is repeated until the end.
+    """
+
+    kind = "reset"
+    on_pods = False
+    for_help = "go on resetting for this time (default: reset once)"
+    evidence = EvidenceWords("connections reset", "reset", "there was no connection to reset")
+
+    every: float = option(bounded_duration(3600.0), "time between resets while it lasts", 1.0)
+
+    def __attrs_post_init__(self) -> None:
+        if self.direction != "both":
+            raise Invalid("a reset ends both directions of a connection", "direction")
+
+    @property
+    def effect(self) -> Resets:
+        return Resets(self.every)
+
+    def default_seconds(self, takeover_seconds: float) -> float:
+        return 0.0
+
+    def status_words(self, name: str) -> str:
+        again = f" every {duration_text(self.every)}" if self.seconds else ""
+        return f"connections {name} are reset{again}"
