@@ -39,6 +39,7 @@ MODULES: Final[dict[str, str]] = {
     "k8slite.api.warnings.others": "k8slite.api.warnings.kinds",
     "k8slite.api.warnings.parts": "k8slite.api.warnings.fields",
     "k8slite.api.yaml_codec": "k8slite.api.encoding.yaml_codec",
+    "k8slite.apiserver.__main__": "k8slite.programs.apiserver",
     "k8slite.apiserver.accept": "k8slite.apiserver.request.accept",
     "k8slite.apiserver.account_secrets": "k8slite.apiserver.controllers.token_secrets",
     "k8slite.apiserver.backends": "k8slite.apiserver.outbound.backends",
@@ -466,6 +467,8 @@ NAMES: Final[dict[str, dict[str, str]]] = {
         "CONNECT_SECONDS": "k8slite.apiserver.streaming.dial:CONNECT_SECONDS",
         "open_backend": "k8slite.apiserver.streaming.dial:open_backend",
     },
+    "k8slite.apiserver": {"open_apiserver": "k8slite.lab.injection.api.hook:open_apiserver"},
+    "k8slite.apiserver.server": {"open_apiserver": "k8slite.lab.injection.api.hook:open_apiserver"},
     "k8slite.apiserver.streaming.kubelets": {
         "kubelet_address": "k8slite.apiserver.streaming.dial:kubelet_address",
         "open_kubelet": "k8slite.apiserver.streaming.dial:open_kubelet",

@@ -45,7 +45,14 @@ def test_a_former_name_is_the_present_one():
 
 @pytest.mark.parametrize(
     "module",
-    ["bench", "bench.promises", "bench.check_perf", "bench.failover", "k8slite.scheduler.measure"],
+    [
+        "k8slite.apiserver",
+        "bench",
+        "bench.promises",
+        "bench.check_perf",
+        "bench.failover",
+        "k8slite.scheduler.measure",
+    ],
 )
 def test_a_former_module_runs_as_a_program(module, tmp_path):
     ran = run(sys.executable, "-m", module, "--help", cwd=tmp_path)

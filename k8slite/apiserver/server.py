@@ -1,15 +1,15 @@
 """Runs an API server: listeners, connections, the watch cache, and background loops.
 
-`async with open_apiserver(config, host) as server:` enters when the server answers requests and its
+`async with serve_api(config, host) as server:` enters when the server answers requests and its
 bootstrap objects exist. It exits when all connections are closed.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
-from typing import Any
+from typing import Any, Protocol
 
 import trio
 
@@ -35,6 +35,7 @@ from k8slite.apiserver.flow.control import FlowControl
 from k8slite.apiserver.flow.dangling import run_dangling
 from k8slite.apiserver.housekeeping import run_housekeeping
 from k8slite.apiserver.http.connection_tracker import ConnectionTracker
+from k8slite.apiserver.http.message import Handler
 from k8slite.apiserver.kind_table import KindTable
 from k8slite.apiserver.listeners import Listeners
 from k8slite.apiserver.observability.gauges import add_gauges
@@ -46,14 +47,23 @@ from k8slite.apiserver.store.encrypted import open_encrypted
 from k8slite.apiserver.store.open import open_store
 from k8slite.apiserver.watching.crd_invalidation import end_former_watches
 from k8slite.apiserver.watching.watch_cache import WatchCache
-from k8slite.lab.injection.api.hook import FaultHook
-from k8slite.lab.injection.api.server_access import Parts
 from raftkv.base.host import Address, Host
 from raftkv.errors import KvError
 
-__all__ = ["Apiserver", "open_apiserver"]
+__all__ = ["Apiserver", "Intercept", "serve_api"]
 
 log = logging.getLogger(__name__)
+
+
+class Interceptor(Protocol):
+    """Gets all requests in place of the pipeline. `run` runs as long as the server."""
+
+    @property
+    def handle(self) -> Handler: ...
+    async def run(self) -> None: ...
+
+
+Intercept = Callable[[Core, Pipeline], Interceptor]
 
 
 class Apiserver:
@@ -105,8 +115,11 @@ class Apiserver:
 
 
 @asynccontextmanager
-async def open_apiserver(
-    config: ApiserverConfig, host: Host, store: Store | None = None
+async def serve_api(
+    config: ApiserverConfig,
+    host: Host,
+    store: Store | None = None,
+    intercept: Intercept | None = None,
 ) -> AsyncIterator[Apiserver]:
     """Serve the Kubernetes API. Servers in one process can share a `store`.
 
@@ -130,14 +143,16 @@ async def open_apiserver(
             stack.push_async_callback(listener.aclose)
             listeners.append(listener)
         core.addresses = tuple(listener.address for listener in listeners)
-        faults = _with_faults(core, Pipeline(core))
+        pipeline = Pipeline(core)
+        interceptor = None if intercept is None else intercept(core, pipeline)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(core.watch_cache.run)
             await core.watch_cache.synced.wait()
             nursery.start_soon(core.connections.run)
             nursery.start_soon(core.availability.run)
-            nursery.start_soon(faults.run)
-            nursery.start_soon(Listeners(core, faults.handle, listeners).run)
+            if interceptor is not None:
+                nursery.start_soon(interceptor.run)
+            nursery.start_soon(Listeners(core, (interceptor or pipeline).handle, listeners).run)
             nursery.start_soon(_bookmarks, core)
             nursery.start_soon(run_definitions, core)
             nursery.start_soon(end_former_watches, core)
@@ -159,21 +174,6 @@ async def open_apiserver(
             yield Apiserver(core, shutdown)
             await shutdown.leave(config.shutdown_delay_seconds, config.drain_seconds)
             nursery.cancel_scope.cancel()
-
-
-def _with_faults(core: Core, pipeline: Pipeline) -> FaultHook:
-    return FaultHook(
-        Parts(
-            core.host,
-            core.store,
-            core.watch_cache,
-            core.kinds,
-            core.authenticator,
-            core.authorizer,
-            pipeline.handle,
-            pipeline.serve_as,
-        )
-    )
 
 
 def _make_core(config: ApiserverConfig, host: Host, store: Store) -> Core:

@@ -57,7 +57,7 @@ async def open_apiserver(members: int, store: str = "raftkv") -> AsyncIterator[C
             target, flags = _credentials(Path(home))
             flags += _store_flags(stored)
             listen = ["--listen", f"{HOST}:{target.port}"]
-            command = module_command("k8slite.apiserver", *listen, *flags)
+            command = module_command("k8slite.programs.apiserver", *listen, *flags)
             async with _open_server("apiserver", command, target.port, Path(home)) as pid:
                 await _wait_for(target, "/readyz")
                 yield Cluster(Api(target), {"apiserver": pid, **_pids(stored)})

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import ipaddress
 import socket
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import TYPE_CHECKING, Any, Final
 
 import attrs
@@ -12,17 +13,20 @@ import trio
 
 from k8slite.cluster import tuning
 from k8slite.cluster.layout import Layout
+from k8slite.cluster.messages import Request
 from k8slite.cluster.spec import CONTROL_PLANES_MAX, ClusterSpec, Component, Place
 from k8slite.cluster.timings import Timings, timings_of
-from k8slite.lab.injection.processes.faulty_host import FaultyHost
 from k8slite.network.netns_thread import NetnsThread
-from raftkv.base.host import Address, Listener, Tls
-from raftkv.base.linux.host import TcpListener, TcpNet, load_tls
+from raftkv.base.host import Address, Listener, Net, Tls
+from raftkv.base.linux.host import OsHost, TcpListener, TcpNet, load_tls
 
 if TYPE_CHECKING:
+    from k8slite.api.meta import Obj
+    from k8slite.apiserver.server import Intercept
     from k8slite.client.client import ClientConfig
+    from k8slite.kubelet.stats.summary import MachineState
 
-__all__ = ["Context", "InheritingNet", "Running"]
+__all__ = ["Context", "Hooks", "InheritingNet", "Jobs", "Running"]
 
 CONNECTIONS: Final = 16
 BACKLOG: Final = 1024
@@ -52,19 +56,44 @@ class Running:
     """For API servers: follows the decision of the load balancer."""
 
 
+class Hooks:
+    """The places at which a program can change what components do. These change nothing."""
+
+    routes: Mapping[type[Request[Any]], Callable[[Any], object]] = {}
+    """Further requests of the supervisor. They are answered at once, and in their order."""
+
+    def api_interceptor(self) -> Intercept | None:
+        """What stands between an API server's connections and its pipeline."""
+        return None
+
+    def after_measuring(self, state: MachineState) -> MachineState:
+        """The state of its machine as a kubelet gets it."""
+        return state
+
+    async def before_container(self, pod: Obj, ips: Sequence[str]) -> None:
+        """A kubelet waits for this before it starts a container."""
+
+    def open_pod_net(self, net: Net) -> AbstractAsyncContextManager[Net]:
+        """The network through which a proxy in user space connects to pods."""
+        return nullcontext(net)
+
+
 @attrs.frozen
 class Context:
-    """What a component needs to open."""
+    """What a component needs to open, or a job to run."""
 
     component: Component
     spec: ClusterSpec
     place: Place
     layout: Layout
-    host: FaultyHost
+    host: OsHost
     abroad: NetnsThread | None = None
     """For nodes in a user namespace: the machine's network for components on a node, the nodes'
     network for API servers.
     """
+    descriptors: Sequence[int] = ()
+    """From the supervisor: the listening sockets that API servers share, or those of a job."""
+    hooks: Hooks = attrs.field(factory=Hooks)
 
     @property
     def timings(self) -> Timings:
@@ -94,6 +123,10 @@ class Context:
             connections_max=CONNECTIONS,
         )
         return tuning.client(config, self.timings)
+
+
+Jobs = Mapping[type[Request[Any]], Callable[[Context, Any], object]]
+"""The function that does each kind of job. It is synchronous, and can be repeated."""
 
 
 class InheritingNet(TcpNet):

@@ -121,12 +121,12 @@ def apiserver_config(context: Context) -> ApiserverConfig:
 
 @asynccontextmanager
 async def open_apiserver(context: Context) -> AsyncIterator[Running]:
-    from k8slite.apiserver.server import open_apiserver
+    from k8slite.apiserver.server import serve_api
     from k8slite.apiserver.watchdog import watchdog
     from k8slite.cluster.health.probe import probe
 
     config = apiserver_config(context)
-    async with open_apiserver(config, context.host) as server:
+    async with serve_api(config, context.host, intercept=context.hooks.api_interceptor()) as server:
 
         async def leave() -> None:
             await server.leave(NOTICE_SECONDS, config.request_seconds)

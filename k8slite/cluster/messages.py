@@ -28,7 +28,7 @@ class Request(Generic[T]):
 
     op: ClassVar[str]
 
-    def read_answer(self, answer: Json) -> T:
+    def read_answer(self, answer: Any) -> T:
         """The typed form of the receiver's answer. Raises ValueError."""
         (kind,) = get_args(cast(Any, self).__orig_bases__[0])
         return cast(T, None if kind is types.NoneType else from_json(kind, answer))
@@ -42,21 +42,23 @@ def parse(message: Json, kinds: Iterable[type[R]]) -> R | None:
 
 def as_line(message: object) -> bytes:
     """A message as a line of JSON. None, the answer that says nothing, is an empty object."""
-    return json.dumps(to_json(message) or {}).encode() + b"\n"
+    return json.dumps({} if message is None else message, default=_as_object).encode() + b"\n"
 
 
-def to_json(value: Any) -> Any:
-    """A value as plain data. A class can choose its own form by `to_json` and `from_json`."""
+def to_json(message: object) -> Any:
+    """A message as plain data."""
+    return json.loads(as_line(message))
+
+
+def _as_object(value: Any) -> Any:
+    """One level of a value. A class can choose its own form by `to_json` and `from_json`."""
     if hasattr(value, "to_json"):
         return value.to_json()
-    if attrs.has(type(value)):
-        fields = attrs.asdict(value, recurse=False, filter=lambda _, item: item is not None)
-        return to_json({"op": value.op, **fields} if isinstance(value, Request) else fields)
     if isinstance(value, Mapping):
-        return {key: to_json(item) for key, item in value.items()}
-    if isinstance(value, list | tuple):
-        return [to_json(item) for item in value]
-    return None if value == math.inf else value
+        return dict(value)
+    fields = attrs.asdict(value, recurse=False, filter=lambda _, item: item is not None)
+    fields = {name: None if item == math.inf else item for name, item in fields.items()}
+    return {"op": value.op, **fields} if isinstance(value, Request) else fields
 
 
 def from_json(kind: type[T], data: Any, where: str = "") -> T:

@@ -26,7 +26,7 @@ from k8slite.cluster.context import Context
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.messages import Request
 from k8slite.cluster.spec import Component
-from k8slite.lab.injection.processes.faulty_host import FaultyHost
+from raftkv.base.linux.host import OsHost
 from raftkv.client import KvClient
 from raftkv.client import open_client as open_store
 from raftkv.errors import KvError
@@ -215,7 +215,7 @@ async def _for_each(request: Callable[[T], Awaitable[object]], items: Iterable[T
 async def open_cluster(layout: Layout, damage: Mapping[int, str]) -> AsyncIterator[LiveCluster]:
     """`damage`: why members must be replaced, by id. Raises NoSuchCluster, OSError."""
     spec, place = layout.read()
-    context = Context(Component("apiserver", 1), spec, place, layout, FaultyHost("k8slite"))
+    context = Context(Component("apiserver", 1), spec, place, layout, OsHost("k8slite"))
     config = attrs.evolve(context.client("admin"), endpoints=(place.api,), user_agent="k8slite")
     async with open_client(config, context.host) as api:
         yield LiveCluster(context, api, damage)

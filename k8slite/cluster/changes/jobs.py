@@ -1,52 +1,53 @@
-"""The jobs that change a cluster: see `processes/jobs.py`. Each can be repeated."""
+"""The jobs that change a cluster: `processes/protocol.py` says what each does."""
 
 from __future__ import annotations
 
 import os
 import re
 import shutil
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from k8slite.cluster.layout import Layout
-from k8slite.cluster.spec import ClusterSpec, Place
+from k8slite.cluster.messages import Json
+from k8slite.cluster.processes.protocol import (
+    AddNodes,
+    MakeCertificates,
+    RemoveSurplus,
+    Survey,
+    SurveyStore,
+)
+from k8slite.cluster.requests import ForceQuorum
+from k8slite.cluster.spec import ClusterSpec
+
+if TYPE_CHECKING:
+    from k8slite.cluster.context import Context, Jobs
 
 __all__ = ["JOBS", "surplus"]
 
 _NUMBERED: Final = re.compile(r"(raftkv|node)-([1-9]\d*)(\.old)?")
 
 
-def _cluster(arguments: dict[str, Any]) -> tuple[Layout, ClusterSpec, Place]:
-    """The cluster from `Supervisor.description`."""
-    spec, place = ClusterSpec.from_json(arguments["spec"]), Place.from_json(arguments["place"])
-    return Layout(Path(arguments["root"])), spec, place
-
-
-def _certificates(arguments: dict[str, Any]) -> dict[str, Any]:
-    """Create the certificates of new members and nodes."""
+def _certificates(context: Context, job: MakeCertificates) -> None:
     from k8slite.cluster.identity.certificates import identities_of
     from k8slite.cluster.identity.pki import make_pki
 
-    layout, spec, place = _cluster(arguments)
-    make_pki(layout.pki, identities_of(spec, place))
-    return {}
+    make_pki(context.layout.pki, identities_of(context.spec, context.place))
 
 
-def _add_nodes(arguments: dict[str, Any]) -> dict[str, Any]:
-    """Connect the nodes from number `first` on to the `switch`. Returns their namespaces."""
+def _add_nodes(context: Context, job: AddNodes) -> dict[str, str]:
     from k8slite.network import namespaces, topology
     from k8slite.network.addresses import namespace_name
 
-    _, spec, place = _cluster(arguments)
-    switch = topology.Switch(**arguments["switch"])
+    spec, place = context.spec, context.place
+    switch = topology.Switch(**job.switch)
     nodes = []
-    for number in range(1, arguments["first"]):
+    for number in range(1, job.first):
         netns = namespaces.path_of(namespace_name(switch.cluster, f"node-{number}"))
         four, _, six = place.pod_cidr(number).partition(",")
         first, second = place.node_address(number), place.second_node_address(number)
         nodes.append(topology.NodeNetwork(switch.cluster, number, netns, first, four, second, six))
-    for number in range(arguments["first"], spec.nodes + 1):
+    for number in range(job.first, spec.nodes + 1):
         topology.delete_node(switch.cluster, number)  # from an attempt that failed
         node = topology.create_node(
             switch,
@@ -57,7 +58,7 @@ def _add_nodes(arguments: dict[str, Any]) -> dict[str, Any]:
             service_cidrs=place.service_cidr.split(","),
         )
         nodes.append(node)
-    return {"netns": {f"node-{node.index}": node.netns for node in nodes}}
+    return {f"node-{node.index}": node.netns for node in nodes}
 
 
 def surplus(layout: Layout, spec: ClusterSpec) -> list[Path]:
@@ -71,11 +72,10 @@ def surplus(layout: Layout, spec: ClusterSpec) -> list[Path]:
     ]
 
 
-def _remove_surplus(arguments: dict[str, Any]) -> dict[str, Any]:
-    """Remove the pods, networks and files of members and nodes that were scaled away."""
+def _remove_surplus(context: Context, job: RemoveSurplus) -> None:
     from k8slite.kubelet.cleanup import cleanup
 
-    layout, spec, _ = _cluster(arguments)
+    layout, spec = context.layout, context.spec
     for path in surplus(layout, spec):
         if path.parent == layout.nodes:
             cleanup(path)
@@ -87,27 +87,24 @@ def _remove_surplus(arguments: dict[str, Any]) -> dict[str, Any]:
             shutil.rmtree(path)
         else:
             path.unlink()
-    return {}
 
 
-def _survey_store(arguments: dict[str, Any]) -> dict[str, Any]:
+def _survey_store(context: Context, job: SurveyStore) -> Survey:
     from k8slite.cluster.store.recovery import survey
 
-    layout, spec, _ = _cluster(arguments)
-    return {"outage": survey(layout, spec).outage}
+    return Survey(survey(context.layout, context.spec).outage)
 
 
-def _force_quorum(arguments: dict[str, Any]) -> dict[str, Any]:
+def _force_quorum(context: Context, job: ForceQuorum) -> Json:
     from k8slite.cluster.store.recovery import force_quorum
 
-    layout, spec, _ = _cluster(arguments)
-    return force_quorum(layout, spec)
+    return force_quorum(context.layout, context.spec)
 
 
-JOBS: Final[dict[str, Callable[[dict[str, Any]], dict[str, Any]]]] = {
-    "certificates": _certificates,
-    "add-nodes": _add_nodes,
-    "remove-surplus": _remove_surplus,
-    "survey-store": _survey_store,
-    "force-quorum": _force_quorum,
+JOBS: Final[Jobs] = {
+    MakeCertificates: _certificates,
+    AddNodes: _add_nodes,
+    RemoveSurplus: _remove_surplus,
+    SurveyStore: _survey_store,
+    ForceQuorum: _force_quorum,
 }

@@ -1,10 +1,7 @@
 """The main function of forked processes: log, signals, and the channel to the supervisor.
 
-The channel carries lines of JSON. The component sends `{"ready": true}`, then answers each `{"id":
-1}` with its status, and each `{"id": 2, "probe": true}` with the result of its probe. It also
-takes faults, and answers questions about them (`_answer_on_faults`). When the
-supervisor closes the channel, the process ends. Jobs (roles in `jobs.JOBS`) run to completion
-instead and send `{"result": ...}`.
+`processes/protocol.py` has the messages. When the supervisor closes the channel, a component
+ends.
 """
 
 from __future__ import annotations
@@ -17,20 +14,31 @@ import os
 import resource
 import signal
 import socket
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
 import attrs
 import trio
 
-from k8slite.cluster.context import Running
+from k8slite.cluster.context import Context, Hooks, Jobs, Running
 from k8slite.cluster.forked import components
 from k8slite.cluster.forked.jobs import JOBS
+from k8slite.cluster.layout import Layout
+from k8slite.cluster.messages import Json, Request, as_line, from_json, parse
 from k8slite.cluster.processes.logs import open_log
-from k8slite.lab.injection.processes.faulty_host import FaultyHost
-from k8slite.lab.injection.processes.faulty_net import FaultyNet
+from k8slite.cluster.processes.protocol import (
+    GetStatus,
+    JobResult,
+    Probe,
+    Reply,
+    SetRotation,
+    Spawn,
+)
+from k8slite.cluster.spec import Component
 from k8slite.network import namespaces
 from k8slite.network.netns_thread import NetnsThread
+from raftkv.base.linux.host import OsHost
 from raftkv.base.memory import release_memory
 
 __all__ = ["run"]
@@ -45,10 +53,17 @@ RELEASE_SECONDS: Final = 30.0
 log = logging.getLogger("k8slite")
 
 
-def run(request: dict[str, Any], fds: list[int]) -> int:
-    """Run the component or job of the request. Returns the exit code."""
-    open_log(request["name"], Path(request["log"]))
-    output = os.open(request["log"], os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
+Equip = Callable[[Context, trio.Nursery], Context]
+"""Gives a component its host, with a network for the inherited sockets, and its hooks."""
+
+
+def run(message: Json, fds: list[int], equip: Equip, more_jobs: Jobs) -> int:
+    """Run the component or job of a `Spawn`. Returns the exit code."""
+    spawn = from_json(Spawn, message)
+    layout = Layout(Path(spawn.root))
+    path = layout.log("supervisor" if spawn.job else spawn.name)
+    open_log(spawn.name, path)
+    output = os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
     os.dup2(output, 1)
     os.dup2(output, 2)
     os.close(output)
@@ -56,14 +71,18 @@ def run(request: dict[str, Any], fds: list[int]) -> int:
     if soft != hard:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     gc.set_threshold(*GC_THRESHOLDS)
-    channel, *listeners = fds
+    channel, *passed = fds
     try:
-        abroad = NetnsThread(request["abroad"]) if request.get("abroad") else None
-        if request.get("netns"):
-            namespaces.enter(request["netns"])
-        if request["role"] in JOBS:
-            return _do_job(request, channel, listeners)
-        return trio.run(_live, request, channel, listeners, abroad)
+        abroad = NetnsThread(spawn.abroad) if spawn.abroad else None
+        if spawn.netns:
+            namespaces.enter(spawn.netns)
+        # Jobs reach the API servers as the control plane does.
+        component = Component("apiserver" if spawn.job else spawn.role, spawn.number)
+        host = OsHost(spawn.name)
+        context = Context(component, spawn.spec, spawn.place, layout, host, abroad, passed)
+        if spawn.job:
+            return _do_job(context, spawn.job, {**JOBS, **more_jobs}, channel)
+        return trio.run(_live, context, spawn, equip, channel)
     except components.EXPECTED as error:
         log.error("%s", _told(error))
         return REFUSED
@@ -72,10 +91,10 @@ def run(request: dict[str, Any], fds: list[int]) -> int:
         if rest is None and expected is not None:
             log.error("%s", _told(_first(expected)))
             return REFUSED
-        log.critical("component=%s failed", request["name"], exc_info=group)
+        log.critical("component=%s failed", spawn.name, exc_info=group)
         return FAILED
     except BaseException:
-        log.critical("component=%s failed", request["name"], exc_info=True)
+        log.critical("component=%s failed", spawn.name, exc_info=True)
         return FAILED
 
 
@@ -89,25 +108,25 @@ def _told(error: BaseException) -> str:
     return f"{type(error).__name__}: {error}"
 
 
-def _do_job(request: dict[str, Any], channel: int, descriptors: list[int]) -> int:
+def _do_job(context: Context, message: Json, jobs: Jobs, channel: int) -> int:
     """Run a synchronous job. Errors are sent as its result."""
-    answer: dict[str, Any]
-    arguments = {**request["arguments"], "descriptors": descriptors}
+    job = parse(message, jobs)
+    assert job is not None, message
     try:
-        answer = {"result": JOBS[request["role"]](arguments)}
-        code = 0
+        result = JobResult(jobs[type(job)](context, job))
     except components.EXPECTED as error:
         log.error("%s", _told(error))
-        answer, code = {"failed": str(error)}, REFUSED
+        result = JobResult(failed=str(error))
     with socket.socket(fileno=channel) as sock:
-        sock.sendall(json.dumps(answer).encode() + b"\n")
-    return code
+        sock.sendall(as_line(result))
+    return 0 if result.failed is None else REFUSED
 
 
 @attrs.define
 class _Life:
     """What signals cancel: the start of a component, and later its run, gracefully."""
 
+    hooks: Hooks = attrs.field(factory=Hooks)
     opening: trio.CancelScope = attrs.field(factory=trio.CancelScope)
     over: trio.Event = attrs.field(factory=trio.Event)
     signalled: bool = False
@@ -128,55 +147,41 @@ class _Life:
                     break
             os._exit(0)
 
-    async def answer(self, stream: trio.SocketStream, host: FaultyHost, net: FaultyNet) -> None:
-        """Handle messages of the supervisor until it closes the channel: faults and status
-        requests.
-        """
+    async def answer(self, stream: trio.SocketStream) -> None:
+        """Handle requests of the supervisor until it closes the channel."""
         buffer = b""
         async with trio.open_nursery() as nursery:
             with contextlib.suppress(trio.BrokenResourceError):
                 async for chunk in stream:
                     *lines, buffer = (buffer + chunk).split(b"\n")
                     for message in map(json.loads, lines):
-                        if "faults" in message:
-                            take_faults(message["faults"], host, net)
-                        elif "rotation" in message:
-                            if self.component is not None and self.component.set_rotation:
-                                self.component.set_rotation(message["rotation"])
-                        else:
-                            answer = _answer_on_faults(message, host, net)
-                            nursery.start_soon(self._reply, stream, message, answer)
+                        request, answer = self.handle(message)
+                        if "sequence" in message:
+                            reply = Reply(message["sequence"], answer)
+                            nursery.start_soon(self._reply, stream, request, reply)
             nursery.cancel_scope.cancel()
         self.opening.cancel()
         self.over.set()
 
-    async def _reply(
-        self, stream: trio.SocketStream, message: dict[str, Any], status: dict[str, Any]
-    ) -> None:
-        if not status and self.component is not None:
-            probing = message.get("probe")
-            status = await self.component.probe() if probing else self.component.status()
-        reply = json.dumps({"id": message["id"], "status": status}).encode() + b"\n"
+    def handle(self, message: Json) -> tuple[Request[Any] | None, object]:
+        """The request in a message, and its answer. That of a probe comes later."""
+        component, routes = self.component, self.hooks.routes
+        kinds: list[type[Request[Any]]] = [GetStatus, Probe, SetRotation, *routes]
+        match request := parse(message, kinds):
+            case GetStatus() if component is not None:
+                return request, component.status()
+            case SetRotation() if component is not None and component.set_rotation:
+                component.set_rotation(request.in_rotation)
+            case Request() if type(request) in routes:
+                return request, routes[type(request)](request)
+        return request, {}
+
+    async def _reply(self, stream: trio.SocketStream, request: object, reply: Reply) -> None:
+        if isinstance(request, Probe) and self.component is not None:
+            reply = Reply(reply.sequence, await self.component.probe())
         with contextlib.suppress(trio.BrokenResourceError):
             async with self.sending:
-                await stream.send_all(reply)
-
-
-def take_faults(faults: dict[str, Any], host: FaultyHost, net: FaultyNet) -> None:
-    """Replace all faults by those of a message (see `chaos/settings.py`)."""
-    host.disk_is_full = faults.get("disk_full", False)
-    host.set_syncs(faults.get("sync_delay", 0.0), faults.get("syncs_hang", False))
-    host.clock_offset = faults.get("clock_offset", 0.0)
-    net.set_links(faults.get("links", {}))
-
-
-def _answer_on_faults(message: dict[str, Any], host: FaultyHost, net: FaultyNet) -> dict[str, Any]:
-    """The response to `{"reset": PEERS}` or `{"counters": true}`; {} for other requests."""
-    if "reset" in message:
-        return {"connections": net.reset(message["reset"])}
-    if "counters" in message:
-        return {"counters": {**host.counters, **net.counters()}, "clock_offset": host.clock_offset}
-    return {}
+                await stream.send_all(as_line(reply))
 
 
 async def _release_memory() -> None:
@@ -186,31 +191,29 @@ async def _release_memory() -> None:
         release_memory()
 
 
-async def _live(
-    request: dict[str, Any], channel: int, listeners: list[int], abroad: NetnsThread | None
-) -> int:
+async def _live(context: Context, spawn: Spawn, equip: Equip, channel: int) -> int:
     """Open the component, report it, and serve its channel until SIGTERM or the channel's end."""
     sock = trio.socket.from_stdlib_socket(socket.socket(fileno=channel))
     life = _Life()
     async with trio.SocketStream(sock) as stream, trio.open_nursery() as nursery:
         nursery.start_soon(life.watch_signals)
-        context = components.make_context(request, abroad)
-        net = FaultyNet(context, listeners, nursery)
-        context.host.net = net
-        take_faults(request["faults"], context.host, net)
-        nursery.start_soon(life.answer, stream, context.host, net)
+        context = equip(context, nursery)
+        life.hooks = context.hooks
+        if spawn.settings:
+            life.handle(spawn.settings)
+        nursery.start_soon(life.answer, stream)
         with life.opening:
             async with components.open_component(context) as component:
                 life.component = component
                 life.opening = trio.CancelScope()  # from now on it is shut down gracefully
                 gc.collect()
                 gc.freeze()
-                log.info("ready component=%s", request["name"])
-                await stream.send_all(b'{"ready": true}\n')
+                log.info("ready component=%s", spawn.name)
+                await stream.send_all(as_line(None))
                 nursery.start_soon(_release_memory)
                 await life.over.wait()
                 if life.signalled:
                     await component.leave()
         nursery.cancel_scope.cancel()
-    log.info("stopped component=%s", request["name"])
+    log.info("stopped component=%s", spawn.name)
     return 0

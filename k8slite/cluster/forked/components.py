@@ -12,19 +12,14 @@ import logging
 import ssl
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
-from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from k8slite.cluster import config_files, control_plane
 from k8slite.cluster.context import Context, Running
-from k8slite.cluster.layout import Layout
 from k8slite.cluster.nodes import kubelet, network
-from k8slite.cluster.spec import ClusterSpec, Component, Place
-from k8slite.lab.injection.processes.faulty_host import FaultyHost
-from k8slite.network.netns_thread import NetnsThread
 from raftkv.errors import KvError
 
-__all__ = ["EXPECTED", "load", "make_context", "open_component"]
+__all__ = ["EXPECTED", "load", "open_component"]
 
 EXPECTED: Final = (KvError, OSError, ssl.SSLError, ValueError)
 """Errors that are no bugs, such as a broken disk, a taken port or a damaged file."""
@@ -84,7 +79,6 @@ def load(role: str) -> None:
 @functools.cache
 def _warm_up() -> None:
     """Do once what every component does first, so that they share the memory that it takes."""
-    importlib.import_module("k8slite.cluster.forked.child")
     importlib.import_module("encodings.idna")
     logging.getLogger().setLevel(logging.INFO)
     for protocol in (ssl.PROTOCOL_TLS_CLIENT, ssl.PROTOCOL_TLS_SERVER):
@@ -100,15 +94,6 @@ OPENERS: Final[dict[str, Callable[[Context], AbstractAsyncContextManager[Running
     "fleet": kubelet.open_fake_nodes,
     "proxy": network.open_proxy,
 }
-
-
-def make_context(request: dict[str, Any], abroad: NetnsThread | None = None) -> Context:
-    """Create the context from a request of the supervisor: see `kept.request_of`."""
-    spec = ClusterSpec.from_json(request["spec"])
-    place = Place.from_json(request["place"])
-    component = Component(request["role"], request["number"])
-    root = Layout(Path(request["root"]))
-    return Context(component, spec, place, root, FaultyHost(component.name), abroad)
 
 
 @asynccontextmanager

@@ -1,27 +1,20 @@
 """Short jobs that run in a forked process of their own, since they need the modules of components.
 
-Synchronous. Each job can be repeated after it was interrupted.
+`processes/protocol.py` says what each job does.
 """
 
 from __future__ import annotations
 
-import contextlib
 import logging
-import os
-import signal
 import socket
-from collections.abc import Callable
-from pathlib import Path
 from typing import Any, Final
 
 import attrs
 import trio
 
 from k8slite.cluster.changes import jobs as changes
-from k8slite.cluster.context import Context
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.spec import ClusterSpec, Component, Place
-from k8slite.lab.injection.processes.faulty_host import FaultyHost
+from k8slite.cluster.context import Context, Jobs
+from k8slite.cluster.processes.protocol import ClaimEtcd, Clean, MakeNetwork, Network, WaitReady
 
 __all__ = ["JOBS"]
 
@@ -30,36 +23,30 @@ log = logging.getLogger(__name__)
 BACKLOG: Final = 1024
 
 
-def _etcd(arguments: dict[str, Any]) -> dict[str, Any]:
-    """Check that the objects in etcd belong to this cluster, or that there are none."""
+def _etcd(context: Context, job: ClaimEtcd) -> None:
     from k8slite.cluster.etcd import claim_objects
 
-    claim_objects(ClusterSpec.from_json(arguments["spec"]), Layout(Path(arguments["root"])))
-    return {}
+    claim_objects(context.spec, context.layout)
 
 
-def _network(arguments: dict[str, Any]) -> dict[str, Any]:
-    """Create the switch and nodes again. Returns the names of their network namespaces.
-
-    `port`, for a user namespace: open a listening socket at the host's address and send it to the
-    supervisor.
-    """
+def _network(context: Context, job: MakeNetwork) -> Network:
     from k8slite.network import namespaces, topology
     from k8slite.network.addresses import namespace_name
     from k8slite.network.egress import egress_unavailable_reason, open_way_out
     from k8slite.network.firewall import check_host_is_reached
     from k8slite.network.netns_thread import HERE, NetnsThread
 
-    cluster, machine = arguments["cluster"], ""
+    spec, place = context.spec, context.place
+    cluster, machine = context.layout.network(spec.name), ""
     outside: NetnsThread | None = None
-    if arguments["port"]:
+    if spec.user_namespace:
         outside = None if egress_unavailable_reason() else NetnsThread(HERE)
         namespaces.leave()  # new namespaces belong to ours, to which we return
     topology.delete_cluster(cluster)  # from an interrupted attempt
-    if arguments["port"]:
+    if spec.user_namespace:
         machine = namespaces.keep_own(namespace_name(cluster, "machine"))
-    switch = topology.create_switch(cluster, arguments["subnet"])
-    pods, services = arguments["cluster_cidr"], arguments["service_cidrs"]
+    switch = topology.create_switch(cluster, place.subnet)
+    pods, services = place.cluster_cidr, place.service_cidr.split(",")
     inner = [cidr for cidr in (*pods.split(","), *services) if ":" not in cidr]
     try:
         if outside is not None:
@@ -68,45 +55,22 @@ def _network(arguments: dict[str, Any]) -> dict[str, Any]:
             switch = topology.connect_switch(switch, inner)
     except OSError as error:  # the cluster works without it
         log.warning("pods do not reach other machines: %s", error)
-    if arguments["port"]:
-        with socket.create_server((switch.host_address, arguments["port"]), backlog=BACKLOG) as api:
-            (asker,) = arguments["descriptors"]
+    if spec.user_namespace:
+        with socket.create_server((switch.host_address, place.port), backlog=BACKLOG) as api:
+            (asker,) = context.descriptors
             with socket.socket(fileno=asker) as channel:
                 socket.send_fds(channel, [b"0"], [api.fileno()])
     nodes: list[topology.NodeNetwork] = []
-    for number, pod_cidr in enumerate(arguments["pod_cidrs"], 1):
+    for number in range(1, spec.nodes + 1):
+        pod_cidr = place.pod_cidr(number)
         node = topology.create_node(
             switch, number, pod_cidr, others=nodes, cluster_cidr=pods, service_cidrs=services
         )
         nodes.append(node)
-    if nodes and not arguments["port"]:
-        check_host_is_reached(switch, nodes[0].netns, arguments["first_api_port"])
+    if nodes and not spec.user_namespace:
+        check_host_is_reached(switch, nodes[0].netns, place.apiserver_for_nodes(1).port)
     netns = {f"node-{node.index}": node.netns for node in nodes}
-    return {"netns": netns, "machine": machine, "switch": attrs.asdict(switch)}
-
-
-def _switch(arguments: dict[str, Any]) -> dict[str, Any]:
-    """Replace the switch's `rules` unless they are None. `count`: first read their counters."""
-    from k8slite.network.topology import saved_switch_rules, set_switch_rules
-
-    saved = saved_switch_rules(arguments["cluster"]) if arguments.get("count") else ""
-    if arguments["rules"] is not None:
-        set_switch_rules(arguments["cluster"], arguments["rules"])
-    return {"saved": "".join(line for line in saved.splitlines(True) if "-j DROP" in line)}
-
-
-def _ready(arguments: dict[str, Any]) -> dict[str, Any]:
-    """Wait until all nodes are ready and pods can be created in the namespace `default`."""
-    spec, place = ClusterSpec.from_json(arguments["spec"]), Place.from_json(arguments["place"])
-    context = Context(
-        Component("apiserver", 1),
-        spec,
-        place,
-        Layout(Path(arguments["root"])),
-        FaultyHost("ready"),
-    )
-    trio.run(_wait_ready, context, arguments["nodes"])
-    return {}
+    return Network(netns, machine, attrs.asdict(switch))
 
 
 async def _wait_ready(context: Context, expected: int) -> None:
@@ -155,53 +119,17 @@ QUIET_SECONDS: Final = 3.0
 """Until then it is normal that nodes are not ready."""
 
 
-def _clean(arguments: dict[str, Any]) -> dict[str, Any]:
-    """Remove pods, mounts, cgroups and network of a cluster whose components have ended."""
+def _clean(context: Context, job: Clean) -> None:
     from k8slite.cluster.launcher.cleanup import clean_network, clean_nodes
 
-    layout = Layout(Path(arguments["root"]))
-    clean_nodes(layout)
-    clean_network(layout.network(arguments["cluster"]))
-    return {}
+    clean_nodes(context.layout)
+    clean_network(context.layout.network(context.spec.name))
 
 
-def _pod_faults(arguments: dict[str, Any]) -> dict[str, Any]:
-    """Inject the faults of pods. Unlike other jobs, this one runs until it is killed."""
-    from k8slite.lab.injection.processes.pods.injector import run_injector
-
-    spec, place = ClusterSpec.from_json(arguments["spec"]), Place.from_json(arguments["place"])
-    # In a user namespace, jobs reach the API servers at the same addresses as nodes do.
-    component = Component("kubelet" if spec.bridged else "apiserver", 1)
-    layout, host = Layout(Path(arguments["root"])), FaultyHost("pod-faults")
-    trio.run(run_injector, Context(component, spec, place, layout, host))
-    return {}
-
-
-def _node_pods(arguments: dict[str, Any]) -> dict[str, Any]:
-    """Kill, pause or resume the pods of a node, together with its machine."""
-    from k8slite.kubelet.cleanup import cleanup, processes_of
-    from k8slite.lab.injection.processes.pods.channel import stopped_processes
-
-    layout = Layout(Path(arguments["root"]))
-    root = layout.node(arguments["node"])
-    if arguments["action"] == "kill":
-        cleanup(root)
-        return {}
-    number = signal.SIGSTOP if arguments["action"] == "pause" else signal.SIGCONT
-    still_paused = stopped_processes(layout)  # by faults of their own
-    for pid in (each for each in processes_of(root) if each not in still_paused):
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(pid, number)
-    return {}
-
-
-JOBS: Final[dict[str, Callable[[dict[str, Any]], dict[str, Any]]]] = {
-    "etcd": _etcd,
-    "network": _network,
-    "switch": _switch,
-    "ready": _ready,
-    "clean": _clean,
-    "node-pods": _node_pods,
-    "pod-faults": _pod_faults,
+JOBS: Final[Jobs] = {
+    ClaimEtcd: _etcd,
+    MakeNetwork: _network,
+    WaitReady: lambda context, job: trio.run(_wait_ready, context, job.nodes),
+    Clean: _clean,
     **changes.JOBS,
 }

@@ -11,7 +11,6 @@ import json
 import socket
 import subprocess
 from collections.abc import Callable
-from typing import Any
 
 import attrs
 
@@ -21,6 +20,7 @@ from k8slite.cluster.host.environment import add_system_directories
 from k8slite.cluster.launcher import allocate, cleanup
 from k8slite.cluster.launcher import stop as ending
 from k8slite.cluster.layout import Layout, register, unregister
+from k8slite.cluster.messages import from_json
 from k8slite.cluster.processes import launch
 from k8slite.cluster.spec import ClusterSpec
 
@@ -63,7 +63,8 @@ def start(
                 place = allocate.refresh_place(layout, *layout.read())
             undo.callback(place.close)
             register(name, layout)
-            process, sock = launch.start_supervisor(layout, held, place)
+            process, sock = launch.start_supervisor(layout, held, place.api, place.block)
+            place.close()
         except lock.Held as error:
             raise CannotStart(running_already(name)) from error
         except (allocate.PortTaken, OSError) as error:
@@ -114,16 +115,15 @@ class Started:
         undoing everything except for the logs.
         """
         while True:
-            words = self._next()
-            if words is None:
+            progress = self._next()
+            if progress is None:
                 why = "its supervisor was ended, by `k8slite stop`, `down` or a signal"
-            elif "ready" in words:
-                notices: list[str] = words["notices"]
-                return notices
-            elif "error" in words:
-                why = words["error"]
+            elif progress.ready is not None:
+                return list(progress.notices)
+            elif progress.error is not None:
+                why = progress.error
             else:
-                show(words["seconds"], words["step"])
+                show(progress.seconds, progress.step)
                 continue
             note = self._end(keep_logs=True)
             raise CannotStart(_could_not(self.name, why) + (f"\n{note}" if note else ""))
@@ -145,7 +145,7 @@ class Started:
         """
         return self._end(keep_logs=False)
 
-    def _next(self) -> dict[str, Any] | None:
+    def _next(self) -> launch.Progress | None:
         """The next message of the supervisor; None if it has ended."""
         while b"\n" not in self._buffer:
             try:
@@ -156,10 +156,10 @@ class Started:
                 return None
             self._buffer += chunk
         line, self._buffer = self._buffer.split(b"\n", 1)
-        words: dict[str, Any] = json.loads(line)
-        if "ready" in words:
+        progress = from_json(launch.Progress, json.loads(line))
+        if progress.ready is not None:
             self.made = False  # now there is data to keep
-        return words
+        return progress
 
     def _end(self, *, keep_logs: bool) -> str:
         """Clean up. Of a new cluster only logs are kept, and only if they may explain a failure."""

@@ -16,14 +16,12 @@ from k8slite.cluster import tuning
 from k8slite.cluster.context import Context, Running
 from k8slite.cluster.nodes.machines import labels_of
 from k8slite.kubelet.images.puller import Way
-from k8slite.lab.injection.processes.pods.channel import wait_for_faults
 
 if TYPE_CHECKING:
     from k8slite.api.meta import Obj
     from k8slite.kubelet.config import KubeletConfig
     from k8slite.kubelet.runtime.interface import PodNetwork
     from k8slite.kubelet.stats.machine import Measure
-    from k8slite.kubelet.stats.summary import MachineState
 
 __all__ = ["open_fake_nodes", "open_kubelet"]
 
@@ -65,17 +63,9 @@ async def open_kubelet(context: Context) -> AsyncIterator[Running]:
 
 
 def _measuring(context: Context) -> Measure:
-    """Measures the machine, including simulated faults of the node."""
     from k8slite.kubelet.stats.machine import read_machine_state
 
-    def measure(root_dir: str, started_at: float) -> MachineState:
-        found = read_machine_state(root_dir, started_at)
-        disk = found.file_system
-        if disk is None or not context.host.finds_disk_full():
-            return found
-        return attrs.evolve(found, file_system=disk._replace(available_bytes=0))
-
-    return measure
+    return lambda root, since: context.hooks.after_measuring(read_machine_state(root, since))
 
 
 def _kubelet_config(context: Context, root: Path, pod_cidr: str) -> KubeletConfig:
@@ -114,7 +104,7 @@ def _kubelet_config(context: Context, root: Path, pod_cidr: str) -> KubeletConfi
         ),
         image_policy=Policy(high_percent=95, low_percent=90),
         timings=tuning.kubelet(KubeletTimings(), timings),
-        before_start=partial(wait_for_faults, context.layout),
+        before_start=context.hooks.before_container,
     )
 
 
@@ -200,7 +190,7 @@ async def open_fake_nodes(context: Context) -> AsyncIterator[Running]:
             relist=60.0,
             resync=600.0,
         ),
-        before_start=partial(wait_for_faults, context.layout),
+        before_start=context.hooks.before_container,
     )
     numbers, labels = range(1, context.spec.nodes + 1), partial(labels_of, context.spec)
     async with open_fleet(template, context.host, numbers, labels) as fleet:

@@ -145,11 +145,9 @@ async def _open_writer(context: Context, stack: AsyncExitStack) -> Writer:
 
         scheduler = context.spec.ipvs_scheduler
         return IpvsWriter(place.cluster_cidr, addresses, scheduler=scheduler)
-    from k8slite.lab.injection.processes.pods.relayed_net import open_relayed_net
     from k8slite.proxy.modes.userspace.writer import open_userspace_writer
 
-    opening = open_relayed_net(context.host.net, context.layout, context.component.node)
-    net = await stack.enter_async_context(opening)
+    net = await stack.enter_async_context(context.hooks.open_pod_net(context.host.net))
     return await stack.enter_async_context(open_userspace_writer(addresses, net))
 
 

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import socket
 import subprocess
-from typing import TYPE_CHECKING
+
+import attrs
 
 from k8slite.cluster.host.environment import UMASK, cluster_environment
 from k8slite.cluster.layout import Layout
@@ -16,24 +17,36 @@ from k8slite.cluster.processes.zygote import IN_USER_NAMESPACE, ON_MACHINE
 from k8slite.cluster.spec import ClusterSpec, components
 from raftkv.base.python import module_command
 
-if TYPE_CHECKING:
-    from k8slite.cluster.launcher.allocate import Held
+__all__ = ["Progress", "start_supervisor", "start_zygote"]
 
-__all__ = ["start_supervisor", "start_zygote"]
+
+@attrs.frozen
+class Progress:
+    """A message of a starting supervisor to the command that waits for it.
+
+    It has the `step` that began after `seconds`, or the seconds after which the cluster was `ready`
+    with `notices` for the user, or the `error` that ended the start.
+    """
+
+    step: str = ""
+    seconds: float = 0.0
+    ready: float | None = None
+    notices: tuple[str, ...] = ()
+    error: str | None = None
 
 
 def start_supervisor(
-    layout: Layout, lock: Lock, held: Held
+    layout: Layout, lock: Lock, api: socket.socket, block: socket.socket
 ) -> tuple[subprocess.Popen[bytes], socket.socket]:
     """Returns the process, and the socket on which it reports (see `reporter.py`). Raises OSError.
 
-    The lock and the place are handed over and closed in this process.
+    It gets the lock, which is closed here, and the sockets that reserve the cluster's ports.
     """
     ours, theirs = socket.socketpair()
     with theirs, open(layout.log("supervisor"), "ab") as output:
-        fds = [theirs.fileno(), lock.fd, held.api.fileno(), held.block.fileno()]
+        fds = [theirs.fileno(), lock.fd, api.fileno(), block.fileno()]
         process = subprocess.Popen(
-            module_command("k8slite.cluster.supervision.daemon", str(layout.root), *map(str, fds)),
+            module_command("k8slite.programs.supervisor", str(layout.root), *map(str, fds)),
             pass_fds=fds,
             stdin=subprocess.DEVNULL,
             stdout=output,
@@ -45,7 +58,6 @@ def start_supervisor(
         )
     lock.name_holder(process.pid)
     lock.close()
-    held.close()
     return process, ours
 
 
@@ -61,7 +73,7 @@ def start_zygote(
         # The zygote gets its own PID namespace, and the kernel translates pids.
         ours.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
     where = IN_USER_NAMESPACE if spec.user_namespace else ON_MACHINE
-    command = module_command("k8slite.cluster.processes.zygote", str(theirs.fileno()), where)
+    command = module_command("k8slite.programs.zygote", str(theirs.fileno()), where)
     with theirs, open(layout.log("zygote"), "ab") as output:
         process = subprocess.Popen(
             [*command, *_roles(spec)],

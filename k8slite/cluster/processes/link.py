@@ -13,14 +13,18 @@ import json
 import socket
 import subprocess
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import attrs
 import trio
 
+from k8slite.cluster.messages import Request, as_line, from_json, to_json
+from k8slite.cluster.processes.protocol import Reply, Spawn
 from k8slite.cluster.processes.zygote import CREDENTIALS, PACKET_BYTES
 
 __all__ = ["SIGKILLED", "Link", "LinkLost", "Spawned"]
+
+T = TypeVar("T")
 
 LINE_BYTES_MAX: Final = 1 << 20
 SIGKILLED: Final = -9
@@ -39,7 +43,7 @@ class Spawned:
         self.code: int | None = None
         self._channel = channel
         self._buffer = b""
-        self._answers: dict[int, dict[str, Any] | None] = {}
+        self._answers: dict[int, Reply | None] = {}
         self._sending = trio.Lock()
         self._heard = trio.Event()
         self._questions = 0
@@ -65,10 +69,11 @@ class Spawned:
         return answer
 
     async def listen(self) -> None:
-        """Receive responses to `status` until the process has ended."""
+        """Receive replies until the process has ended."""
         while (line := await self.next_line()) is not None:
-            if line["id"] in self._answers:  # else its caller has given up
-                self._answers[line["id"]] = line["status"]
+            reply = from_json(Reply, line)
+            if reply.sequence in self._answers:  # else its caller has given up
+                self._answers[reply.sequence] = reply
                 self._wake()
         self._gone = True
         self._wake()
@@ -77,31 +82,28 @@ class Spawned:
         heard, self._heard = self._heard, trio.Event()
         heard.set()
 
-    async def tell(self, message: dict[str, Any]) -> None:
+    async def tell(self, message: Request[None]) -> None:
         """Send a message that needs no response. Ignored if the process has ended."""
         with contextlib.suppress(trio.BrokenResourceError, trio.ClosedResourceError):
             await self._send(message)
 
-    async def _send(self, message: dict[str, Any]) -> None:
+    async def _send(self, message: object) -> None:
         async with self._sending:
-            await self._channel.send_all(json.dumps(message).encode() + b"\n")
+            await self._channel.send_all(as_line(message))
 
-    async def status(self) -> dict[str, Any]:
-        """Ask for its status; {} if it ends. Callers limit the time, as it may be paused."""
-        return await self.ask({})
-
-    async def ask(self, message: dict[str, Any]) -> dict[str, Any]:
-        """Send a request and return the response; {} if it ends. Callers limit the time."""
+    async def ask(self, request: Request[T]) -> T | None:
+        """Its answer to a request; None if it ends. Callers limit the time, as it may be paused."""
         self._questions += 1
         number = self._questions
         self._answers[number] = None
         try:
-            await self._send({**message, "id": number})
+            await self._send({**to_json(request), "sequence": number})
             while self._answers[number] is None and not self._gone:
                 await self._heard.wait()
-            return self._answers[number] or {}
+            reply = self._answers[number]
+            return None if reply is None else request.read_answer(reply.answer)
         except (trio.BrokenResourceError, trio.ClosedResourceError):
-            return {}
+            return None
         finally:
             del self._answers[number]
 
@@ -168,7 +170,7 @@ class Link:
                 spawned.end(SIGKILLED)
             self._spawned.clear()
 
-    async def spawn(self, request: dict[str, Any], listeners: Sequence[int] = ()) -> Spawned:
+    async def spawn(self, request: Spawn, listeners: Sequence[int] = ()) -> Spawned:
         """Fork a process. Raises LinkLost."""
         ours, theirs = socket.socketpair()
         channel = trio.SocketStream(trio.socket.from_stdlib_socket(ours))
@@ -179,7 +181,7 @@ class Link:
             async with self._turn:
                 self._waiters.append(waiter)
                 try:
-                    await self._socket.sendmsg([json.dumps(request).encode()], rights)
+                    await self._socket.sendmsg([as_line(request)], rights)
                 except OSError:
                     self._waiters.remove(waiter)
                     waiter.answered.set()

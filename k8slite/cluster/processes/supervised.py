@@ -11,17 +11,21 @@ import os
 import signal
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import Any, Final
+from typing import Final, TypeVar
 
 import attrs
 import trio
 
 from k8slite.cluster.health.store import needs_repair
 from k8slite.cluster.layout import Layout
+from k8slite.cluster.messages import Json, Request
 from k8slite.cluster.processes.link import Spawned
+from k8slite.cluster.processes.protocol import GetStatus, Spawn
 from k8slite.cluster.spec import NODE_ROLES, ClusterSpec, Component, Place
 
 __all__ = ["StartFailed", "SupervisedProcess", "how_ended", "next_pause", "request_of", "too_few"]
+
+T = TypeVar("T")
 
 PAUSE_SECONDS_MIN: Final = 0.5
 PAUSE_SECONDS_MAX: Final = 30.0
@@ -64,8 +68,8 @@ class SupervisedProcess:
     pause: float = 0.0
     """The delay before the next restart."""
     starts_at: float = 0.0
-    faults: dict[str, Any] = attrs.field(factory=dict)
-    """Faults of its network, disk and clock: see `chaos/settings.py`."""
+    settings: Request[None] | None = None
+    """A request that each of its processes handles before the component opens."""
     changed: trio.Event = attrs.field(factory=trio.Event)
     """Set when it ends, when `dead_until` changes, and when a hold ends."""
     became_ready: trio.Event = attrs.field(factory=trio.Event)
@@ -178,23 +182,24 @@ class SupervisedProcess:
         self.restarts += 1
         self._has_changed()
 
-    async def send_faults(self) -> None:
-        """Send the faults. They are in effect on return, unless the process is paused."""
+    async def configure(self, settings: Request[None]) -> None:
+        """Replace the settings. They are in effect on return, unless the process is paused."""
+        self.settings = settings
         if self.process is not None:
-            await self.process.tell({"faults": self.faults})
+            await self.process.tell(settings)
             await self.status()
 
-    async def status(self) -> dict[str, Any]:
+    async def status(self) -> Json:
         """Its status; {} if it does not answer in time."""
-        return await self.ask({})
+        return await self.ask(GetStatus()) or {}
 
-    async def ask(self, message: dict[str, Any]) -> dict[str, Any]:
-        """Its response to a request (see `child.py`); {} if it does not answer in time."""
+    async def ask(self, request: Request[T]) -> T | None:
+        """Its answer to a request; None if it does not answer in time."""
         if self.process is None or not self.ready or self.paused:
-            return {}
+            return None
         with trio.move_on_after(STATUS_SECONDS):
-            return await self.process.ask(message)
-        return {}
+            return await self.process.ask(request)
+        return None
 
 
 def next_pause(pause: float, lived: float) -> float:
@@ -238,19 +243,9 @@ def too_few(kept: Sequence[SupervisedProcess]) -> SupervisedProcess | None:
     return None
 
 
-def request_of(
-    kept: SupervisedProcess, spec: ClusterSpec, place: Place, layout: Layout
-) -> dict[str, Any]:
-    """The request to the zygote, which `components.open_component` reads."""
-    return {
-        "role": kept.component.role,
-        "name": kept.name,
-        "number": kept.component.number,
-        "log": str(layout.log(kept.name)),
-        "root": str(layout.root),
-        "spec": spec.to_json(),
-        "place": place.to_json(),
-        "netns": kept.netns,
-        "faults": kept.faults,
-        "abroad": kept.abroad,
-    }
+def request_of(kept: SupervisedProcess, spec: ClusterSpec, place: Place, layout: Layout) -> Spawn:
+    """The request to the zygote for a process of a component."""
+    role, number, root = kept.component.role, kept.component.number, str(layout.root)
+    return Spawn(
+        role, kept.name, root, spec, place, number, kept.netns, kept.abroad, settings=kept.settings
+    )

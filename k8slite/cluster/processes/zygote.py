@@ -31,6 +31,7 @@ import signal
 import socket
 import struct
 import sys
+from collections.abc import Callable
 from typing import Any, Final
 
 __all__ = ["CREDENTIALS", "IN_USER_NAMESPACE", "ON_MACHINE", "PACKET_BYTES", "main"]
@@ -49,11 +50,17 @@ PR_SET_PDEATHSIG: Final = 1
 PR_SET_NAME: Final = 15
 _libc = ctypes.CDLL(None, use_errno=True)
 
+Load = Callable[[str], None]
+"""Imports the modules of a role."""
+Run = Callable[[dict[str, Any], list[int]], int]
+"""The main function of a forked process, given a `protocol.Spawn` and its descriptors."""
+
 
 class Zygote:
     """Owns the socket and the children."""
 
-    def __init__(self, sock: socket.socket, roles: list[str]) -> None:
+    def __init__(self, sock: socket.socket, roles: list[str], load: Load, run: Run) -> None:
+        self._load, self._run = load, run
         self._socket = sock
         self._to_prepare = roles
         self._was_asked = False
@@ -104,9 +111,7 @@ class Zygote:
         """Import the modules of a role. Later roles share them."""
         if role in self._prepared:
             return
-        from k8slite.cluster.forked.components import load
-
-        load(role)
+        self._load(role)
         self._prepared.add(role)
         gc.collect()
         gc.freeze()  # garbage collection writes to all objects, which would unshare their memory
@@ -128,9 +133,7 @@ class Zygote:
             self._socket.close()
             os.close(self._wake_read)
             os.close(self._wake_write)
-            from k8slite.cluster.forked.child import run
-
-            code = run(request, fds)
+            code = self._run(request, fds)
         finally:
             sys.stdout.flush()
             sys.stderr.flush()
@@ -172,8 +175,8 @@ def _fill_heap_holes() -> None:
                 break
 
 
-def main(fd: int, where: str, roles: list[str]) -> None:
-    """The process: `python -m k8slite.cluster.processes.zygote FD WHERE ROLE...`."""
+def main(fd: int, where: str, roles: list[str], load: Load, run: Run) -> None:
+    """Run the zygote on the socket `fd`. It expects requests for `roles`, in this order."""
     if where == IN_USER_NAMESPACE:
         from k8slite.cluster.host.user_namespace import become_first
 
@@ -185,10 +188,6 @@ def main(fd: int, where: str, roles: list[str]) -> None:
         signal.signal(number, signal.SIG_IGN)
     _libc.prctl(PR_SET_NAME, b"k8slite-zygote", 0, 0, 0)
     try:
-        Zygote(socket.socket(fileno=fd), roles).run()
+        Zygote(socket.socket(fileno=fd), roles, load, run).run()
     except (BrokenPipeError, ConnectionResetError):
         return  # the supervisor has ended, so all components end
-
-
-if __name__ == "__main__":
-    main(int(sys.argv[1]), sys.argv[2], sys.argv[3:])

@@ -17,6 +17,7 @@ from k8slite.cluster import control
 from k8slite.cluster.changes.jobs import surplus
 from k8slite.cluster.messages import Json
 from k8slite.cluster.nodes import machines
+from k8slite.cluster.processes.protocol import AddNodes, MakeCertificates, RemoveSurplus
 from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.requests import (
     ForceQuorum,
@@ -46,7 +47,7 @@ LOOK_AGAIN_SECONDS: Final = 0.05
 async def remove_surplus(supervisor: Supervisor) -> None:
     """Remove what is left of members and nodes that were scaled away. Raises StartFailed."""
     if surplus(supervisor.layout, supervisor.spec):
-        await supervisor.job("remove-surplus", supervisor.description())
+        await supervisor.job(RemoveSurplus())
 
 
 class Requests:
@@ -148,7 +149,7 @@ class Requests:
         running = [kept for kept in others if kept.alive and not kept.paused]
         stale = [kept for kept in others if kept.paused and kept.component.role == "apiserver"]
         async with self._stopped([*store, *running, *stale], graceful=False):
-            report = await supervisor.job("force-quorum", supervisor.description())
+            report = await supervisor.job(ForceQuorum())
             await supervisor.faults.heal([kept.name for kept in store])
         return report
 
@@ -186,17 +187,14 @@ class Requests:
         """Create what new members and nodes need. Returns the namespaces of the nodes."""
         supervisor = self._supervisor
         layout = supervisor.layout
-        description = {**supervisor.description(), "spec": new.to_json()}
         await remove_surplus(supervisor)
         if new.raft_members > old.raft_members or new.nodes > old.nodes:
-            await supervisor.job("certificates", description)
+            await supervisor.job(MakeCertificates(), spec=new)
         if numbers := range(old.raft_members + 1, new.raft_members + 1):
             members.renew(layout, members.load(layout, old), numbers)
         if not new.bridged or new.nodes <= old.nodes:
             return {}
-        arguments = {**description, "switch": supervisor.switch, "first": old.nodes + 1}
-        netns: dict[str, str] = (await supervisor.job("add-nodes", arguments))["netns"]
-        return netns
+        return await supervisor.job(AddNodes(supervisor.switch, old.nodes + 1), spec=new)
 
     async def _retire(self, leaving: Sequence[SupervisedProcess]) -> None:
         """Stop these components for good, and end the faults of their hosts."""

@@ -1,4 +1,4 @@
-"""The supervisor process: this module, run with the arguments DIRECTORY UP LOCK API BLOCK.
+"""The main function of the supervisor, which has the arguments DIRECTORY UP LOCK API BLOCK.
 
 The last four arguments are descriptors from `launch.py`: the socket to the waiting `up`, the
 cluster's lock, the API servers' listening socket, and the socket that reserves the port block.
@@ -15,25 +15,27 @@ import logging
 import os
 import signal
 import socket
-import sys
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from k8slite.cluster.identity.certificates import begin_certificates
 from k8slite.cluster.layout import Layout, NoSuchCluster
 from k8slite.cluster.lock import Lock
-from k8slite.cluster.processes.launch import start_zygote
+from k8slite.cluster.processes.launch import Progress, start_zygote
 from k8slite.cluster.processes.logs import open_log
 from k8slite.cluster.supervision.reporter import Reporter
+
+if TYPE_CHECKING:
+    from k8slite.cluster.supervision.operations import Extension
 
 __all__ = ["main"]
 
 PR_SET_NAME: Final = 15
 
-log = logging.getLogger("k8slite.cluster.supervision.daemon")
+log = logging.getLogger(__name__)
 
 
-def main(arguments: list[str]) -> int:
+def main(arguments: list[str], extension: Extension) -> int:
     """Run the supervisor. Returns the exit code."""
     ctypes.CDLL(None).prctl(PR_SET_NAME, b"k8slite", 0, 0, 0)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
@@ -51,12 +53,9 @@ def main(arguments: list[str]) -> int:
         certificates = begin_certificates(layout, spec, place)
     except (NoSuchCluster, OSError) as error:
         log.error("start failed: %s", error)
-        reporter.tell(error=str(error))
+        reporter.tell(Progress(error=str(error)))
         return 1
     from k8slite.cluster.supervision.lifecycle import live
 
-    return live(layout, spec, place, zygote, certificates, socket.socket(fileno=api), reporter)
-
-
-if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    listener = socket.socket(fileno=api)
+    return live(layout, spec, place, zygote, certificates, listener, reporter, extension)

@@ -15,10 +15,12 @@ from k8slite.cluster import control
 from k8slite.cluster.identity.certificates import FAILED, Certificates
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.nodes import machines
+from k8slite.cluster.processes.launch import Progress
+from k8slite.cluster.processes.protocol import ClaimEtcd, Clean, WaitReady
 from k8slite.cluster.spec import NODE_ROLES, ROLES, ClusterSpec, Place
 from k8slite.cluster.supervision.changes import remove_surplus
 from k8slite.cluster.supervision.making_network import make_network
-from k8slite.cluster.supervision.operations import handler_of
+from k8slite.cluster.supervision.operations import Extension, handler_of
 from k8slite.cluster.supervision.reporter import Reporter
 from k8slite.cluster.supervision.rotation import balance_apiservers
 from k8slite.cluster.supervision.starting_store import prepare_members, watch_for_loss
@@ -44,6 +46,7 @@ def live(
     certificates: Certificates,
     api: socket.socket,
     reporter: Reporter,
+    extension: Extension,
 ) -> int:
     """Run the cluster until it is stopped. Returns the exit code."""
 
@@ -54,7 +57,7 @@ def live(
             trio.open_nursery() as nursery,
         ):
             listener = control.listen(layout.socket)
-            nursery.start_soon(control.serve, listener, handler_of(supervisor, stop))
+            nursery.start_soon(control.serve, listener, handler_of(supervisor, stop, extension))
             nursery.start_soon(
                 balance_apiservers, lambda: supervisor.kept.values(), place.port, supervisor.timings
             )
@@ -112,13 +115,13 @@ class Start:
             return
         if self.failure:
             log.error("start failed: %s", self.failure)
-            self._reporter.tell(error=self.failure)
+            self._reporter.tell(Progress(error=self.failure))
             stop.set()
             return
         seconds = self._supervisor.ready_seconds = time.monotonic() - self._reporter.started
         notices = self._supervisor.settled()
         log.info("ready seconds=%.2f notices=%s", seconds, notices)
-        self._reporter.tell(ready=seconds, notices=notices)
+        self._reporter.tell(Progress(ready=seconds, notices=tuple(notices)))
 
     def _late(self) -> str:
         seconds = time.monotonic() - self._reporter.started
@@ -158,7 +161,7 @@ class Start:
         self._certificates.reap()
         if spec.store == "etcd":
             step(f"store: etcd at {spec.etcd_servers}")
-            await supervisor.job("etcd", {"root": str(layout.root), "spec": spec.to_json()})
+            await supervisor.job(ClaimEtcd())
         step(f"control plane: {_several(spec.control_planes, 'apiserver')}")
         supervisor.start("apiserver")
         await supervisor.wait_first("apiserver")
@@ -168,7 +171,7 @@ class Start:
         supervisor.start("controller-manager", "scheduler", *NODE_ROLES)
         step(f"controllers, scheduler and {_several(spec.nodes, 'node')}")
         nodes = spec.nodes - len(supervisor.deleted)
-        await supervisor.job("ready", {**supervisor.description(), "nodes": nodes})
+        await supervisor.job(WaitReady(nodes))
         await supervisor.wait_settled(*ROLES)
 
 
@@ -199,12 +202,10 @@ def _several(count: int, noun: str) -> str:
 
 async def _take_down(supervisor: Supervisor) -> None:
     """Stop the components, then remove their pods and the network."""
-    layout, spec = supervisor.layout, supervisor.spec
     await supervisor.stop(*ROLES)
-    arguments = {"root": str(layout.root), "cluster": spec.name}
     with trio.move_on_after(CLEAN_SECONDS) as patience:
         try:
-            await supervisor.job("clean", arguments)
+            await supervisor.job(Clean())
         except StartFailed as error:
             log.error("%s", error)
     if patience.cancelled_caught:

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.processes.protocol import MakeNetwork, Network
 from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.spec import ClusterSpec, Place
 from k8slite.network.netns_thread import HERE
@@ -26,7 +26,6 @@ INSIDE_TOO: Final = ("apiserver", "controller-manager")
 class _Supervisor(Protocol):
     """The supervisor, as far as making the network needs it."""
 
-    layout: Layout
     spec: ClusterSpec
     place: Place
     kept: dict[str, SupervisedProcess]
@@ -35,35 +34,24 @@ class _Supervisor(Protocol):
 
     def listen(self, host: str, port: int) -> None: ...
     def share(self, sock: socket.socket, machine: str) -> None: ...
-    async def job(
-        self, role: str, arguments: dict[str, Any], descriptors: Sequence[int] = ()
-    ) -> dict[str, Any]: ...
+    async def job(self, request: MakeNetwork, descriptors: Sequence[int] = ()) -> Network: ...
 
 
 async def make_network(supervisor: _Supervisor) -> None:
     """Create the network. Repeated after the zygote has died, as a user namespace ends with it."""
     spec, place = supervisor.spec, supervisor.place
-    arguments = {
-        "cluster": supervisor.layout.network(spec.name),
-        "subnet": place.subnet,
-        "service_cidrs": place.service_cidr.split(","),
-        "cluster_cidr": place.cluster_cidr,
-        "first_api_port": place.apiserver_for_nodes(1).port,
-        "pod_cidrs": [place.pod_cidr(number) for number in range(1, spec.nodes + 1)],
-        "port": place.port if spec.user_namespace else 0,
-    }
     if not spec.user_namespace:
-        made = await supervisor.job("network", arguments)
+        made = await supervisor.job(MakeNetwork())
         supervisor.listen(place.host, place.port)
     else:
         ours, theirs = socket.socketpair()
         with ours:
             with theirs:
-                made = await supervisor.job("network", arguments, [theirs.fileno()])
+                made = await supervisor.job(MakeNetwork(), [theirs.fileno()])
             listening = _last_socket(ours)
-        supervisor.share(listening, made["machine"])
-    supervisor.switch = made["switch"]
-    place_in_network(supervisor, supervisor.kept.values(), made["netns"])
+        supervisor.share(listening, made.machine)
+    supervisor.switch = made.switch
+    place_in_network(supervisor, supervisor.kept.values(), made.netns)
 
 
 def place_in_network(

@@ -13,6 +13,7 @@ from k8slite.cluster.health.store import quorum_is_possible
 from k8slite.cluster.health.verdict import judge
 from k8slite.cluster.processes.link import Spawned
 from k8slite.cluster.processes.memory import pss_bytes
+from k8slite.cluster.processes.protocol import Probe
 from k8slite.cluster.processes.supervised import STATUS_SECONDS, SupervisedProcess, how_ended
 from k8slite.cluster.supervision.supervisor import Supervisor
 
@@ -79,7 +80,7 @@ async def _probe(
     is_hopeless = members and not quorum_is_possible(members, faults)
 
     async def ask(name: str, process: Spawned) -> None:
-        found[name] = await process.ask({"probe": True})
+        found[name] = await process.ask(Probe()) or {}
         if found[name].get("reads"):
             patience.deadline = min(patience.deadline, trio.current_time() + STATUS_SECONDS)
 

@@ -1,18 +1,18 @@
 """Reports the progress of a start from the supervisor to the waiting `up`, if there is one.
 
-Messages are lines of JSON: `{"step": ...}` during the start, then `{"ready": seconds, "notices":
-[...]}` or `{"error": words}`. The other end sends "detach" to leave the cluster running. If it
+Each message is a `Progress`. The other end sends "detach" to leave the cluster running. If it
 closes the socket without that (Ctrl-C, or `up` was killed), the cluster is stopped.
 """
 
 from __future__ import annotations
 
 import contextlib
-import json
 import logging
 import socket
 import time
-from typing import Any
+
+from k8slite.cluster.messages import as_line
+from k8slite.cluster.processes.launch import Progress
 
 __all__ = ["Reporter"]
 
@@ -26,15 +26,15 @@ class Reporter:
         self._socket: socket.socket | None = sock
         self.started = time.monotonic()
 
-    def tell(self, **words: Any) -> None:
+    def tell(self, progress: Progress) -> None:
         """Send a message. Messages are few and short, so they fit into the socket's buffer."""
         if self._socket is not None:
             with contextlib.suppress(OSError):
-                self._socket.sendall(json.dumps(words).encode() + b"\n")
+                self._socket.sendall(as_line(progress))
 
     def step(self, words: str) -> None:
         log.info("step %s", words)
-        self.tell(step=words, seconds=time.monotonic() - self.started)
+        self.tell(Progress(words, time.monotonic() - self.started))
 
     async def wait_gone(self) -> None:
         """Wait until the other end is closed without "detach"."""

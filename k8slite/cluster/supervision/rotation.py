@@ -20,6 +20,7 @@ import attrs
 import trio
 
 from k8slite.cluster.balancer import balance
+from k8slite.cluster.processes.protocol import SetRotation
 from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.timings import Timings
 
@@ -85,7 +86,7 @@ class _Server:
 
     async def set_rotation(self, in_rotation: bool) -> None:
         if self.kept.process is not None:
-            await self.kept.process.tell({"rotation": in_rotation})
+            await self.kept.process.tell(SetRotation(in_rotation))
 
 
 def _is_stopped(pid: int) -> bool:

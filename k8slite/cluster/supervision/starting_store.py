@@ -7,6 +7,7 @@ from typing import Final
 import trio
 
 from k8slite.cluster.health.store import needs_repair
+from k8slite.cluster.processes.protocol import SurveyStore
 from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.store import members
 from k8slite.cluster.store.advice import FORCE_INTERRUPTED
@@ -38,9 +39,9 @@ async def watch_for_loss(supervisor: Supervisor) -> None:
         lost = [kept.name for kept in store if await _is_lost(kept)]
         if lost and lost != reported:
             reported = lost
-            found = await supervisor.job("survey-store", supervisor.description())
-            if found["outage"]:
-                raise StartFailed(found["outage"])
+            found = await supervisor.job(SurveyStore())
+            if found.outage:
+                raise StartFailed(found.outage)
 
 
 async def _is_lost(kept: SupervisedProcess) -> bool:

@@ -20,16 +20,18 @@ import subprocess
 import time
 from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import asynccontextmanager
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, TypeVar
 
 import trio
 
 from k8slite.cluster.health.store import needs_repair
 from k8slite.cluster.layout import Layout
+from k8slite.cluster.messages import Request, from_json
 from k8slite.cluster.nodes import machines
 from k8slite.cluster.processes.launch import start_zygote
 from k8slite.cluster.processes.link import SIGKILLED, Link, LinkLost, Spawned
 from k8slite.cluster.processes.logs import end_of, last_error
+from k8slite.cluster.processes.protocol import JobResult, MakeNetwork, Spawn, WaitReady
 from k8slite.cluster.processes.supervised import (
     StartFailed,
     SupervisedProcess,
@@ -53,12 +55,14 @@ END_SECONDS: Final = 6.0
 GIVE_UP_DEATHS: Final = 3
 """After this many deaths during the start, a component is given up."""
 
-OUTSIDE_JOBS: Final = ("network", "ready")
+T = TypeVar("T")
+
+OUTSIDE_JOBS: Final = (MakeNetwork, WaitReady)
 """Jobs that start in the machine's network; others can enter the nodes' networks."""
 
 
 class Faults(Protocol):
-    """The active faults, as the rest of the supervisor needs them: see `chaos/injector.py`."""
+    """The active faults, as the rest of the supervisor needs them."""
 
     def listed(self) -> list[dict[str, Any]]: ...
     async def heal(self, hosts: Collection[str]) -> None: ...
@@ -102,7 +106,7 @@ class Supervisor:
         self.started_at = time.time()
         self.ready_seconds: float | None = None
         self.faults: Faults = _NoFaults()
-        """Replaced by the fault injector when that is first needed (`operations.py`)."""
+        """The program's `operations.Extension` replaces this when it first injects a fault."""
         self.stopping = trio.Event()
         self._starting = True
         self._failed = trio.Event()
@@ -185,7 +189,7 @@ class Supervisor:
         for sock in self._listeners:
             sock.close()
 
-    async def _spawn(self, request: dict[str, Any], listeners: Sequence[int]) -> Spawned:
+    async def _spawn(self, request: Spawn, listeners: Sequence[int]) -> Spawned:
         while True:
             await self._linked.wait()
             assert self._link is not None
@@ -195,21 +199,17 @@ class Supervisor:
                 await trio.sleep(RETRY_SECONDS)
 
     async def job(
-        self, role: str, arguments: dict[str, Any], descriptors: Sequence[int] = ()
-    ) -> dict[str, Any]:
+        self, request: Request[T], descriptors: Sequence[int] = (), spec: ClusterSpec | None = None
+    ) -> T:
         """Run a job in its own process and return its result. Raises StartFailed with its message.
 
-        If the caller is cancelled, the job is killed.
+        If the caller is cancelled, the job is killed. `spec` replaces that of the cluster.
         """
-        request = {
-            "role": role,
-            "name": role,
-            "log": str(self.layout.log("supervisor")),
-            "arguments": arguments,
-            "netns": "" if role in OUTSIDE_JOBS else self.machine,
-        }
+        role, root = request.op, str(self.layout.root)
+        netns = "" if isinstance(request, OUTSIDE_JOBS) else self.machine
+        spawn = Spawn(role, role, root, spec or self.spec, self.place, netns=netns, job=request)
         while True:
-            process = await self._spawn(request, descriptors)
+            process = await self._spawn(spawn, descriptors)
             link = self._link
             try:
                 line = await process.next_line()
@@ -223,16 +223,12 @@ class Supervisor:
             zygote_died = self._link is not link or not self._linked.is_set()
             if line is not None or process.code != SIGKILLED or not zygote_died:
                 break
-        if line is None or "failed" in line:
-            words = line["failed"] if line else f"it {how_ended(process.code)}"
-            raise StartFailed(f"{role}: {words}")
-        result: dict[str, Any] = line["result"]
-        return result
-
-    def description(self) -> dict[str, Any]:
-        """The arguments that tell a job about the cluster."""
-        spec, place = self.spec.to_json(), self.place.to_json()
-        return {"root": str(self.layout.root), "spec": spec, "place": place}
+        if line is None:
+            raise StartFailed(f"{role}: it {how_ended(process.code)}")
+        done = from_json(JobResult, line)
+        if done.failed is not None:
+            raise StartFailed(f"{role}: {done.failed}")
+        return request.read_answer(done.result)
 
     def add(self, added: Sequence[SupervisedProcess]) -> None:
         """Start components that the spec has gained, and keep them running."""
@@ -325,8 +321,8 @@ class Supervisor:
         log.info("started component=%s pid=%d", kept.name, process.pid)
         if kept.has_to_be_dead or self.stopping.is_set():
             _signal(process.pid, signal.SIGKILL)  # requested while it was being forked
-        elif kept.faults != request["faults"]:
-            await process.tell({"faults": kept.faults})
+        elif kept.settings is not None and kept.settings != request.settings:
+            await process.tell(kept.settings)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._follow, kept, process)
             await process.ended.wait()

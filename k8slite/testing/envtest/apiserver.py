@@ -18,7 +18,8 @@ from k8slite.apiserver import flags
 from k8slite.apiserver.admission.plugins import check_names
 from k8slite.apiserver.config import ApiserverConfig
 from k8slite.apiserver.features import enabled_by
-from k8slite.apiserver.server import Apiserver, open_apiserver
+from k8slite.apiserver.server import Apiserver
+from k8slite.lab.injection.api.hook import open_apiserver
 from k8slite.testing.envtest.program import log, run_program
 from raftkv.base.host import Address
 from raftkv.base.linux.host import OsHost

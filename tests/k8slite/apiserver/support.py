@@ -20,8 +20,9 @@ import trio
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from k8slite.apiserver import Apiserver, ApiserverConfig, StaticToken, open_apiserver
+from k8slite.apiserver import Apiserver, ApiserverConfig, StaticToken
 from k8slite.apiserver.store.base import Store
+from k8slite.lab.injection.api.hook import open_apiserver
 from raftkv.base.host import Address
 from raftkv.base.linux.host import OsHost
 

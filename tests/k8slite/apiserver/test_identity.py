@@ -15,9 +15,10 @@ import yaml
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from k8slite.apiserver import Apiserver, open_apiserver
+from k8slite.apiserver import Apiserver
 from k8slite.apiserver.auth.configuration import read_authentication, read_authorization
 from k8slite.apiserver.auth.jwt import Signer
+from k8slite.lab.injection.api.hook import open_apiserver
 from raftkv.base.linux.host import OsHost
 from tests.certificates import Authority
 from tests.k8slite.apiserver.outside import open_outside

@@ -11,7 +11,7 @@ from typing import Any
 import orjson
 import trio
 
-from k8slite.apiserver import open_apiserver
+from k8slite.lab.injection.api.hook import open_apiserver
 from raftkv.base.host import Address
 from raftkv.base.linux.host import OsHost
 from tests.certificates import END, Authority

@@ -16,6 +16,7 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 from k8slite.cluster.control import Refused
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.processes.link import SIGKILLED, Link, Spawned
+from k8slite.cluster.processes.protocol import Spawn
 from k8slite.cluster.spec import ClusterSpec, Place
 from k8slite.cluster.supervision import supervisor
 from k8slite.cluster.supervision.supervisor import Supervisor
@@ -59,10 +60,10 @@ class Machine:
         self._cleaning = cleaning
         self._processes: dict[int, Played] = {}
 
-    async def spawn(self, request: dict[str, Any], listeners: Sequence[int] = ()) -> Spawned:
-        name = request["name"]
+    async def spawn(self, request: Spawn, listeners: Sequence[int] = ()) -> Spawned:
+        name = request.name
         await trio.sleep(FORKING)
-        work = self._cleaning if "arguments" in request else None
+        work = self._cleaning if request.job else None
         pid = len(self._processes) + 1
         process = self._processes[pid] = Played(pid, name, work)
         self.told.append(f"{name} starts")

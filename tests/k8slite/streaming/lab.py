@@ -20,7 +20,7 @@ import trio
 
 from k8slite.api.kinds import CONFIG_MAPS, KIND, PODS
 from k8slite.api.meta import condition_is
-from k8slite.apiserver import StaticToken, open_apiserver
+from k8slite.apiserver import StaticToken
 from k8slite.client.client import Client, ClientConfig, open_client
 from k8slite.kubelet.cleanup import cleanup, leftovers
 from k8slite.kubelet.images.store import ImageStore
@@ -28,6 +28,7 @@ from k8slite.kubelet.kubelet import open_kubelet
 from k8slite.kubelet.network import LoopbackNetwork
 from k8slite.kubelet.runtime.local.oci.backend import open_oci_runtime
 from k8slite.kubelet.runtime.local.process import open_process_runtime
+from k8slite.lab.injection.api.hook import open_apiserver
 from raftkv.base.host import Address
 from raftkv.base.linux.host import OsHost
 from tests.certificates import Authority

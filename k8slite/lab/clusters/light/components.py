@@ -15,7 +15,7 @@ from k8slite.apiserver.config import ApiserverConfig, StaticToken
 from k8slite.apiserver.http.connection import serve_connection
 from k8slite.apiserver.http.message import Request, Response, StreamResponse, UpgradeResponse
 from k8slite.apiserver.pipeline import Pipeline
-from k8slite.apiserver.server import Apiserver, open_apiserver
+from k8slite.apiserver.server import Apiserver
 from k8slite.apiserver.store.memory import MemoryStore
 from k8slite.client.client import ClientConfig
 from k8slite.cluster import control_plane, tuning
@@ -29,6 +29,7 @@ from k8slite.kubelet.fleet import CAPACITY
 from k8slite.kubelet.kubelet import open_kubelet
 from k8slite.kubelet.network import LoopbackNetwork
 from k8slite.kubelet.runtime.fake import open_fake_runtime
+from k8slite.lab.injection.api.hook import open_apiserver
 from raftkv.base.host import Address, Listener
 from raftkv.base.nursery import open_background
 

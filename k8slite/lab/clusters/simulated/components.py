@@ -13,7 +13,7 @@ from typing import Any, Final
 import trio
 
 from k8slite.apiserver.config import ApiserverConfig, StaticToken, StoreConfig
-from k8slite.apiserver.server import Apiserver, open_apiserver
+from k8slite.apiserver.server import Apiserver
 from k8slite.cluster import tuning
 from k8slite.cluster.control_plane import NOTICE_SECONDS
 from k8slite.cluster.nodes.network import PROXY_SYNC_SECONDS
@@ -33,6 +33,7 @@ from k8slite.lab.clusters.simulated.config import (
 from k8slite.lab.clusters.simulated.keys import simulation_key
 from k8slite.lab.clusters.simulated.nodes import SimNode
 from k8slite.lab.clusters.simulated.process import Opener, SimProcess
+from k8slite.lab.injection.api.hook import open_apiserver
 from k8slite.proxy.proxy import ZONE_LABEL, ProxyConfig, open_proxy
 from k8slite.scheduler.scheduler import SchedulerConfig, open_scheduler
 from netsim import SimHost, World

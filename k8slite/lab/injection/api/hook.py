@@ -6,31 +6,61 @@ Without faults, a request costs three comparisons here, and a write to a watch o
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager
 from functools import cached_property, partial
 from math import inf
 from typing import TYPE_CHECKING
 
 import trio
 
+from k8slite.apiserver.config import ApiserverConfig
+from k8slite.apiserver.core import Core
 from k8slite.apiserver.http.message import Request, StreamResponse, Writer
 from k8slite.apiserver.objects import FAULTS_RESOURCE
+from k8slite.apiserver.pipeline import Pipeline
 from k8slite.apiserver.request.info import request_info
+from k8slite.apiserver.server import Apiserver, serve_api
+from k8slite.apiserver.store.base import Store
 from k8slite.apiserver.watching.events import Interest
 from k8slite.apiserver.watching.subscription import Subscription
 from k8slite.lab.injection.api.gate import Gate
 from k8slite.lab.injection.api.server_access import CONTROL_PATH, Answer, Parts
 from k8slite.recovery import recover
+from raftkv.base.host import Host
 
 if TYPE_CHECKING:
     from k8slite.lab.injection.api.injector import Injector
 
-__all__ = ["FaultHook"]
+__all__ = ["FaultHook", "intercept", "open_apiserver"]
 
 QUEUE_EVENTS_MAX = 1_000
 
 
+def open_apiserver(
+    config: ApiserverConfig, host: Host, store: Store | None = None
+) -> AbstractAsyncContextManager[Apiserver]:
+    """Like `serve_api`, for a server into which faults of the API can be injected."""
+    return serve_api(config, host, store, intercept)
+
+
+def intercept(core: Core, pipeline: Pipeline) -> FaultHook:
+    """Make the interceptor that applies the faults of the API in one server."""
+    return FaultHook(
+        Parts(
+            core.host,
+            core.store,
+            core.watch_cache,
+            core.kinds,
+            core.authenticator,
+            core.authorizer,
+            pipeline.handle,
+            pipeline.serve_as,
+        )
+    )
+
+
 class FaultHook:
-    """See the module. `run` must be running."""
+    """Applies the stored faults to the requests and watches of a server. `run` must be running."""
 
     def __init__(self, parts: Parts) -> None:
         self._parts = parts

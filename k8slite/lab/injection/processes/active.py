@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
-from typing import Any, Protocol
+from collections.abc import Collection, Mapping
+from typing import Any, Protocol, TypeVar
 
 import attrs
 import trio
 
 from k8slite.cluster.layout import Layout
+from k8slite.cluster.messages import Request
 from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.spec import ClusterSpec, Place
 from k8slite.cluster.timings import Timings
@@ -18,6 +19,8 @@ from k8slite.lab.faults.values import Fault, Resolved
 from k8slite.lab.targets.resolution import Hit
 
 __all__ = ["Active", "Cluster", "Mechanism", "NoEffect"]
+
+T = TypeVar("T")
 
 
 class Cluster(Protocol):
@@ -34,9 +37,7 @@ class Cluster(Protocol):
     def kill(self, kept: SupervisedProcess, seconds: float) -> int: ...
     def pause(self, kept: SupervisedProcess) -> int: ...
     def resume(self, kept: SupervisedProcess) -> int: ...
-    async def job(
-        self, role: str, arguments: dict[str, Any], descriptors: Sequence[int] = ()
-    ) -> dict[str, Any]: ...
+    async def job(self, request: Request[T]) -> T: ...
 
 
 @attrs.define(eq=False, kw_only=True)

@@ -20,7 +20,7 @@ import socket
 import stat
 import struct
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import trio
@@ -83,7 +83,7 @@ class FaultyNet(InheritingNet):
     faults.
     """
 
-    def __init__(self, context: Context, listeners: list[int], nursery: trio.Nursery) -> None:
+    def __init__(self, context: Context, listeners: Sequence[int], nursery: trio.Nursery) -> None:
         spec, place = context.spec, context.place
         shared = zip(place.shared_addresses(), listeners, strict=True) if listeners else ()
         # Components on a node are in its network and need no access to the other one.

@@ -20,6 +20,7 @@ from k8slite.cluster.processes.supervised import StartFailed, SupervisedProcess,
 from k8slite.lab.faults.effects import Killed, Paused, ShutDown
 from k8slite.lab.faults.injection import Evidence
 from k8slite.lab.injection.processes.active import Active, Cluster
+from k8slite.lab.injection.processes.jobs import SignalNodePods
 from k8slite.lab.injection.processes.settings import Settings
 from k8slite.lab.injection.processes.takeover import wait_for_successor
 
@@ -220,8 +221,7 @@ class ProcessFaults:
         done.set()
 
     async def _signal_pods(self, node: str, action: str) -> None:
-        arguments = {"root": str(self._cluster.layout.root), "node": node, "action": action}
-        await self._cluster.job("node-pods", arguments)
+        await self._cluster.job(SignalNodePods(node, action))
 
 
 def _observe_ends(active: Active, processes: dict[str, Spawned]) -> None:

@@ -25,6 +25,8 @@ from k8slite.lab.faults.values import Resolved
 from k8slite.lab.injection.processes.active import Active, Cluster
 from k8slite.lab.injection.processes.addresses import hosts_of
 from k8slite.lab.injection.processes.faulty_net import UNKNOWN_PEER, can_filter
+from k8slite.lab.injection.processes.hooks import ReadCounters, ResetConnections, SetFaults
+from k8slite.lab.injection.processes.jobs import SetSwitchRules
 from k8slite.lab.injection.processes.links import dropped_by_switch, links_of, switch_rules
 from k8slite.lab.targets.resolution import OTHERS, Flow
 
@@ -118,13 +120,13 @@ class Settings:
                     nursery.start_soon(self._tell, kept, self._message_for(kept, active))
             self._applied = wanted
 
-    async def _tell(self, kept: SupervisedProcess, told: dict[str, Any]) -> None:
-        if told == kept.faults:
+    async def _tell(self, kept: SupervisedProcess, told: SetFaults) -> None:
+        before = kept.settings if isinstance(kept.settings, SetFaults) else SetFaults()
+        if told == before:
             return
-        if kept.faults.get("disk_full") and not told.get("disk_full") and kept.state == "crashed":
+        if before.disk_full and not told.disk_full and kept.state == "crashed":
             kept.set_dead_until(None)  # without waiting for its restart delay
-        kept.faults = told
-        await kept.send_faults()
+        await kept.configure(told)
         await self._count_at(kept)
 
     def _silence_as_fault(self) -> dict[int, Resolved]:
@@ -132,26 +134,24 @@ class Settings:
         flows = tuple(flow for a, b in ends for flow in (Flow(a, b), Flow(b, a)))
         return {0: Resolved(Partition(), flows=flows)}
 
-    def _message_for(self, kept: SupervisedProcess, active: list[Resolved]) -> dict[str, Any]:
-        """The settings of a process, as `child.take_faults` reads them. Empty without faults."""
+    def _message_for(self, kept: SupervisedProcess, active: list[Resolved]) -> SetFaults:
+        """The settings that the active faults give a process."""
         host = _host_of(kept)
         links = links_of(host, active, self._cluster.spec) if active else {}
         disk = disk_state(active, host)
-        message = {
-            "links": {peer: _link_message(*states) for peer, states in links.items()},
-            "disk_full": disk.full,
-            "sync_delay": disk.delay,
-            "syncs_hang": disk.hangs,
-            "clock_offset": clock_offset(active, kept.name),
-        }
-        return {key: value for key, value in message.items() if value}
+        return SetFaults(
+            links={peer: _link_message(*states) for peer, states in links.items()},
+            disk_full=disk.full,
+            sync_delay=disk.delay,
+            syncs_hang=disk.hangs,
+            clock_offset=clock_offset(active, kept.name),
+        )
 
     async def _run_switch(self, rules: str | None) -> None:
         """Read the counters of the switch, and replace its rules unless they are None."""
-        cluster = self._cluster
-        arguments = {"cluster": cluster.layout.network(cluster.spec.name), "rules": rules}
-        saved = await cluster.job("switch", arguments | {"count": bool(self._rules)})
-        counts = dropped_by_switch(saved.get("saved", ""))
+        counts = dropped_by_switch(
+            await self._cluster.job(SetSwitchRules(rules, bool(self._rules)))
+        )
         for active in self._applied:
             if more := counts.get(active.id, 0) - self._switch_counts.get(active.id, 0):
                 active.counters[active.fault.evidence.counter] += max(0, more)
@@ -166,8 +166,8 @@ class Settings:
 
         async def reset(kept: SupervisedProcess) -> None:
             peers = [peer for peer in hosts if resolved.carries(_host_of(kept), peer)]
-            answer = await kept.ask({"reset": peers})
-            active.counters[active.fault.evidence.counter] += answer.get("connections", 0)
+            count = await kept.ask(ResetConnections(tuple(peers)))
+            active.counters[active.fault.evidence.counter] += count or 0
 
         async with trio.open_nursery() as nursery:
             for kept in active.held.values():
@@ -193,23 +193,23 @@ class Settings:
         """Credit the active faults with what the processes have counted since the last time."""
         async with trio.open_nursery() as nursery:
             for kept in self._cluster.kept.values():
-                if kept.faults:
+                if kept.settings not in (None, SetFaults()):
                     nursery.start_soon(self._count_at, kept)
 
     async def _count_at(self, kept: SupervisedProcess) -> None:
         process = kept.process
-        answer = await kept.ask({"counters": True})
+        answer = await kept.ask(ReadCounters())
         last_pid, last = self._counts.get(kept.name, (0, Counter[str]()))
         pid = process.pid if process and answer else last_pid
         last = last if last_pid == pid else Counter[str]()
-        counts = Counter[str](answer.get("counters", {})) | last
+        counts = Counter[str](answer.counters if answer else {}) | last
         self._counts[kept.name], new = (pid, counts), counts - last
         for active in self._applied:
             name, effect = active.fault.evidence.counter, active.fault.effect
             active.counters[name] += sum(new[key] for key in self._keys(active, kept)) if new else 0
             if kept.name not in active.held:
                 continue
-            if isinstance(effect, ClockOffset) and answer.get("clock_offset"):
+            if isinstance(effect, ClockOffset) and answer and answer.clock_offset:
                 _observe_once(active, name, kept.name)
                 active.counters["clock readings"] += new["clock"]
             # A store member exits at its first failed write, and takes its counters with it.

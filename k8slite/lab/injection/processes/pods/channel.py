@@ -6,12 +6,29 @@ import contextlib
 from collections.abc import Sequence
 from pathlib import Path
 
+import attrs
+
 from k8slite.api.meta import Obj
 from k8slite.cluster import control
 from k8slite.cluster.layout import Layout
+from k8slite.cluster.messages import Request
 from k8slite.kubelet.runtime.local.records import alive, read_json
 
-__all__ = ["injector_socket", "relay_socket", "state_file", "stopped_processes", "wait_for_faults"]
+__all__ = [
+    "RunPodInjector",
+    "injector_socket",
+    "relay_socket",
+    "state_file",
+    "stopped_processes",
+    "wait_for_faults",
+]
+
+
+@attrs.frozen
+class RunPodInjector(Request[None]):
+    """The job that injects the faults of pods. Unlike other jobs, it runs until it is killed."""
+
+    op = "pod-faults"
 
 
 def injector_socket(layout: Layout) -> Path:

@@ -125,13 +125,9 @@ class PodFaults:
             self._nursery.start_soon(self._keep_running)
 
     async def _keep_running(self) -> None:
-        cluster = self._cluster
         while True:
-            spec, place = cluster.spec.to_json(), cluster.place.to_json()
             try:
-                await cluster.job(
-                    "pod-faults", {"root": str(cluster.layout.root), "spec": spec, "place": place}
-                )
+                await self._cluster.job(channel.RunPodInjector())
             except StartFailed as error:
                 log.error("the injector for pods has ended, and is started again: %s", error)
             await trio.sleep(RESTART_SECONDS)

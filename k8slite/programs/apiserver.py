@@ -1,4 +1,4 @@
-"""`python -m k8slite.apiserver`: a single API server, with a store that runs elsewhere.
+"""`python -m k8slite.programs.apiserver`: a single API server, with a store that runs elsewhere.
 
 For benchmarks and debugging; use `k8slite up` to start a cluster.
 """
@@ -17,8 +17,8 @@ from k8slite.apiserver.config import (
     ApiserverConfig,
 )
 from k8slite.apiserver.flags import add_flags, read_flags
-from k8slite.apiserver.server import open_apiserver
 from k8slite.apiserver.watchdog import watchdog
+from k8slite.lab.injection.api.hook import open_apiserver
 from raftkv.base.linux.host import OsHost
 
 GC_THRESHOLDS = (50_000, 50, 100)
@@ -50,7 +50,9 @@ async def _run(config: ApiserverConfig, stop: trio.Event, all_of_it: trio.Cancel
 
 def main() -> int:
     """The command; its exit code."""
-    parser = argparse.ArgumentParser(prog="python -m k8slite.apiserver", description=__doc__)
+    parser = argparse.ArgumentParser(
+        prog="python -m k8slite.programs.apiserver", description=__doc__
+    )
     add_flags(parser)
     arguments = parser.parse_args()
     logging.basicConfig(level=logging.WARNING)

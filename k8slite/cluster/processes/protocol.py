@@ -1,0 +1,154 @@
+"""The messages between the supervisor and the processes that are forked for it. Pure.
+
+`Spawn` goes to the zygote. A component then sends an empty line of JSON when it is ready, and a
+`Reply` to each request that has the key `sequence`. A job sends one `JobResult` and ends.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import attrs
+
+from k8slite.cluster.messages import Json, Request
+from k8slite.cluster.spec import ClusterSpec, Place
+
+__all__ = [
+    "AddNodes", "ClaimEtcd", "Clean", "GetStatus", "JobResult", "MakeCertificates", "MakeNetwork",
+    "Network", "Probe", "RemoveSurplus", "Reply", "SetRotation", "Spawn", "Survey", "SurveyStore",
+    "WaitReady",
+]  # fmt: skip
+
+
+@attrs.frozen
+class Spawn:
+    """Asks for a process that runs `job`, or else the component with this role and number."""
+
+    role: str
+    name: str
+    root: str
+    spec: ClusterSpec
+    place: Place
+    number: int = 1
+    netns: str = ""
+    abroad: str = ""
+    job: Any = None
+    settings: Any = None
+    """A request that the component handles before it opens."""
+
+
+# --- components ---------------------------------------------------------------------------------
+
+
+@attrs.frozen
+class GetStatus(Request[Json]):
+    """Asks a component for its counters and states, as a flat map."""
+
+    op = "status"
+
+
+@attrs.frozen
+class Probe(Request[Json]):
+    """Makes a component test whether it can do its work."""
+
+    op = "probe"
+
+
+@attrs.frozen
+class SetRotation(Request[None]):
+    """Tells an API server whether it may accept connections at the shared addresses."""
+
+    op = "rotation"
+    in_rotation: bool
+
+
+@attrs.frozen
+class Reply:
+    sequence: int
+    answer: Any = None
+
+
+# --- jobs ---------------------------------------------------------------------------------------
+
+
+@attrs.frozen
+class JobResult:
+    """The answer to a job's request, or the message for the user if it has failed."""
+
+    result: Any = None
+    failed: str | None = None
+
+
+@attrs.frozen
+class ClaimEtcd(Request[None]):
+    """Checks that the objects in etcd belong to this cluster, or that there are none."""
+
+    op = "etcd"
+
+
+@attrs.frozen
+class Network:
+    """The namespace of each node, that which stands for the machine, and a `topology.Switch`."""
+
+    netns: dict[str, str]
+    machine: str
+    switch: Json
+
+
+@attrs.frozen
+class MakeNetwork(Request[Network]):
+    """Creates the switch and the nodes again. In a user namespace, the job also sends the API
+    servers' listening socket through the descriptor that it was given.
+    """
+
+    op = "network"
+
+
+@attrs.frozen
+class AddNodes(Request[dict[str, str]]):
+    """Connects the nodes from number `first` on to the switch, and returns their namespaces."""
+
+    op = "add-nodes"
+    switch: Json
+    first: int
+
+
+@attrs.frozen
+class WaitReady(Request[None]):
+    """Waits until this many nodes are ready, and pods can be created in the namespace `default`."""
+
+    op = "ready"
+    nodes: int
+
+
+@attrs.frozen
+class MakeCertificates(Request[None]):
+    """Creates the certificates of new members and nodes."""
+
+    op = "certificates"
+
+
+@attrs.frozen
+class RemoveSurplus(Request[None]):
+    """Removes the pods, networks and files of members and nodes that were scaled away."""
+
+    op = "remove-surplus"
+
+
+@attrs.frozen
+class Survey:
+    outage: str
+
+
+@attrs.frozen
+class SurveyStore(Request[Survey]):
+    """Reads the logs of all members. `outage` says why they have no majority, if that is so."""
+
+    op = "survey-store"
+
+
+@attrs.frozen
+class Clean(Request[None]):
+    """Removes the pods, mounts, cgroups and network of a cluster whose components have ended."""
+
+    op = "clean"

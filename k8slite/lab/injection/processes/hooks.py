@@ -1,0 +1,103 @@
+"""Gives a component a disk, a clock and a network whose faults the supervisor can set.
+
+The zygote imports this module for every cluster, so it loads only what each component needs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import AbstractAsyncContextManager
+from typing import TYPE_CHECKING
+
+import attrs
+import trio
+
+from k8slite.cluster.context import Context, Hooks
+from k8slite.cluster.messages import Json, Request
+from k8slite.lab.injection.processes.faulty_host import FaultyHost
+from k8slite.lab.injection.processes.faulty_net import FaultyNet
+from k8slite.lab.injection.processes.pods.channel import wait_for_faults
+from raftkv.base.host import Net
+
+if TYPE_CHECKING:
+    from k8slite.api.meta import Obj
+    from k8slite.apiserver.server import Intercept
+    from k8slite.kubelet.stats.summary import MachineState
+
+__all__ = ["Counters", "ReadCounters", "ResetConnections", "SetFaults", "with_faults"]
+
+
+@attrs.frozen
+class SetFaults(Request[None]):
+    """Replaces all faults of a component. `links` is the argument of `FaultyNet.set_links`."""
+
+    op = "faults"
+    links: dict[str, Json] = attrs.field(factory=dict)
+    disk_full: bool = False
+    sync_delay: float = 0.0
+    syncs_hang: bool = False
+    clock_offset: float = 0.0
+
+
+@attrs.frozen
+class ResetConnections(Request[int]):
+    """Aborts a component's connections with these peers. The answer is their number."""
+
+    op = "reset"
+    peers: tuple[str, ...]
+
+
+@attrs.frozen
+class Counters:
+    """What the faults of a process have done since it started, and how its clock is set."""
+
+    counters: dict[str, int]
+    clock_offset: float
+
+
+@attrs.frozen
+class ReadCounters(Request[Counters]):
+    op = "counters"
+
+
+def with_faults(context: Context, nursery: trio.Nursery) -> Context:
+    """The context of a component, changed so that the requests of this module act on it."""
+    host = FaultyHost(context.component.name)
+    net = host.net = FaultyNet(context, context.descriptors, nursery)
+    return attrs.evolve(context, host=host, hooks=_FaultHooks(context, host, net))
+
+
+class _FaultHooks(Hooks):
+    def __init__(self, context: Context, host: FaultyHost, net: FaultyNet) -> None:
+        self._context, self._host, self._net = context, host, net
+        self.routes = {
+            SetFaults: self._set_faults,
+            ResetConnections: lambda request: net.reset(request.peers),
+            ReadCounters: lambda _: Counters(
+                {**host.counters, **net.counters()}, host.clock_offset
+            ),
+        }
+
+    def _set_faults(self, faults: SetFaults) -> None:
+        self._host.disk_is_full = faults.disk_full
+        self._host.set_syncs(faults.sync_delay, faults.syncs_hang)
+        self._host.clock_offset = faults.clock_offset
+        self._net.set_links(faults.links)
+
+    def api_interceptor(self) -> Intercept:
+        from k8slite.lab.injection.api.hook import intercept
+
+        return intercept
+
+    def after_measuring(self, state: MachineState) -> MachineState:
+        if state.file_system is None or not self._host.finds_disk_full():
+            return state
+        return attrs.evolve(state, file_system=state.file_system._replace(available_bytes=0))
+
+    async def before_container(self, pod: Obj, ips: Sequence[str]) -> None:
+        await wait_for_faults(self._context.layout, pod, ips)
+
+    def open_pod_net(self, net: Net) -> AbstractAsyncContextManager[Net]:
+        from k8slite.lab.injection.processes.pods.relayed_net import open_relayed_net
+
+        return open_relayed_net(net, self._context.layout, self._context.component.node)

@@ -1,0 +1,77 @@
+"""The parts of faults that run as jobs: in processes of their own, which can enter the nodes."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+from typing import Final
+
+import attrs
+import trio
+
+from k8slite.cluster.context import Context, Jobs
+from k8slite.cluster.messages import Request
+from k8slite.cluster.spec import Component
+from k8slite.lab.injection.processes.pods.channel import RunPodInjector, stopped_processes
+
+__all__ = ["JOBS", "SetSwitchRules", "SignalNodePods"]
+
+
+@attrs.frozen
+class SetSwitchRules(Request[str]):
+    """Replaces the rules of the nodes' switch, unless `rules` is None. With `count`, the answer
+    has the former rules that drop packets, with their counters.
+    """
+
+    op = "switch"
+    rules: str | None = None
+    count: bool = False
+
+
+@attrs.frozen
+class SignalNodePods(Request[None]):
+    """Does to the pods of a node what happens to its machine: `kill`, `pause` or `resume`."""
+
+    op = "node-pods"
+    node: str
+    action: str
+
+
+def _set_switch_rules(context: Context, job: SetSwitchRules) -> str:
+    from k8slite.network.topology import saved_switch_rules, set_switch_rules
+
+    cluster = context.layout.network(context.spec.name)
+    saved = saved_switch_rules(cluster) if job.count else ""
+    if job.rules is not None:
+        set_switch_rules(cluster, job.rules)
+    return "".join(line for line in saved.splitlines(True) if "-j DROP" in line)
+
+
+def _signal_node_pods(context: Context, job: SignalNodePods) -> None:
+    from k8slite.kubelet.cleanup import cleanup, processes_of
+
+    root = context.layout.node(job.node)
+    if job.action == "kill":
+        cleanup(root)
+        return
+    number = signal.SIGSTOP if job.action == "pause" else signal.SIGCONT
+    still_paused = stopped_processes(context.layout)  # by faults of their own
+    for pid in (each for each in processes_of(root) if each not in still_paused):
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, number)
+
+
+def _run_pod_injector(context: Context, job: RunPodInjector) -> None:
+    from k8slite.lab.injection.processes.pods.injector import run_injector
+
+    if context.spec.bridged:  # in a user namespace, jobs reach the API servers as nodes do
+        context = attrs.evolve(context, component=Component("kubelet", 1))
+    trio.run(run_injector, context)
+
+
+JOBS: Final[Jobs] = {
+    SetSwitchRules: _set_switch_rules,
+    SignalNodePods: _signal_node_pods,
+    RunPodInjector: _run_pod_injector,
+}

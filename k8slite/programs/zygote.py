@@ -1,0 +1,32 @@
+"""The zygote of a cluster, whose components can get faults. Its arguments are FD WHERE ROLE...
+
+It may first have to enter a user namespace, so it imports nothing large before it is asked to.
+"""
+
+from __future__ import annotations
+
+import sys
+from typing import Any
+
+from k8slite.cluster.processes.zygote import main
+
+
+def _load(role: str) -> None:
+    """Import what a role needs before it is forked, so that its processes share the memory."""
+    from k8slite.cluster.forked import child, components  # noqa: F401
+    from k8slite.lab.injection.processes import hooks, jobs  # noqa: F401
+
+    components.load(role)
+    if role == "apiserver":
+        from k8slite.lab.injection.api import hook  # noqa: F401
+
+
+def _run(message: dict[str, Any], descriptors: list[int]) -> int:
+    from k8slite.cluster.forked import child
+    from k8slite.lab.injection.processes import hooks, jobs
+
+    return child.run(message, descriptors, hooks.with_faults, jobs.JOBS)
+
+
+if __name__ == "__main__":
+    main(int(sys.argv[1]), sys.argv[2], sys.argv[3:], _load, _run)
