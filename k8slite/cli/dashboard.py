@@ -16,7 +16,7 @@ from k8slite.cli.output import CommandFailed, UsageError, pluralize
 
 if TYPE_CHECKING:
     from k8slite.cluster.layout import Layout
-    from k8slite.lab.scenario.loads import Load
+    from k8slite.lab.workloads.workload import Workload
 
 __all__ = ["add_commands"]
 
@@ -61,9 +61,9 @@ def add_commands(commands: Any) -> None:
     )
 
 
-def _loads(arguments: argparse.Namespace) -> list[Load]:
+def _loads(arguments: argparse.Namespace) -> list[Workload]:
     from k8slite.lab.base.fields import Invalid
-    from k8slite.lab.scenario.loads import LOAD
+    from k8slite.lab.workloads.table import LOAD
 
     if arguments.rate == 0:
         if arguments.service:
@@ -101,7 +101,7 @@ def _run(arguments: argparse.Namespace) -> int:
     return 0
 
 
-async def _serve(arguments: argparse.Namespace, layout: Layout, loads: Sequence[Load]) -> None:
+async def _serve(arguments: argparse.Namespace, layout: Layout, loads: Sequence[Workload]) -> None:
     import trio
 
     from k8slite.lab.dashboard.session import open_dashboard

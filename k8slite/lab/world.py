@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
-from typing import Any, NamedTuple, Protocol, TypeAlias
+from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 import trio
 
@@ -22,6 +22,9 @@ __all__ = ["CannotInject", "CommandResult", "Connect", "Report", "World", "World
 
 Connect: TypeAlias = Callable[[], Awaitable[trio.abc.Stream]]
 """Opens a new connection. Raises OSError."""
+
+
+NO_SERVICES: Final = "no Service can answer: that needs nodes that run pods, and a proxy"
 
 
 class WorldError(Exception):

@@ -7,11 +7,12 @@ from typing import Any, Final, TypeAlias
 
 from k8slite.lab.base.fields import TEXT, Invalid, Type, list_of
 
-__all__ = ["COMMAND", "Command", "arguments_of", "command_text"]
+__all__ = ["COMMAND", "NOT_SIMULATED", "Command", "arguments_of", "command_text"]
 
 Command: TypeAlias = str | tuple[str, ...]
 """A line for the shell, or a program with its arguments."""
 
+NOT_SIMULATED: Final = "a command runs in real time, so it cannot be part of a simulation"
 _WORDS: Final = list_of(TEXT, at_least=1)
 
 

@@ -39,6 +39,7 @@ class CommandResult:
 
     code: int
     output: str
+    started: bool = True
 
 
 async def run_command(
@@ -58,7 +59,7 @@ async def run_command(
                 start_new_session=True,
             )
         except OSError as error:
-            return CommandResult(CANNOT_RUN, str(error))
+            return CommandResult(CANNOT_RUN, str(error), started=False)
         try:
             code = await process.wait()
         finally:

@@ -25,9 +25,9 @@ import attrs
 from k8slite.api.values.duration import parse_duration
 
 __all__ = [
-    "BOOLEAN", "DURATION", "PERCENT", "POSITIVE_DURATION", "TEXT", "Invalid", "Type", "at",
-    "choice", "duration_text", "integer", "key_of", "list_of", "mapping", "matching", "number",
-    "one_of", "option", "record", "shown", "unknown",
+    "BOOLEAN", "DURATION", "NAME", "PERCENT", "POSITIVE_DURATION", "TEXT", "Invalid", "Type",
+    "at", "choice", "duration_text", "integer", "key_of", "list_of", "mapping", "matching",
+    "number", "one_of", "option", "record", "shown", "unknown",
 ]  # fmt: skip
 
 Key = str | int
@@ -203,6 +203,11 @@ def matching(pattern: str, description: str) -> Type:
     return Type(read, {"type": "string", "pattern": f"^({pattern})$"})
 
 
+NAME: Final = matching(
+    r"[A-Za-z0-9][-_.A-Za-z0-9]{0,99}", "a name of letters, digits, dashes and dots"
+)
+
+
 # Collections
 
 
@@ -246,6 +251,11 @@ def key_of(field: Any) -> str:
     return key
 
 
+def _default_of(field: Any, value: Any) -> Any:
+    default = field.default
+    return default.factory(value) if getattr(default, "takes_self", False) else default
+
+
 def record(cls: type, *, short: str = "", **later: Type) -> Type:
     """The type of a class whose fields are options. Defaults are not written.
 
@@ -274,7 +284,7 @@ def record(cls: type, *, short: str = "", **later: Type) -> Type:
         written = {
             key: types[key].write(getattr(value, field.name))
             for key, field in fields.items()
-            if getattr(value, field.name) != field.default
+            if getattr(value, field.name) != _default_of(field, value)
         }
         is_short = list(written) == [short] and not isinstance(written[short], Mapping)
         return written[short] if is_short else written

@@ -15,10 +15,12 @@ from k8slite.lab.journal import (
     LoadEnded,
     LoadStarted,
     Op,
+    Unsent,
 )
 from k8slite.lab.journal.verdict import Subject, seconds
 
 SAMPLES_MIN: Final = 10
+HELD_BACK_REMEDY: Final = "raise the `concurrency` of the load, or lower its rate"
 
 
 def loads_named(journal: Journal, word: str) -> list[str]:
@@ -34,17 +36,42 @@ def load_subject(journal: Journal, load: str) -> Subject:
     return Subject.CONTROL_PLANE if ours else Subject.APPLICATION
 
 
+def _as_planned(journal: Journal) -> dict[str, list[Op]]:
+    """The requests of the loads that the runner held back, with the unsent ones as failures."""
+    found: dict[str, list[Op]] = {op.load: [] for op in journal.of(Op) if op.held}
+    for t, end, load, error in journal.of(Unsent):
+        found.setdefault(load, []).append(Op(t, end, end, load, "request", "fail", error=error))
+    for load, ops in found.items():
+        ops += (op._replace(t=op.t - op.held) for op in journal.ops.get(load, ()))
+        ops.sort(key=lambda op: op.t)
+    return found
+
+
 class Scope(NamedTuple):
     """The requests that a limit is measured on: those of one load, in the parts of a window."""
 
     journal: Journal
     load: str
     parts: Sequence[Interval]
+    planned: bool = False
+    """Whether the delays and omissions of the runner count, as if the system had caused them."""
 
     @property
     def ops(self) -> Sequence[Op]:
         """All operations of the load, also outside of the window."""
-        return self.journal.ops.get(self.load, ())
+        own = self.journal.ops.get(self.load, ())
+        return self.journal.derived(_as_planned).get(self.load, own) if self.planned else own
+
+    @property
+    def was_held_back(self) -> bool:
+        """Whether the runner's own limits delayed or dropped a request of the load."""
+        return self.load in self.journal.derived(_as_planned)
+
+    def held_back(self) -> list[Interval]:
+        """For each request that the runner held back, the time in which it did."""
+        unsent = (each for each in self.journal.of(Unsent) if each.load == self.load)
+        delayed = (Interval(op.t - op.held, op.t) for op in self.ops if op.held)
+        return [*delayed, *(Interval(each.t, each.end) for each in unsent)]
 
     def gaps(self, counts: Callable[[Op], bool]) -> Iterator[Interval]:
         """The times between successes, cut to the window and to the time in which the load ran."""

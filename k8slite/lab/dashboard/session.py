@@ -22,10 +22,10 @@ from k8slite.lab.faults.world import FaultWorld
 from k8slite.lab.injection.processes.remote import RemoteFaults
 from k8slite.lab.journal import JournalWriter, Note
 from k8slite.lab.runner.observers import open_observers
-from k8slite.lab.scenario.loads import HttpLoad, Load
 from k8slite.lab.scenario.values import Cluster, Scenario
 from k8slite.lab.workloads import NotReady, open_loads
-from k8slite.lab.workloads.requests import http_workload
+from k8slite.lab.workloads.loads import open_clients
+from k8slite.lab.workloads.workload import Workload
 from k8slite.lab.world import WorldError
 from k8slite.lab.worlds.processes.world import open_process_world
 from raftkv.base.host import Address
@@ -50,7 +50,7 @@ class Dashboard:
 
 @contextlib.asynccontextmanager
 async def open_dashboard(
-    layout: Layout, loads: Sequence[Load], *, port: int = 0, named: str = ""
+    layout: Layout, loads: Sequence[Workload], *, port: int = 0, named: str = ""
 ) -> AsyncIterator[Dashboard]:
     """Serve the dashboard of a running cluster during the block, and then heal its faults.
 
@@ -60,9 +60,11 @@ async def open_dashboard(
     with open_process_world(layout) as world:
         journal, feed = JournalWriter(None, trio.current_time), Feed()
         journal.listeners.append(feed.add)
-        for load in loads:
-            if isinstance(load, HttpLoad):  # so that a wrong name is refused before the start
-                await http_workload(load, world, journal)
+        try:  # so that a wrong name of a Service is refused before the start
+            async with open_clients(loads, world, journal):
+                pass
+        except Invalid as error:
+            raise WorldError(error.message) from None
         injector = Injector(world, lambda: _list_active(layout), journal)
         routes = Routes(
             token=secrets.token_urlsafe(24),
@@ -89,7 +91,7 @@ async def open_dashboard(
                     await injector.heal_own()
 
 
-def _template(spec: ClusterSpec, loads: Sequence[Load]) -> Scenario:
+def _template(spec: ClusterSpec, loads: Sequence[Workload]) -> Scenario:
     cluster = Cluster(
         control_planes=spec.control_planes,
         nodes=spec.nodes,
@@ -126,7 +128,7 @@ async def _follow_faults(injector: Injector, layout: Layout, name: str) -> None:
         await trio.sleep(LOOK_SECONDS)
 
 
-async def _send_load(loads: Sequence[Load], world: FaultWorld, journal: JournalWriter) -> None:
+async def _send_load(loads: Sequence[Workload], world: FaultWorld, journal: JournalWriter) -> None:
     """Keep trying, since a dashboard is also opened to look at a cluster that is broken."""
     while True:
         try:

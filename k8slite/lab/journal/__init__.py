@@ -40,6 +40,7 @@ from k8slite.lab.journal.records import (
     RoleChanged,
     Run,
     Step,
+    Unsent,
     WatchEvent,
     WatchStarted,
 )
@@ -82,6 +83,7 @@ __all__ = [
     "Run",
     "Step",
     "VERSION",
+    "Unsent",
     "WatchEvent",
     "WatchStarted",
     "read_journal",

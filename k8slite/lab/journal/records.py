@@ -14,6 +14,8 @@ from typing import Any, Final, Literal, NamedTuple
 
 VERSION: Final = 1
 NOTHING: Final[Mapping[str, Any]] = MappingProxyType({})
+NOT_SENT: Final = "not sent in time, as earlier requests were still waiting"
+"""The error of an `Op` whose turn never came, because no request succeeded in all that time."""
 
 
 # The run
@@ -125,7 +127,7 @@ class LoadStarted(NamedTuple):
     load: str
     """Its name, unique in the run."""
     kind: str
-    """`api`, `store`, `http` or `command`."""
+    """The word of its workload, such as `api` or `http`."""
     rate: float = 0.0
     """Operations that are due per second."""
 
@@ -166,6 +168,10 @@ class Op(NamedTuple):
     """With the outcome `ok`: the answer was that the condition of a `cas` did not hold, or that
     there was no key to delete."""
     error: str = ""
+    process: int = 0
+    """Which connection or program of the load's client sent it."""
+    held: float = 0.0
+    """For how long the runner's own limits delayed it. `t` is later than planned by so much."""
 
     @property
     def is_write(self) -> bool:
@@ -175,6 +181,15 @@ class Op(NamedTuple):
     def acknowledged(self) -> bool:
         """Whether it is a write that certainly took effect."""
         return self.outcome == "ok" and not self.rejected and self.is_write
+
+
+class Unsent(NamedTuple):
+    """A request that was due at `t`, and that the runner gave up because of its own limits."""
+
+    t: float
+    end: float
+    load: str
+    error: str = ""
 
 
 class Listing(NamedTuple):
@@ -450,6 +465,7 @@ Record = (
     | LoadStarted
     | LoadEnded
     | Op
+    | Unsent
     | Listing
     | WatchStarted
     | WatchEvent

@@ -8,7 +8,8 @@ from typing import Any, Final
 
 import yaml
 
-from k8slite.lab.journal import FaultSpan, Journal, LogLine, Op
+from k8slite.lab.journal import FaultSpan, Journal, LogLine, Op, Unsent
+from k8slite.lab.journal.records import NOT_SENT
 from k8slite.lab.journal.verdict import Check, Measurement, Result, Verdict, Violation, seconds
 from k8slite.lab.report import sequence, updates, views
 from raftkv.base.page import (
@@ -71,8 +72,9 @@ def _banner(journal: Journal, verdict: Verdict) -> Html:
         "Ran on": "virtual time" if verdict.world == "simulation" else "real processes",
         "Duration": seconds(journal.duration),
         "Faults": f"{len(journal.faults):,}",
-        "Requests": f"{len(ops):,}" if ops else None,
+        "Requests": f"{sum(op.error != NOT_SENT for op in ops):,}" if ops else None,
         "Failed or unknown": f"{unanswered:,}" if ops else None,
+        "Not sent by the runner": f"{unsent:,}" if (unsent := len(journal.of(Unsent))) else None,
         "Slowest failover": None if slowest is None else seconds(slowest),
         "Seed": None if verdict.seed is None else str(verdict.seed),
     }

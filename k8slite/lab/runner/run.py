@@ -15,6 +15,7 @@ from typing import Any, Final
 import trio
 
 from k8slite.lab.base.objects import Objects, Refused
+from k8slite.lab.base.user_code import UserCodeError, first_error
 from k8slite.lab.checkers.table import EXPECTATION, always_applied
 from k8slite.lab.faults.world import FaultWorld
 from k8slite.lab.journal import End, JournalWriter, Phase, Run, Step
@@ -54,7 +55,7 @@ async def run(
     is_real = world.kind != "simulation"
     started = datetime.fromtimestamp(world.host.now(), UTC).isoformat() if is_real else ""
     header = Run(name=scenario.name, world=world.kind, seed=seed, command=command, started=started)
-    expect = [EXPECTATION.write(each) for each in scenario.expect]
+    expect = [EXPECTATION.write(each) for each in scenario.checkers]
     written = _without_secrets(mapping_of(scenario))
     header = header._replace(checkers=always_applied(), always=scenario.checks_cluster)
     journal.write(header._replace(scenario=written, expect=expect, about=about or {}))
@@ -62,11 +63,11 @@ async def run(
         phases = _experiment if scenario.checks_cluster else _steps_only
         await phases(scenario, world, journal, seed, keep)
     except BaseException as error:
-        cause = _first(error)
+        cause = first_error(error)
         if isinstance(cause, NotReady):
             journal.write(Step(0.0, journal.now(), "not ready", str(cause)))
             journal.write(End(journal.now()))
-        elif isinstance(cause, WorldError):
+        elif isinstance(cause, WorldError | UserCodeError):
             journal.write(End(journal.now(), "error", str(cause)))
         elif isinstance(cause, Exception):
             journal.write(End(journal.now(), "error", f"{type(cause).__name__}: {cause}"))
@@ -88,13 +89,6 @@ def _without_secrets(value: Any) -> Any:
     return {key: _without_secrets(each) for key, each in value.items() if key not in hidden}
 
 
-def _first(error: BaseException) -> BaseException:
-    """The first error of a group. Several tasks often fail for one reason."""
-    while isinstance(error, BaseExceptionGroup):
-        error = (error.subgroup(Exception) or error).exceptions[0]
-    return error
-
-
 async def _experiment(
     scenario: Scenario, world: FaultWorld, journal: JournalWriter, seed: int, keep: bool
 ) -> None:
@@ -102,7 +96,7 @@ async def _experiment(
     journal.write(Phase(journal.now(), "setup"))
     async with (
         _open_objects(world, keep) as objects,
-        open_observers(world, journal, scenario.expect, directory) as observers,
+        open_observers(world, journal, scenario.checkers, directory) as observers,
     ):
         await _wait_healthy(world, observers)
         await set_up(scenario, world, objects, journal)

@@ -10,6 +10,7 @@ import yaml
 
 from k8slite.lab.base.fields import (
     DURATION,
+    NAME,
     TEXT,
     Invalid,
     Type,
@@ -25,10 +26,10 @@ from k8slite.lab.faults import vocabulary
 from k8slite.lab.faults.mesh import ChaosMesh
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.scenario import steps as s
-from k8slite.lab.scenario.loads import NAME
 from k8slite.lab.scenario.manifests import is_chaos_mesh, objects_of
 from k8slite.lab.scenario.references import check_references
 from k8slite.lab.scenario.values import Scenario
+from k8slite.lab.workloads.table import load_entry
 
 __all__ = ["Include", "json_schema", "mapping_of", "scenario_from", "yaml_of"]
 
@@ -350,5 +351,9 @@ def json_schema() -> dict[str, Any]:
             "spec": {**_PLAIN_SPEC.schema, **anchors},
         },
         **anchors,
-        "definitions": {"expectation": expect_entry().schema, "step": _step(_no_files)[1]},
+        "definitions": {
+            "expectation": expect_entry().schema,
+            "load": load_entry().schema,
+            "step": _step(_no_files)[1],
+        },
     }

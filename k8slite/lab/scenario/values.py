@@ -18,9 +18,12 @@ from k8slite.lab.base.fields import (
     record,
 )
 from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.checkers.control_plane.writes import Writes
 from k8slite.lab.checkers.table import EXPECTATION
-from k8slite.lab.scenario.loads import LOAD, ApiLoad, Load, StoreLoad
 from k8slite.lab.scenario.steps import STEPS_MAX, Manifests, Run, Step, size
+from k8slite.lab.workloads.api import ApiLoad
+from k8slite.lab.workloads.table import LOAD
+from k8slite.lab.workloads.workload import Abilities, Workload
 
 __all__ = ["SEED", "Cluster", "Scenario"]
 
@@ -56,7 +59,7 @@ class Scenario:
     setup: tuple[Manifests | Run, ...] = option(
         None, "files of manifests, or `run: COMMAND`; the steps wait until all is ready", ()
     )
-    load: tuple[Load, ...] | None = option(list_of(LOAD), "requests during the steps", None)
+    load: tuple[Workload, ...] | None = option(list_of(LOAD), "requests during the steps", None)
     steps: tuple[Step, ...] = option(None, "faults, waits, manifests and commands")
     expect: tuple[Checker, ...] = option(
         list_of(EXPECTATION), "what must hold, besides what is always checked", ()
@@ -81,11 +84,23 @@ class Scenario:
             raise Invalid(f"with their repetitions, these are over {STEPS_MAX} steps", "steps")
 
     @property
-    def loads(self) -> tuple[Load, ...]:
+    def loads(self) -> tuple[Workload, ...]:
         """The loads that run. What is always checked needs writes, so a light load on the API is
         added if none writes. Only `load: []` means no load at all."""
         given = self.load or ()
-        if self.load == () or any(isinstance(load, ApiLoad | StoreLoad) for load in given):
+        if self.load == () or any(Writes() in load.checkers() for load in given):
             return given
         is_taken = any(load.name == "api" for load in given)
         return (*given, ApiLoad(name="background") if is_taken else ApiLoad())
+
+    @property
+    def checkers(self) -> tuple[Checker, ...]:
+        """The entries of `expect`, and after them those that the loads bring."""
+        brought = [each for load in self.loads for each in load.checkers() if not each.always]
+        return (*self.expect, *(each for each in brought if each not in self.expect))
+
+    def check_loads(self, cluster: Abilities, remedy: str = "") -> None:
+        """Raise Invalid for the first load that cannot run on such a cluster."""
+        for index, load in enumerate(self.loads):
+            if reason := load.why_not(cluster):
+                raise Invalid(reason + remedy, "spec", "load", index)

@@ -1,4 +1,4 @@
-"""Registers that are ConfigMaps in a namespace of their own."""
+"""The workload `api`: registers that are ConfigMaps in a namespace of their own."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import AsyncIterator
 from typing import Any, Final
 
+import attrs
 import orjson
 import trio
 
@@ -14,16 +15,16 @@ from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
 from k8slite.client.client import JSON, PATCH_TYPES, Client, error_of
 from k8slite.client.errors import REQUEST_ERRORS, ClientError, UnknownOutcome
-from k8slite.lab.workloads.registers import Failed, HistoryGone, Items, OnChange, Registers
+from k8slite.lab.workloads.registers import HistoryGone, Items, OnChange, RegisterLoad, Registers
+from k8slite.lab.workloads.workload import Failed, concurrency_option
 from k8slite.lab.world import World
 
-__all__ = ["open_api_registers"]
+__all__ = ["ApiLoad"]
 
 CONFIG_MAPS: Final = KIND["configmaps"]
 NAMESPACES: Final = KIND["namespaces"]
 CLIENTS: Final = 3
 """Each prefers another API server, so that a read can contradict a write through another one."""
-CONNECTIONS: Final = 16
 WATCH_SECONDS: Final = 10
 CLEAN_SECONDS: Final = 5.0
 
@@ -51,11 +52,10 @@ def _is_key(obj: Obj) -> bool:
 
 
 class _ConfigMaps:
-    concurrency = CONNECTIONS
-
     def __init__(self, client: Client, namespace: str) -> None:
         self._client, self._namespace = client, namespace
         self._path = CONFIG_MAPS.path(namespace)
+        self.used = False
 
     async def _request(
         self, method: str, path: str, body: Any = None, content: str = JSON, *, but: int = 0
@@ -75,6 +75,7 @@ class _ConfigMaps:
 
     async def create(self, key: str, value: str) -> None:
         if key == "key-0":
+            self.used = True
             namespace = {"metadata": {"name": self._namespace}}
             await self._request("POST", NAMESPACES.path(), namespace, but=409)
         body = {"metadata": {"name": key}, "data": {"value": value}}
@@ -117,16 +118,25 @@ class _ConfigMaps:
             raise _failed(error) from None
 
 
-@contextlib.asynccontextmanager
-async def open_api_registers(world: World, namespace: str) -> AsyncIterator[list[Registers]]:
-    """Clients of the registers in a new namespace, which is deleted at the end."""
-    async with contextlib.AsyncExitStack() as stack:
-        clients = [
-            await stack.enter_async_context(world.open_api(CONNECTIONS)) for _ in range(CLIENTS)
-        ]
-        try:
-            yield [_ConfigMaps(client, namespace) for client in clients]
-        finally:
-            with trio.move_on_after(CLEAN_SECONDS, shield=True):
-                with contextlib.suppress(*REQUEST_ERRORS):
-                    await clients[0].delete(NAMESPACES, namespace)
+@attrs.frozen(kw_only=True)
+class ApiLoad(RegisterLoad):
+    """Writes, reads and a watch of ConfigMaps, through the API."""
+
+    kind = "api"
+    concurrency: int = concurrency_option(48)
+
+    @contextlib.asynccontextmanager
+    async def connect(self, world: World, name: str) -> AsyncIterator[list[Registers]]:
+        async with contextlib.AsyncExitStack() as stack:
+            clients = [
+                await stack.enter_async_context(world.open_api(self.concurrency))
+                for _ in range(CLIENTS)
+            ]
+            registers = [_ConfigMaps(client, name) for client in clients]
+            try:
+                yield [*registers]
+            finally:
+                with trio.move_on_after(CLEAN_SECONDS, shield=True):
+                    with contextlib.suppress(*REQUEST_ERRORS):
+                        if any(each.used for each in registers):
+                            await clients[0].delete(NAMESPACES, name)

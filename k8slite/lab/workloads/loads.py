@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Final
 
@@ -11,21 +11,18 @@ import attrs
 import trio
 
 from k8slite.lab.base.fields import Invalid
-from k8slite.lab.journal import JournalWriter, LoadEnded, LoadStarted
-from k8slite.lab.scenario.loads import ApiLoad, CommandLoad, HttpLoad, Load
-from k8slite.lab.workloads.api import open_api_registers
-from k8slite.lab.workloads.registers import RegisterWorkload
-from k8slite.lab.workloads.requests import command_workload, http_workload
-from k8slite.lab.workloads.schedule import send_on_schedule
-from k8slite.lab.workloads.store import open_store_registers
-from k8slite.lab.workloads.workload import Workload
+from k8slite.lab.base.user_code import blamed
+from k8slite.lab.journal import JournalWriter, LoadEnded, LoadStarted, Note
+from k8slite.lab.workloads.schedule import TIMEOUT, Sender
+from k8slite.lab.workloads.workload import Failed, LoadClient, LoadContext, NotSent, Workload
 from k8slite.lab.world import World, WorldError
 from raftkv.base.nursery import open_background
 
-__all__ = ["Loads", "NotReady", "open_loads"]
+__all__ = ["Loads", "NotReady", "open_clients", "open_loads"]
 
 PREPARE_SECONDS: Final = 60.0
 FINISH_SECONDS: Final = 45.0
+RETRY_SECONDS: Final = 0.2
 
 
 class NotReady(Exception):
@@ -34,14 +31,32 @@ class NotReady(Exception):
 
 @attrs.define
 class _Running:
-    load: Load
-    workload: Workload
+    load: Workload
+    client: LoadClient
     schedule: trio.CancelScope = attrs.field(factory=trio.CancelScope)
     ended: trio.Event = attrs.field(factory=trio.Event)
 
-    async def run(self) -> None:
-        await send_on_schedule(self.load.rate, self.workload.send, self.schedule)
+    async def run(self, journal: JournalWriter) -> None:
+        with blamed(f"the load {self.load.name}", type(self.client)):
+            await Sender(self.load, self.client, journal).run(self.schedule)
         self.ended.set()
+
+    async def observe(self) -> None:
+        with blamed(f"the load {self.load.name}", type(self.client)):
+            await self.client.observe()
+
+    async def retry(self, attempt: Callable[[], Awaitable[None]], seconds: float) -> str:
+        """Repeat an attempt until it succeeds. Returns why it failed last, or "" if it did not."""
+        problem = TIMEOUT
+        with trio.move_on_after(seconds), blamed(f"the load {self.load.name}", type(self.client)):
+            while True:
+                try:
+                    await attempt()
+                    return ""
+                except (Failed, NotSent, trio.TooSlowError) as error:
+                    problem = str(error) or TIMEOUT
+                await trio.sleep(RETRY_SECONDS)
+        return problem
 
 
 @attrs.frozen
@@ -58,54 +73,59 @@ class Loads:
             self._journal.write(LoadEnded(self._journal.now(), each.load.name))
         for each in self._running:
             await each.ended.wait()
-            with trio.move_on_after(FINISH_SECONDS):
-                await each.workload.finish()
+            if problem := await each.retry(each.client.finish, FINISH_SECONDS):
+                text = f"the final state of the load {each.load.name} cannot be read: {problem}"
+                self._journal.write(Note(self._journal.now(), text))
 
 
-async def _open(
-    load: Load,
+@asynccontextmanager
+async def open_clients(
+    loads: Sequence[Workload],
     world: World,
     journal: JournalWriter,
-    seed: int,
-    directory: str,
-    stack: AsyncExitStack,
-) -> Workload:
-    if isinstance(load, HttpLoad):
-        return await http_workload(load, world, journal)
-    if isinstance(load, CommandLoad):
-        return command_workload(load, world, journal, directory)
-    # Not from the seed: a repeated run on the same cluster must not meet the keys of the last one.
-    name = f"k8slite-load-{world.host.rng.getrandbits(32):08x}"
-    opener = open_api_registers if isinstance(load, ApiLoad) else open_store_registers
-    clients = await stack.enter_async_context(opener(world, name))
-    return RegisterWorkload(load, clients, journal, random.Random(f"load {load.name} {seed}"))
+    seed: int = 0,
+    directory: str = ".",
+) -> AsyncIterator[list[LoadClient]]:
+    """The client of each load. Raises Invalid, for example for a Service that does not exist."""
+    async with AsyncExitStack() as stack:
+        clients = []
+        for index, load in enumerate(loads):
+            rng = random.Random(f"load {load.name} {seed}")
+            context = LoadContext(
+                world=world, journal=journal, rng=rng, directory=directory, stack=stack
+            )
+            with blamed(f"the load {load.name}", type(load)):
+                try:
+                    client = await load.open(context)
+                except WorldError as error:
+                    raise Invalid(str(error), "spec", "load", index, load.kind) from None
+                if not isinstance(client, LoadClient):
+                    raise TypeError(f"open must return a LoadClient, not {client!r}")
+            clients.append(client)
+        yield clients
 
 
 @asynccontextmanager
 async def open_loads(
-    loads: Sequence[Load], world: World, journal: JournalWriter, seed: int = 0, directory: str = "."
+    loads: Sequence[Workload],
+    world: World,
+    journal: JournalWriter,
+    seed: int = 0,
+    directory: str = ".",
 ) -> AsyncIterator[Loads]:
-    """Run the loads during the block, and remove their keys afterwards.
+    """Run the loads during the block, and remove their data afterwards.
 
-    Raises NotReady, and Invalid for a Service that does not exist.
+    Raises NotReady, Invalid and UserCodeError.
     """
-    async with AsyncExitStack() as stack:
-        running = []
-        for index, load in enumerate(loads):
-            try:
-                workload = await _open(load, world, journal, seed, directory, stack)
-            except WorldError as error:
-                raise Invalid(str(error), "spec", "load", index, load.kind) from None
-            with trio.move_on_after(PREPARE_SECONDS) as patience:
-                await workload.prepare()
-            if patience.cancelled_caught:
-                raise NotReady(f"the load {load.name} fails without any fault: {workload.problem}")
-            running.append(_Running(load, workload))
+    async with open_clients(loads, world, journal, seed, directory) as clients:
+        running = list(map(_Running, loads, clients))
+        for each in running:
+            if problem := await each.retry(each.client.prepare, PREPARE_SECONDS):
+                raise NotReady(f"the load {each.load.name} fails without any fault: {problem}")
         async with open_background() as nursery:
             for each in running:
-                journal.write(
-                    LoadStarted(journal.now(), each.load.name, each.load.kind, each.load.rate)
-                )
-                nursery.start_soon(each.workload.observe)
-                nursery.start_soon(each.run)
+                load = each.load
+                journal.write(LoadStarted(journal.now(), load.name, load.kind, load.rate))
+                nursery.start_soon(each.observe)
+                nursery.start_soon(each.run, journal)
             yield Loads(running, journal)

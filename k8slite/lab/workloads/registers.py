@@ -8,19 +8,25 @@ from __future__ import annotations
 
 import itertools
 import math
-import random
+from abc import abstractmethod
 from collections.abc import Callable, Sequence
-from typing import Final, Literal, Protocol, TypeAlias
+from contextlib import AbstractAsyncContextManager
+from typing import Final, Protocol, TypeAlias
 
+import attrs
 import trio
 
-from k8slite.lab.journal import JournalWriter, Listing, Op, WatchEvent, WatchStarted
-from k8slite.lab.scenario.loads import ApiLoad, StoreLoad
-from k8slite.lab.workloads.schedule import NOT_SENT, TIMEOUT, take_turn
+from k8slite.lab.base.fields import PERCENT, integer, option
+from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.checkers.control_plane.linearizable import Linearizable
+from k8slite.lab.checkers.control_plane.watches import Watches
+from k8slite.lab.checkers.control_plane.writes import Writes
+from k8slite.lab.journal import Listing, Op, WatchEvent, WatchStarted
+from k8slite.lab.workloads.workload import Failed, LoadClient, LoadContext, Workload
+from k8slite.lab.world import World
 
-__all__ = ["Failed", "HistoryGone", "Items", "OnChange", "RegisterWorkload", "Registers"]
+__all__ = ["HistoryGone", "Items", "OnChange", "RegisterLoad", "Registers"]
 
-Kind: TypeAlias = Literal["get", "put", "cas"]
 Items: TypeAlias = list[tuple[str, str, int]]
 """Key, value, and the revision of its last change."""
 OnChange: TypeAlias = Callable[[int, str, str | None], None]
@@ -36,25 +42,12 @@ ATTEMPT_SECONDS: Final = 5.0
 CATCH_UP_SECONDS: Final = 20.0
 
 
-class Failed(Exception):
-    """A request failed. `certain`: it had no effect, and never will."""
-
-    def __init__(self, reason: str, *, certain: bool) -> None:
-        super().__init__(reason)
-        self.certain = certain
-
-
 class HistoryGone(Exception):
     """The changes that a watch asks for are compacted."""
 
 
 class Registers(Protocol):
-    """One client of the load's keys. All methods raise Failed."""
-
-    @property
-    def concurrency(self) -> int:
-        """How many requests it can have under way."""
-        ...
+    """One connection to the load's keys. All methods raise Failed."""
 
     async def create(self, key: str, value: str) -> None:
         """Make a key exist. Can be repeated."""
@@ -81,95 +74,87 @@ class Registers(Protocol):
         ...
 
 
-class RegisterWorkload:
-    """Spreads puts, compare-and-sets and gets over its clients, and watches all keys."""
+@attrs.frozen(kw_only=True)
+class RegisterLoad(Workload):
+    """The base of the workloads that read, write and watch the keys of k8slite's control plane."""
+
+    reads: float = option(PERCENT, "the share of reads (default: 40%)", 0.4)
+    keys: int = option(integer(1, 10_000), "the number of keys (default: by the rate)", 0)
+
+    @abstractmethod
+    def connect(self, world: World, name: str) -> AbstractAsyncContextManager[list[Registers]]:
+        """Connections to new registers with this name, which are deleted at the end."""
+
+    async def open(self, context: LoadContext) -> LoadClient:
+        connections = self.connect(context.world, context.unique_name())
+        return _Client(self, await context.stack.enter_async_context(connections), context)
+
+    def checkers(self) -> Sequence[Checker]:
+        return Writes(), Linearizable(), Watches()
+
+
+class _Client(LoadClient):
+    """Spreads puts, compare-and-sets and gets over its connections, and watches all keys."""
 
     def __init__(
-        self,
-        load: ApiLoad | StoreLoad,
-        clients: Sequence[Registers],
-        journal: JournalWriter,
-        rng: random.Random,
+        self, load: RegisterLoad, connections: Sequence[Registers], context: LoadContext
     ) -> None:
-        self.problem = ""
-        self._load, self._clients, self._journal, self._rng = load, clients, journal, rng
-        self._slots = [trio.Semaphore(client.concurrency) for client in clients]
+        self.processes = len(connections)
+        self._load, self._connections = load, connections
+        self._journal, self._rng = context.journal, context.rng
         by_rate = min(max(math.ceil(load.rate / REQUESTS_PER_KEY), KEYS_MIN), KEYS_MAX)
         self._keys = [f"key-{number}" for number in range(load.keys or by_rate)]
+        self._missing = self._keys[::-1]
+        self._turns = itertools.cycle(connections)
         self._revisions: dict[str, int] = {}
         """The latest revision that was seen of each key."""
-        self._numbers = itertools.count()
         self._watched = 0
 
     async def prepare(self) -> None:
-        missing = self._keys[::-1]
-        for client in itertools.cycle(self._clients):
-            self.problem = self.problem or TIMEOUT
-            try:
-                while missing:
-                    with trio.fail_after(ATTEMPT_SECONDS):
-                        await client.create(missing[-1], INITIAL)
-                    missing.pop()
-                break
-            except (Failed, trio.TooSlowError) as error:
-                self.problem = str(error)
-                await trio.sleep(RETRY_SECONDS)
-        listing = await self._list(initial=True)
+        connection = next(self._turns)
+        while self._missing:
+            with trio.fail_after(ATTEMPT_SECONDS):
+                await connection.create(self._missing[-1], INITIAL)
+            self._missing.pop()
+        listing = (await self._list(connection))._replace(initial=True)
         self._journal.write(listing)
         self._revisions = {key: revision for key, _, revision in listing.items}
         self._start_watch(listing.revision)
 
-    async def send(self, due: float) -> None:
-        number, load, rng = next(self._numbers), self._load, self._rng
-        turn, key, draw = number % len(self._clients), rng.choice(self._keys), rng.random()
-        kind: Kind = "get" if draw < load.reads else "put" if draw < (1 + load.reads) / 2 else "cas"
-        t, value = due - self._journal.origin, None if kind == "get" else f"v{number}"
-        if not await take_turn(self._slots[turn], due + load.timeout):
-            now = self._journal.now()
-            self._journal.write(
-                Op(t, now, now, load.name, kind, "fail", key, value, error=NOT_SENT)
-            )
-            return
-        try:
-            await self._request(self._clients[turn], t, kind, key, value)
-        finally:
-            self._slots[turn].release()
+    def generate(self, op: Op, number: int) -> Op:
+        key, draw, reads = self._rng.choice(self._keys), self._rng.random(), self._load.reads
+        if draw < reads:
+            return op._replace(kind="get", key=key)
+        if draw < (1 + reads) / 2:
+            return op._replace(kind="put", key=key, value=f"v{number}")
+        expected = self._revisions.get(key, 0)
+        return op._replace(kind="cas", key=key, value=f"v{number}", expected=expected)
 
-    async def _request(
-        self, client: Registers, t: float, kind: Kind, key: str, value: str | None
-    ) -> None:
-        outcome: Literal["ok", "fail", "unknown"] = "fail" if kind == "get" else "unknown"
-        sent, revision, error = self._journal.now(), 0, TIMEOUT
-        expected = self._revisions.get(key, 0) if kind == "cas" else 0
-        try:
-            with trio.move_on_after(self._load.timeout):
-                if value is None:
-                    value, revision = await client.get(key)
-                elif kind == "put":
-                    revision = await client.put(key, value)
-                else:
-                    revision = await client.cas(key, value, expected)
-                outcome, error = "ok", ""
-                self._revisions[key] = max(revision, self._revisions.get(key, 0))
-        except Failed as failure:
-            outcome, error = "fail" if failure.certain else outcome, str(failure)
-        finally:  # also when the run is interrupted: a write without a record would look invented
-            rejected = kind == "cas" and outcome == "ok" and not revision
-            request = (t, sent, self._journal.now(), self._load.name, kind, outcome)
-            self._journal.write(Op(*request, key, value, revision, expected, rejected, error))
+    async def invoke(self, op: Op) -> Op:
+        connection, key, value = self._connections[op.process], op.key, op.value
+        if value is None:
+            value, revision = await connection.get(key)
+        elif op.kind == "put":
+            revision = await connection.put(key, value)
+        else:
+            revision = await connection.cas(key, value, op.expected)
+        self._revisions[key] = max(revision, self._revisions.get(key, 0))
+        rejected = op.kind == "cas" and not revision
+        return op._replace(value=value, revision=revision, rejected=rejected)
 
     async def observe(self) -> None:
         """Watch all keys. Each resumption is at another server, whose history must fit."""
-        for client in itertools.cycle(self._clients):
+        for connection in itertools.cycle(self._connections):
             try:
-                await client.watch(self._watched, self._record_change)
-            except Failed:
+                try:
+                    await connection.watch(self._watched, self._record_change)
+                except HistoryGone:
+                    self._start_watch((await self._list(connection)).revision)
+            except (Failed, trio.TooSlowError):
                 await trio.sleep(RETRY_SECONDS)
-            except HistoryGone:
-                self._start_watch((await self._list()).revision)
 
     async def finish(self) -> None:
-        listing = await self._list()
+        listing = await self._list(next(self._turns))
         self._journal.write(listing)
         newest = max((revision for _, _, revision in listing.items), default=0)
         with trio.move_on_after(CATCH_UP_SECONDS):
@@ -186,14 +171,8 @@ class RegisterWorkload:
             WatchEvent(self._journal.now(), self._load.name, 0, revision, key, value)
         )
 
-    async def _list(self, *, initial: bool = False) -> Listing:
-        clients = itertools.cycle(self._clients)
-        while True:
-            sent = self._journal.now()
-            try:
-                with trio.fail_after(ATTEMPT_SECONDS):
-                    revision, items = await next(clients).list()
-                return Listing(sent, self._journal.now(), self._load.name, revision, items, initial)
-            except (Failed, trio.TooSlowError) as error:
-                self.problem = str(error) or TIMEOUT
-                await trio.sleep(RETRY_SECONDS)
+    async def _list(self, connection: Registers) -> Listing:
+        sent = self._journal.now()
+        with trio.fail_after(ATTEMPT_SECONDS):
+            revision, items = await connection.list()
+        return Listing(sent, self._journal.now(), self._load.name, revision, items)

@@ -1,24 +1,34 @@
-"""Starts requests on a schedule, whether or not the earlier ones were answered.
+"""Sends the requests of a load on a schedule, whether or not the earlier ones were answered.
 
 A client that waits for each answer stops measuring during a stall. Here a request is timed from
 when it was due, so a stall shows in every request that it held up.
+
+Only `concurrency` requests are under way, and further ones wait for their turn. While no request
+succeeds, the system under test is the cause of that wait. Otherwise the cause is the runner's
+limit, and the wait is recorded apart: as `Op.held`, or as `Unsent` if the turn never came.
 """
 
 from __future__ import annotations
 
 import itertools
 import math
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Iterator
 from typing import Final
 
+import attrs
 import trio
 
-__all__ = ["NOT_SENT", "TIMEOUT", "due_times", "send_on_schedule", "take_turn"]
+from k8slite.lab.journal import JournalWriter, Op, Unsent
+from k8slite.lab.journal.records import NOT_SENT
+from k8slite.lab.workloads.workload import Failed, LoadClient, NotSent, Workload
+
+__all__ = ["TIMEOUT", "Sender", "due_times"]
 
 WAKEUPS_MAX: Final = 100
 """Per second. At higher rates several requests are due at once, which saves processor time."""
+HELD_SECONDS_MIN: Final = 0.01
+"""A shorter delay is the ordinary cost of starting a task."""
 TIMEOUT: Final = "no answer in time"
-NOT_SENT: Final = "not sent in time, as earlier requests were still waiting"
 
 
 def due_times(rate: float) -> Iterator[float]:
@@ -27,34 +37,102 @@ def due_times(rate: float) -> Iterator[float]:
     return (number // together * together / rate for number in itertools.count())
 
 
-async def take_turn(slots: trio.Semaphore, deadline: float) -> bool:
-    """Take a slot, unless none gets free before the deadline.
+@attrs.define
+class _Moment:
+    """A time that is infinite until it has come."""
 
-    A request then gets its whole timeout. With only the rest of it, every request after a stall
-    would be cut short and cost a new connection, and the load would prolong the stall.
-    """
-    if slots.value:
-        slots.acquire_nowait()
-        return True
-    with trio.CancelScope(deadline=deadline):
-        await slots.acquire()
-        return True
-    return False
+    t: float = math.inf
 
 
-async def send_on_schedule(
-    rate: float, send: Callable[[float], Awaitable[None]], until: trio.CancelScope
-) -> None:
-    """Call `send` with each due time in a task of its own, until the scope is cancelled.
+@attrs.define
+class _Queue:
+    """The requests of one process of a client."""
 
-    Returns when the calls under way have ended. They must limit their own time, which also limits
-    their number.
-    """
-    start, last = trio.current_time(), -1.0
-    async with trio.open_nursery() as nursery:
-        with until:
-            for offset in due_times(rate):
-                if offset != last:
-                    await trio.sleep_until(start + offset)
-                    last = offset
-                nursery.start_soon(send, start + offset)
+    slots: trio.Semaphore
+    next_success: _Moment = attrs.field(factory=_Moment)
+
+    async def take_turn(self, deadline: float) -> bool:
+        """Take a slot, unless none gets free before the deadline.
+
+        A request then gets its whole timeout. With only the rest of it, every request after a stall
+        would be cut short and cost a new connection, and the load would prolong the stall.
+        """
+        if self.slots.value:
+            self.slots.acquire_nowait()
+            return True
+        with trio.CancelScope(deadline=deadline):
+            await self.slots.acquire()
+            return True
+        return False
+
+
+class Sender:
+    """Sends the requests of one load through its client, and records each."""
+
+    def __init__(self, load: Workload, client: LoadClient, journal: JournalWriter) -> None:
+        self._load, self._client, self._journal = load, client, journal
+        share = math.ceil(load.concurrency / client.processes)
+        self._queues = [_Queue(trio.Semaphore(share)) for _ in range(client.processes)]
+
+    async def run(self, until: trio.CancelScope) -> None:
+        """Send until the scope is cancelled, and wait for the requests under way."""
+        start, last = self._journal.now(), -1.0
+        async with trio.open_nursery() as nursery:
+            with until:
+                for number, offset in enumerate(due_times(self._load.rate)):
+                    if offset != last:
+                        await trio.sleep_until(self._journal.origin + start + offset)
+                        last = offset
+                    nursery.start_soon(self._send, number, start + offset)
+
+    async def _send(self, number: int, due: float) -> None:
+        load, journal, process = self._load, self._journal, number % len(self._queues)
+        queue, began = self._queues[process], journal.now()
+        success = queue.next_success
+        blank = Op(due, due, due, load.name, "request", "ok", process=process)
+        if await queue.take_turn(journal.origin + began + load.timeout):
+            try:
+                await self._invoke(self._generate(blank, number), began, success)
+            except NotSent as error:
+                journal.write(Unsent(due, journal.now(), load.name, str(error)))
+            finally:
+                queue.slots.release()
+        elif math.isinf(success.t):
+            now, op = journal.now(), self._generate(blank, number)
+            journal.write(op._replace(sent=now, end=now, outcome="fail", error=NOT_SENT))
+        else:
+            reason = f"{load.concurrency} requests were under way; raise its `concurrency`"
+            journal.write(Unsent(due, journal.now(), load.name, reason))
+
+    def _generate(self, blank: Op, number: int) -> Op:
+        return _checked(self._client.generate(blank, number), "generate")
+
+    async def _invoke(self, op: Op, began: float, success: _Moment) -> None:
+        sent = self._journal.now()
+        result = op._replace(outcome="fail" if op.kind == "get" else "unknown", error=TIMEOUT)
+        try:
+            with trio.move_on_after(self._load.timeout):
+                result = _checked(await self._client.invoke(op), "invoke")
+        except Failed as failure:
+            outcome = "fail" if failure.certain else result.outcome
+            result = op._replace(outcome=outcome, error=str(failure))
+        except trio.Cancelled:  # without a record, the write of an interrupted run looks invented
+            self._record(result, sent, began, success)
+            raise
+        self._record(result, sent, began, success)
+
+    def _record(self, op: Op, sent: float, began: float, success: _Moment) -> None:
+        """Its latency is the time of its answer, or of the stall that it met if that is longer."""
+        end, queue = self._journal.now(), self._queues[op.process]
+        if op.outcome == "ok":
+            queue.next_success.t, queue.next_success = end, _Moment()
+        held = end - op.t - max(end - sent, min(success.t, end) - began)
+        held = round(held, 6) if held >= HELD_SECONDS_MIN else 0.0
+        self._journal.write(op._replace(t=op.t + held, sent=sent, end=end, held=held))
+
+
+def _checked(op: object, method: str) -> Op:
+    """Refuse what a user's client returns if the journal could not be read again."""
+    if isinstance(op, Op) and isinstance(op.key, str) and isinstance(op.value, str | None):
+        return op
+    raise TypeError(f"{method} must return an Op whose key and value are text, not {op!r}")

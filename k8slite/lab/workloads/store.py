@@ -1,4 +1,4 @@
-"""Registers that are keys of the store, below a prefix of their own."""
+"""The workload `store`: registers that are keys of the store, below a prefix of their own."""
 
 from __future__ import annotations
 
@@ -8,13 +8,14 @@ from typing import Final, TypeVar
 
 import trio
 
-from k8slite.lab.workloads.registers import Failed, HistoryGone, Items, OnChange, Registers
+from k8slite.lab.workloads.registers import HistoryGone, Items, OnChange, RegisterLoad, Registers
+from k8slite.lab.workloads.workload import Abilities, Failed
 from k8slite.lab.world import World
 from raftkv.client import KvClient
 from raftkv.client.types import compare, prefix_end, put_op
 from raftkv.errors import Compacted, KvError, NoSpace, NotApplied
 
-__all__ = ["open_store_registers"]
+__all__ = ["StoreLoad"]
 
 T = TypeVar("T")
 
@@ -30,8 +31,6 @@ async def _answer(request: Awaitable[T]) -> T:
 
 
 class _Keys:
-    concurrency = 32
-
     def __init__(self, client: KvClient, prefix: bytes) -> None:
         self._client, self._prefix = client, prefix
 
@@ -75,14 +74,23 @@ class _Keys:
             raise Failed(error.code, certain=True) from None
 
 
-@contextlib.asynccontextmanager
-async def open_store_registers(world: World, namespace: str) -> AsyncIterator[list[Registers]]:
-    """Clients of the registers below `/NAMESPACE/`, which are deleted at the end."""
-    prefix = f"/{namespace}/".encode()
-    async with contextlib.AsyncExitStack() as stack:
-        clients = [await stack.enter_async_context(world.open_store()) for _ in range(CLIENTS)]
-        try:
-            yield [_Keys(client, prefix) for client in clients]
-        finally:
-            with trio.move_on_after(CLEAN_SECONDS, shield=True), contextlib.suppress(KvError):
-                await clients[0].delete(prefix, prefix_end(prefix))
+class StoreLoad(RegisterLoad):
+    """Writes, reads and a watch of keys, directly at the store."""
+
+    kind = "store"
+
+    def why_not(self, cluster: Abilities) -> str:
+        return (
+            "" if cluster.store == "raftkv" else f"needs raftkv, but the store is {cluster.store}"
+        )
+
+    @contextlib.asynccontextmanager
+    async def connect(self, world: World, name: str) -> AsyncIterator[list[Registers]]:
+        prefix = f"/{name}/".encode()
+        async with contextlib.AsyncExitStack() as stack:
+            clients = [await stack.enter_async_context(world.open_store()) for _ in range(CLIENTS)]
+            try:
+                yield [_Keys(client, prefix) for client in clients]
+            finally:
+                with trio.move_on_after(CLEAN_SECONDS, shield=True), contextlib.suppress(KvError):
+                    await clients[0].delete(prefix, prefix_end(prefix))

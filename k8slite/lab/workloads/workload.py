@@ -1,30 +1,140 @@
-"""The interface of a running load."""
+"""The base classes of all workloads and of their clients.
+
+A workload says what to send. The runner decides when, limits the time, and records the outcome.
+"""
 
 from __future__ import annotations
 
-from typing import Protocol
+import random
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from contextlib import AsyncExitStack
+from typing import Any, ClassVar, Final
 
-__all__ = ["Workload"]
+import attrs
+
+from k8slite.lab.base.fields import NAME, POSITIVE_DURATION, integer, number, option
+from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.journal import JournalWriter, Op
+from k8slite.lab.world import World
+
+__all__ = [
+    "Abilities", "Failed", "LoadClient", "LoadContext", "NotSent", "Workload",
+    "concurrency_option", "timeout_option",
+]  # fmt: skip
+
+RATE: Final = number(0.01, 100_000)
 
 
-class Workload(Protocol):
-    """Sends the requests of one load, and records them."""
+def timeout_option(seconds: float) -> Any:
+    """The option `timeout` with this default."""
+    meaning = "how long a request waits for its turn, and then for its answer"
+    return option(POSITIVE_DURATION, f"{meaning} (default: {seconds:g}s)", seconds)
 
-    problem: str
-    """Why `prepare` has not returned yet."""
 
-    async def prepare(self) -> None:
-        """Wait until requests can succeed. The caller limits the time."""
-        ...
+def concurrency_option(count: int) -> Any:
+    """The option `concurrency` with this default."""
+    return option(integer(1, 4096), f"the most requests under way (default: {count})", count)
 
-    async def observe(self) -> None:
+
+class Failed(Exception):
+    """A request failed. `certain` says that it had no effect and never will."""
+
+    def __init__(self, reason: str, *, certain: bool = False) -> None:
+        super().__init__(reason)
+        self.certain = certain
+
+
+class NotSent(Exception):
+    """The runner could not send a request, for example because it has no socket left."""
+
+
+@attrs.frozen(kw_only=True)
+class Abilities:
+    """What a cluster offers to workloads. It is known before the cluster starts."""
+
+    simulated: bool
+    services: bool
+    """Whether Services can answer."""
+    store: str = "raftkv"
+
+
+@attrs.frozen(kw_only=True)
+class LoadContext:
+    """What the client of one load may use."""
+
+    world: World
+    journal: JournalWriter
+    rng: random.Random
+    """Follows from the seed of the run."""
+    directory: str
+    """The directory of the scenario's file."""
+    stack: AsyncExitStack
+    """Is closed after the load, also if the run is interrupted."""
+
+    def unique_name(self) -> str:
+        """A name for a namespace or a prefix of keys.
+
+        It does not follow from the seed, so that a repeated run does not meet the data of the last.
+        """
+        return f"k8slite-load-{self.world.host.rng.getrandbits(32):08x}"
+
+
+class LoadClient(ABC):
+    """Sends the requests of one load. A subclass implements at least `invoke`."""
+
+    processes: int = 1
+    """The number of connections or programs that take turns; `Op.process` says whose turn it is.
+    They share the workload's `concurrency` equally, so one that hangs holds up no other."""
+
+    async def prepare(self) -> None:  # noqa: B027
+        """Make requests possible. It is called again as long as it raises Failed."""
+
+    def generate(self, op: Op, number: int) -> Op:
+        """Choose the request with this number: `op._replace(key=..., value=...)`."""
+        return op
+
+    @abstractmethod
+    async def invoke(self, op: Op) -> Op:
+        """Send a request and return it, with the answer if there is one. Raises Failed, NotSent."""
+
+    async def observe(self) -> None:  # noqa: B027
         """Record what happens besides requests, such as watch events, until cancelled."""
-        ...
 
-    async def send(self, due: float) -> None:
-        """Send and record the request that is due at this time of trio's clock."""
-        ...
+    async def finish(self) -> None:  # noqa: B027
+        """Record the state after the recovery. It is called again as long as it raises Failed."""
 
-    async def finish(self) -> None:
-        """Record the final state. The caller limits the time."""
-        ...
+
+@attrs.frozen(kw_only=True)
+class Workload(ABC):
+    """One kind of load: an entry of `load` in a scenario.
+
+    A subclass sets `kind` and implements `open`. If it has options, it declares them with `option`
+    and is decorated with `attrs.frozen(kw_only=True)`.
+    """
+
+    kind: ClassVar[str]
+    """Its word in `load`."""
+    short: ClassVar[str] = ""
+    """The option whose value may stand for the whole entry, as `service` does in `http: web`."""
+
+    name: str = option(
+        NAME,
+        "its name in `expect` and in the report (default: its kind)",
+        attrs.Factory(lambda self: self.kind, takes_self=True),
+    )
+    rate: float = option(RATE, "requests per second (default: 20)", 20.0)
+    timeout: float = timeout_option(5.0)
+    concurrency: int = concurrency_option(64)
+
+    def why_not(self, cluster: Abilities) -> str:
+        """Why it cannot run on such a cluster, or "" if it can."""
+        return ""
+
+    @abstractmethod
+    async def open(self, context: LoadContext) -> LoadClient:
+        """Make its client. Raises WorldError if an option names something that does not exist."""
+
+    def checkers(self) -> Sequence[Checker]:
+        """The checkers that judge each run with this load."""
+        return ()

@@ -15,6 +15,7 @@ from k8slite.lab.base.fields import (
     unknown,
 )
 from k8slite.lab.checkers.loads import (
+    HELD_BACK_REMEDY,
     Scope,
     load_subject,
     loads_named,
@@ -33,7 +34,7 @@ from k8slite.lab.checkers.windows import (
 from k8slite.lab.journal import (
     Journal,
 )
-from k8slite.lab.journal.verdict import Check, Measurement
+from k8slite.lab.journal.verdict import Check, Measurement, Result
 
 
 @frozen(kw_only=True)
@@ -60,9 +61,20 @@ class Limit(Expectation):
         if not loads:
             yield self.conclude("", doubt=f"there was no load {self.load}".strip())
         for load in loads:
-            check = self.measure(Scope(journal, load, self.parts(journal, load)))
+            check = self._measure_both_ways(Scope(journal, load, self.parts(journal, load)))
             name = check.name if len(loads) == 1 else f"{check.name}/{load}"
             yield evolve(check, name=name, subject=load_subject(journal, load))
+
+    def _measure_both_ways(self, scope: Scope) -> Check:
+        """Requests that the runner held back can neither fail a limit nor help it to pass."""
+        check = self.measure(scope)
+        if check.result is not Result.PASS or not scope.was_held_back:
+            return check
+        planned = self.measure(scope._replace(planned=True))
+        if planned.result is not Result.FAIL:
+            return check
+        doubt = f"it holds only without the requests of {scope.load} that the runner held back"
+        return self.conclude("", (), check.measurements, f"{doubt}: {HELD_BACK_REMEDY}")
 
     def check_references(self, loads: Collection[str], faults: Collection[str]) -> None:
         if self.load and self.load not in loads:

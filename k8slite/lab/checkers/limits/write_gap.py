@@ -18,6 +18,7 @@ from k8slite.lab.checkers.changes import (
 )
 from k8slite.lab.checkers.limits.limit import Limit
 from k8slite.lab.checkers.loads import (
+    HELD_BACK_REMEDY,
     Scope,
 )
 from k8slite.lab.checkers.windows import (
@@ -50,13 +51,17 @@ class WriteGap(Limit):
         if not gaps:
             return self.conclude("", doubt=f"no write of {where} was due")
         longest = max(gap.stop - gap.start for gap in gaps)
-        found, doubt = [], ""
+        found, doubt, held_back = [], "", scope.held_back()
         for gap in gaps:
             if gap.stop - gap.start <= self.longest:
                 continue
             without = (
                 f"no write of {scope.load} was acknowledged for {seconds(gap.stop - gap.start)}"
             )
+            excess = gap.stop - gap.start - self.longest
+            if any(a <= gap.start <= b and b - a >= excess for a, b in held_back):
+                doubt = f"{without}, but the runner held requests back: {HELD_BACK_REMEDY}"
+                continue
             if _waited(writes, gap) > self.longest:
                 found.append(
                     Violation(gap.start + self.longest, f"{without}, from {gap.start:.2f}s")

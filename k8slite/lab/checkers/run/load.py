@@ -11,11 +11,15 @@ from k8slite.lab.checkers.changes import (
     register_loads,
 )
 from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.checkers.loads import HELD_BACK_REMEDY
 from k8slite.lab.journal import (
     Journal,
     LoadEnded,
     LoadStarted,
+    Op,
+    Unsent,
 )
+from k8slite.lab.journal.records import NOT_SENT
 from k8slite.lab.journal.verdict import Check, Measurement, Subject
 
 WRITES_MIN: Final = 10
@@ -33,10 +37,13 @@ class EnoughLoad(Checker):
         writes = sum(
             op.acknowledged for load in register_loads(journal) for op in journal.ops.get(load, ())
         )
+        stalled = sum(op.error == NOT_SENT for op in journal.of(Op))
         measured = [
-            Measurement("requests", sum(map(len, journal.ops.values()))),
+            Measurement("requests", len(journal.of(Op)) - stalled),
             Measurement("acknowledged writes", writes, limit=WRITES_MIN, at_least=True),
         ]
+        if unsent := stalled + len(journal.of(Unsent)):
+            measured.append(Measurement("not sent", unsent))
         doubt = next(_gaps_in_load(journal), "")
         if writes < WRITES_MIN:
             doubt = (
@@ -48,10 +55,15 @@ class EnoughLoad(Checker):
 def _gaps_in_load(journal: Journal) -> Iterator[str]:
     ends = {each.load: each.t for each in journal.of(LoadEnded)}
     for load in journal.of(LoadStarted):
-        due = int(load.rate * (ends.get(load.load, load.t) - load.t))
-        sent = len(journal.ops.get(load.load, ()))
+        end, ops = ends.get(load.load, load.t), journal.ops.get(load.load, ())
+        due = int(load.rate * (end - load.t))
+        # Requests that waited in vain behind a stalled system are no shortfall of the runner.
+        sent = sum(op.t <= end or not op.held for op in ops)
         if sent < int(SENT_SHARE_MIN * due) or not sent:
-            yield f"too little load: {load.load} sent {sent} of the {due} requests that were due"
+            text = f"too little load: {load.load} sent {sent} of the {due} requests that were due"
+            reasons = [each.error for each in journal.of(Unsent) if each.load == load.load]
+            held = f": {HELD_BACK_REMEDY}" * any(op.held for op in ops)
+            yield text + (f": {reasons[0]}" if reasons else held)
     for span in journal.faults:
         bounds = (span.start - NEAR_SECONDS, span.end + NEAR_SECONDS)
         found = (

@@ -18,12 +18,12 @@ from k8slite.cluster.spec import ClusterSpec, InvalidSpec, components
 from k8slite.lab.base.fields import Invalid, unknown
 from k8slite.lab.checkers.conditions.http import HttpProbe
 from k8slite.lab.injection.processes.targets import why_not
-from k8slite.lab.scenario.loads import HttpLoad, StoreLoad
 from k8slite.lab.scenario.references import check_targets
 from k8slite.lab.scenario.steps import Inject, walk
 from k8slite.lab.scenario.values import Cluster, Scenario
 from k8slite.lab.targets.resolution import Process, Snapshot
-from k8slite.lab.world import WorldError
+from k8slite.lab.workloads.workload import Abilities
+from k8slite.lab.world import NO_SERVICES, WorldError
 
 __all__ = ["check", "find_running", "open_new_cluster", "plan_cluster"]
 
@@ -61,17 +61,12 @@ def check(scenario: Scenario, spec: ClusterSpec) -> None:
         for each in components(spec)
     )
     check_targets(scenario, Snapshot(tuple(processes)))
-    no_services = ""
-    if spec.runtime == "fake" or spec.proxy == "none" or not spec.nodes:
-        no_services = "no Service can answer: that needs nodes that run pods, and a proxy"
-    for index, load in enumerate(scenario.loads):
-        if isinstance(load, HttpLoad) and no_services:
-            raise Invalid(no_services, "spec", "load", index)
-        if isinstance(load, StoreLoad) and not spec.raft_members:
-            raise Invalid(f"needs raftkv, but the store is {spec.store}", "spec", "load", index)
+    services = spec.runtime != "fake" and spec.proxy != "none" and spec.nodes > 0
+    store = "raftkv" if spec.raft_members else spec.store
+    scenario.check_loads(Abilities(simulated=False, services=services, store=store))
     for index, expectation in enumerate(scenario.expect):
-        if isinstance(expectation, HttpProbe) and expectation.service and no_services:
-            raise Invalid(no_services, "spec", "expect", index)
+        if isinstance(expectation, HttpProbe) and expectation.service and not services:
+            raise Invalid(NO_SERVICES, "spec", "expect", index)
 
 
 @contextlib.contextmanager

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from k8slite.lab.base.command_field import NOT_SIMULATED
 from k8slite.lab.base.fields import Invalid, Key
 from k8slite.lab.checkers.conditions.command import CommandProbe
 from k8slite.lab.checkers.conditions.http import HttpProbe
@@ -13,7 +14,6 @@ from k8slite.lab.faults.kinds.network import NetworkFault
 from k8slite.lab.faults.mesh import ChaosMesh
 from k8slite.lab.faults.values import Fault, Platform
 from k8slite.lab.faults.vocabulary import targets_of
-from k8slite.lab.scenario.loads import CommandLoad, HttpLoad
 from k8slite.lab.scenario.references import check_targets
 from k8slite.lab.scenario.steps import Inject, Run, WaitUntil, walk
 from k8slite.lab.scenario.values import Cluster, Scenario
@@ -28,12 +28,13 @@ from k8slite.lab.targets.notation import (
     parts_of,
 )
 from k8slite.lab.targets.resolution import Process, Snapshot
+from k8slite.lab.workloads.workload import Abilities
+from k8slite.lab.world import NO_SERVICES
 
 __all__ = ["check", "config_of"]
 
 NODES_MAX: Final = 250
 REMEDY: Final = "leave it out, or run without --simulate"
-NO_COMMANDS: Final = "a command runs in real time, so it cannot be part of a simulation"
 NO_POD_TRAFFIC: Final = (
     "simulated pods run no programs: they only answer the `http` load and probes, which come from "
     "nodes, so there is no traffic between these ends"
@@ -55,6 +56,8 @@ def check(scenario: Scenario) -> None:
     """Raise Invalid, with the path in the file, for the first thing that cannot be simulated."""
     if scenario.cluster.nodes > NODES_MAX:
         raise Invalid(f"a simulation has at most {NODES_MAX} nodes", "spec", "cluster", "nodes")
+    services = scenario.cluster.nodes > 0 and scenario.cluster.proxy != "none"
+    scenario.check_loads(Abilities(simulated=True, services=services), f": {REMEDY}")
     for path, part in _parts(scenario):
         if reason := _why_not(part, scenario.cluster):
             raise Invalid(f"{reason}: {REMEDY}", *path)
@@ -62,7 +65,7 @@ def check(scenario: Scenario) -> None:
 
 
 def _parts(scenario: Scenario) -> Iterator[tuple[tuple[Key, ...], object]]:
-    lists = {"setup": scenario.setup, "load": scenario.load or (), "expect": scenario.expect}
+    lists = {"setup": scenario.setup, "expect": scenario.expect}
     for key, parts in lists.items():
         for index, part in enumerate(parts):
             yield ("spec", key, index), part
@@ -71,14 +74,14 @@ def _parts(scenario: Scenario) -> Iterator[tuple[tuple[Key, ...], object]]:
 
 
 def _why_not(part: object, cluster: Cluster) -> str:
-    if isinstance(part, Run | CommandLoad | CommandProbe):
-        return NO_COMMANDS
+    if isinstance(part, Run | CommandProbe):
+        return NOT_SIMULATED
     if isinstance(part, HttpProbe) and part.url:
         return "a simulation reaches no URL, only its own Services"
     if isinstance(part, HttpProbe) and (part.contains or part.status not in (None, 200)):
         return "simulated pods run no programs: each answers with the status 200 and its name"
-    if isinstance(part, HttpLoad | HttpProbe) and (not cluster.nodes or cluster.proxy == "none"):
-        return "no Service can answer without nodes and a proxy"
+    if isinstance(part, HttpProbe) and (not cluster.nodes or cluster.proxy == "none"):
+        return NO_SERVICES
     if isinstance(part, Inject):
         platform = Platform("simulation", cluster.control_planes)
         return part.fault.why_not(platform) or _why_not_target(part.fault)

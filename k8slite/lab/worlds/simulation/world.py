@@ -19,7 +19,7 @@ import trio
 import netsim
 from k8slite.client.client import Client, open_client
 from k8slite.cluster.timings import DEFAULT
-from k8slite.lab.base.command_field import Command
+from k8slite.lab.base.command_field import NOT_SIMULATED, Command
 from k8slite.lab.clusters.simulated.cluster import (
     ClusterConfig,
     SimCluster,
@@ -38,7 +38,7 @@ from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.targets.resolution import NoTarget, NotNow
 from k8slite.lab.world import CannotInject, CommandResult, Connect, Report, WorldError
 from k8slite.lab.worlds.services import service_address
-from k8slite.lab.worlds.simulation.limits import NO_COMMANDS, config_of
+from k8slite.lab.worlds.simulation.limits import config_of
 from raftkv import client as store
 from raftkv.base.streams import only_error
 
@@ -124,7 +124,7 @@ class SimWorld:
         return connect
 
     async def run_command(self, command: Command, directory: str) -> CommandResult:
-        raise WorldError(NO_COMMANDS)
+        raise WorldError(NOT_SIMULATED)
 
 
 def simulate(

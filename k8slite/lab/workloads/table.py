@@ -1,0 +1,40 @@
+"""The table of all workloads, and the format of `load` that follows from it."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from k8slite.lab.base.fields import Type, one_of, record
+from k8slite.lab.base.table import Table
+from k8slite.lab.workloads.api import ApiLoad
+from k8slite.lab.workloads.command import CommandLoad
+from k8slite.lab.workloads.http import HttpLoad
+from k8slite.lab.workloads.store import StoreLoad
+from k8slite.lab.workloads.workload import Workload
+
+__all__ = ["LOAD", "WORKLOADS", "load_entry"]
+
+WORKLOADS: Final[Table[Workload]] = Table(
+    Workload,
+    "k8slite.workloads",
+    [
+        ApiLoad,
+        StoreLoad,
+        HttpLoad,
+        CommandLoad,
+    ],
+)
+
+
+def load_entry() -> Type:
+    """The type of an entry of `load`, with the workloads that the table has now."""
+    kinds = {kind: record(cls, short=cls.short) for kind, cls in WORKLOADS.items()}
+    return one_of("load", kinds, lambda load: load.kind)
+
+
+LOAD: Final = Type(
+    lambda written: load_entry().read(written),
+    {"$ref": "#/definitions/load"},
+    lambda load: {load.kind: record(type(load), short=load.short).write(load)},
+)
+"""Like `load_entry()`, but it consults the table at each use."""
