@@ -5,13 +5,16 @@ from __future__ import annotations
 import json
 from collections import deque
 from collections.abc import AsyncGenerator, Mapping
+from math import inf
 from typing import Any, Final
+from urllib.parse import quote
 
 import trio
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.base.grpc.protocol import GrpcError, Status
-from raftkv.base.grpc.service import Method
+from raftkv.base.grpc.server import DEADLINE
+from raftkv.base.grpc.service import Handler, Method, timeout_of
 from raftkv.base.http.server import Answer, Later, Request
 from raftkv.errors import KvError
 from raftkv.etcd.gateway_json import HTTP_STATUS, ROUTES, decode, encode
@@ -21,18 +24,44 @@ from raftkv.etcd.outcomes import rpc_error
 __all__ = ["Gateway"]
 
 JSON: Final = "application/json"
+UNKNOWN_NAMED_MAX: Final = 8
 
 
 class _Call:
     """Stands for a gRPC call. All its requests have arrived, and responses become lines."""
 
-    def __init__(self, request: Request, messages: list[Any]) -> None:
+    def __init__(self, request: Request, method: Method) -> None:
+        """Raises GrpcError."""
         self.require_leader = request.headers.get(b"grpc-metadata-hasleader") == b"true"
-        self.requests = deque(messages)
-        self.output, self.lines = trio.open_memory_channel[bytes](0)
+        timeout = request.headers.get(b"grpc-timeout")
+        try:
+            self.deadline = trio.current_time() + timeout_of(timeout) if timeout else inf
+        except GrpcError as error:
+            raise GrpcError(Status.INVALID_ARGUMENT, error.message) from None
+        unknown: list[str] = []
+        self.requests = deque(decode(method.request, request.body, unknown))
+        if len(self.requests) > 1 and not method.streams:
+            raise GrpcError(Status.INVALID_ARGUMENT, "this method takes one request, not several")
+        names = ", ".join(quote(ascii(name)[1:-1][:40]) for name in unknown[:UNKNOWN_NAMED_MAX])
+        self.headers = (f'Warning: 299 - "unknown fields are ignored: {names}"',) if unknown else ()
+        self.output, self.lines = trio.open_memory_channel[bytes | GrpcError](0)
+
+    async def run(self, handler: Handler, *request: Any) -> Any:
+        """The result of the handler, or its GrpcError."""
+        with trio.move_on_at(self.deadline):
+            try:
+                return await handler(self, *request)
+            except KvError as error:
+                return rpc_error(error)
+            except GrpcError as error:
+                return error
+        return GrpcError(Status.DEADLINE_EXCEEDED, DEADLINE)
 
     async def receive(self) -> Any | None:
         return self.requests.popleft() if self.requests else None
+
+    async def wait_room(self) -> None:
+        """A connection has one call at a time, and `send` waits for the client."""
 
     async def send(self, response: Any) -> None:
         await self.output.send(_json({"result": encode(response)}) + b"\n")
@@ -52,41 +81,45 @@ class Gateway:
         if request.method != "POST":
             return _refusal(GrpcError(Status.UNIMPLEMENTED, "Method Not Allowed"), 405)
         try:
-            call = _Call(request, decode(method.request, request.body))
+            call = _Call(request, method)
         except GrpcError as error:
             return _refusal(error)
-        if method.streams:
-            return Answer(body=self._stream(method, call), content_type=JSON)
-        return Later(lambda: self._unary(method, call))
+        return Later(lambda: (self._stream if method.streams else self._unary)(method, call))
 
     async def _unary(self, method: Method, call: _Call) -> Answer:
-        try:
-            response = await method.handler(call, call.requests[0])
-        except KvError as error:
-            return _refusal(rpc_error(error))
-        except GrpcError as error:
-            return _refusal(error)
+        response = await call.run(method.handler, call.requests[0])
+        if isinstance(response, GrpcError):
+            return _refusal(response)
         if isinstance(response, Parts):
             response = MESSAGES["RangeResponse"].FromString(response.SerializeToString())
-        return Answer(body=_json(encode(response)), content_type=JSON)
+        return Answer(200, _json(encode(response)), JSON, call.headers)
 
-    async def _stream(self, method: Method, call: _Call) -> AsyncGenerator[bytes]:
-        scope = trio.CancelScope()
+    async def _stream(self, method: Method, call: _Call) -> Answer:
+        """Wait for the first message, so that a stream that fails at once has an error's status."""
+        scope, status = trio.CancelScope(), 200
 
         async def run() -> None:
             with scope, call.output:
-                try:
-                    await method.handler(call)
-                except (KvError, GrpcError) as error:
-                    failure = rpc_error(error) if isinstance(error, KvError) else error
-                    await call.output.send(_json({"error": _stream_error(failure)}) + b"\n")
+                if (error := await call.run(method.handler)) is not None:
+                    await call.output.send(error)
 
-        self._nursery.start_soon(run)
-        try:
-            async for line in call.lines:
-                yield line
-        finally:
-            scope.cancel()
+        async def lines() -> AsyncGenerator[bytes]:
+            nonlocal status
+            self._nursery.start_soon(run)
+            try:
+                line = await anext(call.lines, None)
+                if isinstance(line, GrpcError):
+                    status = HTTP_STATUS.get(line.status, 500)
+                yield b""
+                while line is not None:
+                    yield _error_line(line) if isinstance(line, GrpcError) else line
+                    line = await anext(call.lines, None)
+            finally:
+                scope.cancel()
+
+        body = lines()
+        await anext(body)
+        return Answer(status, body, JSON, call.headers)
 
 
 def _refusal(error: GrpcError, status: int = 0) -> Answer:
@@ -94,10 +127,11 @@ def _refusal(error: GrpcError, status: int = 0) -> Answer:
     return Answer(status or HTTP_STATUS.get(error.status, 500), _json(body), JSON)
 
 
-def _stream_error(error: GrpcError) -> dict[str, Any]:
-    """With the fields of etcd 3.4 and those of 3.6."""
+def _error_line(error: GrpcError) -> bytes:
+    """The end of a stream that failed, with the fields of etcd 3.4 and those of 3.6."""
     code, http_code = int(error.status), HTTP_STATUS.get(error.status, 500)
-    return {"grpc_code": code, "http_code": http_code, "code": code, "message": error.message}
+    fields = {"grpc_code": code, "http_code": http_code, "code": code, "message": error.message}
+    return _json({"error": fields}) + b"\n"
 
 
 def _json(value: Any) -> bytes:

@@ -62,10 +62,13 @@ class Kv:
     # The frequent requests begin without a task. Invalid ones are left to the handlers below.
 
     def start_range(self, call: Call, request: Any) -> bool:
-        if request.range_end or request.serializable or not request.key:
+        if request.range_end or request.serializable:
             return False
         member = self._member
-        _, key, _, _, revision, _, count_only = translate.range_operation(request)
+        try:
+            _, key, _, _, revision, _, count_only = translate.range_operation(request)
+        except KvError:
+            return False
         return member.submit(
             call,
             ("range", key, None, 0, revision, COUNT_ONLY if count_only else 0),

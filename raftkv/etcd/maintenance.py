@@ -30,7 +30,7 @@ __all__ = ["maintenance_methods"]
 
 NOSPACE: Final = 1
 GET: Final = 0
-ACTIVATE: Final = 1
+DEACTIVATE: Final = 2
 EXIT_SECONDS: Final = 5.0
 EXPORTER: Final = module_command("raftkv.cli", "snapshot", "export", "-", "-")
 
@@ -63,8 +63,9 @@ def maintenance_methods(member: Member) -> dict[str, Method]:
         )
         for name, handler in handlers.items()
     }
-    auth_status = Method(MESSAGES["AuthStatusRequest"], service.auth_status)
-    return {**methods, "/etcdserverpb.Auth/AuthStatus": auth_status}
+    for name, handler in (("AuthStatus", service.auth_status), ("Authenticate", service.log_in)):
+        methods[f"/etcdserverpb.Auth/{name}"] = Method(MESSAGES[f"{name}Request"], handler)
+    return methods
 
 
 class Maintenance:
@@ -131,14 +132,20 @@ class Maintenance:
                 await call.send(SnapshotResponse(header=header, blob=blob))
 
     async def alarm(self, call: Call, request: Any) -> Any:
-        if request.action == ACTIVATE:
+        if request.action not in (GET, DEACTIVATE):
             raise GrpcError(
                 Status.UNIMPLEMENTED,
                 "etcdserver: alarms can't be set: NOSPACE is on while the store is above its quota",
             )
         member, alarms = self._member, []
         status = await member.status()
-        if request.action == GET and request.alarm in (0, NOSPACE) and _is_full(status):
+        if request.alarm in (0, NOSPACE) and _is_full(status):
+            if request.action == DEACTIVATE:
+                raise GrpcError(
+                    Status.FAILED_PRECONDITION,
+                    "etcdserver: NOSPACE stays on while the store is above its quota: delete keys "
+                    "and compact, and it ends by itself",
+                )
             alarms.append(AlarmMember(memberID=status["id"], alarm=NOSPACE))
         return AlarmResponse(header=member.header(), alarms=alarms)
 
@@ -168,6 +175,10 @@ class Maintenance:
     async def auth_status(self, call: Call, request: Any) -> Any:
         """There are no users and roles; clients are authenticated by certificates."""
         return AuthStatusResponse(header=self._member.header(), enabled=False)
+
+    async def log_in(self, call: Call, request: Any) -> Any:
+        """Clients that have a password know this error by its text, and go on without a token."""
+        raise GrpcError(Status.FAILED_PRECONDITION, "etcdserver: authentication is not enabled")
 
 
 @contextlib.asynccontextmanager

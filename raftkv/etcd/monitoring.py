@@ -67,6 +67,8 @@ class Monitoring:
         return await self._probe(request, status, (check,) if check else checks)
 
     async def _health_problem(self, request: Request, status: dict[str, Any]) -> str:
+        if status["data_lost"]:
+            return "ALARM CORRUPT"
         if status["db_size"] > status["quota"] and "NOSPACE" not in request.all("exclude"):
             return "ALARM NOSPACE"
         if request.query.get("serializable") == "true":
@@ -79,7 +81,7 @@ class Monitoring:
     async def _probe(
         self, request: Request, status: dict[str, Any], checks: tuple[str, ...]
     ) -> Answer:
-        """A member that answers at all can read its own state, and stops if it is corrupt."""
+        """A member that answers at all can read its own state, unless it has lost its data."""
         lines, failed = [], False
         for check in checks:
             problem = ""
@@ -87,6 +89,8 @@ class Monitoring:
                 continue
             if check == "linearizable_read":
                 problem = await self._read_problem()
+            elif check == "data_corruption":
+                problem = status["data_lost"]
             elif check == "non_learner" and status["id"] in status["learners"]:
                 problem = "not supported for learner"
             lines.append(f"[-]{check} failed: {problem}\n" if problem else f"[+]{check} ok\n")

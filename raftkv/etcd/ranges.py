@@ -9,7 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-__all__ = ["arranged", "needs_all"]
+from raftkv.errors import InvalidRequest
+
+__all__ = ["arranged", "check_sorting", "needs_all"]
 
 Pair = Sequence[Any]
 """key, value, create revision, mod revision, version, lease"""
@@ -23,6 +25,12 @@ TARGETS: Final[dict[int, Callable[[Pair], Any]]] = {
     3: lambda pair: pair[3],  # MOD
     4: lambda pair: pair[1],  # VALUE
 }
+
+
+def check_sorting(request: Any) -> None:
+    """Raise InvalidRequest for an order or a target that does not exist."""
+    if not 0 <= request.sort_order <= DESCEND or request.sort_target not in TARGETS:
+        raise InvalidRequest("etcdserver: invalid sort option")
 
 
 def needs_all(request: Any) -> bool:
@@ -45,7 +53,7 @@ def arranged(request: Any, pairs: Sequence[Pair]) -> tuple[Sequence[Pair], bool]
     if needs_all(request):
         pairs = [pair for pair in pairs if _wanted(request, pair)]
     if request.sort_target != BY_KEY or request.sort_order == DESCEND:
-        target = TARGETS.get(request.sort_target, TARGETS[BY_KEY])
+        target = TARGETS[request.sort_target]
         pairs = sorted(pairs, key=target, reverse=request.sort_order == DESCEND)
     if 0 < request.limit < len(pairs):
         return pairs[: request.limit], True

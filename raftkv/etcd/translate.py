@@ -12,7 +12,7 @@ from typing import Any, Final
 from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.errors import EmptyKey, InvalidRequest, KeyNotFound, LeaseNotFound, TooManyOps
 from raftkv.etcd.outcomes import lease_provided, value_provided
-from raftkv.etcd.ranges import arranged, needs_all
+from raftkv.etcd.ranges import arranged, check_sorting, needs_all
 
 __all__ = [
     "delete_command",
@@ -75,12 +75,13 @@ def event(row: Sequence[Any]) -> Any:
 
 
 def range_operation(request: Any) -> list[Any]:
-    """`["range", key, end, limit, revision, keys_only, count_only]`. Raises EmptyKey.
+    """`["range", key, end, limit, revision, keys_only, count_only]`. Raises KvError.
 
     With a sort target, values are read even if only keys are requested.
     """
     if not request.key:
         raise EmptyKey
+    check_sorting(request)
     limit = 0 if needs_all(request) else max(request.limit, 0)
     if limit and request.sort_target:
         limit += 1  # without a sort order, etcd sorts only the first limit + 1 pairs

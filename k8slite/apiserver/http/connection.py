@@ -34,6 +34,7 @@ from k8slite.apiserver.http.message import (
 )
 from k8slite.apiserver.http.parser import BadRequest, RequestParser
 from raftkv.base.host import Address
+from raftkv.base.http.parser import CONTINUE
 from raftkv.base.streams import Wakeup, send_nowait
 from raftkv.base.tls import TlsStream
 
@@ -334,7 +335,7 @@ class _Connection:
             while not (parser.ready or self._ended):
                 if parser.wants_continue:
                     parser.wants_continue = self._flushing = False
-                    self._unsent = (self._unsent or b"") + b"HTTP/1.1 100 Continue\r\n\r\n"
+                    self._unsent = (self._unsent or b"") + CONTINUE
                 if self._unsent is not None and not self._flushing:
                     return
                 if parser.begun and not begun:

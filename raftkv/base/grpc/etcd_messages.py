@@ -100,6 +100,7 @@ MoveLeaderRequest: targetID=1 uint64
 MoveLeaderResponse: header=1 ResponseHeader
 DowngradeRequest: action=1 int32, version=2 string
 DowngradeResponse: header=1 ResponseHeader, version=2 string
+AuthenticateRequest: name=1 string, password=2 string
 AuthStatusRequest:
 AuthStatusResponse: header=1 ResponseHeader, enabled=2 bool, authRevision=3 uint64
 

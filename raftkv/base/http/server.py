@@ -1,8 +1,9 @@
 """A small HTTP/1.1 server, for all components but the API server.
 
 Passes each request to one handler, and writes its response, complete or chunked.
-With `Upgrade` the connection leaves HTTP. Clients that send invalid data, or more than
-PIPELINED_MAX pipelined requests during a chunked response, are disconnected.
+With `Upgrade` the connection leaves HTTP. A request that is invalid, too large or cut off is
+refused, and never reaches the handler. Clients that send invalid data, or more than
+PIPELINED_MAX pipelined requests, while they wait for a long response are disconnected.
 """
 
 from __future__ import annotations
@@ -10,14 +11,15 @@ from __future__ import annotations
 import logging
 import ssl
 from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import AbstractContextManager, aclosing, nullcontext
+from contextlib import AbstractContextManager, aclosing, nullcontext, suppress
 from http import HTTPStatus
 from typing import NamedTuple, Protocol
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 import attrs
-import httptools
 import trio
+
+from raftkv.base.http.parser import CONTINUE, HEAD_BYTES_MAX, BadRequest, Parser
 
 __all__ = [
     "ONE_REQUEST",
@@ -37,8 +39,8 @@ log = logging.getLogger(__name__)
 RECEIVE_BYTES = 16 * 1024
 PIPELINED_MAX = 16
 HANDSHAKE_SECONDS = 10.0
+LINGER_SECONDS = 2.0
 STREAM_ERRORS = (trio.BrokenResourceError, trio.ClosedResourceError, ssl.SSLError, OSError)
-PARSE_ERRORS = (httptools.HttpParserError, ValueError)
 
 
 class Listener(Protocol):
@@ -58,6 +60,7 @@ class Limits:
     request_seconds: float = 120.0
     """The time for a whole request to arrive, counted from the previous response."""
     request_bytes: int = 64 * 1024
+    """The size of a request's body, and of its head."""
     keep_alive: bool = True
 
 
@@ -128,58 +131,37 @@ class Later:
 Handler = Callable[[Request], Awaitable[Answer | Upgrade | Later]]
 
 
+class _Parser(Parser[tuple[Request, bool]]):
+    """Makes each request, with whether another one may follow it."""
+
+    def __init__(self, identity: Identity | None, limits: Limits) -> None:
+        super().__init__(limits.request_bytes, min(limits.request_bytes, HEAD_BYTES_MAX))
+        self._identity = identity
+
+    def _request(self, method: str, body: bytes) -> tuple[Request, bool]:
+        parts = urlsplit(self._url.decode("latin-1"))
+        values = tuple(parse_qsl(parts.query, keep_blank_values=True))
+        path, query = unquote(parts.path), dict(values)
+        request = Request(method, path, query, self._identity, self._headers, values, body)
+        return request, self.keep_alive
+
+
 class _Connection:
-    """One connection: the parser's callbacks, and the request loop."""
+    """The request loop of one connection."""
 
     def __init__(
         self, stream: trio.abc.Stream, handler: Handler, identity: Identity | None, limits: Limits
     ) -> None:
         self._stream = stream
         self._handler = handler
-        self._identity = identity
         self._limits = limits
-        self._parser = httptools.HttpRequestParser(self)
-        self._url = b""
-        self._headers: dict[bytes, bytes] = {}
-        self._body: list[bytes] = []
-        self._size = 0
-        self._early: bytes | None = None  # data after an upgrade request
-        self._ready: list[tuple[Request, bool]] = []
+        self._parser = _Parser(identity, limits)
         self._over = False  # the client disconnected or sent invalid data during a response
-
-    def on_message_begin(self) -> None:
-        self._url, self._size = b"", 0
-        self._headers, self._body = {}, []
-
-    def on_url(self, url: bytes) -> None:
-        self._url += url
-
-    def on_header(self, name: bytes, value: bytes) -> None:
-        name = name.lower()
-        known = self._headers.get(name)
-        self._headers[name] = value if known is None else known + b", " + value
-
-    def on_body(self, body: bytes) -> None:
-        self._body.append(body)
-
-    def on_message_complete(self) -> None:
-        parts = urlsplit(self._url.decode("latin-1"))
-        values = tuple(parse_qsl(parts.query, keep_blank_values=True))
-        request = Request(
-            self._parser.get_method().decode(),
-            unquote(parts.path),
-            dict(values),
-            self._identity,
-            self._headers,
-            values,
-            b"".join(self._body),
-        )
-        self._ready.append((request, bool(self._parser.should_keep_alive())))
 
     async def serve(self, first: bytes = b"") -> None:
         while await self._receive(first):
             first = b""
-            request, keep = self._ready.pop(0)
+            request, keep = self._parser.ready.popleft()
             answer = await self._handler(request)
             if isinstance(answer, Later):
                 async with trio.open_nursery() as nursery:
@@ -191,28 +173,40 @@ class _Connection:
             if isinstance(answer, Upgrade):
                 await self._hand_over(answer)
                 return
-            keep = keep and self._limits.keep_alive and self._early is None
+            keep = keep and self._limits.keep_alive and self._parser.upgraded is None
             await self._write(answer, keep=keep, head_only=request.method == "HEAD")
             if not keep or self._over:
                 return
 
     async def _receive(self, first: bytes) -> bool:
         """Read until a request is complete. Returns False if the connection must be closed."""
+        parser = self._parser
         with trio.move_on_after(self._limits.request_seconds):
-            while not self._ready:
-                data, first = first or await self._stream.receive_some(RECEIVE_BYTES), b""
-                self._size += len(data)
-                if not data or self._size > self._limits.request_bytes:
-                    return False
-                try:
-                    self._parser.feed_data(data)
-                except httptools.HttpParserUpgrade as upgrade:
-                    self._early = bytes(data[upgrade.args[0] :])
-                except PARSE_ERRORS:
-                    await self._write(Answer(400, b"bad request"), keep=False)
-                    return False
-            return True
+            try:
+                parser.feed(first)
+                while not parser.ready:
+                    if parser.wants_continue:
+                        parser.wants_continue = False
+                        await self._stream.send_all(CONTINUE)
+                    if data := await self._stream.receive_some(RECEIVE_BYTES):
+                        parser.feed(data)
+                    elif parser.begun:
+                        raise BadRequest(400, "the request is incomplete")
+                    else:
+                        return False
+                return True
+            except BadRequest as error:
+                await self._refuse(error)
         return False
+
+    async def _refuse(self, error: BadRequest) -> None:
+        await self._write(Answer(error.status, error.message.encode()), keep=False)
+        if error.status in (413, 431):
+            # Many clients read only when they have sent all. Closing before that would reset the
+            # connection, and they would never see the refusal.
+            with trio.move_on_after(LINGER_SECONDS) as silence:
+                while await self._stream.receive_some(RECEIVE_BYTES):
+                    silence.deadline = trio.current_time() + LINGER_SECONDS
 
     async def _hand_over(self, answer: Upgrade) -> None:
         lines = [b"HTTP/1.1 101 Switching Protocols"]
@@ -224,7 +218,7 @@ class _Connection:
                 with trio.CancelScope(shield=True):
                     await answer.abandon()
             raise
-        await answer.run(self._stream, self._early or b"")
+        await answer.run(self._stream, self._parser.upgraded or b"")
 
     async def _write(self, answer: Answer, *, keep: bool, head_only: bool = False) -> None:
         head = [
@@ -239,33 +233,30 @@ class _Connection:
             await self._stream.send_all("\r\n".join([*head, "", ""]).encode() + body)
             return
         head.append("Transfer-Encoding: chunked")
-        await self._stream.send_all("\r\n".join([*head, "", ""]).encode())
-        if head_only:
-            await answer.body.aclose()
-            return
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._watch_hangup, nursery.cancel_scope)
-            async with aclosing(answer.body) as pieces:
+        async with aclosing(answer.body) as pieces:
+            await self._stream.send_all("\r\n".join([*head, "", ""]).encode())
+            if head_only:
+                return
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._watch_hangup, nursery.cancel_scope)
                 async for piece in pieces:
                     if piece:
                         await self._stream.send_all(b"%x\r\n%b\r\n" % (len(piece), piece))
-            await self._stream.send_all(b"0\r\n\r\n")
-            nursery.cancel_scope.cancel()
+                await self._stream.send_all(b"0\r\n\r\n")
+                nursery.cancel_scope.cancel()
 
     async def _watch_hangup(self, scope: trio.CancelScope) -> None:
         """Cancel a streaming response if the client disconnects, as following a log may never end.
 
         Requests that arrive meanwhile are handled after this response.
         """
-        try:
+        parser = self._parser
+        with suppress(*STREAM_ERRORS, BadRequest):
             while data := await self._stream.receive_some(RECEIVE_BYTES):
-                self._size += len(data)
-                if self._early is None:  # otherwise the connection is closed after this response
-                    self._parser.feed_data(data)
-                if self._size > self._limits.request_bytes or len(self._ready) > PIPELINED_MAX:
+                before = parser.upgraded
+                parser.feed(data)
+                if parser.upgraded is not before or len(parser.ready) > PIPELINED_MAX:
                     break
-        except (*STREAM_ERRORS, *PARSE_ERRORS, httptools.HttpParserUpgrade):
-            pass
         self._over = True
         scope.cancel()
 

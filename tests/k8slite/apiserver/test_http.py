@@ -393,3 +393,22 @@ async def test_a_stream_ends_when_its_client_closes_tls(tmp_path: Path) -> None:
             pass
         with trio.fail_after(20), pytest.raises(trio.BrokenResourceError):
             await ours.unwrap()
+
+
+@pytest.mark.parametrize("step", [1, 7, 1000])
+@pytest.mark.parametrize(
+    "body",
+    [
+        b"Content-Length: 3\r\n\r\nabc",
+        b"Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\nImpersonate-Group: late\r\n\r\n",
+    ],
+)
+def test_an_upgrade_with_a_body_is_declined_and_the_body_is_read(body: bytes, step: int) -> None:
+    head = b"DELETE /a HTTP/1.1\r\nConnection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\n"
+    data = (head + b"Impersonate-Group: a\r\nImpersonate-Group: b\r\n" + body) * 2
+    parser = RequestParser(Peer(None, None), LIMIT)
+    for at in range(0, len(data), step):
+        parser.feed(data[at : at + step])
+    found = [(each.method, each.body, each.headers[b"impersonate-group"]) for each in parser.ready]
+    assert found == [("DELETE", b"abc", b"a, b")] * 2
+    assert (parser.upgraded, parser.keep_alive) == (None, True)

@@ -26,7 +26,7 @@ class Served:
     async def handle(self, request: Request) -> Answer:
         if request.path == "/follow":
             return Answer(body=self._follow())
-        return Answer(body=request.path.encode())
+        return Answer(body=request.path.encode() + request.body)
 
     async def _follow(self) -> AsyncGenerator[bytes]:
         try:
@@ -140,3 +140,45 @@ async def test_closing_the_listener_closes_the_connections(autojump_clock) -> No
         await trio.sleep(1)
         await listener.aclose()
         assert await receive_all(stream) == b""
+
+
+async def exchange(sent: bytes) -> bytes:
+    """All that a server answers to these bytes. Its handler returns the path and the body."""
+    async with serving(Limits(request_bytes=1000)) as (_, connect):
+        stream = await connect()
+        await stream.send_all(sent)
+        await stream.send_eof()
+        return await receive_all(stream)
+
+
+@pytest.mark.parametrize(
+    ("sent", "status"),
+    [
+        (b"Content-Length: 1001\r\n\r\n" + bytes(1001), 413),
+        (b"Content-Length: 1001\r\nExpect: 100-continue\r\n\r\n", 413),
+        (b"Transfer-Encoding: chunked\r\n\r\n3e9\r\n" + bytes(1001) + b"\r\n0\r\n\r\n", 413),
+        (b"A: " + b"a" * 2000 + b"\r\n\r\n", 431),
+        (b"Content-Length: 3\r\n\r\nab", 400),
+        (b"Transfer-Encoding: chunked\r\n\r\n2\r\nab\r\n", 400),
+        (b"Transfer-Encoding: gzip, chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n", 501),
+        (b"Expect: more\r\n\r\n", 417),
+    ],
+    ids=range(8),
+)
+@pytest.mark.parametrize("upgrade", [b"", b"Connection: Upgrade\r\nUpgrade: h2c\r\n"])
+async def test_a_request_that_is_not_whole_is_refused(autojump_clock, sent, status, upgrade):
+    answer = await exchange(b"POST /a HTTP/1.1\r\n" + upgrade + sent)
+    assert answer.startswith(b"HTTP/1.1 %d " % status)
+    assert answer.count(b"HTTP/1.1") == 1
+
+
+async def test_the_body_is_asked_for_if_the_client_waits(autojump_clock) -> None:
+    async with serving(ONE_REQUEST) as (_, connect):
+        stream = await connect()
+        await stream.send_all(
+            b"POST /a HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n"
+            b"Expect: 100-continue\r\nContent-Length: 2\r\n\r\n"
+        )
+        assert await stream.receive_some() == b"HTTP/1.1 100 Continue\r\n\r\n"
+        await stream.send_all(b"bc")
+        assert (await receive_all(stream)).endswith(b"\r\n\r\n/abc")

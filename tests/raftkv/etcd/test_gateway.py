@@ -190,3 +190,56 @@ async def test_a_follower_never_shows_less_than_it_has_answered(tmp_path):
             await fronts.call("KV/Put", follower, key=b"k", value=b"%d" % number)
             found = await fronts.call("KV/Range", follower, key=b"k", serializable=True)
             assert found.kvs[0].value == b"%d" % number
+
+
+async def post(fronts, path, body, *headers):
+    """The head of the response to a request with further headers."""
+    head = "\r\n".join([f"POST {path} HTTP/1.1", f"Content-Length: {len(body)}", *headers])
+    async with await trio.open_tcp_stream(*fronts.addresses[1]) as stream:
+        await stream.send_all(f"{head}\r\n\r\n{body}".encode())
+        with trio.fail_after(30):
+            return (await stream.receive_some()).decode().partition("\r\n\r\n")[0]
+
+
+async def test_a_request_is_carried_out_whole_or_refused(tmp_path):
+    put = json.dumps({"key": KEY, "value": b64("v")})
+    async with open_fronts(tmp_path) as fronts:
+        assert " 400 " in await post(fronts, "/v3/kv/put", put * 2)
+        assert " 413 " in await post(fronts, "/v3/kv/put", put + " " * 5_000_000)
+        assert " 429 " in await post(fronts, "/v3/lock/lock", f'{{"name": "{"A" * 3_000_000}"}}')
+        assert " 400 " in await post(fronts, "/v3/kv/put", put, "Grpc-Timeout: soon")
+        assert (await ask(fronts, "/v3/kv/range", {"key": KEY, "sort_target": 9}))[0] == 400
+        assert "kvs" not in (await ask(fronts, "/v3/kv/range", {"key": KEY}))[1]
+        txn = f'{{"success": [{{"request_put": {put}}}], "failur\\r\\n": []}}'
+        head = await post(fronts, "/v3/kv/txn", txn, "Connection: Upgrade", "Upgrade: h2c")
+        assert 'Warning: 299 - "unknown fields are ignored: failur%5Cr%5Cn"' in head
+        assert (await ask(fronts, "/v3/kv/range", {"key": KEY}))[1]["kvs"][0]["value"] == b64("v")
+
+
+async def test_a_deadline_ends_a_call_and_a_stream_with_its_status(tmp_path):
+    async with open_fronts(tmp_path) as fronts:
+        await ask(fronts, "/v3/lock/lock", {"name": KEY})
+        for path, name in (("/v3/lock/lock", KEY), ("/v3/election/observe", b64("nobody"))):
+            head = await post(fronts, path, json.dumps({"name": name}), "Grpc-Timeout: 50m")
+            assert head.startswith("HTTP/1.1 504 ")
+
+
+async def test_an_alarm_that_stays_is_not_reported_as_disarmed(tmp_path):
+    async with open_fronts(tmp_path, quota_bytes=1) as fronts:
+        await ask(fronts, "/v3/kv/put", {"key": KEY})
+        assert (await ask(fronts, "/v3/maintenance/alarm", {}))[1]["alarms"]
+        disarm = {"action": "DEACTIVATE", "alarm": "NOSPACE"}
+        assert (await ask(fronts, "/v3/maintenance/alarm", disarm))[0] == 400
+
+
+async def test_a_member_that_lost_its_data_is_not_healthy(tmp_path):
+    async with open_fronts(tmp_path) as fronts:
+        fronts.cluster.servers[1].integrity.report_loss("its log was cut")
+        for path in ("/health?serializable=true", "/readyz/data_corruption"):
+            assert (await ask(fronts, path))[0] == 503
+
+
+async def test_a_client_with_a_password_is_told_that_it_needs_none(tmp_path):
+    async with open_fronts(tmp_path) as fronts:
+        _, error = await ask(fronts, "/v3/auth/authenticate", {"name": "app", "password": "x"})
+        assert (error["code"], error["message"]) == (9, "etcdserver: authentication is not enabled")
