@@ -7,6 +7,7 @@ refuse.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Sequence
 from typing import Any
 
@@ -16,7 +17,7 @@ from raftkv.base.streams import Flusher, Wakeup, plain_socket, send_nowait
 from raftkv.base.tls import TlsStream
 from raftkv.wire.framing import encode, join_messages, pack
 
-__all__ = ["Outbox"]
+__all__ = ["DirectOutbox", "Outbox"]
 
 CROWDED_BYTES = 4 * 1024 * 1024
 CROWDED_MESSAGES = 8_192
@@ -164,3 +165,31 @@ class Outbox:
         finally:
             self._stream = None
             self._sending = False
+
+
+class DirectOutbox(Outbox):
+    """An outbox whose messages are not encoded: one task of this process takes them."""
+
+    __slots__ = ("_queue",)
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._queue: deque[tuple[Sequence[Any], int]] = deque()
+
+    @property
+    def crowded(self) -> bool:
+        return self._packed_bytes > CROWDED_BYTES or len(self._queue) > CROWDED_MESSAGES
+
+    def add(self, message: Sequence[Any], size: int = 0) -> None:
+        """`size`: the bytes of a message that may be large."""
+        self._queue.append((message, size))
+        self._packed_bytes += size
+        self._wakeup.set()
+
+    async def take(self) -> Sequence[Any]:
+        """Wait for the next message."""
+        while not self._queue:
+            await self._wakeup.wait()
+        message, self._flying_bytes = self._queue.popleft()
+        self._sent()
+        return message

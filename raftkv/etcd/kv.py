@@ -18,6 +18,9 @@ from raftkv.wire.protocol import COUNT_ONLY, MAX_REQUEST_BYTES
 __all__ = ["kv_methods"]
 
 CompactionResponse: Final = MESSAGES["CompactionResponse"]
+PAIR_BYTES: Final = 256 * 1024
+RANGE_BYTES: Final = 2 * 1024 * 1024
+"""What is set aside for a response with one pair, and with many, until its size is known."""
 
 
 def kv_methods(member: Member) -> dict[str, Method]:
@@ -30,12 +33,19 @@ def kv_methods(member: Member) -> dict[str, Method]:
         "Compact": service.compact,
     }
     starts = {"Range": service.start_range, "Put": service.start_put, "Txn": service.start_txn}
+    expects = {
+        "Range": _read_bytes,
+        "Put": _put_bytes,
+        "DeleteRange": _deleted_bytes,
+        "Txn": _txn_bytes,
+    }
     requests = {"Compact": "CompactionRequest"}
     return {
         f"/etcdserverpb.KV/{name}": Method(
             MESSAGES[requests.get(name, f"{name}Request")],
             member.led(handler),
             start=starts.get(name),
+            expects=expects.get(name),
         )
         for name, handler in handlers.items()
     }
@@ -142,6 +152,34 @@ class Kv:
             raise Compacted
         (revision,) = await self._member.write("compact", request.revision)
         return CompactionResponse(header=self._member.header(revision))
+
+
+def _read_bytes(request: Any) -> int:
+    return RANGE_BYTES if request.range_end else PAIR_BYTES
+
+
+def _put_bytes(request: Any) -> int:
+    return PAIR_BYTES if request.prev_kv else 0
+
+
+def _deleted_bytes(request: Any) -> int:
+    return _read_bytes(request) if request.prev_kv else 0
+
+
+def _txn_bytes(request: Any) -> int:
+    size = 0
+    for operation in (*request.success, *request.failure):
+        if kind := operation.WhichOneof("request"):
+            size += _OPERATION_BYTES[kind](getattr(operation, kind))
+    return min(size, RANGE_BYTES)
+
+
+_OPERATION_BYTES: Final = {
+    "request_range": _read_bytes,
+    "request_put": _put_bytes,
+    "request_delete_range": _deleted_bytes,
+    "request_txn": _txn_bytes,
+}
 
 
 def _check_size(request: Any) -> None:

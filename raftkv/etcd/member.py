@@ -21,15 +21,14 @@ from raftkv.base.grpc.server import DEADLINE, Call
 from raftkv.base.grpc.service import Handler
 from raftkv.base.host import Address, Listener, Net, Tls
 from raftkv.base.prometheus import Series
-from raftkv.base.streams import GONE, only_error, secured
+from raftkv.base.streams import only_error, secured
 from raftkv.client import KvClient
 from raftkv.client.connection import Connection, ConnectionLost
 from raftkv.errors import KvError, Timeout, Unavailable, UnknownOutcome
 from raftkv.etcd.outcomes import no_leader, rpc_error, timed_out
-from raftkv.wire.framing import encode
-from raftkv.wire.protocol import COUNT_ONLY, KEYS_ONLY, SERIALIZABLE, VERSION
+from raftkv.wire.protocol import COUNT_ONLY, KEYS_ONLY, SERIALIZABLE
 
-__all__ = ["LOCAL", "LocalMember", "Member", "MemberNet"]
+__all__ = ["LOCAL", "LocalMember", "Member", "MemberNet", "Session"]
 
 LOCAL: Final = Address("this member", 0)
 REQUEST_SECONDS: Final = 5.0
@@ -39,6 +38,19 @@ APPLY_SECONDS: Final = 0.001
 """Interval of checking whether this member has caught up."""
 Header: Final = MESSAGES["ResponseHeader"]
 T = TypeVar("T")
+
+
+class Session(Protocol):
+    """Requests and messages of the store's protocol, within the process and without encoding."""
+
+    async def send(self, request: list[Any]) -> None: ...
+    async def receive(self) -> Sequence[Any]:
+        """Empty when the member has stopped."""
+        ...
+
+
+class Sessions(Protocol):
+    def direct(self) -> contextlib.AbstractContextManager[Session]: ...
 
 
 class LocalMember(Protocol):
@@ -58,6 +70,8 @@ class LocalMember(Protocol):
     def advertised_address(self) -> Address: ...
     @property
     def sync_seconds(self) -> Series: ...
+    @property
+    def sessions(self) -> Sessions: ...
     def open_local(self) -> trio.abc.Stream: ...
     def attach(self, stream: trio.abc.Stream, first: bytes) -> None: ...
     def status(self) -> dict[str, Any]: ...
@@ -229,12 +243,3 @@ class Member:
             raise error from None
         except OSError as error:  # out of file descriptors
             raise Unavailable(f"{Unavailable.text}: {error}") from error
-
-    async def open_stream(self) -> trio.abc.Stream:
-        """Like `connection`, but returns the raw stream."""
-        try:
-            stream = await self._net.open_stream(LOCAL)
-            await stream.send_all(encode([[1, "hello", VERSION]]))
-        except GONE as error:
-            raise Unavailable(f"{Unavailable.text}: {error}") from error
-        return stream

@@ -1,6 +1,6 @@
 """The Watch service. One call can have many watches.
 
-Each call has its own connection to the member. If the client does not read, the member notices that
+Each call has its own session with the member. If the client does not read, the member notices that
 as with its own clients: the watches fall behind, read history later, and end if it was compacted.
 So events are not buffered here.
 
@@ -20,17 +20,15 @@ import trio
 from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.base.grpc.server import Call
 from raftkv.base.grpc.service import Method
-from raftkv.base.streams import GONE, only_error, receive
+from raftkv.base.streams import only_error
 from raftkv.errors import Compacted, KvError, NoLeader, Unavailable
-from raftkv.etcd.member import Member
+from raftkv.etcd.member import Member, Session
 from raftkv.etcd.outcomes import rpc_error
 from raftkv.etcd.translate import event
-from raftkv.wire.framing import FrameReader, encode
 from raftkv.wire.protocol import (
     ALL_WATCHES,
     CANCELED,
     EVENTS,
-    MAX_FRAME_FROM_MEMBER,
     MAX_REQUEST_BYTES,
     NO_DELETE,
     NO_PUT,
@@ -42,11 +40,11 @@ from raftkv.wire.protocol import (
 
 __all__ = ["watch_methods"]
 
-CHUNK_BYTES: Final = 64 * 1024
 NO_WATCH: Final = -1
 """Watch id in responses that concern no watch, or all of them."""
 DUPLICATE_ID: Final = "mvcc: duplicate watch ID provided on the WatchStream"
 EMPTY_RANGE: Final = "mvcc: watcher range is empty"
+UNKNOWN_FILTER: Final = "etcdserver: unknown filter of a watch"
 FILTERS: Final = {0: NO_PUT, 1: NO_DELETE}
 WatchResponse: Final = MESSAGES["WatchResponse"]
 
@@ -54,7 +52,8 @@ WatchResponse: Final = MESSAGES["WatchResponse"]
 def watch_methods(member: Member) -> dict[str, Method]:
     async def watch(call: Call) -> None:
         await member.caught_up()
-        await WatchCall(call, member).run()
+        with member.local.sessions.direct() as session:
+            await WatchCall(call, member, session).run()
 
     return {
         "/etcdserverpb.Watch/Watch": Method(
@@ -72,11 +71,12 @@ class Watching:
 
 
 class WatchCall:
-    """One call of the service. Watches have separate numbers on the connection to the member, since
+    """One call of the service. Watches have separate numbers in the session with the member, since
     a client may choose any id, and may reuse ids."""
 
-    def __init__(self, call: Call, member: Member) -> None:
+    def __init__(self, call: Call, member: Member, session: Session) -> None:
         self._call = call
+        self._session = session
         self._member = member
         self._watches: dict[int, Watching] = {}  # by number
         self._numbers: dict[int, int] = {}  # client's id -> number
@@ -88,38 +88,37 @@ class WatchCall:
 
     async def run(self) -> None:
         """Run until the client ends the call or the member stops. Raises GrpcError."""
-        stream = await self._member.open_stream()
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._take_requests, stream)
-                nursery.start_soon(self._tell, stream)
+                nursery.start_soon(self._take_requests)
+                nursery.start_soon(self._tell)
         except BaseExceptionGroup as group:
             raise only_error(group) from None
-        finally:
-            await trio.aclose_forcefully(stream)
 
     # --- requests of the client -----------------------------------------------------------------
 
-    async def _take_requests(self, stream: trio.abc.Stream) -> None:
+    async def _take_requests(self) -> None:
         while (request := await self._call.receive()) is not None:
             await self._member.caught_up()
             kind = request.WhichOneof("request_union")
             if kind == "create_request":
-                await self._create(stream, request.create_request)
+                await self._create(request.create_request)
             elif kind == "cancel_request":
                 number = self._numbers.pop(request.cancel_request.watch_id, None)
                 if number is not None:
-                    await self._ask(stream, number, "watch_cancel", number)
+                    await self._ask(number, "watch_cancel", number)
             elif kind == "progress_request":
-                await self._ask(stream, ALL_WATCHES, "watch_progress", ALL_WATCHES)
+                await self._ask(ALL_WATCHES, "watch_progress", ALL_WATCHES)
 
-    async def _create(self, stream: trio.abc.Stream, request: Any) -> None:
+    async def _create(self, request: Any) -> None:
         key, end, id_ = request.key or b"\0", request.range_end or None, request.watch_id
         refusal = ""
         if request.start_revision < 0:
             refusal = Compacted.text
         elif end is not None and end != b"\0" and key >= end:
             refusal = EMPTY_RANGE
+        elif any(each not in FILTERS for each in request.filters):
+            refusal = UNKNOWN_FILTER
         elif id_ and id_ in self._numbers:
             refusal = DUPLICATE_ID
         if refusal:
@@ -129,12 +128,12 @@ class WatchCall:
             id_ = self._free_id()
         options = (PREV_KV if request.prev_kv else 0) | (PROGRESS if request.progress_notify else 0)
         for each in request.filters:
-            options |= FILTERS.get(each, 0)
+            options |= FILTERS[each]
         self._watch_numbers += 1
         number = self._watch_numbers
         self._watches[number] = Watching(id_, request.fragment)
         self._numbers[id_] = number
-        await self._ask(stream, number, "watch", number, key, end, request.start_revision, options)
+        await self._ask(number, "watch", number, key, end, request.start_revision, options)
 
     def _free_id(self) -> int:
         while self._next_id in self._numbers:
@@ -142,28 +141,19 @@ class WatchCall:
         self._next_id += 1
         return self._next_id - 1
 
-    async def _ask(self, stream: trio.abc.Stream, number: int, *request: Any) -> None:
+    async def _ask(self, number: int, *request: Any) -> None:
         self._requests += 1
         self._asked[self._requests] = (request[0], number)
-        try:
-            await stream.send_all(encode([[self._requests, *request]]))
-        except GONE as error:
-            raise rpc_error(Unavailable(f"{Unavailable.text}: {error}")) from error
+        await self._session.send([self._requests, *request])
 
     # --- messages of the member -----------------------------------------------------------------
 
-    async def _tell(self, stream: trio.abc.Stream) -> None:
-        reader = FrameReader(MAX_FRAME_FROM_MEMBER)
-        try:
-            while data := await receive(stream, CHUNK_BYTES):
-                for _, messages in reader.feed(data):
-                    for message in messages:
-                        if message[0]:
-                            await self._answered(message[0], message[1])
-                        else:
-                            await self._pushed(message)
-        except GONE as error:
-            raise rpc_error(Unavailable(f"{Unavailable.text}: {error}")) from error
+    async def _tell(self) -> None:
+        while message := await self._session.receive():
+            if message[0]:
+                await self._answered(message[0], message[1])
+            else:
+                await self._pushed(message)
         raise rpc_error(Unavailable())
 
     async def _answered(self, request: int, result: Any) -> None:
@@ -191,7 +181,8 @@ class WatchCall:
             return
         self._seen(what)
         if kind == EVENTS:
-            for number in numbers if isinstance(numbers, list | tuple) else (numbers,):
+            for number in numbers:
+                await self._call.wait_room()
                 await self._send_events(self._watches[number], rest[0])
         elif numbers == ALL_WATCHES:
             await self._send(watch_id=NO_WATCH)
@@ -213,7 +204,7 @@ class WatchCall:
             del self._numbers[watching.id]
 
     def _seen(self, revision: int) -> None:
-        """Update the revision for headers. It never decreases, and comes only from this connection:
+        """Update the revision for headers. It never decreases, and comes only from this session:
         a revision whose events are still to come would be taken for progress."""
         self._revision = max(self._revision, revision)
 

@@ -14,9 +14,10 @@ would be large (`UNSENT_BYTES_MAX`).
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Protocol
 
 import trio
@@ -24,13 +25,21 @@ import trio
 from raftkv.base.host import Listener, Tls
 from raftkv.base.polling import Poller
 from raftkv.base.streams import GONE, Flusher, secured
-from raftkv.errors import InvalidRequest, KvError, NotCapable, RequestTooLarge, TooManyRequests
-from raftkv.mvcc.commands import check_once, is_read_only, validate
-from raftkv.outbox import Outbox
+from raftkv.errors import (
+    InvalidRequest,
+    KvError,
+    NotCapable,
+    RequestTooLarge,
+    TooManyRequests,
+    Unavailable,
+)
+from raftkv.mvcc.commands import Event, check_once, is_read_only, validate
+from raftkv.outbox import DirectOutbox, Outbox
 from raftkv.server.inbox import Inbox, Proposal, Read, Reader
 from raftkv.server.reading import SWAMPED, check_arguments
 from raftkv.wire.framing import FrameReader, ProtocolError, pack
 from raftkv.wire.protocol import (
+    EVENTS,
     MAX_FRAME_FROM_CLIENT,
     MAX_REQUEST_BYTES,
     ONCE,
@@ -40,12 +49,16 @@ from raftkv.wire.protocol import (
     error_result,
 )
 
-__all__ = ["Service", "Session", "Sessions"]
+__all__ = ["DirectSession", "Service", "Session", "Sessions"]
 
 log = logging.getLogger(__name__)
 
 CHUNK_BYTES = 64 * 1024
 SESSIONS_MAX = 4_096
+DIRECT_SESSIONS_MAX = 32_768
+EVENT_BYTES = 64
+"""What an event takes besides its key and values."""
+PUSH_BYTES = 4 * 1024 * 1024
 HELLO_SECONDS = 10.0
 FAREWELL_SECONDS = 1.0
 UNSENT_BYTES_MAX = 64 * 1024 * 1024
@@ -116,6 +129,41 @@ class Session(Reader):
         self.outbox.add([request_id, error_result(error)])
 
 
+class DirectSession(Session):
+    """A client within this process, for watches. It needs no socket, and its events are not copied:
+    they refer to the values in the store."""
+
+    __slots__ = ("_dispatch",)
+    outbox: DirectOutbox
+
+    def __init__(self, number: int, dispatch: Callable[[Session, list[Any], bool], None]) -> None:
+        self.number, self.outbox, self.greeted, self.watches = number, DirectOutbox(), True, {}
+        self._dispatch = dispatch
+
+    async def send(self, request: list[Any]) -> None:
+        """Make a request. Waits while the answers to earlier ones are not received."""
+        await trio.lowlevel.checkpoint()
+        await self.outbox.wait_room()
+        self._dispatch(self, [request], False)
+
+    async def receive(self) -> Sequence[Any]:
+        """The next answer or push message. It is empty when the member has stopped."""
+        return await self.outbox.take()
+
+    def push(self, watches: list[int], events: Sequence[Event], prev_kv: bool) -> None:
+        """Add events, in messages of whole revisions that end after about `PUSH_BYTES`."""
+        rows: list[Event] = []
+        size = 0
+        for kind, pair, previous in events:
+            if size >= PUSH_BYTES and pair[3] != rows[-1][1][3]:
+                self.outbox.add([0, watches, EVENTS, rows[-1][1][3], rows], size)
+                rows, size = [], 0
+            size += EVENT_BYTES + len(pair[0]) + len(pair[1])
+            size += len(previous[1]) if prev_kv and previous else 0
+            rows.append((kind, pair, previous if prev_kv else None))
+        self.outbox.add([0, watches, EVENTS, rows[-1][1][3], rows], size)
+
+
 class Sessions:
     """Accepts client connections and serves them until cancelled."""
 
@@ -126,6 +174,8 @@ class Sessions:
         self._poller = poller
         self._count = 0
         self._numbers = 0
+        self._direct: dict[DirectSession, None] = {}
+        self._stopped = False
         self._nursery: trio.Nursery | None = None
         self._handlers: dict[str, Callable[[Session, int, list[Any]], None]] = {
             "range": self._range,
@@ -158,6 +208,14 @@ class Sessions:
         return self._count
 
     async def serve(self, listener: Listener) -> None:
+        try:
+            await self._accept(listener)
+        finally:
+            self._stopped = True
+            for session in self._direct:
+                session.outbox.add(())
+
+    async def _accept(self, listener: Listener) -> None:
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
             nursery.start_soon(self._flusher.run)
@@ -183,6 +241,22 @@ class Sessions:
             raise OSError(errno.EMFILE, f"{SESSIONS_MAX} connections are open already")
         self._count += 1
         self._nursery.start_soon(self._serve_one, stream, first)
+
+    @contextlib.contextmanager
+    def direct(self) -> Iterator[DirectSession]:
+        """A session for a client within this process. Raises KvError."""
+        if self._stopped:
+            raise Unavailable
+        if len(self._direct) >= DIRECT_SESSIONS_MAX:
+            raise TooManyRequests
+        self._numbers += 1
+        session = DirectSession(self._numbers, self._take)
+        self._direct[session] = None
+        try:
+            yield session
+        finally:
+            del self._direct[session]
+            self._service.forget(session)
 
     async def _serve_one(self, stream: trio.abc.Stream, first: bytes = b"") -> None:
         self._numbers += 1

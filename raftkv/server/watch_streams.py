@@ -30,7 +30,7 @@ from raftkv.errors import Compacted, InvalidRequest, KvError, NoLeader, TooManyR
 from raftkv.mvcc.commands import Event
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.watchers import Watch, WatchHub
-from raftkv.server.connections import Session
+from raftkv.server.connections import DirectSession, Session
 from raftkv.wire.framing import pack, pack_array_header
 from raftkv.wire.protocol import (
     ALL_WATCHES,
@@ -185,6 +185,9 @@ class WatchStreams:
         packed: dict[tuple[int, bool], bytes] = {}
         singles: dict[tuple[int, bool], bytes] = {}
         for (session, identity, prev_kv), (matched, client_ids) in pushes.items():
+            if isinstance(session, DirectSession):
+                session.push(client_ids, matched, prev_kv)
+                continue
             body = packed.get((identity, prev_kv))
             if body is None:
                 body = packed[identity, prev_kv] = _pack_events(matched, prev_kv, singles)
@@ -225,8 +228,11 @@ class WatchStreams:
             return True
         if events:
             stream.active = True
-            body = _pack_events(events, stream.prev_kv, {})
-            stream.session.outbox.add_packed(_push([stream.client_id], body))
+            if isinstance(stream.session, DirectSession):
+                stream.session.push([stream.client_id], events, stream.prev_kv)
+            else:
+                body = _pack_events(events, stream.prev_kv, {})
+                stream.session.outbox.add_packed(_push([stream.client_id], body))
         if synced or stream.watch.next_revision > self.hub.revision:
             self._behind.pop(watch_id, None)
             self._answer_askers()

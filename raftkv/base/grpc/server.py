@@ -5,8 +5,9 @@ a call has a task for its handler, unless its method's `start` can do without. A
 thread, so locks are needed only for calls on which two tasks send.
 
 Limits: flow control limits what a client may send ahead (see `http2.py`). A handler waits in
-`Call.send` while the client does not read. Incomplete requests take at most `GATHERED_BYTES_MAX`
-per connection; beyond that they are refused. A client that does not read responses is not read
+`Call.send` while the client does not read, and while such responses take `UNREAD_BYTES_MAX`, no
+further large ones are made. Incomplete requests take at most `GATHERED_BYTES_MAX` per connection;
+beyond that they are refused. A client that does not read the socket is not read
 (`UNSENT_BYTES_MAX`), and a silent one gets a ping (`_guard`).
 """
 
@@ -21,6 +22,7 @@ from typing import Any, Final, NamedTuple
 import trio
 from google.protobuf.message import DecodeError
 
+from raftkv.base.grpc.budget import Budget
 from raftkv.base.grpc.http2 import Http2Server, Violation, encode_headers
 from raftkv.base.grpc.protocol import (
     MESSAGE_BYTES_MAX,
@@ -45,6 +47,8 @@ PREFACE_SECONDS = 10.0
 GATHERED_BYTES_MAX = 64 * 1024 * 1024
 UNSENT_BYTES_MAX = 1024 * 1024
 """While more bytes than this are not written to the socket, senders and reading wait."""
+UNREAD_BYTES_MAX = 16 * 1024 * 1024
+"""For unary calls, and as much for streams, so that unread streams do not hold up other calls."""
 QUIET_SECONDS = 60.0
 PING_SECONDS = 20.0
 MESSAGE_LENGTH_MAX = 1024
@@ -64,8 +68,8 @@ class Call:
     """
 
     __slots__ = (
-        "answered", "buffer", "connection", "deadline", "ended", "held_back", "id", "lock",
-        "method", "news", "requests", "require_leader", "scope",
+        "answered", "budget", "buffer", "charged", "connection", "deadline", "ended", "held_back",
+        "id", "lock", "method", "news", "requests", "require_leader", "scope",
     )  # fmt: skip
 
     def __init__(
@@ -84,6 +88,8 @@ class Call:
         self.deadline = inf if timeout is None else trio.current_time() + timeout_of(timeout)
         self.answered = self.ended = False
         self.held_back = 0  # received bytes, not acknowledged until their requests are taken
+        self.budget = connection.stream_budget if method.streams else connection.unary_budget
+        self.charged = 0  # of the budget, for a unary response
         self.buffer: bytearray | None = None
         self.scope: trio.CancelScope | None = None  # only with a task
         if method.streams:
@@ -103,10 +109,25 @@ class Call:
             self.connection.acknowledge(self)
         return request
 
+    async def wait_room(self) -> None:
+        """Wait before making a large response, while the client has not read those of others."""
+        await self.budget.wait_room()
+
     async def send(self, response: Any) -> None:
         """Send a response of a streaming call. Waits while the client does not read."""
-        async with self.lock:
-            await self.connection.send(self, response.SerializeToString())
+        data = frame_bytes(response.SerializeToString())
+        self.budget.add(len(data))
+        try:
+            async with self.lock:
+                await self.connection.send(self, data)
+        finally:
+            self.budget.add(-len(data))
+
+    def charge(self, size: int) -> None:
+        """Set what the response of a unary call takes of the budget."""
+        if size != self.charged:
+            self.budget.add(size - self.charged)
+            self.charged = size
 
     def respond(self, message: bytes) -> None:
         """End a unary call with its encoded response, unless it has ended already."""
@@ -139,6 +160,7 @@ class GrpcConnection:
     ) -> None:
         self.violation = ""
         """How the client has broken HTTP/2, if that ended the connection."""
+        self.unary_budget, self.stream_budget = Budget(UNREAD_BYTES_MAX), Budget(UNREAD_BYTES_MAX)
         self._stream = stream
         self._methods = methods
         self._poller = poller
@@ -220,6 +242,8 @@ class GrpcConnection:
         try:
             if call.method.streams:
                 call.requests.extend(map(call.decode, self._split(self._gather(call, data))))
+                if ended and call.buffer:
+                    raise GrpcError(Status.INTERNAL, "grpc: the last request is incomplete")
                 call.news.set()
                 if not call.requests:
                     self.acknowledge(call)
@@ -259,10 +283,15 @@ class GrpcConnection:
 
     def _begin(self, call: Call, message: bytes) -> None:
         """Begin to answer a unary call. Raises GrpcError."""
-        request, start = call.decode(message), call.method.start
+        request, method = call.decode(message), call.method
         self._http2.acknowledge(0, call.held_back)
         call.held_back = 0
-        if start is None or not start(call, request):
+        if method.expects is not None and (size := method.expects(request)):
+            if not call.budget.has_room:
+                self._spawn(call, self._serve_in_turn, (request, size))
+                return
+            call.charge(size)
+        if method.start is None or not method.start(call, request):
             self._spawn(call, self._serve, request)
 
     def cancelled(self, stream: int) -> None:
@@ -297,26 +326,38 @@ class GrpcConnection:
 
         self._nursery.start_soon(run)
 
+    async def _serve_in_turn(self, call: Call, waiting: tuple[Any, int]) -> None:
+        request, size = waiting
+        await call.wait_room()
+        if call.id in self._calls:
+            call.charge(size)
+            await self._serve(call, request)
+
     async def _serve(self, call: Call, request: Any | None) -> None:
         """Run the handler. Raises GrpcError."""
         if call.method.streams:
             await call.method.handler(call)
         else:
-            response = await call.method.handler(call, request)
-            await self.send(call, response.SerializeToString())
+            data = frame_bytes((await call.method.handler(call, request)).SerializeToString())
+            if call.id in self._calls:
+                call.charge(len(data))
+                await self.send(call, data)
 
     def respond(self, call: Call, message: bytes) -> None:
         if call.id not in self._calls:
             return
-        if self._http2.respond(call.id, ANSWER, frame_bytes(message), SUCCESS):
+        data = frame_bytes(message)
+        if self._http2.respond(call.id, ANSWER, data, SUCCESS):
             del self._calls[call.id]
+            call.charge(0)
             self._mark()
         else:
-            self._spawn(call, self.send, message)
+            call.charge(len(data))
+            self._spawn(call, self.send, data)
 
-    async def send(self, call: Call, message: bytes) -> None:
-        """Send a message, within the client's flow control window."""
-        data, http2 = memoryview(frame_bytes(message)), self._http2
+    async def send(self, call: Call, framed: bytes) -> None:
+        """Send a message with its prefix, within the client's flow control window."""
+        data, http2 = memoryview(framed), self._http2
         while data:
             if call.id not in self._calls:
                 await trio.sleep_forever()  # The call's scope is cancelled.
@@ -344,6 +385,7 @@ class GrpcConnection:
         self._http2.acknowledge(0, call.held_back)
         self._gathered -= len(call.buffer or b"")
         call.held_back, call.buffer = 0, None
+        call.charge(0)
         if call.scope is not None:
             call.scope.cancel()
 

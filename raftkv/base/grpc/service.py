@@ -21,12 +21,16 @@ class Method(NamedTuple):
 
     `start(call, request)` may begin a unary call without a task, which takes a fraction of the
     time. If it returns True, it sees to `call.respond` or `call.fail`; otherwise `handler` runs.
+
+    `expects(request)` is the number of bytes to set aside for a unary response that may be large.
+    Such a call begins only while the connection has room for responses.
     """
 
     request: Any
     handler: Handler
     streams: bool = False
     start: Callable[[Any, Any], bool] | None = None
+    expects: Callable[[Any], int] | None = None
 
 
 def timeout_of(value: bytes) -> float:

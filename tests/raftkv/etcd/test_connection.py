@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import struct
+import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -20,6 +22,7 @@ from hypothesis import strategies as st
 from trio.testing import MockClock
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
+from raftkv.base.grpc.http2 import encode_headers
 from raftkv.base.grpc.protocol import frame_bytes
 from raftkv.base.grpc.server import Call
 from raftkv.base.grpc.service import Method
@@ -338,3 +341,67 @@ async def test_silent_client_is_asked_and_let_go(autojump_clock: MockClock) -> N
         nursery.start_soon(GrpcConnection(theirs, METHODS).run)
         await ours.send_all(PREFACE + SETTINGS_FRAME + SETTINGS_ACK)
     assert 60 < trio.current_time() - begun < 200
+
+
+# --- clients that do not read -------------------------------------------------------------------
+
+
+def calls(path: bytes, message: bytes, count: int, flags: int) -> bytes:
+    """The beginning of a connection with this many equal calls."""
+    head = encode_headers([(b":path", path), (b"content-type", b"application/grpc")])
+    frames = (
+        h2_frame(1, 4, stream, head) + h2_frame(0, flags, stream, frame_bytes(message))
+        for stream in range(1, 2 * count, 2)
+    )
+    return PREFACE + SETTINGS_FRAME + b"".join(frames)
+
+
+async def test_answers_are_made_only_as_fast_as_they_are_read(autojump_clock: MockClock) -> None:
+    made = []
+
+    async def large(call: Call, request: Any) -> Any:
+        made.append(call.id)
+        return MESSAGES["PutRequest"](value=bytes(MEBIBYTE))
+
+    methods = {"/x/Large": Method(MESSAGES["PutRequest"], large, expects=lambda _: MEBIBYTE)}
+    ours, theirs = trio.testing.memory_stream_pair()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(GrpcConnection(theirs, methods).run)
+        await ours.send_all(calls(b"/x/Large", b"", 40, 1))
+        await trio.sleep(1)
+        assert len(made) == 16
+        await ours.send_all(h2_frame(3, 0, made[0], bytes(4)))  # A cancelled call makes room.
+        await trio.sleep(1)
+        assert len(made) == 17
+        window = struct.pack(">I", 1 << 30)
+        await ours.send_all(h2_frame(4, 0, 0, b"\0\4" + window) + h2_frame(8, 0, 0, window))
+        await trio.sleep(1)
+        assert len(made) == 40
+        nursery.cancel_scope.cancel()
+
+
+async def test_unread_watch_calls_need_no_descriptors_and_little_memory(tmp_path: Path) -> None:
+    async with open_fronts(tmp_path) as fronts:
+        await fronts.call("KV/Put", key=b"other")
+        server, descriptors = fronts.cluster.servers[1], len(os.listdir("/proc/self/fd"))
+        async with await trio.open_tcp_stream(*fronts.addresses[1]) as stream:
+            await stream.send_all(calls(b"/etcdserverpb.Watch/Watch", b"\n\3\n\1w", 200, 0))
+            with trio.fail_after(60):
+                while server.status()["watches"] < 200:
+                    await trio.sleep(0.01)
+            assert len(os.listdir("/proc/self/fd")) < descriptors + 10
+            tracemalloc.start()
+            try:
+                for _ in range(3):
+                    await fronts.call("KV/Put", key=b"w", value=bytes(MEBIBYTE))
+                peak = tracemalloc.get_traced_memory()[1]
+            finally:
+                tracemalloc.stop()
+        assert peak < 64 * MEBIBYTE
+
+
+async def test_a_stream_that_ends_within_a_request_fails(tmp_path: Path) -> None:
+    async with open_fronts(tmp_path) as fronts:
+        path, cut = "/etcdserverpb.Lease/LeaseKeepAlive", frame_bytes(b"\x08\x01")[:-1]
+        told = await raw(fronts, path, cut, content_type="application/grpc")
+        assert told["grpc-status"] == "13"

@@ -1,0 +1,39 @@
+"""Limits the memory that the responses of one connection take until the client has read them."""
+
+from __future__ import annotations
+
+import trio
+
+from raftkv.base.streams import Wakeup
+
+__all__ = ["Budget"]
+
+
+class Budget:
+    """Counts bytes. Work that would add some waits, in turn, while the limit is reached."""
+
+    __slots__ = ("_freed", "_limit", "_turn", "_used")
+
+    def __init__(self, limit: int) -> None:
+        self._limit = limit
+        self._used = 0
+        self._turn = trio.Lock()
+        self._freed = Wakeup()
+
+    @property
+    def has_room(self) -> bool:
+        """Whether `wait_room` would return at once."""
+        return self._used < self._limit and not self._turn.locked()
+
+    def add(self, size: int) -> None:
+        """A negative size gives bytes back."""
+        self._used += size
+        if size < 0:
+            self._freed.set()
+
+    async def wait_room(self) -> None:
+        """The caller must `add` its bytes before it waits for anything else."""
+        if not self.has_room:
+            async with self._turn:
+                while self._used >= self._limit:
+                    await self._freed.wait()
