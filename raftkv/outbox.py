@@ -123,17 +123,30 @@ class Outbox:
         self._rest = send_nowait(self._stream, self._take())
         if self._rest is None:
             self._sent()
-        else:
+        if self._rest is not None or self._items:
             self._wakeup.set()
 
     def _take(self) -> bytes:
-        """Take all queued messages as one frame."""
+        """Take queued messages as one frame: all, unless they are very large."""
+        if self._packed_bytes > CROWDED_BYTES:
+            return self._take_first()
         items = self._items
         self._items = []
         self._flying_bytes = self._packed_bytes
         if not self._packed:
             return encode(items)
         self._packed = False
+        return join_messages([item if type(item) is bytes else pack(item) for item in items])
+
+    def _take_first(self) -> bytes:
+        """A frame is copied several times on its way, so a backlog is sent in parts."""
+        count = size = 0
+        while count < len(self._items) and size < CROWDED_BYTES:
+            item = self._items[count]
+            size += len(item) if type(item) is bytes else 0
+            count += 1
+        items, self._items = self._items[:count], self._items[count:]
+        self._flying_bytes = size
         return join_messages([item if type(item) is bytes else pack(item) for item in items])
 
     def _sent(self) -> None:
