@@ -1,4 +1,4 @@
-"""etcd's flags for a static cluster, which `raftkv serve` takes as other spellings of its own."""
+"""etcd's flags, which `raftkv serve` takes as other spellings of its own."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 from raftkv.cli.flags import at_least
 from raftkv.cli.output import UsageError
 
-__all__ = ["add_etcd_flags", "apply_etcd_flags"]
+__all__ = ["ALIASES", "add_etcd_flags", "apply_etcd_flags"]
 
 ALIASES: Final = (
     ("--initial-cluster-token", "cluster", "NAME"),
@@ -29,6 +29,7 @@ LEVELS: Final = ("debug", "info", "warn", "error", "panic", "fatal")
 def add_etcd_flags(group: argparse._ArgumentGroup) -> None:
     add = group.add_argument
     for flag, metavar, words in (
+        ("--config-file", "FILE", "etcd's YAML file; it replaces etcd's flags and variables"),
         ("--listen-client-urls", "URL,...", "serve etcd's API and raftkv's own protocol here"),
         (
             "--advertise-client-urls",
@@ -45,7 +46,11 @@ def add_etcd_flags(group: argparse._ArgumentGroup) -> None:
         words = f"as --{own.replace('_', '-')}"
         add(flag, dest=own, type=kind, default=argparse.SUPPRESS, metavar=metavar, help=words)
     states = ("new", "existing")
-    add("--initial-cluster-state", choices=states, help="to join a running cluster, use --join")
+    add(
+        "--initial-cluster-state",
+        choices=states,
+        help="existing: join the members of --initial-cluster",
+    )
     add("--heartbeat-interval", type=at_least(1), metavar="MS", help="as --tick, in milliseconds")
     add("--election-timeout", type=at_least(1), metavar="MS", help="sets --election-ticks")
     for flag in ("--client-cert-auth", "--peer-client-cert-auth"):
@@ -74,11 +79,15 @@ def apply_etcd_flags(given: argparse.Namespace) -> None:
         if urls := getattr(given, flag):
             setattr(given, own, _one(f"--{flag.replace('_', '-')}", urls, peers_secure))
     if given.initial_cluster:
-        members = (entry.partition("=") for entry in given.initial_cluster.split(",") if entry)
+        members = [entry.partition("=") for entry in given.initial_cluster.split(",") if entry]
         given.peers = ",".join(
             f"{name.strip()}={_one('--initial-cluster', url, peers_secure)}"
             for name, _, url in members
+            # `etcdctl member add` lists the members that have not started yet without names.
+            if name or given.initial_cluster_state != "existing"
         )
+        if not given.name and any(name.strip() == "default" for name, _, _ in members):
+            given.name = "default"
     if given.heartbeat_interval:
         given.tick = given.heartbeat_interval / 1000
     if given.heartbeat_interval or given.election_timeout:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import argparse
+import hashlib
 import os
 import re
 import ssl
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any
 
 from raftkv.base.cli.parser import Parser as BaseParser
@@ -16,7 +17,18 @@ from raftkv.base.linux.host import load_tls
 from raftkv.base.tls import explain
 from raftkv.cli.output import UsageError
 
-__all__ = ["Parser", "add_tls", "address_of", "at_least", "member_id", "peers_of", "tls_of"]
+__all__ = [
+    "Parser",
+    "add_tls",
+    "address_of",
+    "at_least",
+    "hashed_id",
+    "member_id",
+    "member_ids",
+    "peers_of",
+    "refuse_etcd_directory",
+    "tls_of",
+]
 
 
 class Parser(BaseParser):
@@ -79,6 +91,31 @@ def member_id(name: str) -> int:
     """The number at the end of a name, or a hash of the name."""
     match = re.search(r"(\d{1,9})$", name)
     return (int(match.group(1)) if match else 0) or zlib.crc32(name.encode()) or 1
+
+
+def hashed_id(name: str | bytes) -> int:
+    """An id that `member_id` gives to no name."""
+    digest = hashlib.sha256(os.fsencode(name)).digest()
+    return 1 << 40 | int.from_bytes(digest[:5])
+
+
+def member_ids(names: Collection[str]) -> dict[str, int]:
+    """The ids of the founding members. Names that end with the same number get hashes."""
+    plain = [member_id(name) for name in names]
+    return {
+        name: id_ if plain.count(id_) == 1 else hashed_id(name)
+        for name, id_ in zip(names, plain, strict=True)
+    }
+
+
+def refuse_etcd_directory(directory: str) -> None:
+    """Raise UsageError if etcd keeps its data in this directory."""
+    marks = ("member/snap", "member/wal", "snap/db")
+    if any(os.path.exists(os.path.join(directory, mark)) for mark in marks):
+        raise UsageError(
+            f"{directory} has data of etcd, which raftkv does not read in place. Save it with "
+            "`etcdctl snapshot save FILE`, and run `raftkv snapshot restore FILE --data-dir NEW`"
+        )
 
 
 def peers_of(text: str) -> dict[str, Address]:

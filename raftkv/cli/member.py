@@ -11,31 +11,43 @@ import contextlib
 import gc
 import logging
 import os
+import resource
 import signal
 import sys
 from collections.abc import AsyncIterator, Sequence
+from pathlib import Path
 from typing import Any
 
 import attrs
 import trio
 
 from raftkv.base.duration import parse_duration
-from raftkv.base.host import Address
-from raftkv.base.linux.host import OsHost
+from raftkv.base.host import Address, parse_address
+from raftkv.base.linux.host import OsDisk, OsHost
 from raftkv.base.linux.timeslice import set_low_priority
+from raftkv.cli import joining
 from raftkv.cli.etcd_flags import apply_etcd_flags
-from raftkv.cli.flags import address_of, member_id, peers_of, tls_of
+from raftkv.cli.flags import (
+    address_of,
+    hashed_id,
+    member_id,
+    member_ids,
+    peers_of,
+    refuse_etcd_directory,
+    tls_of,
+)
 from raftkv.cli.output import UsageError
 from raftkv.client import open_client
 from raftkv.client.priority import claim_leadership
+from raftkv.errors import WrongCluster
 from raftkv.server import Server, ServerConfig, open_server
 from raftkv.server.compaction import Compactor, Retention
+from raftkv.storage.replay import owner_of
 
 __all__ = ["config_of", "memory_bytes", "run"]
 
 log = logging.getLogger("raftkv.serve")
 
-JOIN_SECONDS = 30.0
 CLIENT_LISTEN = "127.0.0.1:2379"
 LOG_LEVELS = {"debug": logging.DEBUG, "info": logging.INFO, "warn": logging.WARNING}
 
@@ -44,13 +56,38 @@ def config_of(arguments: argparse.Namespace) -> ServerConfig:
     """Create the configuration from the command line. Raises UsageError."""
     apply_etcd_flags(arguments)
     name, peers = _name_and_peers(arguments)
+    directory, existing = arguments.data_dir, arguments.initial_cluster_state == "existing"
+    if has_log(directory):
+        joined = joining.read_joined(directory)
+        if joined is None:
+            return _config(arguments, name, peers, _founder_id(directory, name))
+        if joined.name != name:
+            raise WrongCluster(f"the log belongs to the member {joined.name}, not {name}")
+        return _as_joined(_config(arguments, name, peers, joined.id), joined)
+    refuse_etcd_directory(directory)
+    config = _config(arguments, name, peers, 0)
+    if not (config.join or existing):
+        Path(directory, joining.FILE).unlink(missing_ok=True)  # of an earlier attempt
+        return config
+    return trio.run(_join, config, arguments)
+
+
+def _config(
+    arguments: argparse.Namespace, name: str, peers: dict[str, Address], own_id: int
+) -> ServerConfig:
+    """`own_id`: 0 derives it from the name. Raises UsageError."""
+    ids = member_ids(peers or [name])
+    own_id = own_id or ids[name]
+    names = {ids[each]: each for each in peers if each != name} | ({own_id: name} if peers else {})
     tls = tls_of(arguments, "tls")
+    # etcd's flags say by their URLs whether peers use TLS.
+    plain_peers = arguments.initial_cluster or _has_peer_url(arguments)
     advertise = arguments.advertise
     peer_advertise = arguments.peer_advertise
     etcd_advertise = arguments.etcd_advertise
     try:
-        config = ServerConfig(
-            id=member_id(name),
+        return ServerConfig(
+            id=own_id,
             name=name,
             data_dir=arguments.data_dir,
             client_address=address_of(arguments.client_listen or CLIENT_LISTEN, "--client-listen"),
@@ -63,11 +100,12 @@ def config_of(arguments: argparse.Namespace) -> ServerConfig:
             advertise_etcd_address=(
                 address_of(etcd_advertise, "--etcd-advertise") if etcd_advertise else None
             ),
-            peers={member_id(each): address for each, address in peers.items()},
+            peers={id_: peers[each] for id_, each in names.items()},
+            peer_names={id_: each for id_, each in names.items() if id_ != own_id},
             join=bool(arguments.join),
             cluster=arguments.cluster,
             tls=tls,
-            peer_tls=tls_of(arguments, "peer_tls") or (None if arguments.initial_cluster else tls),
+            peer_tls=tls_of(arguments, "peer_tls") or (None if plain_peers else tls),
             tick_seconds=arguments.tick,
             election_ticks=arguments.election_ticks,
             snapshot_entries=arguments.snapshot_entries,
@@ -81,16 +119,16 @@ def config_of(arguments: argparse.Namespace) -> ServerConfig:
         )
     except ValueError as error:
         raise UsageError(str(error)) from error
-    if arguments.initial_cluster_state == "existing" and not (
-        config.join or has_log(config.data_dir)
-    ):
-        raise UsageError(
-            "--initial-cluster-state existing: a new member joins with --join and the client "
-            "addresses of some members, in place of --initial-cluster"
-        )
-    if config.join and not has_log(config.data_dir):
-        return trio.run(joining, config, arguments)
-    return config
+
+
+def _has_peer_url(arguments: argparse.Namespace) -> bool:
+    return bool(arguments.listen_peer_urls or arguments.initial_advertise_peer_urls)
+
+
+def _founder_id(directory: str, name: str) -> int:
+    """The id in the log if the name can have it, whatever the other names are by now; else 0."""
+    owner = owner_of(OsDisk(directory))
+    return owner.member if owner and owner.member in (member_id(name), hashed_id(name)) else 0
 
 
 def _name_and_peers(arguments: argparse.Namespace) -> tuple[str, dict[str, Address]]:
@@ -98,14 +136,15 @@ def _name_and_peers(arguments: argparse.Namespace) -> tuple[str, dict[str, Addre
     name = arguments.name or "member-1"
     if arguments.join and not arguments.name:
         raise UsageError("with --join, --name must say which member this is")
-    if arguments.join and peers:
+    if arguments.join and peers and not arguments.initial_cluster:
         raise UsageError("--join asks the cluster who its members are: leave --peers away")
     if peers and not arguments.name:
         raise UsageError("with --peers, --name must say which of them this member is")
     if peers and name not in peers:
         raise UsageError(f"--name {name} is not in --peers ({', '.join(peers)})")
-    if len({member_id(each) for each in peers}) < len(peers):
-        raise UsageError("--peers: two names give the same id; number them differently")
+    if not (peers or arguments.join) and _has_peer_url(arguments):
+        # As in etcd, it is a cluster of one to which others can be added.
+        peers = {name: address_of(arguments.peer_advertise or arguments.peer_listen, "--peers")}
     return name, peers
 
 
@@ -151,33 +190,35 @@ def has_log(directory: str) -> bool:
         return False
 
 
-async def joining(config: ServerConfig, arguments: argparse.Namespace) -> ServerConfig:
-    """Get the members from the running cluster, before the first start. Raises UsageError."""
-    endpoints = [address_of(each, "--join") for each in arguments.join.split(",") if each]
-    host = OsHost(config.display_name)
-    async with open_client(endpoints, host.net, tls=config.tls, rng=host.rng) as kv:
-        with trio.move_on_after(JOIN_SECONDS):
-            members = await kv.members()
-            cluster = (await kv.status())["cluster"]
-            return _joined(config, members, cluster)
-        raise trio.TooSlowError(
-            f"no member of the cluster answered at {arguments.join}; last problem: "
-            f"{kv.last_problem or 'none'}"
-        )
-
-
-def _joined(config: ServerConfig, members: list[dict[str, Any]], cluster: str) -> ServerConfig:
-    peers = {
-        member["id"]: address_of(member["peer_address"], "the cluster's list of members")
-        for member in members
-        if member["peer_address"]
-    }
-    if config.id not in peers:
+async def _join(config: ServerConfig, arguments: argparse.Namespace) -> ServerConfig:
+    """Ask the running cluster which member this is, before the first start. Raises UsageError."""
+    others = [address for id_, address in config.peers.items() if id_ != config.id]
+    if arguments.join:
+        endpoints = [address_of(each, "--join") for each in arguments.join.split(",") if each]
+        cluster, rows = await joining.ask_as_client(endpoints, config.tls)
+    elif others:
+        cluster, rows = await joining.ask_as_peer(others, config.peer_tls)
+    else:
         raise UsageError(
-            f"{config.display_name} (id {config.id}) is not a member of this cluster yet: run "
-            f"`raftkv member add {config.display_name} HOST:PORT` first"
+            "--initial-cluster-state existing: list the running members in --initial-cluster, or "
+            "give their client addresses with --join"
         )
-    return attrs.evolve(config, peers=peers, cluster=cluster)
+    address = config.advertise_peer_address or config.peers.get(config.id) or config.peer_address
+    own = joining.find_self(rows, config.name, address)
+    joined = joining.Joined(cluster, own.id, config.name, own.peer_address)
+    await joining.record(config.data_dir, joined)
+    peers = {row.id: parse_address(row.peer_address) for row in rows if row.peer_address}
+    return _as_joined(attrs.evolve(config, id=own.id, peers=peers, peer_names={}), joined)
+
+
+def _as_joined(config: ServerConfig, joined: joining.Joined) -> ServerConfig:
+    config = attrs.evolve(config, join=True, cluster=joined.cluster)
+    listen = config.peer_address if config.peer_address and config.peer_address.port else None
+    if config.peers or (listen and listen.host not in ("0.0.0.0", "::")):
+        return config
+    # The flags give no address that others can use, so the one with which it was added holds.
+    peers = {joined.id: parse_address(joined.peer_address)}
+    return attrs.evolve(config, peer_address=listen, peers=peers)
 
 
 def memory_bytes() -> int:
@@ -201,6 +242,9 @@ def run(arguments: argparse.Namespace) -> int:
     )
     if not config.fsync:
         log.warning("--unsafe-no-fsync: acknowledged writes are lost if this machine stops")
+    _, descriptors = resource.getrlimit(resource.RLIMIT_NOFILE)
+    with contextlib.suppress(ValueError):  # The usual 1,024 are fewer than the clients it accepts.
+        resource.setrlimit(resource.RLIMIT_NOFILE, (descriptors, descriptors))
     tune_collector()
     trio.run(serve, config, retention, further)
     return 0

@@ -7,15 +7,17 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import os
 from typing import Any
 
 import trio
 
-from raftkv.cli.flags import address_of, member_id
+from raftkv.cli.flags import address_of, hashed_id, member_id
 from raftkv.cli.output import UsageError, write, write_json, write_table
 from raftkv.cli.requests import add_request
 from raftkv.client import KvClient
 from raftkv.client.router import UNREACHABLE
+from raftkv.errors import MemberExists
 
 __all__ = ["add_commands"]
 
@@ -36,7 +38,7 @@ def add_commands(commands: Any) -> None:
         "Add a member to the cluster, then start it with `raftkv serve --join`. It starts as a "
         "learner, without a vote, and becomes a voter by itself once it has caught up."
     )
-    add.add_argument("name", metavar="NAME", help="a name never used before")
+    add.add_argument("name", metavar="NAME", help="a name that no other member has")
     add.add_argument("peer_address", metavar="HOST:PORT", help="where the others reach it")
     add.add_argument("--learner", action="store_true", help="stay a learner until promoted")
     for name, what, function in (
@@ -70,7 +72,11 @@ async def _list(kv: KvClient, arguments: argparse.Namespace) -> int:
 async def _add(kv: KvClient, arguments: argparse.Namespace) -> int:
     address = address_of(arguments.peer_address, "the peer address")
     id_ = member_id(arguments.name)
-    await kv.member_add(id_, arguments.name, str(address), learner=arguments.learner)
+    try:
+        await kv.member_add(id_, arguments.name, str(address), learner=arguments.learner)
+    except MemberExists:  # If it is the name or the address that is taken, this fails as well.
+        id_ = hashed_id(os.urandom(16))
+        await kv.member_add(id_, arguments.name, str(address), learner=arguments.learner)
     if arguments.output == "json":
         write_json({"id": id_, "name": arguments.name, "peer_address": str(address)})
         return 0

@@ -3,26 +3,46 @@
 from __future__ import annotations
 
 import argparse
+import os
+import sys
+from collections.abc import Mapping
 from typing import Any
 
 from raftkv.base.cli.parser import seconds
 from raftkv.cli.etcd_flags import add_etcd_flags
 from raftkv.cli.flags import add_tls, at_least
+from raftkv.cli.output import UsageError
 
-__all__ = ["add_command"]
+__all__ = ["add_command", "complete"]
 
 DESCRIPTION = """\
 Run one member of the store until it gets SIGTERM or SIGINT. Without --peers it is the only one.
 
-Every member of a cluster gets the same --peers: the name and address of each member. The id of a
-member is the number at the end of its name (m2 has id 2), or is derived from a name without one.
+Every member of a cluster gets the same --peers: the name and address of each member. Any distinct
+names work. If a name ends with a number that no other one ends with, that is its id (m2 has id 2).
 
 A data directory belongs to one member for good. A member that has lost its directory must not start
 under its old name: remove it, and add it under a new one (`raftkv member remove`, `member add`).
 
 To join a running cluster: `raftkv member add`, then start the new member with --join and the client
 addresses of some members.
+
+etcd's flags can also be given as its variables (ETCD_NAME and so on), or in its --config-file.
 """
+
+
+class _Store(argparse.Action):
+    """Stores a value, and notes in `flags` that it is on the command line."""
+
+    def __call__(
+        self,
+        parser: argparse.ArgumentParser,
+        namespace: argparse.Namespace,
+        values: Any,
+        option_string: str | None = None,
+    ) -> None:
+        setattr(namespace, self.dest, values)
+        namespace.flags |= {self.option_strings[0].removeprefix("--").replace("-", "_")}
 
 
 def add_command(commands: Any) -> None:
@@ -32,9 +52,14 @@ def add_command(commands: Any) -> None:
         description=DESCRIPTION,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.set_defaults(run=run, further_etcd_listen=())
+    _add_flags(parser)
+
+
+def _add_flags(parser: argparse.ArgumentParser) -> None:
+    parser.register("action", None, _Store)
+    parser.set_defaults(run=run, further_etcd_listen=(), flags=frozenset())
     add = parser.add_argument
-    add("--data-dir", required=True, metavar="DIR", help="where the log and snapshots are kept")
+    add("--data-dir", metavar="DIR", help="where the log and snapshots are kept (required)")
     add("--name", default="", metavar="NAME", help="the name of this member (default: member-1)")
     add("--peers", default="", metavar="NAME=HOST:PORT,...", help="all members, with this one")
     add(
@@ -55,7 +80,7 @@ def add_command(commands: Any) -> None:
     add_tls(tls, "--peer-tls", "", ", between members (default: as for clients)")
     _add_tuning(parser.add_argument_group("tuning"))
     _add_compaction(parser.add_argument_group("automatic compaction"))
-    add_etcd_flags(parser.add_argument_group("etcd's flags, for a static cluster"))
+    add_etcd_flags(parser.add_argument_group("etcd's flags"))
 
 
 def _add_addresses(group: argparse._ArgumentGroup) -> None:
@@ -146,7 +171,29 @@ def _add_compaction(group: argparse._ArgumentGroup) -> None:
     )
 
 
+def complete(arguments: argparse.Namespace, environment: Mapping[str, str]) -> list[str]:
+    """Add etcd's variables or its file to the arguments. Returns warnings. Raises UsageError."""
+    warnings = []
+    if arguments.config_file or any(name.startswith("ETCD_") for name in environment):
+        from raftkv.cli.etcd_settings import apply_etcd_settings  # here, as YAML takes time
+
+        parser = argparse.ArgumentParser(exit_on_error=False)
+        _add_flags(parser)
+        warnings = apply_etcd_settings(arguments, environment, parser)
+    if not arguments.data_dir:
+        raise UsageError("--data-dir is required: say where the log and snapshots are kept")
+    for flag, certificate in (
+        ("client-cert-auth", arguments.tls_cert),
+        ("peer-client-cert-auth", arguments.peer_tls_cert),
+    ):
+        if getattr(arguments, flag.replace("-", "_")) and not certificate:
+            warnings.append(f"{flag} has no effect without TLS: anybody can connect")
+    return warnings
+
+
 def run(arguments: argparse.Namespace) -> int:
     from raftkv.cli import member  # here, so that other commands start quickly
 
+    for warning in complete(arguments, os.environ):
+        sys.stderr.write(f"raftkv: warning: {warning}\n")
     return member.run(arguments)

@@ -16,7 +16,7 @@ from typing import Any, BinaryIO
 import trio
 
 from raftkv.base.linux.host import OsDisk, OsHost
-from raftkv.cli.flags import at_least, member_id, peers_of
+from raftkv.cli.flags import at_least, member_ids, peers_of, refuse_etcd_directory
 from raftkv.cli.output import UsageError, write, write_json
 from raftkv.cli.requests import add_request
 from raftkv.client import KvClient
@@ -203,13 +203,13 @@ def _restore(arguments: argparse.Namespace) -> int:
         if any(target.iterdir()):
             raise UsageError(f"{target} is not empty: restore needs a new directory")
     data = _read(arguments.file)
-    voters = tuple(sorted(member_id(name) for name in peers)) or (member_id(arguments.name),)
+    ids = member_ids(peers or [arguments.name])
     beside = target.with_name(target.name + ".restoring")
     if beside.exists() and any(file.suffix not in OWN_SUFFIXES for file in beside.iterdir()):
         raise UsageError(f"{beside} is in the way: move it elsewhere")
     _delete(beside)  # left over from an interrupted restore
     try:
-        revision = trio.run(_make, arguments, data, beside, voters)
+        revision = trio.run(_make, arguments, data, beside, ids)
         beside.replace(target)
         _sync(target.parent)
     finally:
@@ -219,7 +219,7 @@ def _restore(arguments: argparse.Namespace) -> int:
 
 
 async def _make(
-    arguments: argparse.Namespace, data: bytes, directory: Path, voters: tuple[int, ...]
+    arguments: argparse.Namespace, data: bytes, directory: Path, ids: dict[str, int]
 ) -> int:
     from raftkv.recovery import restore_member
 
@@ -227,8 +227,8 @@ async def _make(
         OsDisk(directory),
         data,
         cluster=arguments.cluster,
-        member=member_id(arguments.name),
-        voters=voters,
+        member=ids[arguments.name],
+        voters=tuple(sorted(ids.values())),
         bump_revision=arguments.bump_revision,
         rng=OsHost().rng,
     )
@@ -259,6 +259,8 @@ def _verify(arguments: argparse.Namespace) -> int:
     directory = Path(arguments.data_dir)
     if not directory.is_dir():
         raise UsageError(f"{directory} does not exist")
+    if not any(directory.glob("*.wal")):
+        refuse_etcd_directory(str(directory))
     report = verify(OsDisk(directory))
     if isinstance(report.problem, Corrupt):
         raise report.problem

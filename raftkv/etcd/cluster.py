@@ -3,9 +3,8 @@
 Each member knows its own address for etcd clients (`status`). It is requested when needed and
 cached, so that it is known while that member is down.
 
-etcd chooses the id of a new member. In raftkv, the id is the number at the end of its name. So
-`member add` takes the next free number, and the new member must get a name that ends with it: if
-the id is 4, start it with `raftkv serve --name m4 --join ...`.
+A new member gets the next free number as its id. It finds that out by its peer address when it
+joins (`raftkv.cli.joining`).
 """
 
 from __future__ import annotations
@@ -69,6 +68,9 @@ class Cluster:
 
     async def add(self, call: Call, request: Any) -> Any:
         address = _peer_address(list(request.peerURLs))
+        if self._peer_scheme == "http" and urlsplit(request.peerURLs[0]).scheme == "https":
+            text = "etcdserver: the members of this cluster use no TLS: give an http URL"
+            raise GrpcError(Status.INVALID_ARGUMENT, text)
         rows = await self._rows()
         if any(row[2] == address for row in rows):
             raise peer_url_exists()

@@ -36,6 +36,8 @@ class ServerConfig:
         address that the cluster has recorded for this member.
     peers: id -> peer address of all initial members, including this one. Empty: a single member
         that does not listen for peers. Members added later are known from the log.
+    peer_names: id -> the name from which an id in `peers` was derived. If the cluster knows that
+        name under another id, the address is not used.
     initial_voters: the members that founded the cluster, if `peers` lists others by now.
     join: this member was added to a running cluster (`member_add`). It starts with an empty log and
         waits for the leader; `peers` may list members to contact.
@@ -75,6 +77,7 @@ class ServerConfig:
     join: bool = False
     must_exist: bool = False
     peers: dict[int, Address] = attrs.field(factory=dict)
+    peer_names: dict[int, str] = attrs.field(factory=dict)
     initial_voters: tuple[int, ...] = ()
     cluster: str = "raftkv"
     tls: Tls | None = None

@@ -23,7 +23,6 @@ from __future__ import annotations
 
 import contextlib
 import logging
-import ssl
 from collections.abc import Callable
 from typing import Any, Protocol
 
@@ -45,6 +44,7 @@ from raftkv.raft.messages import (
     to_wire,
 )
 from raftkv.server.incarnations import Incarnations
+from raftkv.wire import protocol
 from raftkv.wire.framing import FrameReader, ProtocolError, encode, flatten, frame_head
 from raftkv.wire.protocol import MAX_FRAME_FROM_MEMBER, OTHER_LINEAGE, OTHER_LOG, PEER_VERSION
 
@@ -75,6 +75,7 @@ class PeerHost(Protocol):
     def snapshot_sent(self, peer: int, ok: bool) -> None: ...
     async def newest_snapshot(self) -> Snapshot | None: ...
     def is_removed(self, member: int) -> bool: ...
+    def members(self) -> list[Any]: ...
     def refused(self, peer: int, cause: str, reason: str) -> None: ...
 
 
@@ -338,17 +339,18 @@ class Peers:
                     log.warning("accept failed error=%s", error)
                     await trio.sleep(0.1)
                     continue
-                nursery.start_soon(self._serve_one, stream, self._server_context())
+                nursery.start_soon(self._serve_one, stream)
 
-    def _server_context(self) -> ssl.SSLContext | None:
-        return self._tls.server if self._tls else None
-
-    async def _serve_one(self, plain: trio.abc.Stream, context: ssl.SSLContext | None) -> None:
-        stream = secured(plain, context)
+    async def _serve_one(self, plain: trio.abc.Stream) -> None:
+        stream = secured(plain, self._tls.server if self._tls else None)
         try:
             reader = FrameReader(MAX_FRAME_FROM_MEMBER)
             with trio.fail_after(CONNECT_SECONDS):
                 hello = await _first_message(stream, reader)
+                if hello == [protocol.WHO_ARE_MEMBERS]:
+                    answer = [self.me.cluster, self.me.id, self._owner.members()]
+                    await stream.send_all(encode([answer]))
+                    return
                 peer, answer = await self._judge(hello)
                 await stream.send_all(encode([answer]))
             if peer is None:

@@ -79,7 +79,7 @@ class Roster:
         self._peers.update({id_: found for id_, found in addresses.items() if found is not None})
 
     def peer_address(self, member: int, table: MemberTable) -> Address | None:
-        given = self._config.peers.get(member)
+        given = self._given(member, table)
         if given is not None:
             return given
         for info in (table.get(member), self._announced.get(member)):
@@ -88,12 +88,19 @@ class Roster:
                     return parse_address(info.peer_address)
         return None
 
+    def _given(self, member: int, table: MemberTable) -> Address | None:
+        """The address from the command line, unless it is that of a member with another id."""
+        name = self._config.peer_names.get(member)
+        if name and any(info.name == name and info.id != member for info in table):
+            return None
+        return self._config.peers.get(member)
+
     def describe(self, member: int, table: MemberTable) -> MemberInfo:
         """What is known of a member: its own announcement, otherwise the member table."""
         told = self._told(member)
         if told is not None:
             return told
-        given = self._config.peers.get(member)
+        given = self._given(member, table)
         recorded = table.get(member) or self._announced.get(member)
         return recorded or MemberInfo(member, "", str(given) if given else "")
 

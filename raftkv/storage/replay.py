@@ -21,6 +21,7 @@ Rules of recovery:
 
 from __future__ import annotations
 
+import contextlib
 from typing import Any, Final, NamedTuple
 
 import attrs
@@ -41,6 +42,7 @@ __all__ = [
     "Recovered",
     "Segment",
     "is_segment",
+    "owner_of",
     "replay",
     "segment_name",
     "sequence_of",
@@ -106,6 +108,16 @@ def segment_name(sequence: int) -> str:
 
 def is_segment(name: str) -> bool:
     return name.endswith(SUFFIX)
+
+
+def owner_of(disk: Disk) -> Identity | None:
+    """The owner of the log, without replaying it. None if that cannot be read."""
+    for name in filter(is_segment, disk.names()):
+        with contextlib.suppress(WalDamaged, ValueError, TypeError, LookupError):
+            head = next(scan(name, disk.read(name), True))
+            if isinstance(head, Record):
+                return Identity(*msgpack.unpackb(head.payload)[4])
+    return None
 
 
 def replay(disk: Disk) -> Recovered | None:

@@ -129,6 +129,10 @@ PROGRESS: Final = 8
 ALL_WATCHES: Final = -1
 """Watch id in `watch_progress` and its push: all watches of the connection."""
 
+WHO_ARE_MEMBERS: Final = "members"
+"""In place of a hello at the peer address, from a member that is about to join. The answer is
+`[cluster, id of the answering member, result of "members"]`."""
+
 # causes of a refusal between members
 OTHER_LINEAGE: Final = "lineage"
 OTHER_LOG: Final = "log"

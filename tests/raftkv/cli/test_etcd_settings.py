@@ -1,0 +1,121 @@
+"""`raftkv serve` applies etcd's variables and file, refuses them, or warns."""
+
+import pytest
+
+from raftkv.base.host import Address
+from raftkv.cli.command import build_parser
+from raftkv.cli.member import config_of
+from raftkv.cli.output import UsageError
+from raftkv.cli.serve import complete
+from tests.raftkv.cli.support import raftkv
+
+CLUSTER = "a1=http://10.0.0.1:2380,b1=http://10.0.0.2:2380,c7=http://10.0.0.3:2380"
+FILE = f"""\
+name: a1
+data-dir:
+wal-dir:
+initial-cluster: '{CLUSTER}'
+initial-cluster-token: 010
+quota-backend-bytes: 0
+election-timeout: 2000
+proxy: 'off'
+force-new-cluster: false
+log-outputs: [stderr]
+client-transport-security:
+  cert-file:
+  client-cert-auth: false
+  auto-tls: false
+"""
+
+
+@pytest.fixture(autouse=True)
+def in_empty_directory(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def configured(flags="", **environment):
+    arguments = build_parser().parse_args(["serve", *flags.split()])
+    warnings = complete(arguments, environment)
+    return config_of(arguments), [warning.split()[0] for warning in warnings]
+
+
+def test_variables_are_applied_and_flags_take_precedence():
+    config, warned = configured(
+        "--data-dir d --cluster raftkv --tick 50ms",
+        ETCD_NAME="b1",
+        ETCD_INITIAL_CLUSTER=CLUSTER,
+        ETCD_SNAPSHOT_COUNT="7",
+        ETCD_UNSAFE_NO_FSYNC="false",
+        ETCD_WAL_DIR="",
+        ETCD_DATA_DIR="other",
+        ETCD_HEARTBEAT_INTERVAL="200",
+        ETCD_INITIAL_CLUSTER_TOKEN="other",
+        ETCD_PORT="tcp://10.0.0.9:2379",
+    )
+    assert (config.name, config.snapshot_entries, config.fsync) == ("b1", 7, True)
+    assert (config.data_dir, config.cluster, config.tick_seconds) == ("d", "raftkv", 0.05)
+    assert (len(config.voters), config.voters[0]) == (3, 7)
+    assert config.peers[config.id] == Address("10.0.0.2", 2380)
+    assert warned == [
+        "ETCD_DATA_DIR",
+        "ETCD_HEARTBEAT_INTERVAL",
+        "ETCD_INITIAL_CLUSTER_TOKEN",
+        "ETCD_PORT",
+    ]
+
+
+def test_a_file_replaces_the_flags_and_variables_of_etcd(tmp_path):
+    (tmp_path / "f").write_text(FILE, "utf-16")
+    config, warned = configured(
+        "--name x --snapshot-count 5 --priority 3", ETCD_CONFIG_FILE="f", ETCD_DATA_DIR="d"
+    )
+    assert (config.name, config.data_dir, config.cluster) == ("a1", "a1.etcd", "010")
+    assert (config.election_ticks, config.snapshot_entries, config.priority) == (20, 10_000, 3)
+    assert (config.quota_bytes, config.etcd_address) == (2 << 30, Address("127.0.0.1", 2379))
+    assert warned == ["--name", "--snapshot-count", "ETCD_DATA_DIR", "f,"]
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("ETCD_FORCE_NEW_CLUSTER", "true"),
+        ("ETCD_DISCOVERY_SRV", "example.com"),
+        ("ETCD_PEER_AUTO_TLS", "1"),
+        ("ETCD_MAX_REQUEST_BYTES", "10000000"),
+        ("ETCD_ELECTION_TIMEOUT", "soon"),
+        ("ETCD_INITIAL_CLUSTER_STATE", "old"),
+        ("ETCD_UNSAFE_NO_FSYNC", "maybe"),
+    ],
+)
+def test_a_variable_that_cannot_be_obeyed_is_refused(name, value):
+    with pytest.raises(UsageError, match=name):
+        configured("--data-dir d", **{name: value})
+
+
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [
+        ("initial_cluster: a=http://a:1", "line 1: initial_cluster is not a setting"),
+        ("name: a\nname: b", "line 2: name is set twice"),
+        ("peer-transport-security:\n  allowed-cn: [a]", "cannot do"),
+        ("peer-transport-security:\n  cert-file: x", "must be given together"),
+        ("name:\n  a: b", "must be a value"),
+        ("ETCD_NAME=a", "expected lines like"),
+        ("name: [", "f: while parsing"),
+    ],
+)
+def test_a_file_that_cannot_be_obeyed_is_refused(tmp_path, text, words):
+    (tmp_path / "f").write_text(text)
+    with pytest.raises(UsageError, match=words):
+        configured("--config-file f")
+
+
+@pytest.mark.parametrize("command", ["serve", "wal verify"])
+@pytest.mark.parametrize("directory", ["d", "d/member"])
+def test_a_directory_of_etcd_is_refused_and_left_alone(tmp_path, command, directory):
+    (tmp_path / "d/member/snap").mkdir(parents=True)
+    (tmp_path / "d/member/snap/db").touch()
+    before = sorted(tmp_path.rglob("*"))
+    ran = raftkv(*command.split(), "--data-dir", directory)
+    assert (ran.returncode, "raftkv snapshot restore" in ran.stderr) == (2, True)
+    assert sorted(tmp_path.rglob("*")) == before
