@@ -1,4 +1,4 @@
-"""Chooses candidates, assesses them by formula, and recommends one. Pure."""
+"""Assesses placements by formula, and recommends one. Pure."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from raftkv.bench.sites.placement import Placement
 from raftkv.plan import formulas
 from raftkv.plan.formulas import Conditions, Latency
 
-__all__ = ["Assessment", "Route", "assess", "recommend", "spreads"]
+__all__ = ["PRECISION", "Assessment", "Route", "assess", "rank", "recommend", "spreads"]
 
-SIMILAR_DOWNTIME: Final = 2.0
-"""Within this factor of the least downtime, quicker writes decide."""
+PRECISION: Final = 4
+"""Writes are equally quick if their seconds agree in so many decimals."""
 SLOW_SYNC_SECONDS: Final = 0.01
 
 
@@ -45,6 +45,8 @@ class Assessment:
     downtime: float
     warnings: list[str]
     simulated_outage: float | None = None
+    leaderless: str = ""
+    """Why it cannot keep a leader, and what to do; "" if it can."""
 
     @property
     def fatal_sites(self) -> list[str]:
@@ -87,7 +89,35 @@ def assess(placement: Placement, conditions: Conditions, leader_site: str = "") 
         formulas.outage(placement, conditions, leader),
         formulas.downtime(placement, conditions, leader),
         list(_warnings(placement, conditions)),
+        leaderless=_leaderless(placement, conditions, site, losses),
     )
+
+
+def _leaderless(
+    placement: Placement,
+    conditions: Conditions,
+    site: str,
+    losses: dict[str, tuple[str, float] | None],
+) -> str:
+    if conditions.election_seconds is None:
+        return ""
+    cases = [(site, list(placement.voters), "")] + [
+        (after[0], formulas.survivors(placement, lost), f" after the loss of {lost}")
+        for lost, after in losses.items()
+        if after
+    ]
+    for leader, voters, when in cases:
+        if not formulas.keeps_leader(placement, conditions, leader, voters):
+            return (
+                f"With an election timeout of {conditions.election_seconds:g}s, {placement} cannot "
+                f"be relied on to keep a leader in {leader}{when}: use --election-timeout "
+                f"{_safe_heartbeat(placement, conditions) * formulas.ELECTION_TICKS:g}s."
+            )
+    return ""
+
+
+def _safe_heartbeat(placement: Placement, conditions: Conditions) -> float:
+    return formulas.heartbeat(placement, attrs.evolve(conditions, election_seconds=None))
 
 
 def _warnings(placement: Placement, conditions: Conditions) -> Iterator[str]:
@@ -104,16 +134,29 @@ def _warnings(placement: Placement, conditions: Conditions) -> Iterator[str]:
     for voter in placement.voters:
         if conditions.sync_seconds + voter.slow_seconds > SLOW_SYNC_SECONDS:
             yield f"The disk of {voter.name} takes more than 10 ms for a sync."
-    safe = formulas.heartbeat(placement, attrs.evolve(conditions, election_seconds=None))
+    safe = _safe_heartbeat(placement, conditions)
     if formulas.heartbeat(placement, conditions) < safe and safe > 0.1:
         timeout = safe * formulas.ELECTION_TICKS
         yield f"The election timeout is short for these round trips and disks: use {timeout:g}s."
 
 
-def recommend(assessments: Sequence[Assessment]) -> Assessment:
-    """Of those with about the least downtime, the quickest; then the smallest."""
-    least = min(each.downtime for each in assessments)
-    return min(
-        (each for each in assessments if each.downtime <= SIMILAR_DOWNTIME * least),
-        key=lambda each: (round(each.commit, 4), len(each.placement.voters), each.downtime),
+def rank(each: Assessment) -> tuple[float, ...]:
+    """The lower, the better. It depends on no other candidate, so more choice never does harm.
+
+    First come a stable leader and surviving the loss of any site and of a member, then the time of
+    a write. Last comes the downtime, which two more members must halve to be worth their cost.
+    """
+    size = len(each.placement.voters)
+    return (
+        bool(each.leaderless),
+        len(each.fatal_sites),
+        size == each.placement.quorum,
+        round(each.commit, PRECISION),
+        each.downtime * 2 ** (size / 2),
+        size,
     )
+
+
+def recommend(assessments: Sequence[Assessment]) -> Assessment:
+    """The best by `rank`. If that one is `leaderless`, all are, and none should be run."""
+    return min(assessments, key=rank)

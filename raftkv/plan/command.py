@@ -18,6 +18,7 @@ from __future__ import annotations
 import argparse
 import json
 import logging
+import math
 import shlex
 import sys
 from pathlib import Path
@@ -35,16 +36,17 @@ from raftkv.bench.sites.processes import open_placed
 from raftkv.bench.sites.round_trips import BUILT_IN
 from raftkv.client import connect
 from raftkv.plan import views
-from raftkv.plan.assessment import Assessment, assess, recommend, spreads
+from raftkv.plan.assessment import Assessment, assess
 from raftkv.plan.formulas import Conditions
 from raftkv.plan.probe import probe
+from raftkv.plan.search import Offer, best_spreads
 from raftkv.plan.simulation import simulate
 
 __all__ = ["add_arguments", "run"]
 
 DEFAULT: Final = Conditions()
 ZONES: Final = {"zone-a": 0, "zone-b": 0, "zone-c": 0}
-SITES_MAX: Final = 12
+SITES_MAX: Final = 50
 PROBE_SECONDS: Final = 1.0
 START_SECONDS: Final = 3.0
 SYNC_SECONDS_MIN: Final = 0.0001
@@ -57,7 +59,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=counts,
         action="append",
         metavar="SITE[=N],...",
-        help="a candidate (may be repeated); without numbers, --sizes are spread over the sites",
+        help="a candidate (repeatable); without numbers, --sizes are spread over the best sites",
     )
     add("--sizes", default="3,5", metavar="N,...", help="numbers of voters (default: 3,5)")
     add("--client-sites", type=counts, default={}, metavar="SITE,...", help="default: the leader's")
@@ -129,11 +131,11 @@ def run(given: argparse.Namespace) -> int:
         nonlocal conditions, assessments
         conditions = await _calibrated(conditions, given)
         assessments = _candidates(given, conditions)
-        return await _measure(assessments, given.dir)
+        return await _measure(_with_leader(assessments), given.dir)
 
     # If that fails, the other figures are still shown.
     code = conclude("plan", measure, lambda _: "", "table") if given.measure else 0
-    for each in assessments:
+    for each in _with_leader(assessments):
         pairs = [(route.leader, route.client) for route in each.routes]
         found = simulate(each.placement, conditions, pairs, each.placement.leader_in(each.leader))
         each.simulated_outage = found.outage
@@ -147,6 +149,11 @@ def run(given: argparse.Namespace) -> int:
         command = shlex.join(["raftkv", "plan", *given.words])
         Path(given.report).write_text(views.as_html(assessments, conditions, command), "utf-8")
     return code
+
+
+def _with_leader(assessments: list[Assessment]) -> list[Assessment]:
+    """Those that are worth running: the others would only wait for a leader."""
+    return [each for each in assessments if not each.leaderless]
 
 
 def _conditions(given: argparse.Namespace) -> Conditions:
@@ -164,26 +171,29 @@ def _conditions(given: argparse.Namespace) -> Conditions:
 
 def _candidates(given: argparse.Namespace, conditions: Conditions) -> list[Assessment]:
     """Each explicit placement, and the best spread for each size. Raises ValueError."""
-    sizes, groups = numbers(given.sizes), []
+    sizes, offers = numbers(given.sizes), given.sites or [ZONES]
     if max(sizes) > MEMBERS_MAX:
         raise ValueError(f"--sizes: at most {MEMBERS_MAX} members")
-    for sites in given.sites or [ZONES]:
-        if len(sites) > SITES_MAX:
-            raise ValueError(f"--sites: at most {SITES_MAX} sites at once")
-        if any(sites.values()):
-            groups.append([{site: count or 1 for site, count in sites.items()}])
-        else:
-            groups += [list(spreads(size, list(sites))) for size in sizes]
-    placements = placements_of(
-        given, [each for group in groups for each in group], conditions.clients
-    )
-    found = {}
-    for group in groups:
-        if assessed := [
-            assess(p, conditions, given.leader) for p in placements if p.sites in group
-        ]:
-            found[str(recommend(assessed).placement)] = recommend(assessed)
-    return list(found.values())
+    if max(map(len, offers)) > SITES_MAX:
+        raise ValueError(f"--sites: at most {SITES_MAX} sites at once")
+    largest = [_most_voters(sites, max(sizes)) for sites in offers]
+    placements = placements_of(given, largest, conditions.clients)
+    found = []
+    for sites, voters in zip(offers, largest, strict=True):
+        placement = next((each for each in placements if each.sites == voters), None)
+        if placement and any(sites.values()):
+            found.append(assess(placement, conditions, given.leader))
+        elif placement:
+            offer = Offer(placement, conditions, given.leader, given.slow_disk)
+            found += [each for size in sizes for each in best_spreads(size, offer)]
+    return list({str(each.placement): each for each in found}.values())
+
+
+def _most_voters(sites: dict[str, int], size: int) -> dict[str, int]:
+    """The numbers of a --sites. If it has none: as many as a site may get of this size."""
+    if any(sites.values()):
+        return {site: count or 1 for site, count in sites.items()}
+    return dict.fromkeys(sites, math.ceil(size / min(len(sites), 3)))
 
 
 async def _calibrated(conditions: Conditions, given: argparse.Namespace) -> Conditions:

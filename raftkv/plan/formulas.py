@@ -12,12 +12,17 @@ import attrs
 from raftkv.bench.sites.placement import Member, Placement
 
 __all__ = [
-    "Conditions", "Latency", "best_site", "downtime", "heartbeat", "latency", "outage", "survivors",
+    "Conditions", "Latency", "best_site", "downtime", "heartbeat", "is_in_time", "keeps_leader",
+    "latency", "outage", "survivors",
 ]  # fmt: skip
 
 YEAR: Final = 365.25 * 86_400
 ELECTION_TICKS: Final = 10
 """An election timeout is ten heartbeats, and so at least ten round trips."""
+ANSWERS_IN_TIMEOUT: Final = 2
+"""An election takes two answers of a majority, for pre-votes and votes. If they do not fit into the
+timeout, the next election may begin before it has ended.
+"""
 
 
 @attrs.frozen(kw_only=True)
@@ -98,6 +103,20 @@ def heartbeat(placement: Placement, conditions: Conditions) -> float:
     longest = max(placement.round_trips.between(a, b) for a in sites for b in sites)
     slowest = conditions.sync_seconds + max(voter.slow_seconds for voter in placement.voters)
     return max(0.1, math.ceil(round((longest + slowest) * 100, 6)) / 100)
+
+
+def is_in_time(conditions: Conditions, seconds: float) -> bool:
+    """Whether a leader can be elected and kept if a majority needs so long to answer it."""
+    timeout = conditions.election_seconds
+    return timeout is None or ANSWERS_IN_TIMEOUT * seconds <= timeout
+
+
+def keeps_leader(
+    placement: Placement, conditions: Conditions, site: str, voters: Collection[Member]
+) -> bool:
+    """Whether these voters can keep a leader in this site."""
+    leader = placement.leader_in(site)
+    return is_in_time(conditions, latency(placement, conditions, leader, site, voters).commit)
 
 
 def outage(placement: Placement, conditions: Conditions, leader: Member) -> float | None:

@@ -37,8 +37,15 @@ def _time(seconds: float | None) -> str:
     return f"{seconds / 3600:.1f} h"
 
 
+def _recommended(assessments: Sequence[Assessment]) -> Assessment | None:
+    best = recommend(assessments)
+    return None if best.leaderless else best
+
+
 def _recommendation(assessments: Sequence[Assessment]) -> str:
     best = recommend(assessments)
+    if best.leaderless:
+        return f"No candidate is recommended. {best.leaderless}"
     size, fatal = len(best.placement.voters), best.fatal_sites
     survives = (
         f"the loss of {' or '.join(fatal)} stops it"
@@ -71,8 +78,8 @@ def _overview(assessments: Sequence[Assessment]) -> Table:
             each.leader,
             _time(each.commit),
             "no" if each.fatal_sites else "yes",
-            _time(each.outage),
-            _time(each.downtime),
+            _time(None if each.leaderless else each.outage),
+            "no leader" if each.leaderless else _time(each.downtime),
         ]
         for each in assessments
     ]
@@ -95,6 +102,8 @@ def _latencies(routes: Sequence[Route]) -> Table:
 
 
 def _notes(each: Assessment) -> list[str]:
+    if each.leaderless:
+        return [each.leaderless]
     notes = [
         f"Without {site}: no quorum is left."
         if after is None
@@ -123,16 +132,20 @@ def as_text(assessments: Sequence[Assessment], conditions: Conditions) -> str:
         body = shown(_latencies(each.routes)) + "\n".join(lines)
         parts.append(f"{each.placement}\n{textwrap.indent(body, '  ')}")
     closing = (_assumptions(conditions), _recommendation(assessments))
-    parts += [shown(_overview(assessments)), *(textwrap.fill(text, 100) + "\n" for text in closing)]
+    parts += [
+        shown(_overview(assessments)),
+        *(textwrap.fill(text, 100, break_on_hyphens=False) + "\n" for text in closing),
+    ]
     return "\n".join(parts)
 
 
 def as_json(assessments: Sequence[Assessment], conditions: Conditions) -> dict[str, Any]:
     """All times are in seconds."""
+    best = _recommended(assessments)
     return {
         "version": JSON_VERSION,
         "conditions": attrs.asdict(conditions),
-        "recommended": str(recommend(assessments).placement),
+        "recommended": best and str(best.placement),
         "recommendation": _recommendation(assessments),
         "placements": [
             attrs.asdict(each, filter=lambda field, _: field.name != "placement")
@@ -166,7 +179,7 @@ def as_html(assessments: Sequence[Assessment], conditions: Conditions, command: 
             table(_latencies(each.routes), [route.formula.commit for route in each.routes], 2),
             [page.tag("p", note) for note in _notes(each)],
             [page.tag("p", f"Warning: {warning}", class_="warning") for warning in each.warnings],
-            note=page.badge("pass", "recommended") if each is recommend(assessments) else None,
+            note=page.badge("pass", "recommended") if each is _recommended(assessments) else None,
         )
         for each in assessments
     ]

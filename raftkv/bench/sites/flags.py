@@ -33,7 +33,7 @@ def add_placement_flags(group: argparse._ActionsContainer) -> None:
     add(
         "--round-trips",
         metavar="FILE",
-        help="your own round trips in ms, as CSV (berlin,paris,18; or a matrix) or as YAML",
+        help="your own round trips in ms: CSV or Markdown (berlin,paris,18; or a matrix), or YAML",
     )
 
 

@@ -1,27 +1,29 @@
-"""Round trips between sites: a built-in table, and tables in CSV or YAML. Pure.
+"""Round trips between sites: a built-in table, and the values of users' tables. Pure.
 
 The built-in regions are IBM Cloud's published averages of August 2024.
 """
 
 from __future__ import annotations
 
-import csv
 import difflib
 import itertools
-import math
 import re
-import unicodedata
-from collections.abc import Iterator, Mapping
-from typing import Final
+from collections.abc import Mapping, Sequence
+from statistics import fmean
+from typing import Final, NamedTuple
 
 import attrs
 
-from raftkv.base.duration import parse_duration
+from raftkv.bench.sites.tables import UNITS, Entry, is_blank, site_name, table_entries, yaml_entries
 
 __all__ = ["BUILT_IN", "RoundTrips", "read_round_trips", "site_name"]
 
 WITHIN_SITE_SECONDS: Final = 0.0001
 SECONDS_MAX: Final = 5.0
+WITHIN_SITE_SECONDS_MAX: Final = 0.01
+AROUND_THE_EARTH: Final = 0.4
+"""In seconds. A smaller number without a unit may be seconds as well as milliseconds."""
+DIRECTIONS_RATIO_MAX: Final = 5
 _REGIONS: Final = """\
 ,dallas,toronto,london,frankfurt,sao-paulo,tokyo,sydney
 washington,31,19,75,91,118,164,214
@@ -33,8 +35,7 @@ sao-paulo,,,,,,283,328
 tokyo,,,,,,,115
 """
 _ZONES: Final = [f"zone-{letter}" for letter in "abcde"]
-Entry = tuple[str, str, str, str]
-"""Where it stands, two sites, and the time."""
+_TIME: Final = re.compile(rf"\+?((?:\d+\.?\d*|\.\d+)(?:e[-+]?\d+)?)({'|'.join(UNITS)}|)")
 
 
 @attrs.frozen
@@ -57,104 +58,99 @@ class RoundTrips:
         raise ValueError(f"the round trip between {a} and {b} is not known: {advice}")
 
 
-def site_name(text: str) -> str:
-    """The one spelling of a site: "São Paulo" is "sao-paulo"."""
-    plain = "".join(c for c in unicodedata.normalize("NFKD", text) if not unicodedata.combining(c))
-    return re.sub(r"[\s_]+", "-", plain.strip().casefold())
+class _Value(NamedTuple):
+    entry: Entry
+    seconds: float
+    has_unit: bool
+    """Whether the cell itself has one."""
+
+    def __str__(self) -> str:
+        where, source, target, text, _ = self.entry
+        return f"{where}: {text!r} from {source} to {target}"
+
+    @property
+    def may_be_seconds(self) -> bool:
+        return not (self.has_unit or self.entry.unit) and self.seconds * 1000 < AROUND_THE_EARTH
 
 
 def read_round_trips(text: str, *, is_yaml: bool) -> RoundTrips:
-    """Parse a table. Numbers without a unit are milliseconds. Raises ValueError.
+    """Parse a table. Numbers without any unit are milliseconds. Raises ValueError.
 
     If both directions are given, their mean counts.
     """
-    found: dict[frozenset[str], list[float]] = {}
-    for where, a, b, time in _yaml_entries(text) if is_yaml else _csv_entries(text):
-        if time.strip().casefold() in ("", "-", "–", "—", "n/a", "none"):
-            continue
-        pair = frozenset((site_name(a), site_name(b)))
-        if "" in pair:
-            raise ValueError(f"{where}: a round trip needs the names of two sites")
-        found.setdefault(pair, []).append(_seconds(time, where))
+    found: dict[frozenset[str], list[_Value]] = {}
+    for entry in yaml_entries(text) if is_yaml else table_entries(text):
+        if not is_blank(entry.text):
+            value = _value(entry)
+            if entry.source != entry.target or value.seconds:  # zeros fill many a diagonal
+                found.setdefault(frozenset((entry.source, entry.target)), []).append(value)
     if not found:
         raise ValueError("it has no round trips: write lines such as `berlin,paris,18`")
-    return RoundTrips({pair: sum(times) / len(times) for pair, times in found.items()})
+    used = {pair: _used(values) for pair, values in found.items()}
+    table = RoundTrips({pair: fmean(v.seconds for v in values) for pair, values in used.items()})
+    _check_units([value for pair in used if len(pair) == 2 for value in used[pair]], table)
+    return table
 
 
-def _seconds(text: str, where: str) -> float:
+def _value(entry: Entry) -> _Value:
+    where, source, target, text, unit = entry
+    if not (source and target):
+        raise ValueError(f"{where}: a round trip needs the names of two sites: {text!r} lacks one")
     word = "".join(text.split()).casefold()
-    if re.fullmatch(r"[1-9]\d*,\d{3}(ms)?", word):
+    found = _TIME.fullmatch(word.replace(",", "."))
+    scale = UNITS.get(found[2] if found else "", unit or UNITS["ms"])
+    if re.match(r"[1-9]\d{0,2},\d{3}(?!\d)", word) and scale < 1:
         raise ValueError(f"{where}: the comma in {text!r} may mean thousands: use a point or none")
-    word = word.replace(",", ".")
-    try:
-        seconds = parse_duration(word) if word.endswith("s") else float(word) / 1000
-    except ValueError:
-        seconds = math.nan
-    if not 0 <= seconds <= SECONDS_MAX:
-        raise ValueError(f"{where}: {text!r} is no round trip: write milliseconds, from 0 to 5000")
-    return seconds
+    if not found:
+        raise ValueError(
+            f"{where}: {text!r} is no round trip: write a time such as 18.5 or 18.5ms, or leave "
+            "the cell empty"
+        )
+    value = _Value(entry, float(found[1]) * scale, bool(found[2]))
+    if value.seconds > SECONDS_MAX:
+        raise ValueError(
+            f"{where}: {text!r} is no round trip, as it means {value.seconds:g} s and the most is "
+            f"{SECONDS_MAX:g} s: correct the number or its unit"
+        )
+    if source == target and value.seconds > WITHIN_SITE_SECONDS_MAX and not value.has_unit:
+        raise ValueError(
+            f"{value} is long within one site. If the row is shifted, give it a cell for each "
+            "column; if it is right, write its unit after it"
+        )
+    return value
 
 
-def _csv_entries(text: str) -> Iterator[Entry]:
-    """A matrix with sites in its first row and column, or lines of two sites and a time."""
-    lines = [
-        (f"line {number}", line)
-        for number, line in enumerate(text.split("\n"), 1)
-        if line.strip(" \t,;") and not line.lstrip('" ').startswith(("#", "sep="))
-    ]
-    delimiter = next((each for each in "\t;" if lines and each in lines[0][1]), ",")
-    try:
-        rows = [
-            (where, next(csv.reader([line], delimiter=delimiter, skipinitialspace=True)))
-            for where, line in lines
-        ]
-    except csv.Error as error:
-        raise ValueError(f"it is not CSV: {error}") from None
-    if not rows:
-        return
-    if any(len(row) > 1 and _is_site(row[1]) for _, row in rows[1:] or rows):
-        for where, row in rows:
-            cells = [*itertools.dropwhile(lambda cell: not cell.strip(), reversed(row))][::-1]
-            if len(cells) != 3:
-                raise ValueError(f"{where}: expected two sites and a time, as in `berlin,paris,18`")
-            if where != rows[0][0] or not _is_site(cells[2]):  # The first line may be headings.
-                yield where, cells[0], cells[1], cells[2]
-        return
-    for where, (site, *times) in rows[1:]:
-        for other, time in itertools.zip_longest(rows[0][1][1:], times, fillvalue=""):
-            yield where, site, other, time
+def _used(values: Sequence[_Value]) -> Sequence[_Value]:
+    """The values of one pair, without the zeros of an unused half. Raises ValueError."""
+    used = [value for value in values if value.seconds] or values
+    low, high = (pick(used, key=lambda value: value.seconds) for pick in (min, max))
+    if not high.seconds and not high.has_unit:
+        raise ValueError(
+            f"{high} may mean that it was not measured: write the time or nothing; if both are one "
+            "site, spell them alike"
+        )
+    if high.seconds > DIRECTIONS_RATIO_MAX * low.seconds + WITHIN_SITE_SECONDS_MAX:
+        raise ValueError(
+            f"{low} contradicts {high}: correct or delete one, or name its unit, as in 0.064s"
+        )
+    return used
 
 
-def _is_site(cell: str) -> bool:
-    return cell.strip()[:1].isalpha() and cell.strip().casefold() not in ("n/a", "none")
-
-
-def _yaml_entries(text: str) -> Iterator[Entry]:
-    """`berlin: {paris: 18}`."""
-    import yaml
-
-    try:
-        root = yaml.compose(text, yaml.BaseLoader)  # All scalars stay text, also `no` for Norway.
-    except (yaml.YAMLError, RecursionError) as error:
-        raise ValueError(f"it is not YAML: {' '.join(str(error).split())}") from None
-
-    def pairs(node: yaml.Node) -> Iterator[tuple[str, yaml.Node]]:
-        if isinstance(node, yaml.MappingNode):
-            yield from ((scalar(key), value) for key, value in node.value)
-        elif node.value:
-            raise ValueError(f"{where(node)}: expected a mapping, as in `berlin: {{paris: 18}}`")
-
-    def scalar(node: yaml.Node) -> str:
-        if not isinstance(node, yaml.ScalarNode):
-            raise ValueError(f"{where(node)}: expected a name or a number")
-        return str(node.value)
-
-    def where(node: yaml.Node) -> str:
-        return f"line {node.start_mark.line + 1}"
-
-    for site, others in pairs(root) if root else ():
-        for other, time in pairs(others):
-            yield where(time), site, other, scalar(time)
+def _check_units(values: Sequence[_Value], table: RoundTrips) -> None:
+    """Raises ValueError for a number that makes more sense as seconds than as milliseconds."""
+    doubtful = [value for value in values if value.may_be_seconds]
+    sites = set[str]().union(*table.seconds)
+    for value in doubtful:
+        # Two sites that are close together are about equally far from each other site.
+        a, b = value.entry.source, value.entry.target
+        trips = ([table.seconds.get(frozenset((x, c))) for x in (a, b)] for c in sites - {a, b})
+        are_apart = any(x and y and abs(x - y) > max(x, y, 0.02) / 4 for x, y in trips)
+        if are_apart or len(doubtful) == len(values) or value.seconds < WITHIN_SITE_SECONDS:
+            number = value.entry.text
+            raise ValueError(
+                f"{value} may be seconds or milliseconds: write {number}s or {number}ms, or put "
+                "(s) or (ms) into the heading of its column or into a title"
+            )
 
 
 BUILT_IN: Final = RoundTrips(
