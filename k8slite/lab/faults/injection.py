@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 import attrs
 
 from k8slite.lab.faults.values import Fault, Resolved
 from k8slite.lab.faults.vocabulary import parse_step, write_step
+from k8slite.lab.targets.affected import AffectedPods
 from k8slite.lab.targets.resolution import Flow
 
 __all__ = ["SCRIPTED", "Evidence", "Injection"]
@@ -27,6 +28,19 @@ class Evidence:
     took_effect: bool = False
     text: str = ""
     counters: Mapping[str, float] = attrs.field(factory=dict, hash=False)
+    pods: tuple[str, ...] = ()
+    """All pods that the fault has applied to, also those that started later."""
+    peers: tuple[str, ...] = ()
+    """The same for the other end of a fault of the network."""
+
+    def with_pods(self, own: Sequence[AffectedPods], peers: Sequence[AffectedPods]) -> Evidence:
+        """A copy that lists the pods at both ends. Its text names those that were added later."""
+        text, names = [self.text], []
+        for words, end in (("later also hit", own), ("later peers:", peers)):
+            names.append(tuple(dict.fromkeys(n for each in end for n in each.names.values())))
+            if later := dict.fromkeys(name for each in end for name in each.later):
+                text.append(f"{words} {', '.join(later)}")
+        return attrs.evolve(self, text="; ".join(text), pods=names[0], peers=names[1])
 
 
 SCRIPTED: Final = Evidence(False, "known only to the process that has injected it")
@@ -54,6 +68,11 @@ class Injection:
     evidence: Evidence = Evidence()
     notes: tuple[str, ...] = ()
     """Remarks for the user, such as differences from real machines."""
+
+    def __attrs_post_init__(self) -> None:
+        # Only the evidence knows of pods that were hit after the start.
+        targets = tuple(dict.fromkeys((*self.targets, *self.evidence.pods)))
+        object.__setattr__(self, "targets", targets)
 
     @classmethod
     def of(cls, id: int, resolved: Resolved, seconds: float) -> Injection:  # noqa: A002
@@ -84,6 +103,9 @@ class Injection:
                 "tookEffect": evidence.took_effect,
                 "text": evidence.text,
                 "counters": dict(evidence.counters),
+                **{
+                    key: list(pods) for key in ("pods", "peers") if (pods := getattr(evidence, key))
+                },
             },
             "notes": list(self.notes),
         }
@@ -91,6 +113,7 @@ class Injection:
     @classmethod
     def from_json(cls, stored: Mapping[str, Any]) -> Injection:
         evidence = stored["evidence"]
+        pods, peers = (tuple(evidence.get(key, ())) for key in ("pods", "peers"))
         return cls(
             id=stored["id"],
             fault=parse_step(stored["fault"]),
@@ -101,6 +124,8 @@ class Injection:
             seconds=math.inf if stored["seconds"] is None else stored["seconds"],
             began=stored.get("began", 0.0),
             active=stored["active"],
-            evidence=Evidence(evidence["tookEffect"], evidence["text"], evidence["counters"]),
+            evidence=Evidence(
+                evidence["tookEffect"], evidence["text"], evidence["counters"], pods, peers
+            ),
             notes=tuple(stored["notes"]),
         )

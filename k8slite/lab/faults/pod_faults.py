@@ -5,8 +5,7 @@ The faults of `faults.py` and the manifests of Chaos Mesh are both translated in
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, Literal
+from typing import Literal
 
 import attrs
 
@@ -52,13 +51,6 @@ class Shaping:
     queue_bytes: int = 0
     """How much may wait for the buckets before packets are dropped; 0 for the default."""
 
-    @classmethod
-    def from_json(cls, data: Mapping[str, Any]) -> Shaping:
-        """The reverse of `attrs.asdict`."""
-        chances = {key: Chance(**data[key]) for key in ("loss", "corruption", "reordering")}
-        buckets = tuple(Bucket(**each) for each in data["buckets"])
-        return cls(**{**data, **chances, "buckets": buckets})
-
 
 @attrs.frozen(kw_only=True)
 class PodFault:
@@ -102,13 +94,3 @@ class PodFault:
     def has_peers(self) -> bool:
         """Whether only the traffic with certain peers is affected."""
         return bool(self.peers or self.addresses or self.hosts)
-
-    @classmethod
-    def from_json(cls, data: Mapping[str, Any]) -> PodFault:
-        """The reverse of `attrs.asdict`."""
-        ends = {key: tuple(Pods(**_tuples(p)) for p in data[key]) for key in ("pods", "peers")}
-        return cls(**{**_tuples(data), **ends, "shaping": Shaping.from_json(data["shaping"])})
-
-
-def _tuples(data: Mapping[str, Any]) -> dict[str, Any]:
-    return {key: tuple(value) if isinstance(value, list) else value for key, value in data.items()}

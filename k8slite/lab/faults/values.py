@@ -18,6 +18,7 @@ from k8slite.lab.base.fields import option, record
 from k8slite.lab.faults.effects import Effect
 from k8slite.lab.faults.options import LIFETIME, Option, options_of
 from k8slite.lab.targets.notation import TARGET, Pods, Target, parts_of
+from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import Flow, Hit, NoTarget, Resolver, Snapshot
 
 __all__ = ["EvidenceWords", "Fault", "Platform", "Resolved", "TargetedFault", "resolve"]
@@ -173,6 +174,8 @@ class Resolved:
     """The traffic that a network fault affects."""
     choices: tuple[tuple[str, tuple[str, ...]], ...] = ()
     """For each target that is not a plain name, its text and what it stood for."""
+    known_pods: tuple[PodInfo, ...] = attrs.field(default=(), eq=False, repr=False)
+    """The pods that the targets were chosen from."""
 
     @property
     def on_pods(self) -> bool:
@@ -192,4 +195,4 @@ def resolve(fault: Fault, snapshot: Snapshot, rng: random.Random) -> Resolved:
     if resolved.hit.pods and not fault.on_pods:
         pod, target = resolved.hit.pods[0], ",".join(map(str, fault.targets()))
         raise NoTarget(f"{target} is the pod {pod}, which {fault.kind} cannot hit")
-    return attrs.evolve(resolved, choices=tuple(resolver.choices.items()))
+    return attrs.evolve(resolved, choices=tuple(resolver.choices.items()), known_pods=snapshot.pods)

@@ -108,6 +108,10 @@ class FaultEvidence(NamedTuple):
     id: int
     text: str
     effective: bool = True
+    pods: Sequence[str] = ()
+    """All pods that it has hit, also those that started after it."""
+    peers: Sequence[str] = ()
+    """The same for the other end of a fault of the network."""
 
 
 class FaultEnded(NamedTuple):

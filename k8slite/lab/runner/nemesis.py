@@ -42,7 +42,8 @@ def started_record(t: float, id_: int, injection: Injection, name: str = "") -> 
 def evidence_record(t: float, id_: int, injection: Injection) -> FaultEvidence:
     """The record of what was seen of a fault."""
     evidence = injection.evidence
-    return FaultEvidence(t, id_, evidence.text or "no effect was seen", evidence.took_effect)
+    text = evidence.text or "no effect was seen"
+    return FaultEvidence(t, id_, text, evidence.took_effect, evidence.pods, evidence.peers)
 
 
 @attrs.define(eq=False)

@@ -158,6 +158,11 @@ class PodInfo:
         return f"{self.namespace}/{self.name}"
 
     @property
+    def uid(self) -> str:
+        """What tells a pod from a replacement with the same name."""
+        return self.obj.get("metadata", {}).get("uid") or self.key
+
+    @property
     def has_ended(self) -> bool:
         return self.obj.get("status", {}).get("phase") in ("Succeeded", "Failed")
 

@@ -66,6 +66,10 @@ class Lab:
         spec = {"containers": [container], "nodeName": node, "terminationGracePeriodSeconds": 0}
         self.cluster.get(PODS, {"metadata": {"name": name, "labels": labels}, "spec": spec})
 
+    def label(self, pod, label):
+        command = ["kubectl", f"--kubeconfig={self.cluster.layout.kubeconfig}", "label", "pod"]
+        subprocess.run([*command, pod, label, "--overwrite"], check=True, timeout=60)
+
     def container(self, pod):
         status = self.cluster.get(f"{PODS}/{pod}")["status"]
         return (status.get("containerStatuses") or [{}])[0]
@@ -247,6 +251,21 @@ def test_a_pause_outlasts_that_of_the_node_and_the_death_of_the_injector(lab):
     paused.heal()
     assert eventually(lambda: lab.from_machine(timeout=2))
     assert lab.container("web")["restartCount"] == 0
+
+
+@on(ROOTLESS, PROCESSES)
+def test_a_fault_stays_with_its_pod_when_the_label_moves(lab):
+    lab.create("old", "exec sleep 600", "node-1", role="primary")
+    assert eventually(lambda: lab.container("old").get("ready"))
+    primary = "pods:default/role=primary"
+    with lab.faults.pause(primary) as paused, lab.faults.partition(primary) as cut:
+        lab.label("old", "role=replica")
+        lab.label("web", "role=primary")
+        lab.create("born", "exec sleep 600", "node-1", role="primary")
+        assert eventually(lambda: paused.evidence.counters.get("starts held back"))
+        assert lab.from_machine()
+        assert paused.evidence.counters["containers stopped"] == 1
+    assert paused.injection.targets == cut.injection.targets == ("default/old", "default/born")
 
 
 @on(ROOT, PROCESSES)

@@ -116,7 +116,7 @@ def test_a_peer_that_is_drawn_is_another_pod():
     for seed in range(20):
         fault = PodFault(action="network", pods=one, peers=one)
         (part,) = aiming.aim([fault], PODS, random.Random(seed)).parts
-        assert part.pods != part.peers
+        assert part.fault.pods != part.fault.peers
 
 
 def test_a_share_of_no_pods_does_not_stand_for_all():

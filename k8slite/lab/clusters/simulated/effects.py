@@ -18,16 +18,15 @@ from k8slite.lab.clusters.simulated.api_effects import disturb_api
 from k8slite.lab.clusters.simulated.components import Components
 from k8slite.lab.clusters.simulated.config import BALANCER_HOST
 from k8slite.lab.clusters.simulated.evidence import Observe, Observed, counted, named
-from k8slite.lab.clusters.simulated.links import Links, carries_of, end_of, pods_of
+from k8slite.lab.clusters.simulated.links import Links, carries_of, end_of
 from k8slite.lab.clusters.simulated.nodes import SimNode
-from k8slite.lab.clusters.simulated.pod_effects import kill_pods, pause_pods
+from k8slite.lab.clusters.simulated.pod_effects import FaultPods, kill_pods, pause_pods
 from k8slite.lab.clusters.simulated.process import SimProcess
 from k8slite.lab.faults import effects
 from k8slite.lab.faults.injection import SCRIPTED, Evidence
 from k8slite.lab.faults.pod_faults import PodFault
 from k8slite.lab.faults.states import clock_offset, disk_state
 from k8slite.lab.faults.values import Resolved
-from k8slite.lab.targets.notation import parse_target
 from k8slite.lab.targets.resolution import NoTarget
 from netsim import SimHost
 
@@ -58,14 +57,15 @@ class Effects:
                 stop, stop_pods = (self._kill, kill_pods) if is_kill else (self._pause, pause_pods)
                 found: list[Observed] = [stop(resolved, processes)] if processes else []
                 if hit.pods:
-                    is_hit = pods_of(parse_target(fault.targets()), hit.pods)
-                    found.append(stop_pods(components, is_hit))
+                    pods = FaultPods(components, resolved)
+                    found.append(pods.listed_in(stop_pods(components, pods.at(hit.pods).includes)))
                 return found
             case effects.ShutDown():
                 return [self._shut_down(resolved, processes)]
             case effects.LinkState():
                 self._require_pod_network(resolved.on_pods)
-                return [self._links.shaped(carries_of(resolved), effect)]
+                pods = FaultPods(components, resolved)
+                return [pods.listed_in(self._links.shaped(carries_of(resolved, pods), effect))]
             case effects.Resets():
                 return [self._reset(resolved, effect.every)]
             case effects.DiskState():
@@ -148,7 +148,8 @@ class Effects:
 
     @contextmanager
     def _reset(self, resolved: Resolved, every: float) -> Iterator[Observe]:
-        world, carries, words = self._world, carries_of(resolved), resolved.fault.evidence
+        world, words = self._world, resolved.fault.evidence
+        carries = carries_of(resolved, FaultPods(self._components, resolved))
         count, scope = 0, trio.CancelScope()
 
         def reset() -> None:

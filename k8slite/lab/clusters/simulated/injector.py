@@ -104,9 +104,11 @@ class Injector:
 
 
 def _joined(parts: list[Evidence]) -> Evidence:
+    last = parts[-1]  # the effect on pods, if there is one
     parts = [part for part in parts if part.took_effect] or parts
     counters: dict[str, float] = {}
     for part in parts:
         for name, count in part.counters.items():
             counters[name] = counters.get(name, 0) + count
-    return Evidence(parts[0].took_effect, "; ".join(part.text for part in parts), counters)
+    text = "; ".join(part.text for part in parts)
+    return attrs.evolve(last, took_effect=parts[0].took_effect, text=text, counters=counters)

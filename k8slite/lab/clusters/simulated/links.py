@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
@@ -11,16 +11,16 @@ import attrs
 from k8slite.lab.clusters.simulated.components import Components
 from k8slite.lab.clusters.simulated.config import OUTSIDE
 from k8slite.lab.clusters.simulated.evidence import Observe, counted
+from k8slite.lab.clusters.simulated.pod_effects import FaultPods
 from k8slite.lab.faults.effects import LinkState
 from k8slite.lab.faults.injection import Evidence
 from k8slite.lab.faults.states import combine
 from k8slite.lab.faults.values import Resolved
-from k8slite.lab.targets.notation import Target, parts_of
-from k8slite.lab.targets.pods import PodInfo, Pods
+from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import OTHERS
 from netsim.link import Link
 
-__all__ = ["Carries", "End", "Links", "carries_of", "end_of", "pods_of"]
+__all__ = ["Carries", "End", "Links", "carries_of", "end_of"]
 
 UNSHAPED: Final = LinkState()
 
@@ -49,25 +49,11 @@ def end_of(components: Components, name: str) -> End:
     return End(next(found, name))
 
 
-def pods_of(target: Target | None, names: Iterable[str]) -> Callable[[PodInfo], bool]:
-    """A test for the pods that a target stood for, and for those that it includes later."""
-    chosen = frozenset(names)
-    following = [part for part in parts_of(target) if isinstance(part, Pods) and part.follows]
-    return lambda pod: pod.key in chosen or any(part.matches(pod) for part in following)
-
-
-def carries_of(resolved: Resolved) -> Carries:
+def carries_of(resolved: Resolved, pods: FaultPods) -> Carries:
     """The traffic that a resolved fault affects."""
-    fault, hit, peers = resolved.fault, resolved.hit, resolved.peers
-    targets: dict[Sequence[str], Target | None] = {
-        (*hit.hosts, *hit.pods): getattr(fault, "target", None),
-        (*peers.hosts, *peers.pods): getattr(fault, "peers", None),
-    }
-    groups = {group for flow in resolved.flows for group in (flow.sources, flow.destinations)}
-    has_pod = {group: pods_of(targets.get(group), group) for group in groups}
 
     def is_in(end: End, group: tuple[str, ...]) -> bool:
-        return end.host in group or (end.pod is not None and has_pod[group](end.pod))
+        return end.host in group or (end.pod is not None and pods.at(group).includes(end.pod))
 
     def is_other(end: End, near: End, group: tuple[str, ...]) -> bool:
         if end.host in OUTSIDE and not near.is_node:

@@ -136,7 +136,8 @@ class SimNode:
         return next((pod for pod in pods if pod["metadata"]["uid"] == uid), {})
 
     def add_pod(self, sandbox: SandboxStatus, config: SandboxConfig) -> None:
-        obj = {**self.pod_object(config.pod_uid), "status": {"phase": "Running"}}
+        known = self.pod_object(config.pod_uid) or {"metadata": {"uid": config.pod_uid}}
+        obj = {**known, "status": {"phase": "Running"}}
         labels = self.kubelet.node().get("metadata", {}).get("labels", {}) if self.kubelet else {}
         info = PodInfo(config.namespace, config.name, self.name, config.labels, labels, obj)
         self._sandboxes += 1

@@ -4,10 +4,10 @@ import json
 import math
 import random
 
-import attrs
 import pytest
 import yaml
 
+from k8slite.cluster.messages import from_json, to_json
 from k8slite.lab.base.fields import Invalid
 from k8slite.lab.faults.mesh import MESH
 from k8slite.lab.faults.pod_faults import Bucket, Chance, PodFault, Shaping
@@ -195,4 +195,4 @@ def test_a_manifest_is_a_step_and_survives_being_written():
     assert parse_step(json.loads(json.dumps(write_step(fault)))) == fault
     assert make_fault("chaos-mesh", manifest=yaml.dump(given, sort_keys=False)) == fault
     inner = fault.manifest.fault
-    assert PodFault.from_json(json.loads(json.dumps(attrs.asdict(inner)))) == inner
+    assert from_json(PodFault, to_json(inner)) == inner

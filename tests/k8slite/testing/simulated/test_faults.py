@@ -303,6 +303,41 @@ async def a_delay_reaches_pods_that_start_later_through_their_service(cluster):
     assert (await fetch(cluster))[1] < 0.01
 
 
+async def set_role(cluster, name, role):
+    await cluster.client().patch(PODS, name, "default", {"metadata": {"labels": {"role": role}}})
+    await trio.sleep(1)
+
+
+async def add_pod(cluster, name, role):
+    metadata = {"name": name, "namespace": "default", "labels": {"role": role}}
+    spec = {"containers": [{"name": "main", "image": "nginx"}]}
+    await cluster.client().create(PODS, {"metadata": metadata, "spec": spec})
+    await trio.sleep(3)
+
+
+@story
+async def a_fault_does_not_follow_a_label_to_another_pod(cluster):
+    primary, web = "pods:default/role=primary", len(await web_pods(cluster))
+    for name, role in (("former", "primary"), ("old", "replica"), ("new", "replica")):
+        await add_pod(cluster, name, role)
+    await set_role(cluster, "former", "replica")
+    await set_role(cluster, "old", "primary")
+    with (
+        cluster.pause(primary) as paused,
+        cluster.delay(primary, by="1ms") as delayed,
+        cluster.partition(WEB, primary) as cut,
+        cluster.partition(groups=[WEB, primary]) as divided,
+    ):
+        await set_role(cluster, "old", "replica")
+        await set_role(cluster, "new", "primary")
+        await add_pod(cluster, "born", "primary")
+        assert not condition_is(await cluster.client().get(PODS, "born", "default"), "Ready")
+    hit = ("default/old", "default/born")
+    assert paused.evidence.text == "paused default/old; later also hit default/born"
+    assert paused.injection.targets == delayed.injection.targets == cut.evidence.peers == hit
+    assert divided.evidence.pods[web:] == hit
+
+
 def mesh(kind, **spec):
     selector = {"labelSelectors": {"app": "web"}}
     header = {"apiVersion": "chaos-mesh.org/v1alpha1", "kind": kind, "metadata": {"name": "x"}}

@@ -15,28 +15,37 @@ from k8slite.lab.faults.mesh.kinds import split_address
 from k8slite.lab.faults.pod_faults import PodFault
 from k8slite.lab.injection.processes.pods.packets import packed
 from k8slite.lab.injection.processes.pods.traffic import Filter
+from k8slite.lab.targets.affected import AffectedPods
 from k8slite.lab.targets.pods import PodInfo, Pods, select_pods
 from k8slite.lab.targets.resolution import NoTarget
 
-__all__ = ["Aimed", "addresses_of", "aim", "evidence_of", "filter_of", "ips_of", "matching"]
+__all__ = ["Aimed", "Part", "addresses_of", "aim", "evidence_of", "filter_of", "ips_of"]
+
+
+@attrs.frozen
+class Part:
+    """One action of a fault, in which the pods that were drawn stand by name."""
+
+    fault: PodFault
+    pods: AffectedPods
+    peers: AffectedPods
+
+    def update(self, pods: Iterable[PodInfo]) -> tuple[list[PodInfo], list[PodInfo]]:
+        """Look at these pods, and return those that the action applies to and those at its peer."""
+        pods = [pod for pod in pods if _has_effect(self.fault, pod)]
+        return self.pods.among(pods), self.peers.among(pods)
 
 
 @attrs.frozen
 class Aimed:
-    """The parts of a fault, in which the pods that were drawn stand by name."""
+    """The parts of a fault, the pods that it hit when it began, and remarks for the user."""
 
-    parts: tuple[PodFault, ...]
+    parts: tuple[Part, ...]
     pods: tuple[str, ...]
     notes: tuple[str, ...] = ()
 
-    @classmethod
-    def from_json(cls, data: Mapping[str, Any]) -> Aimed:
-        """The reverse of `attrs.asdict`."""
-        parts = tuple(PodFault.from_json(part) for part in data["parts"])
-        return cls(parts, tuple(data["pods"]), tuple(data["notes"]))
 
-
-def matching(targets: Sequence[Pods], pods: Iterable[PodInfo]) -> list[PodInfo]:
+def _matching(targets: Sequence[Pods], pods: Iterable[PodInfo]) -> list[PodInfo]:
     """The pods that match any of the targets."""
     return [pod for pod in pods if any(target.matches(pod) for target in targets)]
 
@@ -49,8 +58,10 @@ def aim(parts: Iterable[PodFault], pods: Sequence[PodInfo], rng: random.Random) 
         own = _pinned(part, part.pods, pods, rng, notes)
         peers = _pinned(part, part.peers, pods, rng, notes, besides=own)
         if own and (peers or part.addresses or not part.has_peers):
-            aimed.append(attrs.evolve(part, pods=own, peers=peers))
-            found = [pod for pod in matching(own, pods) if _can_hit(part, own[0], pod)]
+            seen = [pod for pod in pods if part.lasts and _has_effect(part, pod)]
+            ends = (AffectedPods.at_start(end, seen) for end in (own, peers))
+            aimed.append(Part(attrs.evolve(part, pods=own, peers=peers), *ends))
+            found = [pod for pod in _matching(own, pods) if _can_hit(part, own[0], pod)]
             _check_containers(part, found)
             hit.update(pod.key for pod in found)
     return Aimed(tuple(aimed), tuple(sorted(hit)), tuple(dict.fromkeys(notes)))
@@ -67,12 +78,12 @@ def _pinned(
     """The targets, with names in place of those that are drawn once. Raises NoTarget."""
     pinned = []
     for target in targets:
-        found = matching([target], pods)
+        found = _matching([target], pods)
         candidates = [pod for pod in found if _can_hit(part, target, pod)]
         if any(pod.is_active and pod not in candidates for pod in found):
             notes.append("pods with hostNetwork are not affected: aim at their node instead")
         # A pod has no network to itself, so the peers that are drawn are others if possible.
-        others = [pod for pod in candidates if not matching(besides, [pod])]
+        others = [pod for pod in candidates if not _matching(besides, [pod])]
         if target.count and len(others) >= target.count:
             candidates = others
         if target.follows:
@@ -93,10 +104,12 @@ def _phases(part: PodFault, target: Pods) -> tuple[str, ...]:
     return target.phases if part.action == "delete" else ()
 
 
+def _has_effect(part: PodFault, pod: PodInfo) -> bool:
+    return part.action not in ("network", "dns") or not pod.obj["spec"].get("hostNetwork")
+
+
 def _can_hit(part: PodFault, target: Pods, pod: PodInfo) -> bool:
-    if part.action in ("network", "dns") and pod.obj["spec"].get("hostNetwork"):
-        return False
-    return pod.is_active or bool(_phases(part, target))
+    return _has_effect(part, pod) and (pod.is_active or bool(_phases(part, target)))
 
 
 def _check_containers(part: PodFault, pods: Iterable[PodInfo]) -> None:
@@ -121,29 +134,35 @@ def addresses_of(pods: Iterable[PodInfo]) -> frozenset[bytes]:
     return frozenset(packed(ip) for pod in own for ip in ips_of(pod.obj))
 
 
-def filter_of(fault_id: int, part: PodFault, pods: Sequence[PodInfo]) -> Filter:
+def filter_of(fault_id: int, aimed: Part, pods: Sequence[PodInfo]) -> Filter:
     """The filter for a fault of the network or of DNS, whose addresses are no host names."""
+    part = aimed.fault
     if part.action == "dns":  # it acts on the answers
         part = attrs.evolve(part, outgoing=False, incoming=True)
     ranges = map(split_address, part.addresses)
     networks = tuple((ipaddress.ip_network(text, strict=False), port) for text, port in ranges)
-    own, peers = (addresses_of(matching(end, pods)) for end in (part.pods, part.peers))
+    own, peers = map(addresses_of, aimed.update(pods))
     return Filter(fault_id, part, own, peers, networks)
 
 
 def evidence_of(aimed: Aimed, counted: Counter[str]) -> Evidence:
-    """What the counters of a fault prove."""
+    """What the counters of a fault prove, and which pods it has applied to."""
+    own, peers = [part.pods for part in aimed.parts], [part.peers for part in aimed.parts]
+    return _proven_by(aimed, counted).with_pods(own, peers)
+
+
+def _proven_by(aimed: Aimed, counted: Counter[str]) -> Evidence:
     counters = {name: count for name, count in sorted(counted.items()) if count}
     text = ", ".join(f"{name}: {count}" for name, count in counters.items())
     # A limit of the bandwidth is in effect also if the traffic stays below it.
-    is_limit = any(part.shaping.buckets for part in aimed.parts)
+    is_limit = any(part.fault.shaping.buckets for part in aimed.parts)
     if counters.keys() - {"packets passed"} or (counters and is_limit):
         return Evidence(True, text, counters)
-    if not aimed.parts or not (aimed.pods or counters):
+    if not aimed.parts or not (aimed.pods or counters or any(p.pods.names for p in aimed.parts)):
         return Evidence(False, "no pod was selected")
     nothing = {
         "network": "no packet of the pods was affected: they need traffic while the fault lasts",
         "dns": "the pods asked for none of the names while the fault lasted",
         "delete": "the pods were gone already",
-    }.get(aimed.parts[0].action, "the pods had no running container")
+    }.get(aimed.parts[0].fault.action, "the pods had no running container")
     return Evidence(False, f"{nothing} ({text})" if text else nothing, counters)

@@ -5,16 +5,18 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Final
 
 import attrs
 
 from k8slite.api.meta import Obj
 from k8slite.cluster import control
 from k8slite.cluster.layout import Layout
-from k8slite.cluster.messages import Request
+from k8slite.cluster.messages import Json, Request
 from k8slite.kubelet.runtime.local.records import alive, read_json
 
 __all__ = [
+    "Admit",
     "RunPodInjector",
     "injector_socket",
     "relay_socket",
@@ -23,12 +25,23 @@ __all__ = [
     "wait_for_faults",
 ]
 
+SELECTED_CHARS: Final = 64
+
 
 @attrs.frozen
 class RunPodInjector(Request[None]):
     """The job that injects the faults of pods. Unlike other jobs, it runs until it is killed."""
 
     op = "pod-faults"
+
+
+@attrs.frozen
+class Admit(Request[None]):
+    """A kubelet asks whether it may start a container. `pod` has only what selectors need."""
+
+    op = "admit"
+    pod: Json
+    ips: tuple[str, ...]
 
 
 def injector_socket(layout: Layout) -> Path:
@@ -60,6 +73,9 @@ async def wait_for_faults(layout: Layout, pod: Obj, ips: Sequence[str]) -> None:
         return
     metadata = {key: pod["metadata"].get(key) for key in ("uid", "namespace", "name", "labels")}
     spec = {key: pod["spec"].get(key) for key in ("nodeName", "hostNetwork")}
-    request = {"op": "admit", "pod": {"metadata": metadata, "spec": spec}, "ips": list(ips)}
+    # Annotations can be too large for a request, and no selector has a longer value.
+    annotations = pod["metadata"].get("annotations") or {}
+    metadata["annotations"] = {key: text[:SELECTED_CHARS] for key, text in annotations.items()}
+    request = Admit({"metadata": metadata, "spec": spec}, tuple(ips))
     with contextlib.suppress(control.NotRunning, control.Refused):
         await control.request(path, request)

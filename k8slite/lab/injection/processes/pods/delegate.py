@@ -6,11 +6,12 @@ import ipaddress
 import logging
 import socket
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import trio
 
 from k8slite.cluster import control
+from k8slite.cluster.messages import Request
 from k8slite.cluster.processes.supervised import StartFailed
 from k8slite.lab.faults.effects import Killed, LinkState
 from k8slite.lab.faults.injection import Evidence
@@ -21,11 +22,14 @@ from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import targets_of, write_step
 from k8slite.lab.injection.processes.active import Cluster
 from k8slite.lab.injection.processes.pods import channel
+from k8slite.lab.injection.processes.pods.requests import Begin, End, Prepare, ReadEvidence
 from k8slite.lab.targets.notation import Named
 
 __all__ = ["PodFaults"]
 
 log = logging.getLogger(__name__)
+
+T = TypeVar("T")
 
 BEGIN_SECONDS: Final = 45.0
 END_SECONDS: Final = 15.0
@@ -41,7 +45,7 @@ ONLY_DELETED: Final = "pods of fake nodes have no processes: they are deleted in
 
 
 class PodFaults:
-    """A `Delegate`."""
+    """Passes the faults of pods on to their injector, which it starts when it is first needed."""
 
     def __init__(self, cluster: Cluster, nursery: trio.Nursery) -> None:
         self._cluster = cluster
@@ -52,43 +56,37 @@ class PodFaults:
         """Start the injector, and wait a while until it knows the pods."""
         self._start()
         with trio.move_on_after(BEGIN_SECONDS):
-            await self._request({"op": "prepare"})
+            await self._request(Prepare())
 
     async def begin(self, fault_id: int, fault: Fault, seed: int, /) -> Mapping[str, Any]:
         """Inject a fault. Returns its `pods` and `notes`. Raises control.Refused."""
         spec = self._cluster.spec
         if reason := why_not(fault, spec.runtime, spec.control_planes):
             raise control.Refused(reason)
-        request = {
-            "op": "begin",
-            "id": fault_id,
-            "step": write_step(fault),
-            "seed": seed,
-            "controlPlanes": spec.control_planes,
-            "addresses": await self._addresses(fault),
-        }
+        addresses = await self._addresses(fault)
+        request = Begin(fault_id, write_step(fault), seed, spec.control_planes, addresses)
         self._start()
         with trio.move_on_after(BEGIN_SECONDS):
             answer = await self._request(request)
-            if fault.effect == Killed() and not fault.seconds and not answer["pods"]:
+            if fault.effect == Killed() and not fault.seconds and not answer.pods:
                 await self.end(fault_id)
                 raise control.Refused(f"no running pod matches {fault.ends()['target']}")
-            return {"pods": answer["pods"], "notes": [*answer["notes"], *self._limits(fault)]}
-        self._nursery.start_soon(self._request, {"op": "end", "id": fault_id})
+            return {"pods": answer.pods, "notes": [*answer.notes, *self._limits(fault)]}
+        self._nursery.start_soon(self._request, End(fault_id))
         path = self._cluster.layout.log("supervisor")
         raise control.Refused(f"the injector for pods does not answer (see {path})")
 
     async def end(self, fault_id: int, /) -> Evidence:
         """End a fault. If the injector is slow to answer, that goes on in the background."""
-        request = {"op": "end", "id": fault_id}
+        request = End(fault_id)
         with trio.move_on_after(END_SECONDS):
-            return Evidence(**await self._request(request))
+            return await self._request(request)
         self._nursery.start_soon(self._request, request)
         return Evidence(False, "the injector for pods does not answer")
 
     async def evidence(self, fault_id: int, /) -> Evidence:
         with trio.move_on_after(END_SECONDS):
-            return Evidence(**await self._request({"op": "evidence", "id": fault_id}))
+            return await self._request(ReadEvidence(fault_id))
         return Evidence(False, "the injector for pods does not answer")
 
     def _limits(self, fault: Fault) -> list[str]:
@@ -132,7 +130,7 @@ class PodFaults:
                 log.error("the injector for pods has ended, and is started again: %s", error)
             await trio.sleep(RESTART_SECONDS)
 
-    async def _request(self, request: dict[str, Any]) -> dict[str, Any]:
+    async def _request(self, request: Request[T]) -> T:
         """Ask the injector, as often as it takes. Raises control.Refused."""
         while True:
             try:

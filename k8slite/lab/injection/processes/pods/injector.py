@@ -2,7 +2,7 @@
 
 It is level-triggered: after each change of the faults or the pods, `_reconcile` computes from all
 of them which processes are stopped and which packets are filtered. So faults combine, end in any
-order, and reach pods that start later.
+order, and reach pods that start later. `AffectedPods` decides which those are.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import random
 import signal
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import Final
 
 import attrs
 import trio
@@ -26,16 +26,19 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.informer import Informer, open_informer
 from k8slite.cluster import control
 from k8slite.cluster.context import Context
+from k8slite.cluster.messages import from_json, to_json
 from k8slite.kubelet.runtime.local.records import read_json, start_time, write_json
+from k8slite.lab.faults.injection import Evidence
 from k8slite.lab.faults.pod_faults import PodFault
 from k8slite.lab.faults.pods import translate
 from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.injection.processes.pods import aiming, channel
-from k8slite.lab.injection.processes.pods.aiming import Aimed
+from k8slite.lab.injection.processes.pods.aiming import Aimed, Part
 from k8slite.lab.injection.processes.pods.known_pods import KnownPods
 from k8slite.lab.injection.processes.pods.node_network import NodeNetworks
 from k8slite.lab.injection.processes.pods.processes import Container, ProcessTable, send
 from k8slite.lab.injection.processes.pods.relays import Relays
+from k8slite.lab.injection.processes.pods.requests import Begin, Begun, End, Prepare, ReadEvidence
 from k8slite.lab.injection.processes.pods.traffic import Traffic
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import NoTarget
@@ -55,6 +58,16 @@ Hit = tuple[int, PodFault, PodInfo]
 """The id of a fault, one of its parts, and a pod that this part hits."""
 
 
+@attrs.frozen
+class _Saved:
+    """A fault in the state file, from which a restarted injector goes on."""
+
+    id: int
+    aimed: Aimed
+    counters: dict[str, int]
+    counted: tuple[str, ...]
+
+
 async def run_injector(context: Context) -> None:
     """Serve the supervisor and the kubelets until the process is killed."""
     async with (
@@ -65,7 +78,7 @@ async def run_injector(context: Context) -> None:
         injector = _Injector(context, client, pods, nursery)
         nursery.start_soon(injector.follow)
         listener = control.listen(channel.injector_socket(context.layout))
-        await control.serve(listener, injector.handle)
+        await control.serve(listener, control.route(injector.routes()))
 
 
 class _Injector:
@@ -94,32 +107,37 @@ class _Injector:
         self._turn = trio.Lock()
         self._dirty = trio.Event()
         self._fault_ended = trio.Event()
-        informer.add_handler(lambda old, new: self._dirty.set())
+        informer.add_handler(self._pod_changed)
         self._load()
 
     # --- requests -------------------------------------------------------------------------------
 
-    async def handle(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Answer `admit`, `prepare`, `begin`, `evidence` or `end`. Each can be repeated."""
-        if request["op"] == "admit":
-            await self._admit(request["pod"], request["ips"])
-            return {}
-        if request["op"] == "prepare":
-            with trio.move_on_after(API_SECONDS):
-                await self._informer.wait_synced()
-            return {}
-        fault_id = request["id"]
-        if request["op"] == "begin":
-            aimed = self._faults.get(fault_id) or await self._begin(fault_id, request)
-            return {"pods": aimed.pods, "notes": aimed.notes}
-        aimed = self._faults.get(fault_id, Aimed((), ()))
-        await (self._end(fault_id) if request["op"] == "end" else self._try_to_reconcile())
-        evidence = aiming.evidence_of(aimed, self._counters[fault_id])
-        if request["op"] == "end":
-            del self._counters[fault_id]
-        return attrs.asdict(evidence)
+    def routes(self) -> control.Routes:
+        return {
+            channel.Admit: self._admit,
+            Prepare: self._prepare,
+            Begin: self._begin_once,
+            ReadEvidence: self._evidence,
+            End: self._evidence,
+        }
 
-    async def _begin(self, fault_id: int, request: dict[str, Any]) -> Aimed:
+    async def _prepare(self, request: Prepare) -> None:
+        with trio.move_on_after(API_SECONDS):
+            await self._informer.wait_synced()
+
+    async def _evidence(self, request: ReadEvidence | End) -> Evidence:
+        aimed, ends = self._faults.get(request.id, Aimed((), ())), isinstance(request, End)
+        await (self._end(request.id) if ends else self._try_to_reconcile())
+        evidence = aiming.evidence_of(aimed, self._counters[request.id])
+        if ends:
+            del self._counters[request.id]
+        return evidence
+
+    async def _begin_once(self, request: Begin) -> Begun:
+        aimed = self._faults.get(request.id) or await self._begin(request.id, request)
+        return Begun(aimed.pods, aimed.notes)
+
+    async def _begin(self, fault_id: int, request: Begin) -> Aimed:
         try:
             with trio.fail_after(API_SECONDS):
                 aimed = await self._aim(request)
@@ -127,7 +145,7 @@ class _Injector:
             self._save()
             await self._reconcile()
             for part in aimed.parts:
-                await self._strike(fault_id, part, aimed.pods)
+                await self._strike(fault_id, part.fault, aimed.pods)
             self._save()
         except (NoTarget, OSError, trio.TooSlowError, *REQUEST_ERRORS) as error:
             await self._end(fault_id)
@@ -136,14 +154,14 @@ class _Injector:
             raise control.Refused(words if is_api else str(error)) from error
         return aimed
 
-    async def _aim(self, request: dict[str, Any]) -> Aimed:
+    async def _aim(self, request: Begin) -> Aimed:
         await self._informer.wait_synced()
-        fault, rng = parse_step(request["step"]), random.Random(request["seed"])
+        fault, rng = parse_step(request.step), random.Random(request.seed)
         active = [pod for pod in self._pods.all() if pod.is_active]
-        parts = translate(fault, request["controlPlanes"], active, rng)
+        parts = translate(fault, request.control_planes, active, rng)
         if any(target.node_labels for part in parts for target in (*part.pods, *part.peers)):
             self._pods.nodes = (await self._client.list(NODES)).items
-        found = request["addresses"]
+        found = request.addresses
         for index, part in enumerate(parts):
             addresses = tuple(a for name in (*part.addresses, *part.hosts) for a in found[name])
             parts[index] = attrs.evolve(part, addresses=addresses, hosts=())
@@ -179,8 +197,8 @@ class _Injector:
         ended, self._fault_ended = self._fault_ended, trio.Event()
         ended.set()
 
-    async def _admit(self, told: Obj, ips: Sequence[str]) -> None:
-        pod = self._pods.starts(told, ips)
+    async def _admit(self, request: channel.Admit) -> None:
+        pod = self._pods.starts(request.pod, request.ips)
         await self._try_to_reconcile()
         counted = set[int]()
         while holding := {each[0] for each in self._hits(("fail", "pause"), [pod])}:
@@ -190,6 +208,16 @@ class _Injector:
             await self._fault_ended.wait()
 
     # --- reconciling ----------------------------------------------------------------------------
+
+    def _pod_changed(self, old: Obj | None, new: Obj | None) -> None:
+        """Show each version of a pod to the faults, so that they see its labels at its creation."""
+        self._dirty.set()
+        for _, part in self._parts(("fail", "pause", "network", "dns")):
+            if new is not None:
+                part.update(PodInfo.of([new], self._pods.nodes))
+            elif old is not None:
+                for end in (part.pods, part.peers):
+                    end.forget(*PodInfo.of([old]))
 
     async def follow(self) -> None:
         """Keep the faults in effect while pods come and go."""
@@ -227,22 +255,21 @@ class _Injector:
             local = {node: aiming.addresses_of(each) for node, each in by_node.items() if node}
             await self._network.apply(filters, local)
 
-    def _parts(self, actions: Sequence[str]) -> Iterator[tuple[int, PodFault]]:
+    def _parts(self, actions: Sequence[str]) -> Iterator[tuple[int, Part]]:
         for fault_id, aimed in self._faults.items():
-            yield from ((fault_id, part) for part in aimed.parts if part.action in actions)
+            yield from ((fault_id, part) for part in aimed.parts if part.fault.action in actions)
 
     def _hits(self, actions: Sequence[str], pods: Sequence[PodInfo]) -> list[Hit]:
         return [
-            (fault_id, part, pod)
+            (fault_id, part.fault, pod)
             for fault_id, part in self._parts(actions)
-            for pod in aiming.matching(part.pods, pods)
-            if pod.node
+            for pod in part.pods.among(pods)
         ]
 
     async def _signal(self, number: signal.Signals, hits: Sequence[Hit]) -> list[int]:
         """Signal containers until none of their processes runs, and count those that are hit.
 
-        Returns their processes. A process may fork between two looks, so one round is not enough.
+        Returns their processes. One may fork after they were listed, so one round is not enough.
         """
         found: list[tuple[int, Container]] = []
         deadline = trio.current_time() + SIGNAL_SECONDS
@@ -291,16 +318,19 @@ class _Injector:
 
     def _save(self) -> None:
         faults = [
-            (each, attrs.asdict(aimed), self._counters[each], sorted(self._counted.get(each, ())))
+            _Saved(each, aimed, self._counters[each], tuple(self._counted.get(each, ())))
             for each, aimed in self._faults.items()
         ]
         try:
-            write_json(self._state_file, {"faults": faults, "stopped": [*self._stopped.items()]})
+            write_json(
+                self._state_file, to_json({"faults": faults, "stopped": [*self._stopped.items()]})
+            )
         except OSError as error:  # healing must also work on a full disk
             log.error("cannot save the faults of pods: %s", error)
 
     def _load(self) -> None:
         stored = read_json(self._state_file) or {"faults": []}
-        for fault_id, aimed, counters, counted in stored["faults"]:
-            self._faults[fault_id] = Aimed.from_json(aimed)
-            self._counters[fault_id], self._counted[fault_id] = Counter(counters), set(counted)
+        for saved in from_json(list[_Saved], stored["faults"]):
+            self._faults[saved.id] = saved.aimed
+            self._counters[saved.id] = Counter(saved.counters)
+            self._counted[saved.id] = set(saved.counted)

@@ -15,10 +15,10 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-import attrs
 import trio
 
 from k8slite.cluster import control
+from k8slite.cluster.messages import from_json
 from k8slite.lab.faults.pod_faults import PodFault
 from k8slite.lab.injection.processes.pods.packets import Packet, packed
 from k8slite.lab.injection.processes.pods.traffic import Filter, Point, Traffic
@@ -47,7 +47,7 @@ class Relays:
         self, filters: Sequence[Filter], local: Mapping[str, Collection[bytes]]
     ) -> None:
         """Replace all filters. Any proxy may relay to any pod, so `local` does not matter."""
-        told = [[f.id, attrs.asdict(f.fault), sorted(a.hex() for a in f.own)] for f in filters]
+        told = [[f.id, f.fault, sorted(a.hex() for a in f.own)] for f in filters]
         if told or self._told:
             self._told = bool(told)
             async with trio.open_nursery() as nursery:
@@ -73,7 +73,7 @@ class RelayFaults:
         """Replace the filters. Returns what was counted since the last call."""
         self._trusted_until = trio.current_time() + TRUSTED_SECONDS
         filters = [
-            Filter(fault_id, PodFault.from_json(fault), frozenset(map(bytes.fromhex, own)))
+            Filter(fault_id, from_json(PodFault, fault), frozenset(map(bytes.fromhex, own)))
             for fault_id, fault, own in request["filters"]
         ]
         self._traffic.set_filters(filters)

@@ -1,0 +1,55 @@
+"""The supervisor's requests to the injector for pods. Each can be repeated."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import attrs
+
+from k8slite.cluster.messages import Request
+from k8slite.lab.faults.injection import Evidence
+
+__all__ = ["Begin", "Begun", "End", "Prepare", "ReadEvidence"]
+
+
+@attrs.frozen
+class Prepare(Request[None]):
+    """Waits a while until the injector knows the pods."""
+
+    op = "prepare"
+
+
+@attrs.frozen
+class Begun:
+    """The pods that a fault has hit when it began, and remarks for the user."""
+
+    pods: tuple[str, ...]
+    notes: tuple[str, ...]
+
+
+@attrs.frozen
+class Begin(Request[Begun]):
+    """Injects the fault of a scenario's `step`. `addresses` has those of peers that are no pods."""
+
+    op = "begin"
+    id: int
+    step: Any
+    seed: int
+    control_planes: int
+    addresses: dict[str, list[str]]
+
+
+@attrs.frozen
+class ReadEvidence(Request[Evidence]):
+    """Asks what a fault has done until now."""
+
+    op = "evidence"
+    id: int
+
+
+@attrs.frozen
+class End(Request[Evidence]):
+    """Heals a fault, and returns its final evidence."""
+
+    op = "end"
+    id: int
