@@ -34,6 +34,8 @@ def add_commands(actions: Any) -> None:
     add = parser.add_argument
     add("journal", metavar="JOURNAL", type=Path, help="a journal.jsonl, or the directory with it")
     add("--report", metavar="DIR", type=Path, help="write there (default: beside the journal)")
+    words = "run this Python file for its checkers; those that the journal names are never run"
+    add("--plugin", metavar="FILE", type=Path, action="append", default=[], help=words)
     add("-o", "--output", choices=("text", "json"), default="text", help="default: text")
 
 
@@ -44,6 +46,7 @@ def _run(arguments: argparse.Namespace) -> int:
     from k8slite.lab.report.results import show_verdict, write_results
 
     path: Path = arguments.journal
+    own = _classes_in(arguments.plugin)
     try:
         path = path / "journal.jsonl" if path.is_dir() else path
         if not arguments.report and path.exists() and not path.is_file():
@@ -56,7 +59,7 @@ def _run(arguments: argparse.Namespace) -> int:
     except OSError as error:
         raise UsageError(error_message(error)) from None
     _progress(large, f"judging {sum(map(len, journal.ops.values())):,} operations")
-    verdict, page, problem = judge(journal), None, ""
+    verdict, page, problem = judge(journal, own), None, ""
     _progress(large, "drawing")
     try:
         page = write_results(journal, verdict, arguments.report or path.parent).absolute()
@@ -69,6 +72,16 @@ def _run(arguments: argparse.Namespace) -> int:
     if problem:
         print(f"error: {problem}", file=sys.stderr)
     return Result.ERROR.exit_code if problem else verdict.exit_code
+
+
+def _classes_in(plugins: list[Path]) -> list[Any]:
+    from k8slite.lab.base.fields import Invalid
+    from k8slite.lab.scenario.plugins import load_plugins
+
+    try:
+        return load_plugins(plugins)
+    except Invalid as error:
+        raise UsageError(f"--plugin: {error.message}") from None
 
 
 def _progress(wanted: bool, text: str) -> None:

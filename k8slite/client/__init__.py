@@ -24,26 +24,7 @@ if TYPE_CHECKING:
     from raftkv.base.host import Host
     from raftkv.base.linux.host import OsHost
 else:
-    __getattr__ = lazily(
-        __name__,
-        {
-            "k8slite.api.kinds": "KIND Kind",
-            "k8slite.api.meta": "Obj",
-            "k8slite.api.status": "ApiError",
-            "k8slite.client.api": "Api ObjList",
-            "k8slite.client.client": "Client ClientConfig open_client",
-            "k8slite.client.controller": "run_workers",
-            "k8slite.client.errors": "REQUEST_ERRORS ClientError UnknownOutcome Unreachable",
-            "k8slite.client.events": "EventRecorder open_event_recorder",
-            "k8slite.client.informer": "Informer SharedInformers open_informer open_informers",
-            "k8slite.client.kubeconfig": "connect read_kubeconfig",
-            "k8slite.client.leader": "LeaderElectionConfig LeaderState run_leader_elected",
-            "k8slite.client.watch": "Watch",
-            "k8slite.client.workqueue": "WorkQueue",
-            "raftkv.base.host": "Host",
-            "raftkv.base.linux.host": "OsHost",
-        },
-    )
+    __getattr__ = lazily(__name__)
 
 __all__ = [
     "Api", "ApiError", "Client", "ClientConfig", "ClientError", "EventRecorder", "Host", "Informer",

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
         PERCENT,
         TEXT,
         Invalid,
+        choice,
         integer,
         number,
         option,
@@ -21,50 +22,26 @@ if TYPE_CHECKING:
     from k8slite.lab.checkers import Checker, judge
     from k8slite.lab.experiments.experiment import Outcome, run_scenario
     from k8slite.lab.explorer import Bug, Exploration, explore_operator
+    from k8slite.lab.faults.scripted import FaultContext, ScriptedFault
     from k8slite.lab.journal import Journal, Observation, Op, read_journal
     from k8slite.lab.journal.verdict import Check, Measurement, Result, Subject, Verdict, Violation
+    from k8slite.lab.targets.notation import TARGET, Target
+    from k8slite.lab.workloads.workload import (
+        Abilities,
+        Failed,
+        LoadClient,
+        LoadContext,
+        NotSent,
+        Workload,
+    )
     from k8slite.lab.world import WorldError
+else:
+    __getattr__ = lazily(__name__)
 
 __all__ = [
-    "BOOLEAN",
-    "BadFile",
-    "Bug",
-    "Check",
-    "Checker",
-    "DURATION",
-    "Exploration",
-    "Invalid",
-    "Journal",
-    "Measurement",
-    "Observation",
-    "Op",
-    "Outcome",
-    "PERCENT",
-    "Result",
-    "Subject",
-    "TEXT",
-    "Verdict",
-    "Violation",
-    "WorldError",
-    "explore_operator",
-    "integer",
-    "judge",
-    "number",
-    "option",
-    "read_journal",
-    "run_scenario",
-]
-
-__getattr__ = lazily(
-    __name__,
-    {
-        "k8slite.lab.base.fields": "BOOLEAN DURATION PERCENT TEXT integer number option Invalid",
-        "k8slite.lab.journal": "Journal Observation Op read_journal",
-        "k8slite.lab.checkers": "Checker judge",
-        "k8slite.lab.base.documents": "BadFile",
-        "k8slite.lab.journal.verdict": "Check Measurement Result Subject Violation Verdict",
-        "k8slite.lab.experiments.experiment": "Outcome run_scenario",
-        "k8slite.lab.explorer": "Bug Exploration explore_operator",
-        "k8slite.lab.world": "WorldError",
-    },
-)
+    "Abilities", "BOOLEAN", "BadFile", "Bug", "Check", "Checker", "DURATION", "Exploration",
+    "Failed", "FaultContext", "Invalid", "Journal", "LoadClient", "LoadContext", "Measurement",
+    "NotSent", "Observation", "Op", "Outcome", "PERCENT", "Result", "ScriptedFault", "Subject",
+    "TARGET", "TEXT", "Target", "Verdict", "Violation", "Workload", "WorldError", "choice",
+    "explore_operator", "integer", "judge", "number", "option", "read_journal", "run_scenario",
+]  # fmt: skip

@@ -6,8 +6,9 @@ package.
 
 from __future__ import annotations
 
-import importlib
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING
+
+from raftkv.base.exports import lazily
 
 if TYPE_CHECKING:
     from k8slite.api.status import ApiError
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
         run_cluster,
     )
     from k8slite.lab.faults.methods import ActiveFault
+else:
+    __getattr__ = lazily(__name__)
 
 __all__ = [
     "ActiveFault",
@@ -40,26 +43,3 @@ __all__ = [
     "open_processes",
     "run_cluster",
 ]
-
-_MODULES: Final = {
-    "k8slite.api.status": ("ApiError",),
-    "k8slite.lab.faults.methods": ("ActiveFault",),
-    "k8slite.lab.clusters.base.cluster": ("Cluster", "CommandError"),
-    "k8slite.lab.clusters.base.objects": ("WaitFailed",),
-    "k8slite.lab.clusters.base.operators": ("Operator",),
-    "k8slite.lab.clusters.simulated.cluster": (
-        "ClusterConfig",
-        "SimCluster",
-        "open_cluster",
-        "run_cluster",
-    ),
-    "k8slite.lab.clusters.light.cluster": ("LightCluster", "open_light"),
-    "k8slite.lab.clusters.processes": ("ProcessCluster", "open_processes"),
-}
-
-
-def __getattr__(name: str) -> Any:
-    for module, names in _MODULES.items():
-        if name in names:
-            return getattr(importlib.import_module(module), name)
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

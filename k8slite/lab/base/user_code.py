@@ -12,11 +12,16 @@ from typing import Final
 
 from k8slite.lab.base.fields import Invalid
 
-__all__ = ["UserCodeError", "blamed", "error_text", "first_error", "place_of"]
+__all__ = [
+    "USER_MODULES", "UserCodeError", "as_invalid", "blamed", "error_text", "first_error", "is_ours",
+    "place_of", "user_error",
+]  # fmt: skip
 
 _ROOT: Final = Path(__file__).parents[3]
 _OURS: Final = tuple(f"{_ROOT / name}/" for name in ("k8slite", "raftkv", "netsim"))
 _LIBRARIES: Final = ("<", *_OURS, *map(sysconfig.get_path, ("stdlib", "purelib")))
+USER_MODULES: Final[set[str]] = set()
+"""The modules of the classes that users have added to a table."""
 
 
 class UserCodeError(Exception):
@@ -38,18 +43,48 @@ def place_of(cls: type) -> str:
         return cls.__module__
 
 
-def error_text(error: BaseException, place: str = "") -> str:
-    """Such as "KeyError: 'x' (my.py:12)". `place` is the FILE or FILE:LINE that is suspected.
+def is_ours(cls: type) -> bool:
+    return cls.__module__.startswith("k8slite.")
 
-    The line is the last one of the traceback in that file, or else outside of all libraries.
+
+def error_text(error: BaseException, place: str = "", module: str = "") -> str:
+    """Such as "KeyError: 'x' (my.py:12)", with the last line of a user's code that it has passed.
+
+    `module` counts as such code. `place` is given if there is no such line.
     """
     text = str(error)
-    if isinstance(error, SyntaxError) and error.lineno:
-        return f"{type(error).__name__}: {error.msg} ({error.filename}:{error.lineno})"
-    for frame in traceback.extract_tb(error.__traceback__):
-        if frame.filename == place.partition(":")[0] or not frame.filename.startswith(_LIBRARIES):
-            place = f"{frame.filename}:{frame.lineno}"
+    for frame, line in traceback.walk_tb(error.__traceback__):
+        file, name = frame.f_code.co_filename, frame.f_globals.get("__name__")
+        if name in (module, *USER_MODULES) or not file.startswith(_LIBRARIES):
+            place = f"{file}:{line}"
+    if isinstance(error, SyntaxError) and error.filename and error.lineno:
+        text, place = error.msg, f"{error.filename}:{error.lineno}"
     return f"{type(error).__name__}{text and f': {text}'}{place and f' ({place})'}"
+
+
+def user_error(error: BaseException) -> str:
+    """The message for an exception that comes from a user's class; "" for any other."""
+    if isinstance(error, UserCodeError):
+        return str(error)
+    frames = traceback.walk_tb(error.__traceback__)
+    passed = any(frame.f_globals.get("__name__") in USER_MODULES for frame, _ in frames)
+    return f"a plugin failed: {error_text(error)}" if passed and _is_mistake(error) else ""
+
+
+def _is_mistake(error: BaseException) -> bool:
+    """SystemExit counts, since `sys.exit(0)` in a user's code would look like a pass."""
+    return isinstance(error, Exception | SystemExit) and not isinstance(error, Invalid)
+
+
+@contextlib.contextmanager
+def as_invalid() -> Iterator[None]:
+    """Raise Invalid for an exception of a user's class while a scenario is read or checked."""
+    try:
+        yield
+    except (Exception, SystemExit) as error:
+        if text := user_error(error):
+            raise Invalid(text, "spec") from error
+        raise
 
 
 @contextlib.contextmanager
@@ -62,8 +97,7 @@ def blamed(what: str, cls: type) -> Iterator[None]:
         yield
     except BaseException as error:
         cause = first_error(error)
-        is_ours = cls.__module__.startswith("k8slite.")
-        is_mistake = isinstance(cause, Exception | SystemExit)
-        if is_ours or not is_mistake or isinstance(cause, Invalid | UserCodeError):
+        if is_ours(cls) or not _is_mistake(cause) or isinstance(cause, UserCodeError):
             raise
-        raise UserCodeError(f"{what} failed: {error_text(cause, place_of(cls))}") from cause
+        text = error_text(cause, place_of(cls), cls.__module__)
+        raise UserCodeError(f"{what} failed: {text}") from cause

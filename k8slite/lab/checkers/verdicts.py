@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import traceback
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -11,6 +10,8 @@ from typing import Final
 
 from attrs import evolve
 
+from k8slite.lab.base.table import extended
+from k8slite.lab.base.user_code import error_text, place_of
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.findings import Findings
 from k8slite.lab.checkers.run.baseline import Baseline
@@ -23,6 +24,7 @@ from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict
 
 __all__ = ["judge"]
 
+PLUGIN_HINT: Final = "name the file of your own checker with --plugin"
 LOG_LINES: Final = 16
 LOG_SECONDS_BEFORE: Final = 10.0
 LOG_SECONDS_AFTER: Final = 2.0
@@ -31,8 +33,13 @@ FAULT_LINGERS: Final = 60.0
 
 
 @without_collector()
-def judge(journal: Journal) -> Verdict:
-    """The verdict on a run. The same journal always gives the same one."""
+def judge(journal: Journal, checkers: Iterable[type[Checker]] = ()) -> Verdict:
+    """The verdict on a run, which may have used your own `checkers`. It is always the same."""
+    with extended(checkers):
+        return _judge(journal)
+
+
+def _judge(journal: Journal) -> Verdict:
     run = journal.run
     checkers, checks = _checkers(journal)
     doubt = "the journal is damaged" if journal.holes else ""
@@ -60,7 +67,7 @@ def _checkers(journal: Journal) -> tuple[list[Checker], list[Check]]:
     always = [CHECKERS[kind]() for kind in always_applied()]
     checkers = always if run.always else [Completion(), Findings()]
     missing = [
-        _unjudged(kind, f"the run had the checker {kind}, which is not loaded now")
+        _unjudged(kind, f"the run had the checker {kind}, which is not loaded; {PLUGIN_HINT}")
         for kind in run.checkers
         if kind not in CHECKERS
     ]
@@ -68,7 +75,7 @@ def _checkers(journal: Journal) -> tuple[list[Checker], list[Check]]:
         try:
             checkers.append(evolve(entry.read(written), position=index))
         except ValueError as error:
-            text = f"this entry of expect cannot be read: {error}"
+            text = f"this entry of expect cannot be read ({PLUGIN_HINT}): {error}"
             missing.append(_unjudged(f"expect[{index}]", text))
     return sorted(checkers, key=lambda each: isinstance(each, Findings)), missing
 
@@ -80,9 +87,8 @@ def _checks_of(checker: Checker, journal: Journal) -> list[Check]:
         checks = list(made) if isinstance(made, Iterable) else [made]
         if not all(isinstance(check, Check) for check in checks):
             raise TypeError("it must return a Check, such as self.conclude(...), or several")
-    except Exception as error:
-        place = traceback.extract_tb(error.__traceback__)[-1]
-        text = f"{type(error).__name__}: {error} ({place.filename}:{place.lineno})"
+    except (Exception, SystemExit) as error:
+        text = error_text(error, place_of(type(checker)), type(checker).__module__)
         checks = [checker.result(Result.ERROR, f"the checker failed: {text}")]
     if not checks and not checker.always:
         checks = [checker.result(Result.INCONCLUSIVE, "the checker made no check")]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import functools
 import importlib.metadata
 import logging
 import os
@@ -14,7 +13,7 @@ import shlex
 import signal
 import tempfile
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any, Final
 
@@ -23,17 +22,23 @@ import trio
 
 from k8slite.cluster.lock import holder
 from k8slite.cluster.spec import ClusterSpec
-from k8slite.lab.checkers import judge
+from k8slite.lab.base.table import extended
+from k8slite.lab.base.user_code import as_invalid
+from k8slite.lab.checkers import CHECKERS, Checker, judge
 from k8slite.lab.faults.pods import hits_pods
+from k8slite.lab.faults.values import Fault
+from k8slite.lab.faults.vocabulary import FAULTS
 from k8slite.lab.journal import Journal, JournalWriter, Note, Record, read_journal
 from k8slite.lab.journal.verdict import Result, Verdict
 from k8slite.lab.report.results import write_results
 from k8slite.lab.runner.observers.starvation import observe_starvation
 from k8slite.lab.runner.run import run
-from k8slite.lab.scenario.files import include_from, read_scenario
-from k8slite.lab.scenario.format import scenario_from
+from k8slite.lab.scenario.files import read_scenario, scenario_in
+from k8slite.lab.scenario.plugins import admit
 from k8slite.lab.scenario.steps import Inject, walk
 from k8slite.lab.scenario.values import Scenario
+from k8slite.lab.workloads.table import WORKLOADS
+from k8slite.lab.workloads.workload import Workload
 from k8slite.lab.worlds.processes import clusters
 from k8slite.lab.worlds.processes.world import ProcessWorld, open_process_world
 from raftkv.base.nursery import open_background
@@ -91,7 +96,7 @@ class Experiment:
         Raises Invalid for a mistake that only the cluster sees, WorldError if there is no cluster,
         and OSError if the report cannot be written.
         """
-        with _open_journal(report) as file:
+        with _open_journal(report) as file, extended(self.scenario.extensions):
             if self.spec is None:
                 from k8slite.lab.worlds.simulation import simulate
 
@@ -100,7 +105,7 @@ class Experiment:
                 self._run_on_processes(self.spec, file, listeners)
             file.seek(0)
             journal = read_journal(file)
-        verdict = judge(journal)
+            verdict = judge(journal)
         if report is not None:
             write_results(journal, verdict, report)
         running = self.spec.name if self.spec and (self.keep or not self.is_new) else ""
@@ -174,6 +179,7 @@ def _about(spec: ClusterSpec) -> dict[str, Any]:
     }
 
 
+@as_invalid()
 def plan(
     scenario: Scenario,
     file: str = "",
@@ -225,21 +231,28 @@ def run_scenario(
     seed: int | None = None,
     report: str | Path | None = None,
     keep: bool = False,
+    faults: Iterable[type[Fault]] = (),
+    workloads: Iterable[type[Workload]] = (),
+    checkers: Iterable[type[Checker]] = (),
 ) -> Outcome:
     """Run an experiment as `k8slite chaos run` does, whose flags are the arguments.
 
     `scenario` is a file, the name of a shipped one, or a mapping: a whole document, or just its
-    `spec`. A mistake in it raises BadFile or Invalid. The outcome is true if it has passed:
+    `spec`. `faults`, `workloads` and `checkers` are classes of your own that it may use. A mistake
+    raises BadFile or Invalid. The outcome is true if it has passed:
 
         assert run_scenario("leader-kill", simulate=True)
     """
     file = str(scenario) if isinstance(scenario, str | Path) else ""
+    own = [*admit(faults, FAULTS), *admit(workloads, WORKLOADS), *admit(checkers, CHECKERS)]
     if isinstance(scenario, str | Path):
-        scenario = read_scenario(scenario)
+        scenario = read_scenario(scenario, own)
     elif isinstance(scenario, Mapping):
         header = {"apiVersion": "k8slite.io/v1", "kind": "Scenario"}
         document = {**header, **(scenario if "spec" in scenario else {"spec": scenario})}
-        scenario = scenario_from(document, include=functools.partial(include_from, Path()))
+        scenario = scenario_in(Path(), document, extensions=own)
+    else:
+        scenario = attrs.evolve(scenario, extensions=(*scenario.extensions, *own))
     experiment = plan(scenario, file, name=name, simulate=simulate, seed=seed, keep=keep)
     outcome = experiment.run(None if report is None else Path(report))
     if outcome.is_interrupted:

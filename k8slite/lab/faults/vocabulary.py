@@ -37,7 +37,12 @@ BUILT_IN: Final[tuple[type[Fault], ...]] = (
     ChaosMesh,
     ApiFault,
 )  # fmt: skip
-FAULTS: Final = Table(Fault, "k8slite.faults", BUILT_IN)
+_RESERVED: Final = (
+    "apply delete heal parallel random repeat run sequence wait scripted "  # other steps
+    "check list matrix operator report resume scenarios schema "  # other commands
+    ".help .hold .name .output"  # the flags of every fault's command
+)
+FAULTS: Final = Table(Fault, "k8slite.faults", BUILT_IN, _RESERVED.split())
 """Every fault by its word. Each is a step, a command, a method of clusters and in the schema."""
 
 

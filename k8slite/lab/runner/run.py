@@ -15,7 +15,7 @@ from typing import Any, Final
 import trio
 
 from k8slite.lab.base.objects import Objects, Refused
-from k8slite.lab.base.user_code import UserCodeError, first_error
+from k8slite.lab.base.user_code import first_error, user_error
 from k8slite.lab.checkers.table import EXPECTATION, always_applied
 from k8slite.lab.faults.world import FaultWorld
 from k8slite.lab.journal import End, JournalWriter, Phase, Run, Step
@@ -67,8 +67,8 @@ async def run(
         if isinstance(cause, NotReady):
             journal.write(Step(0.0, journal.now(), "not ready", str(cause)))
             journal.write(End(journal.now()))
-        elif isinstance(cause, WorldError | UserCodeError):
-            journal.write(End(journal.now(), "error", str(cause)))
+        elif text := user_error(cause) or (isinstance(cause, WorldError) and str(cause)):
+            journal.write(End(journal.now(), "error", text))
         elif isinstance(cause, Exception):
             journal.write(End(journal.now(), "error", f"{type(cause).__name__}: {cause}"))
             raise cause from None

@@ -5,18 +5,30 @@ from __future__ import annotations
 import difflib
 import functools
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 import attrs
 
 from k8slite.lab.base.documents import BadFile, Document, read_documents
-from k8slite.lab.base.fields import Invalid, choice
+from k8slite.lab.base.fields import TEXT, Invalid, at, choice, list_of
+from k8slite.lab.base.table import extended
+from k8slite.lab.base.user_code import as_invalid, is_ours
+from k8slite.lab.checkers.table import CHECKERS
 from k8slite.lab.scenario.format import scenario_from
+from k8slite.lab.scenario.plugins import admit, load_plugins
 from k8slite.lab.scenario.values import Scenario
 
-__all__ = ["SHIPPED", "find_file", "include_from", "read_scenario", "read_scenarios", "shipped"]
+__all__ = [
+    "SHIPPED",
+    "find_file",
+    "include_from",
+    "read_scenario",
+    "read_scenarios",
+    "scenario_in",
+    "shipped",
+]
 
 SHIPPED: Final = Path(__file__).resolve().parent / "shipped"
 SHIPPED_PREFIX: Final = "shipped:"
@@ -80,7 +92,32 @@ def include_from(directory: Path, name: str, read: Callable[[Any], Any]) -> list
     return found
 
 
-def read_scenarios(name: str | Path) -> list[tuple[Scenario, Document]]:
+def scenario_in(
+    directory: Path, data: Any, name: str = "scenario", extensions: Sequence[type] = ()
+) -> Scenario:
+    """The scenario of a document whose files are in a directory. This runs its plugins.
+
+    Raises Invalid, BadFile.
+    """
+    spec = data.get("spec") if isinstance(data, Mapping) else None
+    with at("spec", "plugins"), extended(extensions):
+        named = list_of(TEXT).read(spec.get("plugins")) if isinstance(spec, Mapping) else ()
+        # With whole paths, a copy of the scenario in another directory still finds its plugins.
+        plugins = tuple(str(directory.absolute() / os.path.expanduser(each)) for each in named)
+        classes = [*extensions, *load_plugins(plugins)]
+    with extended(classes), as_invalid():
+        include = functools.partial(include_from, directory)
+        scenario = scenario_from(data, name=name, include=include)
+        with at("spec", "load"):
+            brought = [type(each) for load in scenario.loads for each in load.checkers()]
+            classes += admit([cls for cls in brought if not is_ours(cls)], CHECKERS)
+    place = str(directory.absolute())
+    return attrs.evolve(scenario, directory=place, plugins=plugins, extensions=tuple(classes))
+
+
+def read_scenarios(
+    name: str | Path, extensions: Sequence[type] = ()
+) -> list[tuple[Scenario, Document]]:
     """The scenarios of a file, each with its document, for the lines of later refusals.
 
     `name` can also be that of a shipped scenario. Raises BadFile.
@@ -93,18 +130,16 @@ def read_scenarios(name: str | Path) -> list[tuple[Scenario, Document]]:
     if not documents:
         example = "`k8slite chaos scenarios leader-kill` prints an example"
         raise BadFile(f"{path}:1: the file has no scenario; {example}")
-    include = functools.partial(include_from, path.parent)
     found = []
     for document in documents:
         with document.located():
-            scenario = scenario_from(document.data, name=path.stem, include=include)
-        found.append((attrs.evolve(scenario, directory=str(path.parent.absolute())), document))
+            found.append((scenario_in(path.parent, document.data, path.stem, extensions), document))
     return found
 
 
-def read_scenario(name: str | Path) -> Scenario:
+def read_scenario(name: str | Path, extensions: Sequence[type] = ()) -> Scenario:
     """The only scenario of a file, or the shipped scenario with this name. Raises BadFile."""
-    (scenario, _), *others = read_scenarios(name)
+    (scenario, _), *others = read_scenarios(name, extensions)
     if others:
         raise BadFile(f"{name}: the file has {len(others) + 1} scenarios, not one")
     return scenario

@@ -15,12 +15,14 @@ from k8slite.lab.base.fields import (
     Invalid,
     Type,
     at,
+    key_of,
     list_of,
     mapping,
     one_of,
     record,
     unknown,
 )
+from k8slite.lab.base.table import extended
 from k8slite.lab.checkers.table import CONDITIONS, expect_entry
 from k8slite.lab.faults import vocabulary
 from k8slite.lab.faults.mesh import ChaosMesh
@@ -248,9 +250,6 @@ def _spec(include: Include) -> Type:
     return record(Scenario, setup=list_of(_setup(include)), steps=list_of(_step(include)[0]))
 
 
-_PLAIN_SPEC: Final = _spec(_no_files)
-
-
 def _without_anchors(value: Any) -> dict[str, Any]:
     return {k: v for k, v in mapping(value).items() if not str(k).startswith(ANCHORS)}
 
@@ -269,8 +268,9 @@ def _check_header(document: Mapping[str, Any]) -> None:
         )
     if "kind" in document and kind != KIND:
         raise Invalid(unknown("kind", kind, [KIND]), "kind")
+    below = [key_of(field) for field in attrs.fields(Scenario) if field.metadata]
     for key in document:
-        if key in _PLAIN_SPEC.schema["properties"]:
+        if key in below:
             raise Invalid("belongs below 'spec'", key)
     _check_keys(document, "apiVersion", "kind", "metadata", "spec")
     for key, example in (("apiVersion", API_VERSION), ("kind", KIND), ("spec", "{steps: [...]}")):
@@ -299,7 +299,8 @@ def scenario_from(data: Any, *, name: str = "scenario", include: Include = _no_f
 
 def mapping_of(scenario: Scenario) -> dict[str, Any]:
     """The document of a scenario. It needs no other file, as the manifests are included."""
-    spec = _PLAIN_SPEC.write(scenario)
+    with extended(scenario.extensions):
+        spec = _spec(_no_files).write(scenario)
     metadata = {"name": scenario.name}
     return {"apiVersion": API_VERSION, "kind": KIND, "metadata": metadata, "spec": spec}
 
@@ -348,7 +349,7 @@ def json_schema() -> dict[str, Any]:
             "apiVersion": {"const": API_VERSION},
             "kind": {"const": KIND},
             "metadata": {"type": "object", "properties": metadata, "additionalProperties": False},
-            "spec": {**_PLAIN_SPEC.schema, **anchors},
+            "spec": {**_spec(_no_files).schema, **anchors},
         },
         **anchors,
         "definitions": {

@@ -55,6 +55,9 @@ class Scenario:
     name: str = "scenario"
     description: str = option(TEXT, "what the experiment shows, for the report", "")
     seed: int | None = option(SEED, "decides all random choices; --seed overrides it", None)
+    plugins: tuple[str, ...] = option(
+        list_of(TEXT), "Python files with your own faults, workloads and checkers", ()
+    )
     cluster: Cluster = option(record(Cluster), "not used with --name", Cluster())
     setup: tuple[Manifests | Run, ...] = option(
         None, "files of manifests, or `run: COMMAND`; the steps wait until all is ready", ()
@@ -74,6 +77,8 @@ class Scenario:
     """False if only an application is under test: then no load or observer of the cluster runs."""
     directory: str = attrs.field(default=".", eq=False)
     """Where its commands run: the directory of its file."""
+    extensions: tuple[type, ...] = attrs.field(default=(), eq=False)
+    """The user's classes that the tables need for it: `with extended(scenario.extensions)`."""
 
     def __attrs_post_init__(self) -> None:
         names = [load.name for load in self.load or ()]

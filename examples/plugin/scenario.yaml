@@ -1,0 +1,13 @@
+# k8slite chaos run examples/plugin/scenario.yaml --simulate
+apiVersion: k8slite.io/v1
+kind: Scenario
+metadata: {name: counter}
+spec:
+  description: A counter stays right while a node is drained and the store's leader is frozen
+  plugins: [counter_plugin.py]
+  load:
+  - counter: {rate: 5, careful: true}   # without care, increments that meet get lost
+  steps:
+  - drain: {target: node-1, for: 2s}
+  - wait: 1s
+  - pause: {target: raft-leader, for: 2s}
