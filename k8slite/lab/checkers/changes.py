@@ -34,10 +34,11 @@ Sighting = Op | WatchEvent | Seen
 
 
 def register_loads(journal: Journal) -> list[str]:
-    """The names of the loads that write and read keys."""
-    named = [each.load for each in journal.of(LoadStarted) if each.kind in REGISTER_KINDS]
-    others = (name for name, ops in journal.ops.items() if ops[0].kind != "request")
-    return list(dict.fromkeys([*named, *others]))
+    """The names of the loads that write and read keys of k8slite's API or store."""
+    kinds = {each.load: each.kind for each in journal.of(LoadStarted)}
+    named = [name for name, kind in kinds.items() if kind in REGISTER_KINDS]
+    others = (n for n, ops in journal.ops.items() if n not in kinds and ops[0].kind != "request")
+    return [*named, *others]
 
 
 def all_changes(journal: Journal) -> list[Changes]:

@@ -48,6 +48,11 @@ class Checker(ABC):
         if "kind" in vars(cls) and cls.check is Checker.check:
             raise TypeError(f"the checker {cls.__name__} needs a method check(self, journal)")
 
+    @property
+    def sees_data(self) -> bool:
+        """Whether it can notice that data is lost. The headline warns if no checker can."""
+        return not self.timed
+
     @abstractmethod
     def check(self, journal: Journal) -> Check | Iterable[Check]:
         """Judge a run. It reads nothing but the journal, so that the run can be judged again.
@@ -64,11 +69,12 @@ class Checker(ABC):
         violations: Iterable[Violation] = (),
         measurements: Sequence[Measurement] = (),
         doubt: str = "",
+        remark: str = "",
     ) -> Check:
         """A check that fails with its first violation, is inconclusive if there is a `doubt`, and
         otherwise passes with the `claim`."""
         check = conclude(self.name or self.kind, claim, violations, measurements, doubt)
-        return attrs.evolve(check, subject=self.subject, timed=self.timed)
+        return attrs.evolve(check, subject=self.subject, timed=self.timed, remark=remark)
 
     def result(self, result: Result, text: str) -> Check:
         """A check with this result, and without measurements."""

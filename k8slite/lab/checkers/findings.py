@@ -5,10 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from k8slite.lab.checkers.checker import Checker
-from k8slite.lab.journal import (
-    Finding,
-    Journal,
-)
+from k8slite.lab.journal import Finding, Journal
 from k8slite.lab.journal.verdict import Check, Result, Subject, Violation
 
 
@@ -24,4 +21,5 @@ class Findings(Checker):
                 found.t, found.text, found.details, (), (), found.repeat, found.timeline
             )
             proof = violation if found.result == "fail" else None
-            yield Check(found.check, Result(found.result), found.text, (), proof, subject=subject)
+            about = Subject(found.subject or subject)
+            yield Check(found.check, Result(found.result), found.text, (), proof, subject=about)

@@ -3,20 +3,13 @@
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple
 
-from k8slite.lab.checkers.windows import (
-    Interval,
-)
-from k8slite.lab.journal import (
-    Journal,
-    LoadEnded,
-    LoadStarted,
-    Op,
-    Unsent,
-)
+from k8slite.lab.checkers.windows import Interval
+from k8slite.lab.journal import Journal, LoadEnded, LoadStarted, Op, Unsent
 from k8slite.lab.journal.verdict import Subject, seconds
 
 SAMPLES_MIN: Final = 10
@@ -95,3 +88,16 @@ def too_few(ops: Sequence[Op], where: str) -> str:
 def op_text(op: Op) -> str:
     outcome = f"{op.outcome}: {op.error}" if op.error else op.outcome
     return f"due at {op.t:.3f}s, ended after {seconds(op.end - op.t)}: {outcome}"
+
+
+def errors_text(ops: Sequence[Op]) -> str:
+    """Such as "265 of 304 failed (250 Connection refused; 15 timeout)". Empty without errors."""
+    errors = Counter(op.error or op.outcome for op in ops if op.outcome != "ok")
+    common = [f"{count:,} {error[:60]}" for error, count in errors.most_common(3)]
+    listed = "; ".join(common + ["..."] * (len(errors) > len(common)))
+    return f"{errors.total():,} of {len(ops):,} failed ({listed})" if errors else ""
+
+
+def succeeded(op: Op) -> bool:
+    """Whether it is an acknowledged write, or a successful request of which no more is known."""
+    return op.acknowledged or (op.kind == "request" and op.outcome == "ok")

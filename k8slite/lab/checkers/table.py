@@ -7,6 +7,8 @@ from typing import Final
 
 from k8slite.lab.base.fields import Type, at, one_of
 from k8slite.lab.base.table import Table
+from k8slite.lab.checkers.application.ready import ApplicationReady
+from k8slite.lab.checkers.application.serving import Serving
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.conditions.command import CommandProbe
 from k8slite.lab.checkers.conditions.http import HttpProbe
@@ -49,6 +51,8 @@ CHECKERS: Final[Table[Checker]] = Table(
         Checksums,
         Leases,
         Healthy,
+        ApplicationReady,
+        Serving,
         Findings,
         WriteGap,
         Recovery,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
+import math
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from operator import itemgetter
@@ -17,10 +17,10 @@ from k8slite.lab.checkers.findings import Findings
 from k8slite.lab.checkers.run.baseline import Baseline
 from k8slite.lab.checkers.run.completion import Completion
 from k8slite.lab.checkers.table import CHECKERS, always_applied, expect_entry
-from k8slite.lab.journal import Journal, LogLine
+from k8slite.lab.journal import Journal, LogLine, PodEvent
 from k8slite.lab.journal.contents import without_collector
 from k8slite.lab.journal.failovers import failovers
-from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict
+from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict, Violation
 
 __all__ = ["judge"]
 
@@ -46,6 +46,7 @@ def _judge(journal: Journal) -> Verdict:
     if run.always and Baseline().check(journal).result is not Result.PASS:
         doubt = "the system was unhealthy before"
     began = not run.always or journal.phase("steps") is not None
+    saw_data = False
     for checker in checkers:
         made = _checks_of(checker, journal)
         if doubt and not checker.safety:
@@ -53,12 +54,23 @@ def _judge(journal: Journal) -> Verdict:
         if not began and not isinstance(checker, Completion | Baseline):
             # Nothing was tried, and a list of all that is missing would hide why.
             made = [check for check in made if check.result is Result.FAIL]
+        saw_data |= checker.sees_data and any(map(_judges_application, made))
         checks += made
-    if all(c.result is Result.PASS and c.subject is Subject.RUN for c in checks):
+    answers = [check for check in checks if check.result is not Result.SKIPPED]
+    if all(c.result is Result.PASS and c.subject is Subject.RUN for c in answers):
         checks.append(_unjudged("checks", "nothing was checked"))
     checks = [_in_context(journal, check) for check in _named_apart(checks)]
-    changes = journal.derived(failovers)
-    return Verdict(run.name, checks, changes, journal.duration, run.world, run.seed, run.command)
+    caveats = []
+    if run.always and journal.hit_pods and not saw_data:
+        caveats.append("faults hit your pods, and nothing checks their data")
+    if run.always and began and not journal.faults:
+        caveats.append("no fault was injected")
+    facts = (journal.duration, run.world, run.seed, run.command)
+    return Verdict(run.name, checks, journal.derived(failovers), *facts, caveats)
+
+
+def _judges_application(check: Check) -> bool:
+    return check.subject is Subject.APPLICATION and check.result in (Result.PASS, Result.FAIL)
 
 
 def _checkers(journal: Journal) -> tuple[list[Checker], list[Check]]:
@@ -87,6 +99,7 @@ def _checks_of(checker: Checker, journal: Journal) -> list[Check]:
         checks = list(made) if isinstance(made, Iterable) else [made]
         if not all(isinstance(check, Check) for check in checks):
             raise TypeError("it must return a Check, such as self.conclude(...), or several")
+        checks = [_within_limits(check, journal) for check in checks]
     except (Exception, SystemExit) as error:
         text = error_text(error, place_of(type(checker)), type(checker).__module__)
         checks = [checker.result(Result.ERROR, f"the checker failed: {text}")]
@@ -95,6 +108,17 @@ def _checks_of(checker: Checker, journal: Journal) -> list[Check]:
     if checker.subject is Subject.RUN:
         return [evolve(check, group="run") for check in checks]
     return [evolve(check, group="always" if checker.always else "expect") for check in checks]
+
+
+def _within_limits(check: Check, journal: Journal) -> Check:
+    """Keep a check from passing although one of its measurements says otherwise."""
+    for each in check.measurements if check.result is Result.PASS else ():
+        if math.isnan(each.value):
+            return evolve(check, result=Result.INCONCLUSIVE, text=f"{each.name} is not a number")
+        if not each.holds:
+            violation = Violation(journal.duration, f"{each.name} is beyond its limit")
+            return evolve(check, result=Result.FAIL, text=violation.text, violation=violation)
+    return check
 
 
 def _unjudged(name: str, why: str) -> Check:
@@ -130,12 +154,22 @@ def _in_context(journal: Journal, check: Check) -> Check:
     last = max(begun, key=lambda span: span.end, default=None)
     if not faults and last is not None and t - last.end < FAULT_LINGERS:
         faults = [f"{last.text}, ended at {last.end:.2f}s"]
-    lines = journal.of(LogLine)
-    bounds = (t - LOG_SECONDS_BEFORE, t + LOG_SECONDS_AFTER)
-    start, stop = (bisect_left(lines, bound, key=itemgetter(0)) for bound in bounds)
+    logs = _log_excerpt(journal, t, check.subject)
+    return evolve(check, violation=evolve(check.violation, faults=faults, logs=logs))
+
+
+def _log_excerpt(journal: Journal, t: float, subject: Subject) -> list[LogLine]:
+    """The lines nearest to a time. For the application, they are those of its pods if any."""
+    events = [LogLine(e.t, e.pod, f"{e.reason}: {e.text}") for e in journal.of(PodEvent)]
+    # Only the source of a container's line has a slash.
+    lines = [*events, *(line for line in journal.of(LogLine) if "/" in line.source)]
+    if subject is not Subject.APPLICATION or not lines:
+        near = (
+            e for e in journal.of(LogLine) if -LOG_SECONDS_BEFORE <= e.t - t < LOG_SECONDS_AFTER
+        )
+        lines = [line for line in near if "/" not in line.source]
     # A component that retries would otherwise fill the excerpt with one message.
     nearest: dict[tuple[str, str], LogLine] = {}
-    for line in sorted(lines[start:stop], key=lambda line: abs(line.t - t)):
+    for line in sorted(lines, key=lambda line: abs(line.t - t)):
         nearest.setdefault((line.source, line.text.partition("=")[0]), line)
-    logs = sorted(list(nearest.values())[:LOG_LINES], key=itemgetter(0))
-    return evolve(check, violation=evolve(check.violation, faults=faults, logs=logs))
+    return sorted(list(nearest.values())[:LOG_LINES], key=itemgetter(0))

@@ -22,11 +22,7 @@ from k8slite.lab.base.fields import (
     unknown,
 )
 from k8slite.lab.checkers.checker import Checker
-from k8slite.lab.journal import (
-    FaultSpan,
-    Journal,
-    Op,
-)
+from k8slite.lab.journal import FaultSpan, Journal, Op
 
 LEAD_SECONDS: Final = 1.0
 """So much of the load before the first step counts. Earlier, the cluster may still be settling."""
@@ -79,19 +75,22 @@ class Interval(NamedTuple):
     stop: float
 
 
-def intervals(journal: Journal, window: Window) -> list[Interval]:
-    """The parts of the run in this window, in order. The last one may have no end."""
+def intervals(journal: Journal, window: Window, *, strict: bool = False) -> list[Interval]:
+    """The parts of the run in this window, in order. The last one may have no end.
+
+    `strict`: leave out the times in which a fault was still being injected or already healed.
+    """
     begin = journal.phase("steps")
     if begin is None:
         return []
-    spans = [_lasting(journal, fault) for fault in journal.faults]
+    spans = [_lasting(journal, fault, strict) for fault in journal.faults]
     recovery = _recovery(journal)
-    first = spans[0].start if spans else recovery
+    first = min((span.start for span in spans), default=begin)
     last = max((span.stop for span in spans), default=recovery)
     if isinstance(window, str):
         bounds = {
-            "before": (begin - LEAD_SECONDS, first),
-            "during": (first if spans else begin, last),
+            "before": (begin - LEAD_SECONDS, journal.faults[0].start if spans else recovery),
+            "during": (first, last),
             "after": (last, math.inf),
             "always": (begin - LEAD_SECONDS, math.inf),
         }
@@ -108,8 +107,10 @@ def _recovery(journal: Journal) -> float:
     return math.inf if recovery is None else recovery
 
 
-def _lasting(journal: Journal, fault: FaultSpan) -> Interval:
+def _lasting(journal: Journal, fault: FaultSpan, strict: bool) -> Interval:
     """A fault that acts only once counts until the next one, or until the steps are over."""
+    if strict and fault.in_force and not fault.once:
+        return Interval(*fault.in_force)
     if not fault.once:
         return Interval(fault.start, fault.end if fault.healed else math.inf)
     following = (other.start for other in journal.faults if other.start > fault.end)

@@ -33,6 +33,7 @@ from k8slite.lab.journal.records import (
     OperatorProcess,
     OperatorRequest,
     Phase,
+    PodEvent,
     Probe,
     ProcessorTime,
     Readiness,
@@ -43,6 +44,7 @@ from k8slite.lab.journal.records import (
     Unsent,
     WatchEvent,
     WatchStarted,
+    WorkloadState,
 )
 
 __all__ = [
@@ -75,6 +77,7 @@ __all__ = [
     "OperatorProcess",
     "OperatorRequest",
     "Phase",
+    "PodEvent",
     "Probe",
     "ProcessorTime",
     "Readiness",
@@ -86,6 +89,7 @@ __all__ = [
     "Unsent",
     "WatchEvent",
     "WatchStarted",
+    "WorkloadState",
     "read_journal",
     "read_records",
     "to_json",

@@ -17,6 +17,7 @@ from k8slite.lab.journal.records import (
     Observation,
     Op,
     Phase,
+    Readiness,
     Record,
     Run,
 )
@@ -56,6 +57,8 @@ class FaultSpan(NamedTuple):
     end: float
     healed: bool
     evidence: Sequence[FaultEvidence]
+    in_force: tuple[float, float] | None = None
+    """As in `FaultEnded`."""
 
     @property
     def start(self) -> float:
@@ -147,11 +150,19 @@ class Journal:
     @cached_property
     def faults(self) -> Sequence[FaultSpan]:
         """All faults, ordered by their start."""
-        ends = {ended.id: ended.t for ended in reversed(self.of(FaultEnded))}
+        ends = {ended.id: ended for ended in reversed(self.of(FaultEnded))}
         evidence: dict[int, list[FaultEvidence]] = {}
         for each in self.of(FaultEvidence):
             evidence.setdefault(each.id, []).append(each)
-        return [
-            FaultSpan(f, ends.get(f.id, self.duration), f.id in ends, evidence.get(f.id, ()))
-            for f in self.of(FaultStarted)
-        ]
+        spans = []
+        for fault in self.of(FaultStarted):
+            id_, end = fault.id, ends.get(fault.id) or FaultEnded(self.duration, fault.id)
+            spans.append(FaultSpan(fault, end.t, id_ in ends, evidence.get(id_, ()), end.in_force))
+        return spans
+
+    @cached_property
+    def hit_pods(self) -> list[str]:
+        """The pods outside of kube-system that a fault was aimed at, directly or by their node."""
+        places = {(each.name, each.place) for each in self.of(Readiness) if each.kind == "pod"}
+        hit = {pod for pod, node in places if any(f.fault.hits(pod, node) for f in self.faults)}
+        return sorted(pod for pod in hit if not pod.startswith("kube-system/"))

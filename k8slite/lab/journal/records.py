@@ -97,6 +97,11 @@ class FaultStarted(NamedTuple):
     links: Sequence[tuple[str, str]] = ()
     """The source and destination of each link that it affects."""
 
+    def hits(self, pod: str, node: str) -> bool:
+        """Whether it is aimed at a pod (NAMESPACE/NAME) or its node, or at a link of either."""
+        named = {*self.targets, *(end for link in self.links for end in link)}
+        return not named.isdisjoint((pod, f"pod/{pod}", node))
+
 
 class FaultEvidence(NamedTuple):
     """An observation that a fault took effect, or with `effective` false that it did not.
@@ -119,6 +124,8 @@ class FaultEnded(NamedTuple):
 
     t: float
     id: int
+    in_force: tuple[float, float] | None = None
+    """From when it was wholly injected until its healing began. Both can take seconds."""
 
 
 # Load
@@ -332,6 +339,29 @@ class Readiness(NamedTuple):
     """The node of a pod, or the zone of a node or component."""
 
 
+class PodEvent(NamedTuple):
+    """A restart of a container, or an Event, of a pod that a fault has hit or that has crashed."""
+
+    t: float
+    pod: str
+    """NAMESPACE/NAME."""
+    reason: str
+    """`Restarted`, or the reason of the Event."""
+    text: str
+    warning: bool = False
+
+
+class WorkloadState(NamedTuple):
+    """The state of a Deployment, bare pod or the like after healing. It was ready before."""
+
+    t: float
+    name: str
+    """Such as `deployment/web`, followed by its namespace unless that is `default`."""
+    state: Literal["unknown", "unready", "settling", "ready"]
+    """`settling`: it is ready, but has not been so for long enough to rule out a crash loop."""
+    problem: str = ""
+
+
 class Health(NamedTuple):
     """The health of the cluster was first seen, or changed. No problems: it is healthy."""
 
@@ -358,7 +388,7 @@ class ProcessorTime(NamedTuple):
 
 
 class LogLine(NamedTuple):
-    """A line of a component's log. It is shown, and never judged."""
+    """A line of the log of a component, or of a container (NAMESPACE/POD/CONTAINER)."""
 
     t: float
     source: str
@@ -367,13 +397,16 @@ class LogLine(NamedTuple):
 
 
 class Probe(NamedTuple):
-    """One look at an object, HTTP probe or command of `expect`."""
+    """One probe of an object, Service or command of `expect`. `t` is when it was answered."""
 
     t: float
     expectation: int
     """The position of its entry in `Run.expect`, from 0."""
     ok: bool
     seen: str = ""
+    began: float | None = None
+    blind: bool = False
+    """Whether it could not tell, so that `ok` means nothing. `seen` says why."""
 
 
 class Finding(NamedTuple):
@@ -389,6 +422,8 @@ class Finding(NamedTuple):
     """A command that repeats it."""
     timeline: Sequence[tuple[float, str, str]] = ()
     """What led to a failure, as in `Violation.timeline`."""
+    subject: Literal["", "application", "controlPlane", "run"] = ""
+    """By default the control plane, or without `Run.always` the application."""
 
 
 class Observation(NamedTuple):
@@ -481,6 +516,8 @@ Record = (
     | LeaseWrite
     | Member
     | Readiness
+    | PodEvent
+    | WorkloadState
     | Health
     | ProcessorTime
     | LogLine

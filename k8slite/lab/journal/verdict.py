@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from enum import StrEnum
 from typing import Any, Final, Literal
@@ -37,6 +38,11 @@ class Subject(StrEnum):
     CONTROL_PLANE = "controlPlane"
     RUN = "run"
     """The experiment itself: whether the other checks can be trusted."""
+
+    @property
+    def words(self) -> str:
+        """Its name within a sentence."""
+        return "k8slite's control plane" if self is Subject.CONTROL_PLANE else f"the {self.value}"
 
 
 GRAVEST_FIRST: Final = (Result.FAIL, Result.ERROR, Result.INCONCLUSIVE, Result.PASS)
@@ -113,6 +119,8 @@ class Check:
     subject: Subject = Subject.APPLICATION
     timed: bool = False
     """Whether it limits a time, so that a machine without free processors can make it fail."""
+    remark: str = ""
+    """What a reader must know beside the measurements, even if the check passed."""
 
 
 @frozen
@@ -160,6 +168,8 @@ class Verdict:
     seed: int | None = None
     command: str = ""
     """The command that repeats the run."""
+    caveats: Sequence[str] = ()
+    """What a reader might wrongly take the result to show."""
 
     @property
     def result(self) -> Result:
@@ -187,6 +197,15 @@ class Verdict:
         passed = sum(each.result is Result.PASS for each in self.checks)
         return f"all {passed} checks passed" if passed else "nothing was checked"
 
+    @property
+    def headline(self) -> str:
+        """The reason together with its subject and the caveats."""
+        if (check := self.decisive) is not None:
+            return "; ".join([f"{self.reason} (a check of {check.subject.words})", *self.caveats])
+        passed = {each.subject for each in self.checks if each.result is Result.PASS}
+        subjects = " and ".join(each.words for each in Subject if each in passed - {Subject.RUN})
+        return "; ".join([*self.caveats, f"for {subjects or Subject.RUN.words}, {self.reason}"])
+
     def check(self, name: str) -> Check:
         """The check of this name. Raises KeyError."""
         return {check.name: check for check in self.checks}[name]
@@ -198,6 +217,8 @@ class Verdict:
             "result": self.result.value,
             "exitCode": self.exit_code,
             "reason": self.reason,
+            "headline": self.headline,
+            "caveats": list(self.caveats),
             "world": self.world,
             "seed": self.seed,
             "duration": self.duration,
@@ -215,10 +236,11 @@ def _check_json(check: Check) -> dict[str, Any]:
         "subject": check.subject.value,
         "result": check.result.value,
         "text": check.text,
+        "remark": check.remark,
         "measurements": [
             {
                 "name": each.name,
-                "value": round(each.value, 6),
+                "value": round(each.value, 6) if math.isfinite(each.value) else None,
                 "unit": each.unit,
                 "limit": each.limit,
                 "atLeast": each.at_least,

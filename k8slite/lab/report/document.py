@@ -10,8 +10,17 @@ import yaml
 
 from k8slite.lab.journal import FaultSpan, Journal, LogLine, Op, Unsent
 from k8slite.lab.journal.records import NOT_SENT
-from k8slite.lab.journal.verdict import Check, Measurement, Result, Verdict, Violation, seconds
+from k8slite.lab.journal.verdict import (
+    Check,
+    Measurement,
+    Result,
+    Subject,
+    Verdict,
+    Violation,
+    seconds,
+)
 from k8slite.lab.report import sequence, updates, views
+from k8slite.lab.report.pods import pods_section
 from raftkv.base.page import (
     Child,
     Html,
@@ -28,11 +37,6 @@ from raftkv.base.page import (
 
 __all__ = ["report_page"]
 
-GROUPS: Final = {
-    "expect": "Expected by the scenario",
-    "always": "Always checked",
-    "run": "Can the run be trusted?",
-}
 FAULTS_LISTED_MAX: Final = 500
 
 
@@ -51,6 +55,7 @@ def report_page(journal: Journal, verdict: Verdict) -> str:
         views.failovers(),
         views.cluster(),
         _checks(verdict.checks),
+        pods_section(journal),
         _faults(journal.faults),
         views.events(),
         _repeat(journal, verdict),
@@ -78,7 +83,7 @@ def _banner(journal: Journal, verdict: Verdict) -> Html:
         "Slowest failover": None if slowest is None else seconds(slowest),
         "Seed": None if verdict.seed is None else str(verdict.seed),
     }
-    reason = verdict.reason + "." if verdict.decisive else _sentence(verdict.reason)
+    reason = verdict.headline + "." if verdict.decisive else _sentence(verdict.headline)
     spec = journal.run.scenario.get("spec", journal.run.scenario)
     description = spec.get("description") if isinstance(spec, dict) else None
     about = tag("span", " ", _sentence(str(description).strip()), class_="muted")
@@ -92,7 +97,7 @@ def _banner(journal: Journal, verdict: Verdict) -> Html:
 
 
 def _overview(checks: Sequence[Check]) -> Html:
-    """Sum up the checks in one row: first those that did not pass, then the user's own."""
+    """Sum up the checks in a row for each subject, beginning with those that did not pass."""
 
     def label(check: Check) -> str:
         limited = [each for each in check.measurements if each.limit is not None]
@@ -110,11 +115,16 @@ def _overview(checks: Sequence[Check]) -> Html:
         and (check.group != "run" or check.result is not Result.PASS)
     ]
     telling.sort(key=lambda check: (check.result is Result.PASS, check.group != "expect"))
-    links = (
-        tag("a", badge(check.result.value, label(check)), href="#checks", title=check.text)
-        for check in telling
-    )
-    return tag("nav", links, class_="overview", aria_label="Checks")
+    rows = []
+    for subject in Subject:
+        links = [
+            tag("a", badge(check.result.value, label(check)), href="#checks", title=check.text)
+            for check in telling
+            if check.subject is subject
+        ]
+        title = tag("span", subject.words.replace("the", "The"), class_="muted")
+        rows.append(tag("div", title, links, class_="overview") if links else None)
+    return tag("nav", rows, aria_label="Checks")
 
 
 def _time(start: float, end: float | None = None) -> Html:
@@ -155,24 +165,25 @@ def _log_lines(lines: Sequence[LogLine], violated: float) -> Iterator[str]:
 
 
 def _checks(checks: Sequence[Check]) -> Html:
-    def group(name: str) -> Child:
-        rows = [_check(check) for check in checks if check.group == name]
+    def group(subject: Subject) -> Child:
+        rows = [_check(check) for check in checks if check.subject is subject]
         if not rows:
             return None
         listed = tag("div", tag("table", rows, class_="checks"), class_="scroll")
-        return tag("div", tag("h3", GROUPS[name]), listed, class_="group")
+        return tag("div", tag("h3", subject.words.replace("the", "The")), listed, class_="group")
 
-    columns = [[group("always")], [group("expect"), group("run")]]
+    columns = [[group(Subject.APPLICATION), group(Subject.RUN)], [group(Subject.CONTROL_PLANE)]]
     filled = (tag("div", column, class_="details") for column in columns if any(column))
     return section("Checks", tag("div", filled, class_="two"), anchor="checks")
 
 
 def _check(check: Check) -> Html:
     words = tag("span", " ", check.text, class_=None if check.result is Result.FAIL else "muted")
+    remark = tag("div", check.remark, class_="muted") if check.remark else None
     return tag(
         "tr",
         tag("td", badge(check.result.value)),
-        tag("td", tag("strong", check.name), words),
+        tag("td", tag("strong", check.name), words, remark),
         tag("td", map(_measurement, check.measurements), class_="number"),
     )
 

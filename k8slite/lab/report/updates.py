@@ -24,6 +24,7 @@ DRAWN: Final[tuple[type[Record], ...]] = (
     records.LeaseHeld,
     records.Member,
     records.Readiness,
+    records.PodEvent,
     records.Health,
     records.ProcessorTime,
     records.LogLine,

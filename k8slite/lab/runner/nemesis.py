@@ -97,7 +97,7 @@ class Nemesis:
         seconds = injection.seconds if injection.active else 0.0
         timer = trio.CancelScope(deadline=trio.current_time() + seconds)
         running = self.active[id_] = RunningFault(id_, name, injection, timer)
-        self._nursery.start_soon(self._end_in_time, running)
+        self._nursery.start_soon(self._end_in_time, running, began)
         return running
 
     async def heal(self, faults: Iterable[RunningFault]) -> None:
@@ -114,15 +114,18 @@ class Nemesis:
             if math.isfinite(each.timer.deadline):
                 await each.healed.wait()
 
-    async def _end_in_time(self, running: RunningFault) -> None:
+    async def _end_in_time(self, running: RunningFault, began: float) -> None:
+        injected = self._journal.now()
         try:
             with running.timer:
                 await trio.sleep_forever()
         finally:  # the end of the block, an error and Ctrl-C all heal, too
             with trio.move_on_after(HEAL_SECONDS, shield=True):
+                # A cluster ends a fault by itself when its time, counted from `began`, is over.
+                in_force = (injected, min(self._journal.now(), began + running.injection.seconds))
                 ended = await self._world.heal(running.injection)
                 self._journal.write(evidence_record(self._journal.now(), running.id, ended))
-                self._journal.write(FaultEnded(self._journal.now(), running.id))
+                self._journal.write(FaultEnded(self._journal.now(), running.id, in_force))
             del self.active[running.id]
             running.healed.set()
 

@@ -103,7 +103,7 @@ async def _experiment(
         async with open_loads(scenario.loads, world, journal, seed, directory) as loads:
             await trio.sleep(MARGIN_SECONDS)
             await _wait_healthy(world, observers)  # the setup or the load may be too much for it
-            await observers.begin()
+            await observers.begin(scenario)
             journal.write(Phase(journal.now(), "steps"))
             async with open_nemesis(world, journal, seed) as nemesis:
                 steps = expand(scenario.steps, seed)

@@ -17,6 +17,11 @@ def judged(*added, drop=lambda record: False, change=lambda record: record, expe
     return judge(Journal([*records, *added]))
 
 
+def of(kind, **fields):
+    """A test for the records of this type with these values."""
+    return lambda r: isinstance(r, kind) and all(getattr(r, k) == v for k, v in fields.items())
+
+
 def troubles(verdict):
     """The result of each check that neither passed nor was skipped."""
     return {c.name: c.result for c in verdict.checks if c.result not in ("pass", "skipped")}

@@ -7,12 +7,7 @@ import textwrap
 from attrs import frozen
 
 from k8slite.lab.base.command_field import COMMAND, Command, command_text
-from k8slite.lab.base.fields import (
-    POSITIVE_DURATION,
-    TEXT,
-    integer,
-    option,
-)
+from k8slite.lab.base.fields import POSITIVE_DURATION, TEXT, integer, option
 from k8slite.lab.checkers.conditions.condition import Condition
 
 
@@ -25,7 +20,7 @@ class CommandProbe(Condition):
     run: Command = option(COMMAND, "a line for the shell, or a list of words")
     exit_code: int = option(integer(0, 255), "its exit code", 0)
     contains: str = option(TEXT, "text that its output must contain", "")
-    every: float = option(POSITIVE_DURATION, "the time between two looks", 2.0)
+    every: float = option(POSITIVE_DURATION, "the time between two probes", 2.0)
 
     @property
     def description(self) -> str:

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
+import math
 from abc import abstractmethod
+from collections.abc import Sequence
+from statistics import median
+from typing import ClassVar, Final
 
-from attrs import frozen
+from attrs import evolve, frozen
 
-from k8slite.lab.base.fields import (
-    BOOLEAN,
-    DURATION,
-    POSITIVE_DURATION,
-    option,
-)
+from k8slite.lab.base.fields import BOOLEAN, DURATION, POSITIVE_DURATION, Invalid, option
 from k8slite.lab.checkers.limits.limit import unexcused
 from k8slite.lab.checkers.windows import (
     WINDOW,
@@ -22,60 +21,127 @@ from k8slite.lab.checkers.windows import (
     intervals,
     window_text,
 )
-from k8slite.lab.journal import (
-    Journal,
-    Probe,
-)
-from k8slite.lab.journal.verdict import Check, Measurement, Violation
+from k8slite.lab.journal import Journal, Probe
+from k8slite.lab.journal.verdict import Check, Measurement, Violation, seconds
+
+STALL_SECONDS: Final = 1.0
+"""A probe is stalled if it waits for longer than this, and twice as long as the others."""
+NO_ANSWER: Final = "no answer"
+"""How the text of a probe begins that ran out of time."""
 
 
 @frozen(kw_only=True)
 class Condition(Expectation):
-    """An entry that is looked at again and again.
+    """An entry that the runner probes again and again.
 
-    It must hold at every look in its window. In the window `after` it must come to hold.
+    It must hold at every probe in its window. In the window `after` it must come to hold.
     """
 
+    usual_seconds: ClassVar[float] = math.inf
+    """How long a probe is taken to need, if no other probe of the run tells."""
+
     window: Window = option(WINDOW, WINDOW_HELP, "after")
-    sometimes: bool = option(BOOLEAN, "whether one good look in the window is enough", False)
-    every: float = option(POSITIVE_DURATION, "the time between two looks", 0.5)
-    timeout: float = option(POSITIVE_DURATION, "the longest time of one look", 10.0)
+    sometimes: bool = option(BOOLEAN, "whether one good probe in the window is enough", False)
+    once: bool = option(BOOLEAN, "probe only once, when the application has recovered", False)
+    every: float = option(POSITIVE_DURATION, "the time between two probes", 0.5)
+    timeout: float = option(POSITIVE_DURATION, "the longest time of one probe", 10.0)
     within: float = option(DURATION, "in the window after: how long to wait until it holds", 30.0)
+
+    def __attrs_post_init__(self) -> None:
+        if self.once and (self.window != "after" or self.sometimes):
+            raise Invalid("is probed once after healing, so it has no window or sometimes", "once")
 
     @property
     @abstractmethod
     def description(self) -> str:
-        """What is looked at, for messages."""
+        """What is probed, for messages."""
 
     def check(self, journal: Journal) -> Check:
-        parts, window = intervals(journal, self.window), self.window
-        if window in ("before", "always") and parts:
-            parts = [Interval(0.0, parts[0].stop)]  # the first look precedes the steps
-        if window != "after":
-            parts = unexcused(journal, parts)
-        probes = [each for each in journal.of(Probe) if each.expectation == self.position]
-        looks = [each for each in probes if any(a <= each.t < b for a, b in parts)]
-        what = f"{self.description}{window_text(window)}"
-        if not looks:
-            return self.conclude("", doubt=f"there was no look at {what}")
-        bad = [each for each in looks if not each.ok]
+        all_ = [each for each in journal.of(Probe) if each.expectation == self.position]
+        probes = self._in_window(journal, [each for each in all_ if not each.blind])
+        what = f"{self.description}{window_text(self.window)}"
+        if not probes:
+            why = "".join(f": {each.seen}" for each in all_[-1:] if each.blind)
+            return self.conclude("", doubt=f"there was no look at {what}{why}")
+        bad = [each for each in probes if not each.ok]
+        measured = [Measurement("looks", len(probes))]
         if self.sometimes:
-            measured = [Measurement("good looks", len(looks) - len(bad), limit=1, at_least=True)]
-            wrong = bad[-1:] if len(bad) == len(looks) else []
-        elif window == "after":
-            measured = [Measurement("looks", len(looks))]
-            wrong = [] if looks[-1].ok else bad[-1:]
+            good = len(probes) - len(bad)
+            measured = [Measurement("good looks", good, limit=1, at_least=True)]
+            wrong = [] if good else bad
+        elif self.window == "after":
+            held = max((each.t for each in probes if each.ok), default=-math.inf)
+            wrong = [each for each in bad if each.t > held]
         else:
-            measured = [Measurement("looks", len(looks)), Measurement("bad", len(bad), limit=0)]
-            wrong = bad[:1]
-        if not wrong:
-            return self.conclude(
-                f"{what}: {next(p.seen for p in reversed(looks) if p.ok)}", (), measured
-            )
+            measured.append(Measurement("bad", len(bad), limit=0))
+            wrong = bad
+        if wrong:
+            return self._failure(journal, what, wrong, measured)
+        doubt, remark = "", ""
+        if self._missed_faults(journal, probes):
+            doubt = f"{what} held, but there was no look after a fault had begun"
+        if bad:
+            first = " ".join(bad[0].seen.replace("\n", ": ", 1).split())[:200]
+            remark = f"{len(bad)} failed, the first at {bad[0].t:.2f}s ({first})"
+        last = next(each.seen for each in reversed(probes) if each.ok)
+        return self.conclude(f"{what}: {last}", (), measured, doubt, remark)
+
+    def _failure(
+        self, journal: Journal, what: str, wrong: list[Probe], measured: list[Measurement]
+    ) -> Check:
         first, *details = wrong[0].seen.splitlines() or [""]
-        could_change = self.sometimes or window == "after"
+        could_change = (self.sometimes or self.window == "after") and not self.once
         if could_change and not journal.completed:
             return self.conclude("", (), measured, f"the run ended early: {what}: {first}")
         if not could_change and journal.faults and wrong[0].t < journal.faults[0].start:
             return self.conclude("", (), measured, f"wrong before the first fault: {what}: {first}")
-        return self.conclude("", [Violation(wrong[0].t, f"{what}: {first}", details)], measured)
+        if wrong[-1].seen != wrong[0].seen:
+            details += f"The last look, at {wrong[-1].t:.3f}s: {wrong[-1].seen}".splitlines()
+        check = self.conclude("", [Violation(wrong[0].t, f"{what}: {first}", details)], measured)
+        return evolve(check, timed=all(each.seen.startswith(NO_ANSWER) for each in wrong))
+
+    def _missed_faults(self, journal: Journal, probes: Sequence[Probe]) -> bool:
+        """Whether the window has a fault, and all probes came before the first."""
+        parts = unexcused(journal, intervals(journal, self.window))
+        starts = [f.start for f in journal.faults if any(a <= f.start < b for a, b in parts)]
+        return bool(starts) and not self.sometimes and probes[-1].t < starts[0]
+
+    def _in_window(self, journal: Journal, probes: Sequence[Probe]) -> list[Probe]:
+        """The probes that say something about the window, in order.
+
+        A good one must lie wholly within it, since it may have seen what was before or after. One
+        that was stalled until the window closed counts as failed.
+        """
+        if self.window == "after":
+            parts = intervals(journal, self.window)
+            return [each for each in probes if any(a <= each.t < b for a, b in parts)]
+        parts = intervals(journal, self.window, strict=True)
+        if self.window in ("before", "always") and parts:
+            parts = [Interval(0.0, parts[0].stop)]  # the first probe precedes the steps
+        allowed = unexcused(journal, [Interval(-math.inf, math.inf)])
+        found = []
+        for probe in probes:
+            began = _began(probe)
+            if not any(a <= began and probe.t < b for a, b in allowed):
+                continue
+            for start, stop in parts:
+                waited = stop - max(start, began)
+                if start <= probe.t < stop and (start <= began or not probe.ok):
+                    found.append(probe)
+                elif probe.t >= stop and self._is_stall(waited, probe, probes):
+                    seen = f"{NO_ANSWER} for {seconds(waited)}, until the window ended"
+                    found.append(probe._replace(t=stop, ok=False, seen=seen))
+        return found
+
+    def _is_stall(self, waited: float, probe: Probe, probes: Sequence[Probe]) -> bool:
+        if waited <= STALL_SECONDS:
+            return False
+        others = [each for each in probes if each.ok and each is not probe]
+        # Under a fault that delays, the latest probes tell what is usual.
+        latest = [each for each in others if each.t < probe.t][-1:] or others
+        took = [each.t - _began(each) for each in latest]
+        return waited > 2 * (median(took) if took else self.usual_seconds)
+
+
+def _began(probe: Probe) -> float:
+    return probe.t if probe.began is None else probe.began

@@ -9,15 +9,7 @@ from urllib.parse import urlsplit
 
 from attrs import frozen
 
-from k8slite.lab.base.fields import (
-    TEXT,
-    Invalid,
-    Type,
-    integer,
-    matching,
-    option,
-    shown,
-)
+from k8slite.lab.base.fields import TEXT, Invalid, Type, integer, matching, option, shown
 from k8slite.lab.checkers.conditions.condition import Condition
 
 
@@ -40,6 +32,7 @@ class HttpProbe(Condition):
 
     kind = "http"
     short = "service"
+    usual_seconds = 0.0
     service: str = option(
         matching(r"([a-z0-9-]+/)?[a-z0-9-]+(:[a-z0-9-]+)?", "NAMESPACE/NAME, perhaps with :PORT"),
         "a Service, as NAMESPACE/NAME or NAMESPACE/NAME:PORT",
@@ -51,10 +44,15 @@ class HttpProbe(Condition):
     contains: str = option(TEXT, "text that the body must contain", "")
 
     def __attrs_post_init__(self) -> None:
+        super().__attrs_post_init__()
         if bool(self.service) == bool(self.url):
             raise Invalid("needs either a service or a url")
         if self.url and self.path != "/":
             raise Invalid("write the path into the url", "path")
+
+    @property
+    def sees_data(self) -> bool:
+        return bool(self.contains)
 
     @property
     def description(self) -> str:

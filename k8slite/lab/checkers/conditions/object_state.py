@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+import re
+from collections.abc import Collection, Sequence
 from typing import Any, Final
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from k8slite.api import meta
+from k8slite.api.kinds import Kind, by_name
 from k8slite.api.meta import Obj
+from k8slite.api.schema import type_of
 from k8slite.api.selectors import parse_labels
 from k8slite.api.tables.json_path import find, is_supported
 from k8slite.lab.base.fields import (
@@ -21,8 +24,11 @@ from k8slite.lab.base.fields import (
     matching,
     option,
     shown,
+    unknown,
 )
 from k8slite.lab.checkers.conditions.condition import Condition
+from k8slite.lab.journal import Journal
+from k8slite.lab.journal.verdict import Check, Subject
 
 
 def _read_scalar(value: Any) -> str:
@@ -54,6 +60,7 @@ class ObjectState(Condition):
     absent: bool = option(BOOLEAN, "whether there must be no such object", False)
 
     def __attrs_post_init__(self) -> None:
+        super().__attrs_post_init__()
         if self.selector and "/" in self.ref:
             raise Invalid("give either a name in ref or a selector", "selector")
         try:
@@ -67,9 +74,43 @@ class ObjectState(Condition):
         if self.absent and (self.condition or self.path or self.count is not None):
             raise Invalid("an absent object has no condition, field or count", "absent")
 
+    def check_references(self, loads: Collection[str], faults: Collection[str]) -> None:
+        """Also refuse a name or field that cannot exist, since it would be absent or zero."""
+        super().check_references(loads, faults)
+        word, _, name = self.ref.partition("/")
+        if (kind := by_name(word)) is None:
+            return
+        if kind.group in ("", "apps", "batch") and not re.fullmatch("[a-z0-9.-]*", name):
+            raise Invalid(
+                f"no {kind.kind} can be called {name}; for several, use a selector", "ref"
+            )
+        _check_path(kind, self.path)
+
+    def check(self, journal: Journal) -> Check:
+        check, kind = super().check(journal), by_name(self.ref.partition("/")[0])
+        is_ours = self.namespace == "kube-system" or (kind is not None and kind.kind == "Node")
+        return evolve(check, subject=Subject.CONTROL_PLANE) if is_ours else check
+
+    @property
+    def sees_data(self) -> bool:
+        return False
+
     @property
     def description(self) -> str:
         return f"{self.ref} -l {self.selector}" if self.selector else self.ref
+
+
+def _check_path(kind: Kind, path: str) -> None:
+    """Raise Invalid if the fields at the start of a JSONPath are not in the schema of the kind."""
+    struct = type_of(kind)
+    plain = re.sub(r"\[[^'\"][^\]]*\]", "", path.strip().strip("{}$"))
+    for name in plain.removeprefix(".").split("."):
+        if struct is None or not name.isalnum() or name in ("kind", "apiVersion"):
+            return
+        if name not in struct.fields:
+            raise Invalid(unknown("field", name, struct.fields), "jsonPath")
+        field = struct.fields[name]
+        struct = field.type if field.code == "@" and "{" not in field.shape else None
 
 
 def state_of(wanted: ObjectState, objects: Sequence[Obj]) -> tuple[bool, str]:

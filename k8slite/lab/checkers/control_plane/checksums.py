@@ -3,11 +3,7 @@
 from __future__ import annotations
 
 from k8slite.lab.checkers.checker import Checker
-from k8slite.lab.journal import (
-    Checksum,
-    Journal,
-    Member,
-)
+from k8slite.lab.journal import Checksum, Journal, Member, Readiness
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation
 
 
@@ -41,10 +37,13 @@ class Checksums(Checker):
                     found.append(Violation(each.t, text, (_sum_text(other), _sum_text(each))))
                     break
         recovery = journal.phase("recovery")
-        late = recovery is not None and any(
-            s.t >= recovery and s.revision in compared for s in sums
-        )
+        after = [each for each in sums if recovery is not None and each.t >= recovery]
+        late = {each.member for each in after if each.revision in compared}
         doubt = "" if late else "no checksums of the same revision were seen after the recovery"
+        running = {each.member: each.role != "down" for each in journal.of(Member)}
+        gone = {e.name for e in journal.of(Readiness) if e.state == "gone"}
+        if late and (unseen := [m for m in running if running[m] and m not in late | gone]):
+            doubt = f"the checksum of {unseen[0]} was not compared after the recovery"
         measured = [
             Measurement("compared", len(compared)),
             Measurement("different", len(found), limit=0),

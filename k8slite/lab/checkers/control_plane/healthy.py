@@ -4,18 +4,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from k8slite.lab.checkers.changes import (
-    register_loads,
-)
+from k8slite.lab.checkers.changes import register_loads
 from k8slite.lab.checkers.checker import Checker
-from k8slite.lab.journal import (
-    Health,
-    Journal,
-)
+from k8slite.lab.journal import Health, Journal
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation, seconds
 
 WRITES_MIN: Final = 10
 """So many writes must fail in a row to show that a cluster which looks healthy is not."""
+RELAPSE_SECONDS: Final = 5.0
+"""A shorter problem at the very end of a run may be one late answer."""
 
 
 class Healthy(Checker):
@@ -35,6 +32,10 @@ class Healthy(Checker):
             text = f"the cluster is not healthy {waited} after healing: {seen[-1].problems[0]}"
             return self.conclude(claim, [Violation(seen[-1].t, text, seen[-1].problems)])
         found = []
+        relapse = seen[max(n for n, each in enumerate(seen) if not each.problems) + 1 :]
+        if relapse and journal.duration - relapse[0].t > RELAPSE_SECONDS:
+            text = f"the cluster became healthy, but did not stay so: {relapse[-1].problems[0]}"
+            found.append(Violation(relapse[0].t, text, relapse[-1].problems))
         for load in register_loads(journal) if journal.completed else ():
             writes = [op for op in journal.ops.get(load, ()) if op.t >= recovery and op.is_write]
             if len(writes) >= WRITES_MIN and not any(op.acknowledged for op in writes):

@@ -7,11 +7,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from k8slite.lab.checkers.checker import Checker
-from k8slite.lab.journal import (
-    Journal,
-    LeaseHeld,
-    LeaseWrite,
-)
+from k8slite.lab.journal import Journal, LeaseHeld, LeaseWrite
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation, seconds
 
 EARLY_SECONDS: Final = 1.0

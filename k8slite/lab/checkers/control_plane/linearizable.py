@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from k8slite.lab.checkers.changes import (
-    all_changes,
-)
+from k8slite.lab.checkers.changes import all_changes
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.linearizability import anomalies
-from k8slite.lab.journal import (
-    Journal,
-)
+from k8slite.lab.journal import Journal
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation
 from k8slite.lab.store_checkers.linearizable import SearchTooLong
 

@@ -6,19 +6,9 @@ from collections.abc import Iterator
 from functools import lru_cache
 from typing import Final
 
-from k8slite.lab.checkers.changes import (
-    Changes,
-    Sighting,
-    all_changes,
-    describe,
-    time_of,
-)
+from k8slite.lab.checkers.changes import Changes, Sighting, all_changes, describe, time_of
 from k8slite.lab.checkers.checker import Checker
-from k8slite.lab.journal import (
-    Journal,
-    WatchEvent,
-    WatchStarted,
-)
+from k8slite.lab.journal import Journal, WatchEvent, WatchStarted
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation
 from k8slite.lab.store_checkers.replayed import Change
 from k8slite.lab.store_checkers.watches import WatchViolation, check_watch
@@ -47,7 +37,9 @@ class Watches(Checker):
             Measurement("events", events),
             Measurement("wrong streams", len(found), limit=0),
         ]
-        doubt = "" if events else "no watcher received an event"
+        watched = {each.load for each in journal.of(WatchStarted)}
+        unwatched = [f"nothing watched {each.load}" for each in loads if each.load not in watched]
+        doubt = "; ".join(unwatched) if events else "no watcher received an event"
         if found and journal.holes:  # a damaged line may hold the event that seems to be missed
             found, doubt = [], f"{found[0].text}; but the journal is damaged"
         return self.conclude("watches are ordered and complete", found, measured, doubt)

@@ -4,18 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from k8slite.lab.checkers.changes import (
-    Changes,
-    Seen,
-    all_changes,
-    describe,
-    time_of,
-)
+from k8slite.lab.checkers.changes import Changes, Seen, all_changes, describe, time_of
 from k8slite.lab.checkers.checker import Checker
-from k8slite.lab.journal import (
-    Journal,
-    Op,
-)
+from k8slite.lab.journal import Journal, Op
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation
 
 
@@ -34,14 +25,17 @@ class Writes(Checker):
             doubt = "no write was acknowledged"
         elif any(load.final is None for load in loads):
             doubt = "the keys were not read after the recovery"
+        elif not any(op.acknowledged and op.revision for load in loads for op in load.ops):
+            doubt = "the answers have no revisions, so a lost write cannot be told"
         return self.conclude(
-            "no acknowledged write is lost",
+            "no write that k8slite acknowledged is lost",
             (
                 Violation(t, f"an acknowledged write of {op.key} is lost", (describe(op), proof))
                 for op, (t, proof) in lost.items()
             ),
             [Measurement("acknowledged", acknowledged), Measurement("lost", len(lost), limit=0)],
             doubt,
+            "of k8slite's own store",
         )
 
 

@@ -4,20 +4,10 @@ from __future__ import annotations
 
 from attrs import frozen
 
-from k8slite.lab.base.fields import (
-    PERCENT,
-    option,
-)
+from k8slite.lab.base.fields import PERCENT, option
 from k8slite.lab.checkers.limits.limit import Limit
-from k8slite.lab.checkers.loads import (
-    Scope,
-    op_text,
-    too_few,
-)
-from k8slite.lab.checkers.windows import (
-    due_in,
-    window_text,
-)
+from k8slite.lab.checkers.loads import Scope, op_text, too_few
+from k8slite.lab.checkers.windows import due_in, window_text
 from k8slite.lab.journal.verdict import Check, Measurement, Violation
 
 

@@ -2,26 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from typing import Final
 
-from attrs import frozen
+from attrs import evolve, frozen
 
-from k8slite.lab.base.fields import (
-    POSITIVE_DURATION,
-    TEXT,
-    Invalid,
-    option,
-    unknown,
-)
-from k8slite.lab.checkers.windows import (
-    Expectation,
-    intervals,
-    window_text,
-)
-from k8slite.lab.journal import (
-    Journal,
-)
+from k8slite.lab.base.fields import POSITIVE_DURATION, TEXT, Invalid, option, unknown
+from k8slite.lab.checkers.windows import Expectation, intervals, window_text
+from k8slite.lab.journal import FaultSpan, Journal, LeaseHeld, RoleChanged
 from k8slite.lab.journal.failovers import failovers
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation, seconds
 
@@ -29,6 +17,8 @@ LEASES: Final = {
     "scheduler": "kube-system/kube-scheduler",
     "controller-manager": "kube-system/kube-controller-manager",
 }
+STOPS: Final = ("kill", "pause", "power-loss", "lose-disk")
+"""The faults under which a leader certainly does not work."""
 
 
 @frozen(kw_only=True)
@@ -43,22 +33,45 @@ class FailoverTime(Expectation):
     of: str = option(TEXT, "raft, scheduler, controller-manager or a Lease, NAMESPACE/NAME", "raft")
 
     def check(self, journal: Journal) -> Check:
-        all_ = journal.derived(failovers)
         role, parts = LEASES.get(self.of, self.of), intervals(journal, self.window)
-        seen = [f for f in all_ if f.role == role and any(a <= f.start < b for a, b in parts)]
-        if not seen:
-            return self.conclude("", doubt=f"{self.of} had no failover{window_text(self.window)}")
+        all_ = [each for each in journal.derived(failovers) if each.role == role]
+        seen = [f for f in all_ if any(a <= f.start < b for a, b in parts)]
+        faults = [f for f in journal.faults if any(a <= f.start < b for a, b in parts)]
+        slow = [f for f in seen if f.total > self.longest]
         found = [
             Violation(
                 f.start + self.longest, f"{f.new} took over from {f.old} in {seconds(f.total)}"
             )
-            for f in seen
-            if f.total > self.longest
+            for f in slow
         ]
-        longest = Measurement(
-            "longest failover", max(f.total for f in seen), "seconds", self.longest
+        found = found or list(self._without_successor(journal, role, faults))
+        doubt = "" if seen else f"{self.of} had no failover{window_text(self.window)}"
+        if role == "raft" and seen and seen[-1] is all_[-1] and seen[-1].first_commit is None:
+            doubt = f"{seen[-1].new} won an election, but was not seen to commit"
+        longest = max((f.total for f in seen), default=0.0)
+        measured = (
+            [Measurement("longest failover", longest, "seconds", self.longest)] if seen else []
         )
-        return self.conclude(f"each new leader of {self.of} took over in time", found, [longest])
+        claim = f"each new leader of {self.of} took over in time"
+        check = self.conclude(claim, found, measured, doubt)
+        is_ours = role == "raft" or role in LEASES.values()
+        return check if is_ours else evolve(check, subject=Subject.APPLICATION)
+
+    def _without_successor(
+        self, journal: Journal, role: str, faults: list[FaultSpan]
+    ) -> Iterator[Violation]:
+        """The leaders that were stopped for longer than the limit, while nobody took over."""
+        terms = [(e.t, e.component or e.holder) for e in journal.of(LeaseHeld) if e.lease == role]
+        if role == "raft":
+            terms = [(e.t, e.member) for e in journal.of(RoleChanged) if e.role == "leader"]
+        for span in faults:
+            start, stop = span.in_force or (span.start, span.end)
+            leader = next((name for t, name in reversed(terms) if t <= span.start), "")
+            stopped = span.fault.kind in STOPS and span.fault.hits(leader, leader)
+            replaced = any(name and span.start < t <= span.end for t, name in terms)
+            if stopped and not replaced and stop - start > self.longest:
+                text = f"nobody took over from {leader} within {seconds(stop - start)}"
+                yield Violation(start + self.longest, text)
 
     def check_references(self, loads: Collection[str], faults: Collection[str]) -> None:
         roles = ("raft", *LEASES)

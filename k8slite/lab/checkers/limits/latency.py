@@ -6,21 +6,10 @@ import math
 
 from attrs import frozen
 
-from k8slite.lab.base.fields import (
-    POSITIVE_DURATION,
-    Invalid,
-    option,
-)
+from k8slite.lab.base.fields import POSITIVE_DURATION, Invalid, option
 from k8slite.lab.checkers.limits.limit import Limit
-from k8slite.lab.checkers.loads import (
-    Scope,
-    op_text,
-    too_few,
-)
-from k8slite.lab.checkers.windows import (
-    due_in,
-    window_text,
-)
+from k8slite.lab.checkers.loads import Scope, errors_text, op_text, too_few
+from k8slite.lab.checkers.windows import due_in, window_text
 from k8slite.lab.journal.verdict import Check, Measurement, Violation, seconds
 
 
@@ -50,10 +39,12 @@ class Latency(Limit):
 
     def measure(self, scope: Scope) -> Check:
         where, ops = f"{scope.load}{window_text(self.window)}", due_in(scope.ops, scope.parts)
-        times = sorted(op.end - op.t for op in ops)
+        # Neither timeouts may be left out, nor may quick refusals make slow answers look rare.
+        samples = [sorted(op.end - op.t for op in ops)]
+        samples.append(sorted(op.end - op.t for op in ops if op.outcome == "ok") or samples[0])
         measured, found = [], []
         for name, quantile, most in self.quantiles if ops else ():
-            value = times[max(0, math.ceil(quantile * len(times) - 1e-9) - 1)]
+            value = max(s[max(0, math.ceil(quantile * len(s) - 1e-9) - 1)] for s in samples)
             measured.append(Measurement(name, value, "seconds", most))
             if value > most:
                 slow = [op for op in ops if op.end - op.t > most]
@@ -64,6 +55,5 @@ class Latency(Limit):
         if ops and all(op.outcome != "ok" for op in ops):
             text = f"no request of {where} succeeded"
             found.append(Violation(ops[0].end, text, [op_text(ops[0])]))
-        return self.conclude(
-            f"requests of {where} were fast enough", found, measured, too_few(ops, where)
-        )
+        claim = f"requests of {where} were fast enough"
+        return self.conclude(claim, found, measured, too_few(ops, where), errors_text(ops))

@@ -7,19 +7,8 @@ from collections.abc import Collection, Iterator, Sequence
 
 from attrs import evolve, frozen
 
-from k8slite.lab.base.fields import (
-    DURATION,
-    TEXT,
-    Invalid,
-    option,
-    unknown,
-)
-from k8slite.lab.checkers.loads import (
-    HELD_BACK_REMEDY,
-    Scope,
-    load_subject,
-    loads_named,
-)
+from k8slite.lab.base.fields import DURATION, TEXT, Invalid, option, unknown
+from k8slite.lab.checkers.loads import HELD_BACK_REMEDY, Scope, load_subject, loads_named
 from k8slite.lab.checkers.windows import (
     WINDOW,
     WINDOW_HELP,
@@ -31,9 +20,7 @@ from k8slite.lab.checkers.windows import (
     window_text,
     without,
 )
-from k8slite.lab.journal import (
-    Journal,
-)
+from k8slite.lab.journal import Journal
 from k8slite.lab.journal.verdict import Check, Measurement, Result
 
 
@@ -52,6 +39,11 @@ class Limit(Expectation):
         """The loads that are measured."""
         return loads_named(journal, self.load)
 
+    def main_load(self, journal: Journal) -> str:
+        """The load whose check has the plain name of the entry: the only one, or else none."""
+        loads = self.loads(journal)
+        return loads[0] if len(loads) == 1 else ""
+
     def parts(self, journal: Journal, load: str) -> list[Interval]:
         """The times that are measured: the window, without the expected outages of the load."""
         return unexcused(journal, intervals(journal, self.window), load)
@@ -62,7 +54,7 @@ class Limit(Expectation):
             yield self.conclude("", doubt=f"there was no load {self.load}".strip())
         for load in loads:
             check = self._measure_both_ways(Scope(journal, load, self.parts(journal, load)))
-            name = check.name if len(loads) == 1 else f"{check.name}/{load}"
+            name = check.name if load == self.main_load(journal) else f"{check.name}/{load}"
             yield evolve(check, name=name, subject=load_subject(journal, load))
 
     def _measure_both_ways(self, scope: Scope) -> Check:
@@ -89,6 +81,13 @@ class Outage(Limit):
     kind = "outage"
     window: Window = option(WINDOW, WINDOW_HELP, "during")
     grace: float = option(DURATION, "for how long it may go on after its window", 5.0)
+
+    @property
+    def is_permanent(self) -> bool:
+        """Whether it lasts until the end of the run, so that no recovery is expected."""
+        if isinstance(self.window, str):
+            return self.window in ("after", "always")
+        return not self.window.fault and self.window.stop is None
 
     def parts(self, journal: Journal, load: str) -> list[Interval]:
         """The whole window, since it is the outage."""

@@ -7,30 +7,19 @@ from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import pairwise
 from operator import itemgetter
+from typing import Final
 
 from attrs import frozen
 
-from k8slite.lab.base.fields import (
-    POSITIVE_DURATION,
-    option,
-)
+from k8slite.lab.base.fields import POSITIVE_DURATION, option
 from k8slite.lab.checkers.limits.limit import Limit
-from k8slite.lab.checkers.loads import (
-    SAMPLES_MIN,
-    Scope,
-)
-from k8slite.lab.checkers.windows import (
-    Interval,
-    due_in,
-    intervals,
-    merged,
-)
-from k8slite.lab.journal import (
-    Health,
-    Journal,
-    Op,
-)
+from k8slite.lab.checkers.loads import SAMPLES_MIN, Scope
+from k8slite.lab.checkers.windows import Interval, due_in, intervals, merged
+from k8slite.lab.journal import Health, Journal, Op
 from k8slite.lab.journal.verdict import Check, Measurement, Violation, seconds
+
+STREAK_SECONDS: Final = 1.0
+"""At a high rate, ten requests in a row can succeed by chance while many fail."""
 
 
 @frozen(kw_only=True)
@@ -80,7 +69,7 @@ def _healthy_from(journal: Journal, calm: Interval) -> float:
 
 
 def _working_from(ops: Sequence[Op], calm: Interval) -> float:
-    """When the first of ten requests in a row succeeded, or of all that were left."""
+    """When requests began to succeed for a second and ten times in a row, or all that were left."""
     streak: list[Op] = []
     failed = False
     for op in due_in(ops, [calm]):
@@ -88,7 +77,7 @@ def _working_from(ops: Sequence[Op], calm: Interval) -> float:
             streak, failed = [], True
             continue
         streak.append(op)
-        if len(streak) == SAMPLES_MIN:
+        if len(streak) >= SAMPLES_MIN and op.t - streak[0].t >= STREAK_SECONDS:
             break
     if not streak:
         return math.inf

@@ -9,27 +9,12 @@ from operator import itemgetter
 
 from attrs import frozen
 
-from k8slite.lab.base.fields import (
-    POSITIVE_DURATION,
-    option,
-)
-from k8slite.lab.checkers.changes import (
-    register_loads,
-)
+from k8slite.lab.base.fields import POSITIVE_DURATION, option
+from k8slite.lab.checkers.changes import register_loads
 from k8slite.lab.checkers.limits.limit import Limit
-from k8slite.lab.checkers.loads import (
-    HELD_BACK_REMEDY,
-    Scope,
-)
-from k8slite.lab.checkers.windows import (
-    Interval,
-    due_in,
-    window_text,
-)
-from k8slite.lab.journal import (
-    Journal,
-    Op,
-)
+from k8slite.lab.checkers.loads import HELD_BACK_REMEDY, Scope, loads_named, succeeded
+from k8slite.lab.checkers.windows import Interval, due_in, window_text
+from k8slite.lab.journal import Journal, Op
 from k8slite.lab.journal.verdict import Check, Measurement, Violation, seconds
 
 
@@ -42,16 +27,24 @@ class WriteGap(Limit):
     longest: float = option(POSITIVE_DURATION, "the longest time without a write", key="max")
 
     def loads(self, journal: Journal) -> list[str]:
-        return super().loads(journal) if self.load else register_loads(journal)
+        """By default all but the `http` loads, which only read."""
+        readers = [] if self.load else loads_named(journal, "http")
+        return [load for load in super().loads(journal) if load not in readers]
+
+    def main_load(self, journal: Journal) -> str:
+        ours = [load for load in register_loads(journal) if load in self.loads(journal)]
+        return ours[0] if len(ours) == 1 else super().main_load(journal)
 
     def measure(self, scope: Scope) -> Check:
         where = f"{scope.load}{window_text(self.window)}"
-        writes = [op for op in scope.ops if op.is_write]
-        gaps = list(scope.gaps(lambda op: op.acknowledged)) if writes else []
+        writes = [op for op in scope.ops if op.kind != "get"]
+        gaps = list(scope.gaps(succeeded)) if writes else []
         if not gaps:
             return self.conclude("", doubt=f"no write of {where} was due")
         longest = max(gap.stop - gap.start for gap in gaps)
         found, doubt, held_back = [], "", scope.held_back()
+        if not any(a <= op.end < b for a, b in scope.parts for op in writes if succeeded(op)):
+            doubt = f"no write of {where} was acknowledged, but that time is within the limit"
         for gap in gaps:
             if gap.stop - gap.start <= self.longest:
                 continue
@@ -69,7 +62,9 @@ class WriteGap(Limit):
                 break
             doubt = f"{without}, but too few were due to show a gap; raise the rate"
         measured = [Measurement("longest gap", longest, "seconds", self.longest)]
-        return self.conclude(f"writes of {where} went on", found, measured, doubt)
+        return self.conclude(
+            f"writes of {where} went on", found, measured, doubt, f"of {scope.load}"
+        )
 
 
 def _waited(writes: Sequence[Op], gap: Interval) -> float:

@@ -8,11 +8,7 @@ from operator import itemgetter
 from typing import Final
 
 from k8slite.lab.checkers.checker import Checker
-from k8slite.lab.journal import (
-    Health,
-    Journal,
-    Step,
-)
+from k8slite.lab.journal import Health, Journal, Step
 from k8slite.lab.journal.verdict import Check, Subject
 
 BASELINE_OPS_MIN: Final = 3

@@ -3,10 +3,7 @@
 from __future__ import annotations
 
 from k8slite.lab.checkers.checker import Checker
-from k8slite.lab.journal import (
-    Journal,
-    Step,
-)
+from k8slite.lab.journal import Journal, Step
 from k8slite.lab.journal.verdict import Check, Result, Subject, Violation
 
 

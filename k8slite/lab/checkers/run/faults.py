@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from k8slite.lab.checkers.checker import Checker
-from k8slite.lab.journal import (
-    Journal,
-)
+from k8slite.lab.journal import Journal
 from k8slite.lab.journal.verdict import Check, Measurement, Subject
 
 

@@ -7,18 +7,10 @@ from collections.abc import Iterator
 from operator import itemgetter
 from typing import Final
 
-from k8slite.lab.checkers.changes import (
-    register_loads,
-)
+from k8slite.lab.checkers.changes import register_loads
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.loads import HELD_BACK_REMEDY
-from k8slite.lab.journal import (
-    Journal,
-    LoadEnded,
-    LoadStarted,
-    Op,
-    Unsent,
-)
+from k8slite.lab.journal import Journal, LoadEnded, LoadStarted, Op, Unsent
 from k8slite.lab.journal.records import NOT_SENT
 from k8slite.lab.journal.verdict import Check, Measurement, Subject
 

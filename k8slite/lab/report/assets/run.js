@@ -132,7 +132,7 @@ export class Run {
       case "step":
         return this.steps.push(record);
       case "phase":
-        // A moment of the time before shows the state in which the first step found the cluster.
+        // The view begins a little before the first step, to show the cluster without faults.
         if (record.name === "steps")
           this.stepsStart = Math.max(this.start, record.t - 0.02 * (this.end - record.t));
     }

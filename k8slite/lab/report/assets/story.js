@@ -79,6 +79,10 @@ const SENTENCES = {
       : `The Lease ${leaseTitle(record.lease)} is released`,
   }),
   readiness,
+  podEvent: ({ pod, reason, text, warning }) => ({
+    tone: warning ? "warning" : "log",
+    text: `Pod ${pod}: ${reason}: ${text}`,
+  }),
   health: ({ problems = [] }) =>
     problems.length
       ? { tone: "warning", text: `The cluster is not healthy: ${problems.join("; ")}` }

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
-from k8slite.lab.journal.verdict import Check, Result, Verdict
+from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict
 from k8slite.lab.report.results.summary import printable, violation_lines
 
 __all__ = ["junit_xml"]
@@ -27,10 +27,14 @@ def junit_xml(verdicts: Sequence[Verdict]) -> bytes:
         suite = SubElement(root, "testsuite", name=name, time=f"{verdict.duration:.3f}")
         properties = SubElement(suite, "properties")
         facts = {"result": verdict.result, "world": verdict.world, "seed": verdict.seed}
-        for key, value in {**facts, "command": verdict.command or None}.items():
+        for key, value in {
+            **facts,
+            "headline": verdict.headline,
+            "command": verdict.command or None,
+        }.items():
             if value is not None:
                 SubElement(properties, "property", name=key, value=printable(str(value)))
-        suite.extend(_case(name, check) for check in verdict.checks)
+        suite.extend(_case(name, c) for s in Subject for c in verdict.checks if c.subject is s)
         _count(suite)
     _count(root)
     root.set("time", f"{sum(verdict.duration for verdict in verdicts):.3f}")
@@ -40,8 +44,9 @@ def junit_xml(verdicts: Sequence[Verdict]) -> bytes:
 
 
 def _case(suite: str, check: Check) -> Element:
-    case = Element("testcase", classname=f"{suite}.{check.group}", name=printable(check.name))
+    case = Element("testcase", classname=f"{suite}.{check.subject}", name=printable(check.name))
     lines = [printable(check.text), *(printable(str(each)) for each in check.measurements)]
+    lines += [printable(check.remark)] if check.remark else []
     if check.result in TAGS:
         problem = SubElement(case, TAGS[check.result], message=lines[0])
         if check.result is not Result.SKIPPED:

@@ -6,7 +6,15 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from k8slite.lab.journal.verdict import Check, Failover, Result, Verdict, Violation, seconds
+from k8slite.lab.journal.verdict import (
+    Check,
+    Failover,
+    Result,
+    Subject,
+    Verdict,
+    Violation,
+    seconds,
+)
 from raftkv.base.cli.colour import colour
 from raftkv.base.cli.table import format_table
 
@@ -35,7 +43,7 @@ def printable(text: str) -> str:
 
 
 def show_verdict(verdict: Verdict, color: bool = True) -> str:
-    """The checks, the failovers, the first violation, and at the end the result with its reason.
+    """The checks, the failovers, the first violation, and at the end the result with its headline.
 
     Colours are used only if standard output shows them.
     """
@@ -44,7 +52,7 @@ def show_verdict(verdict: Verdict, color: bool = True) -> str:
     if check is not None and check.violation is not None:
         parts.append("".join(f"{line}\n" for line in violation_lines(check.violation, LINE_MAX)))
     word = colour(result.upper(), COLOURS[result]) if color else result.upper()
-    last = f"{word} {printable(verdict.name)}: {printable(verdict.reason)}"
+    last = f"{word} {printable(verdict.name)}: {printable(verdict.headline)}"
     if check is not None and verdict.command:
         last += f"\nRepeat it with: {printable(verdict.command)}"
     return "\n".join([*filter(None, parts), last])
@@ -53,19 +61,25 @@ def show_verdict(verdict: Verdict, color: bool = True) -> str:
 def _checks(checks: Sequence[Check], color: bool) -> str:
     shown = [c for c in checks if c.group != "run" or c.measurements or c.result in TROUBLES]
     notable = shown if len(shown) <= CHECKS_MAX else [c for c in shown if c.result in TROUBLES]
+    notable.sort(key=lambda check: list(Subject).index(check.subject))
     rows = [(printable(c.name), c.result.value, printable(_measured(c))) for c in notable]
     if len(notable) < len(shown):
         rows.append((f"{len(shown) - len(notable)} more", "pass", ""))
-    return format_table(
+    table = format_table(
         ("CHECK", "RESULT", "MEASURED"), rows, colours={1: COLOURS} if color else {}
     )
+    lines = table.splitlines(keepends=True)
+    for index in reversed(range(len(notable))):
+        if not index or notable[index - 1].subject is not notable[index].subject:
+            title = f"-- {notable[index].subject.words} --"
+            lines.insert(index + 1, f"{colour(title, 'bold') if color else title}\n")
+    return "".join(lines)
 
 
 def _measured(check: Check) -> str:
     values = ", ".join(map(str, check.measurements))
-    if values and check.result in TROUBLES:
-        return f"{values}: {check.text}"
-    return values or check.text
+    text = check.text if check.result in TROUBLES or not values else ""
+    return ": ".join(filter(None, (check.remark, values, text)))
 
 
 def _failovers(failovers: Sequence[Failover]) -> str:

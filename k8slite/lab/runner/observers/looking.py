@@ -1,4 +1,4 @@
-"""Looks once at a condition: the state of objects, an HTTP probe, or a command."""
+"""Probes a condition: the state of objects, an HTTP probe, or a command."""
 
 from __future__ import annotations
 
@@ -9,20 +9,21 @@ from urllib.parse import urlsplit
 
 import trio
 
-from k8slite.api.kinds import KIND, Kind, by_name
+from k8slite.api import meta
+from k8slite.api.kinds import KIND, NAMESPACES, Kind, by_name
 from k8slite.api.status import ApiError
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.lab.base.fields import duration_text
+from k8slite.lab.base.fields import duration_text, unknown
 from k8slite.lab.checkers.conditions.command import CommandProbe
-from k8slite.lab.checkers.conditions.condition import Condition
+from k8slite.lab.checkers.conditions.condition import NO_ANSWER, Condition
 from k8slite.lab.checkers.conditions.http import HttpProbe
 from k8slite.lab.checkers.conditions.object_state import ObjectState, state_of
 from k8slite.lab.world import World, WorldError
 from raftkv.base.host import Address
 from raftkv.base.http.client import Connection, ConnectionLost, encode_request
 
-__all__ = ["Look", "look", "look_with"]
+__all__ = ["Look", "kind_named", "look", "look_with", "why_impossible"]
 
 BODY_BYTES_MAX: Final = 4 * 1024 * 1024
 OUTPUT_LINES: Final = 10
@@ -60,14 +61,14 @@ async def look_with(
             return Look(False, str(error))
     if isinstance(condition, ObjectState):
         return None
-    return Look(False, f"no answer within {duration_text(condition.timeout)}")
+    return Look(False, f"{NO_ANSWER} within {duration_text(condition.timeout)}")
 
 
 async def _objects(client: Client, wanted: ObjectState) -> Look:
     word, _, name = wanted.ref.partition("/")
     while True:
         try:
-            kind = by_name(word) or await _custom_kind(client, word.lower())
+            kind = await kind_named(client, word)
             if kind is None:
                 return Look(False, f"the cluster has no kind {word}")
             found = await client.list(
@@ -83,7 +84,23 @@ async def _objects(client: Client, wanted: ObjectState) -> Look:
         await trio.sleep(RETRY_SECONDS)
 
 
-async def _custom_kind(client: Client, word: str) -> Kind | None:
+async def why_impossible(client: Client, wanted: ObjectState) -> tuple[str, str] | None:
+    """The option that names a kind or namespace which the cluster lacks, and a message."""
+    word = wanted.ref.partition("/")[0]
+    kind = await kind_named(client, word)
+    if kind is None:
+        return "ref", unknown("kind", word, [each.plural for each in KIND.values()])
+    names = [meta.name(each) for each in (await client.list(NAMESPACES)).items]
+    if kind.namespaced and wanted.namespace not in names:
+        return "namespace", unknown("namespace", wanted.namespace, names)
+    return None
+
+
+async def kind_named(client: Client, word: str) -> Kind | None:
+    """The built-in or custom kind that kubectl would take this word for."""
+    if kind := by_name(word):
+        return kind
+    word = word.lower()
     definitions = await client.list(KIND["customresourcedefinitions.apiextensions.k8s.io"])
     for spec in (each["spec"] for each in definitions.items):
         names, group = spec["names"], spec["group"]

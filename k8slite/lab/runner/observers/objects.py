@@ -15,6 +15,7 @@ from k8slite.api.status import ApiError
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.journal import JournalWriter, LeaseHeld, Readiness
+from k8slite.lab.runner.observers.pods import PodObserver
 
 __all__ = ["ObjectObserver"]
 
@@ -38,10 +39,10 @@ Handler = Callable[[Obj | None, Obj, bool], None]
 class ObjectObserver:
     """Follows nodes, pods and Leases. Its tasks never fail for want of an API server."""
 
-    def __init__(self, client: Client, journal: JournalWriter) -> None:
+    def __init__(self, client: Client, journal: JournalWriter, pods: PodObserver) -> None:
         self._client = client
         self._journal = journal
-        self._pods: dict[str, None] = {}
+        self._pods = pods
         self._renewed: dict[str, float] = {}
         """When each Lease was last seen to change."""
         self._skipping: dict[Kind, bool] = {}
@@ -93,9 +94,7 @@ class ObjectObserver:
         self._readiness("node", _node_state, old, node, deleted)
 
     def _pod(self, old: Obj | None, pod: Obj, deleted: bool) -> None:
-        self._pods[meta.key(pod)] = None
-        if deleted:
-            del self._pods[meta.key(pod)]
+        self._pods.saw_pod(old, pod, deleted)
         self._readiness("pod", _pod_state, old, pod, deleted)
 
     def _readiness(
@@ -127,7 +126,7 @@ class ObjectObserver:
         early = _early(old, lease) if old and holder and not skipping else 0.0
         # client-go's identities are the name of the pod, an underscore and a random part.
         pod = meta.make_key(meta.namespace(lease), holder.partition("_")[0])
-        component = pod if pod in self._pods else ""
+        component = pod if pod in self._pods.pods else ""
         revision = int(meta.resource_version(lease))
         held = LeaseHeld(t, key, holder, revision, component, transitions)
         self._journal.write(held._replace(silence=round(silence, 6), early=round(early, 6)))

@@ -5,19 +5,28 @@ from __future__ import annotations
 import contextlib
 import math
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final
 
 import trio
 
+from k8slite.api.kinds import by_gvk
 from k8slite.client.client import Client
+from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.lab.base.fields import Invalid, Key
 from k8slite.lab.checkers.checker import Checker
-from k8slite.lab.checkers.conditions.condition import Condition
+from k8slite.lab.checkers.conditions.object_state import ObjectState
 from k8slite.lab.checkers.limits.recovery import Recovery
-from k8slite.lab.checkers.windows import Window
-from k8slite.lab.journal import FaultStarted, JournalWriter, LoadStarted, Op, Probe, Record
+from k8slite.lab.faults.mesh import ChaosMesh
+from k8slite.lab.journal import JournalWriter, Record
+from k8slite.lab.runner.observers.application import ApplicationObserver
 from k8slite.lab.runner.observers.components import Components, members_behind
-from k8slite.lab.runner.observers.looking import look_with
+from k8slite.lab.runner.observers.looking import why_impossible
 from k8slite.lab.runner.observers.objects import ObjectObserver
+from k8slite.lab.runner.observers.pods import PodObserver
+from k8slite.lab.runner.observers.probes import Prober
+from k8slite.lab.scenario.steps import Action, Apply, Inject, Manifests, Run, WaitUntil, walk
+from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.world import Report, World, WorldError
 from raftkv.base.nursery import open_background
 
@@ -29,8 +38,9 @@ WAIT_SECONDS: Final = 0.1
 STATUS_SECONDS_MAX: Final = 20.0
 SETTLE_SECONDS: Final = 15.0
 """How long to wait for each lesser thing, such as the checksums of one revision."""
+SURVEY_SECONDS: Final = 60.0
 INSTANT: Final = 0.001
-"""On virtual time, this tells a look before the first step from one after it."""
+"""On virtual time, this tells a probe before the first step from one after it."""
 
 
 class Observers:
@@ -46,20 +56,18 @@ class Observers:
         nursery: trio.Nursery,
     ) -> None:
         self._world, self._client, self._journal = world, client, journal
-        self._directory, self._nursery = directory, nursery
-        self._conditions = {n: e for n, e in enumerate(expect) if isinstance(e, Condition)}
+        self._nursery, self._started = nursery, world.host.now()
+        self._prober = Prober(world, client, journal, expect, directory)
+        self._pods = PodObserver(world, client, journal)
+        self._application = ApplicationObserver(client, journal, self._pods, expect)
         limits = [each.longest for each in expect if isinstance(each, Recovery)]
         self._load_patience = max([SETTLE_SECONDS, *(limit + 1 for limit in limits)])
         self._components = Components(journal)
-        self._objects = ObjectObserver(client, journal)
+        self._objects = ObjectObserver(client, journal, self._pods)
         self._asking = trio.Lock()
-        self._begun = self._recovering = math.inf
+        self._recovering = math.inf
         self._catch_up_to: int | None = None
         """The index of the store's log that each member must reach after healing."""
-        self._faults: set[str] = set()
-        """The names and kinds of the faults that have started."""
-        self._worked: dict[str, float] = {}
-        """By load, when its latest request was due that showed the system to work."""
 
     async def healthy(self) -> None:
         """Wait until the cluster is healthy. The caller limits the time."""
@@ -69,50 +77,63 @@ class Observers:
                 return
             await trio.sleep(STATUS_SECONDS / 2)
 
-    async def begin(self) -> None:
-        """Record the state before the first step, and go on looking at the conditions."""
-        async with trio.open_nursery() as nursery:
-            for index, condition in self._conditions.items():
-                if condition.window in ("before", "always"):
-                    nursery.start_soon(self._look, index)
+    async def begin(self, scenario: Scenario | None = None) -> None:
+        """Record the state before the first step, and go on probing the conditions.
+
+        Raises Invalid for a condition on objects that cannot exist, and WorldError.
+        """
         with trio.move_on_after(SETTLE_SECONDS):
             for synced in self._objects.synced.values():
                 await synced.wait()
+        if scenario is not None:
+            await self._survey(scenario)
+        await self._prober.before_steps()
+        with trio.move_on_after(SETTLE_SECONDS):
             await self.healthy()
         await trio.sleep(INSTANT)
-        self._begun = self._journal.now()
-        for index, condition in self._conditions.items():
-            if condition.window != "after":
-                self._nursery.start_soon(self._keep_looking, index)
+        self._prober.start(self._nursery)
+
+    async def _survey(self, scenario: Scenario) -> None:
+        """Check that the objects of conditions can exist, and note the user's workloads."""
+        setup = (each for each in scenario.setup if isinstance(each, Manifests))
+        manifests = [obj for each in setup for obj in each.objects]
+        with trio.move_on_after(SURVEY_SECONDS):
+            while True:
+                with contextlib.suppress(*REQUEST_ERRORS):
+                    await _check_subjects(self._client, scenario)
+                    await self._application.begin(manifests, self._started)
+                    steps = [step for _, step in walk(scenario.steps) if isinstance(step, Inject)]
+                    may_delete = any(isinstance(step.fault, ChaosMesh) for step in steps)
+                    self._nursery.start_soon(partial(self._pods.run, in_advance=may_delete))
+                    return
+                await trio.sleep(STATUS_SECONDS)
+        raise WorldError("the API does not list the workloads before the first step")
 
     async def recover(self, seconds: float = 120.0) -> None:
-        """After healing: wait so long for health, then for the loads, conditions and checksums."""
+        """After healing: wait so long for the cluster's health, and again for the application."""
         self._recovering = self._journal.now()
+        self._application.healed()
         await self._sample(again=True)
         with trio.move_on_after(seconds):
             while self._components.problems:
                 await self.healthy()
+        is_healthy = not self._components.problems
         async with trio.open_nursery() as nursery:
-            for index, condition in self._conditions.items():
-                if condition.window == "after":
-                    nursery.start_soon(self._look_until_it_holds, index)
-            if not self._components.problems:
+            nursery.start_soon(self._prober.after_healing)
+            if is_healthy:
                 nursery.start_soon(self._compare_checksums)
-                nursery.start_soon(self._wait_for_loads)
+                nursery.start_soon(self._application.wait_for_loads, seconds, self._load_patience)
+                nursery.start_soon(self._application.wait_for_workloads, seconds)
+        await self._prober.after_recovery()
+        with trio.move_on_after(seconds if is_healthy else 0):
+            while self._components.problems:  # it has relapsed
+                await self.healthy()
+        await self._pods.finish()
 
     def _note(self, record: Record) -> None:
-        if type(record) is Op:
-            if record.acknowledged or (record.kind == "request" and record.outcome == "ok"):
-                self._worked[record.load] = max(record.t, self._worked.get(record.load, 0.0))
-        elif type(record) is LoadStarted:
-            self._worked.setdefault(record.load, 0.0)
-        elif type(record) is FaultStarted:
-            self._faults.update((record.kind, record.name))
-
-    async def _wait_for_loads(self) -> None:
-        with trio.move_on_after(self._load_patience):
-            while any(due < self._recovering for due in self._worked.values()):
-                await trio.sleep(WAIT_SECONDS)
+        self._application.saw_record(record)
+        self._prober.saw_record(record)
+        self._pods.saw_record(record)
 
     async def _compare_checksums(self) -> None:
         with trio.move_on_after(SETTLE_SECONDS):
@@ -155,40 +176,6 @@ class Observers:
         finally:
             self._components.heard(collect())
 
-    # Conditions
-
-    async def _look(self, index: int) -> bool:
-        found = await look_with(self._client, self._conditions[index], self._world, self._directory)
-        if found is not None:
-            self._journal.write(Probe(self._journal.now(), index, *found))
-        return found is not None and found.ok
-
-    async def _keep_looking(self, index: int) -> None:
-        condition = self._conditions[index]
-        while True:
-            while not self._may_be_open(condition.window):
-                await trio.sleep(WAIT_SECONDS)
-            following = trio.current_time() + condition.every
-            await self._look(index)
-            await trio.sleep_until(following)
-
-    def _may_be_open(self, window: Window) -> bool:
-        """Whether a look can count. Only the whole journal tells when a window has closed."""
-        now = self._journal.now()
-        if not isinstance(window, str):
-            if window.fault:
-                return window.fault in self._faults and now < self._recovering
-            return window.start <= now - self._begun < (window.stop or math.inf)
-        if window == "before":
-            return not self._faults and now < self._recovering
-        return window == "always" or now < self._recovering
-
-    async def _look_until_it_holds(self, index: int) -> None:
-        condition = self._conditions[index]
-        deadline = trio.current_time() + condition.within
-        while not await self._look(index) and trio.current_time() < deadline:
-            await trio.sleep_until(min(trio.current_time() + condition.every, deadline))
-
     @contextlib.asynccontextmanager
     async def _running(self, collect: Callable[[], list[Report]]) -> AsyncIterator[None]:
         self._journal.listeners.append(self._note)
@@ -200,6 +187,28 @@ class Observers:
             yield
         finally:
             self._journal.listeners.remove(self._note)
+
+
+async def _check_subjects(client: Client, scenario: Scenario) -> None:
+    """Raise Invalid for a condition whose kind or namespace does not exist, and no step makes."""
+    steps = list(walk(scenario.steps, "steps"))
+    if any(isinstance(step, Run | Action) for _, step in steps):
+        return  # a command can make anything
+    applied = (step.manifests.objects for _, step in steps if isinstance(step, Apply))
+    coming = [obj for objects in applied for obj in objects]
+    wanted: list[tuple[tuple[Key, ...], object]] = [
+        *((("expect", index), each) for index, each in enumerate(scenario.expect)),
+        *(((*p, "wait", "until"), each.until) for p, each in steps if isinstance(each, WaitUntil)),
+    ]
+    for path, each in wanted:
+        if isinstance(each, ObjectState) and (reason := await why_impossible(client, each)):
+            option, message = reason
+            kind = "CustomResourceDefinition" if option == "ref" else "Namespace"
+            names = [obj["metadata"].get("name") for obj in coming if obj["kind"] == kind]
+            # An operator may make a namespace for a custom object.
+            is_open = any(not by_gvk(obj["apiVersion"], obj["kind"]) for obj in coming)
+            if not (is_open or (names if option == "ref" else each.namespace in names)):
+                raise Invalid(message, "spec", *path, each.kind, option)
 
 
 @contextlib.asynccontextmanager

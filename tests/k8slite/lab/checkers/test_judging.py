@@ -27,11 +27,7 @@ from k8slite.lab.journal import (
     WatchEvent,
 )
 from k8slite.lab.journal.sample import LEASE
-from tests.k8slite.lab.journals import judged, troubles
-
-
-def of(kind, **fields):
-    return lambda r: isinstance(r, kind) and all(getattr(r, k) == v for k, v in fields.items())
+from tests.k8slite.lab.journals import judged, of, troubles
 
 
 def test_the_sample_passes_and_its_failover_is_split():
@@ -100,7 +96,7 @@ SLOW = {"load": "http", "p90": "100ms"}
         ([{"errors": {"load": "api", "max": "0%"}}], "fail"),
         ([{"errors": {"load": "api", "max": "0%", "window": "after"}}], "pass"),
         ([{"errors": {"load": "store", "max": "1%"}}], "inconclusive"),
-        ([{"writeGap": {"load": "http", "max": "1s"}}], "inconclusive"),
+        ([{"writeGap": {"load": "http", "max": "1s"}}], "pass"),
         ([{"writeGap": {"max": "20ms", "window": "after"}}], "inconclusive"),
         ([{"recovery": "1s"}], "pass"),
         ([{"recovery": "500ms"}], "fail"),
@@ -151,7 +147,7 @@ def test_a_system_that_was_unhealthy_before_neither_passes_nor_fails_a_limit():
     assert (verdict.exit_code, "node-1 is not ready" in verdict.reason) == (3, True)
     http = of(Op, load="http")
     refused = judged(change=lambda r: r._replace(outcome="fail") if http(r) else r)
-    assert troubles(refused) == {"baseline": "inconclusive"}
+    assert troubles(refused) == {"baseline": "inconclusive", "serving/http": "inconclusive"}
 
 
 def test_a_run_whose_steps_never_began_says_only_why():
@@ -164,7 +160,7 @@ def test_too_little_load_is_inconclusive():
     assert verdict.result == "inconclusive"
     assert "too little load" in verdict.reason
     behind = judged(drop=lambda r: of(Op, load="http")(r) and r.t > 10)
-    assert troubles(behind) == {"load": "inconclusive"}
+    assert troubles(behind) == {"load": "inconclusive", "serving/http": "inconclusive"}
 
 
 @pytest.mark.parametrize(

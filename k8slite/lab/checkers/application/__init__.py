@@ -1,0 +1,1 @@
+"""The checkers of the user's application that always apply."""

@@ -1,0 +1,41 @@
+"""Checks that the user's Deployments, pods and the like are ready after healing, and stay so."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.journal import Journal, WorkloadState
+from k8slite.lab.journal.verdict import Check, Measurement, Violation, seconds
+
+HINT = "If that is intended, say so in `expect`: by an `object`, or by `outage: {window: after}`."
+
+
+class ApplicationReady(Checker):
+    kind = "appReady"
+    always = True
+    timed = True
+
+    def check(self, journal: Journal) -> Iterator[Check]:
+        histories: dict[str, list[WorkloadState]] = {}
+        for each in journal.of(WorkloadState):
+            histories.setdefault(each.name, []).append(each)
+        found, doubt = [], ""
+        for name, history in histories.items():
+            last, bad = history[-1], [each for each in history if each.state == "unready"]
+            if last.state == "ready":
+                continue
+            if last.state == "unknown" or not journal.completed:
+                doubt = f"{name} was not seen to recover" + f": {last.problem}" * bool(last.problem)
+                continue
+            waited = seconds(journal.duration - history[0].t)
+            how = "is not ready" if last.state == "unready" else "does not stay ready"
+            latest = (bad or history)[-1].problem
+            text = f"{name} {how} {waited} after healing: {latest}"
+            found.append(Violation((bad or history)[0].t, text, [HINT]))
+        if histories:
+            ready = sum(history[-1].state == "ready" for history in histories.values())
+            measured = [Measurement("ready", ready, limit=len(histories), at_least=True)]
+            yield self.conclude(
+                "the workloads are ready again after healing", found, measured, doubt
+            )

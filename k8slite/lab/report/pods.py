@@ -1,0 +1,38 @@
+"""The section of a report with the restarts, events and logs of the user's pods."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from k8slite.lab.journal import Journal, LogLine, PodEvent
+from raftkv.base.page import Child, code, section, tag
+
+__all__ = ["pods_section"]
+
+PODS_MAX: Final = 30
+LINES_MAX: Final = 400
+"""Of one pod. The latest are shown."""
+
+
+def pods_section(journal: Journal) -> Child:
+    """One folded log for each pod that a fault hit or that crashed; nothing if there is none."""
+    rows: dict[str, list[tuple[float, str]]] = {}
+    for event in journal.of(PodEvent):
+        rows.setdefault(event.pod, []).append((event.t, f"── {event.reason}: {event.text}"))
+    for line in journal.of(LogLine):
+        pod, _, container = line.source.rpartition("/")
+        if pod:
+            rows.setdefault(pod, []).append((line.t, f"{container}: {line.text}"))
+    if not rows:
+        return None
+
+    def folded(pod: str) -> Child:
+        restarts = sum(e.pod == pod and e.reason == "Restarted" for e in journal.of(PodEvent))
+        why = "hit by a fault" if pod in journal.hit_pods else "not hit"
+        title = tag("summary", tag("strong", pod), f" {why}, restarts: {restarts}")
+        latest = sorted(rows[pod], key=lambda row: row[0])[-LINES_MAX:]
+        text = "\n".join(f"{t:9.3f}  {text}" for t, text in latest)
+        return tag("details", title, code(text), open=len(rows) == 1)
+
+    note = f"The first {PODS_MAX} of {len(rows)}." if len(rows) > PODS_MAX else None
+    return section("Pods", map(folded, sorted(rows)[:PODS_MAX]), note=note, anchor="pods")

@@ -1,0 +1,246 @@
+"""Waits until the user's workloads and loads work again after healing, and records their state."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from operator import itemgetter
+from typing import Final, Literal, NamedTuple
+
+import trio
+
+from k8slite.api import meta
+from k8slite.api.kinds import KIND, PODS, Kind, by_gvk, by_name
+from k8slite.api.meta import Obj
+from k8slite.api.selectors import from_object, parse_labels
+from k8slite.client.client import Client
+from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.lab.base.objects import label_of, why_not_ready
+from k8slite.lab.checkers import Checker
+from k8slite.lab.checkers.application.serving import streak_of
+from k8slite.lab.checkers.conditions.object_state import ObjectState, state_of
+from k8slite.lab.checkers.limits.limit import Outage
+from k8slite.lab.journal import FaultEnded, JournalWriter, LoadStarted, Op, Record, WorkloadState
+from k8slite.lab.runner.observers.looking import kind_named
+from k8slite.lab.runner.observers.pods import PodObserver, containers_of
+
+__all__ = ["ApplicationObserver"]
+
+KINDS: Final = (
+    *(
+        KIND[f"{name}.apps"]
+        for name in ("deployments", "statefulsets", "daemonsets", "replicasets")
+    ),
+    PODS,
+)
+POLL_SECONDS: Final = 0.5
+LIST_SECONDS: Final = 10.0
+STEADY_SECONDS: Final = 5.0
+"""For so long a workload that was disturbed must stay ready."""
+STEADY_SECONDS_MAX: Final = 30.0
+KILLED: Final = 137
+
+
+class _Workload(NamedTuple):
+    """An object that was ready before the first step, with the pods that it had then."""
+
+    kind: Kind
+    obj: Obj
+    pods: Sequence[Obj]
+    is_from_setup: bool
+
+    @property
+    def name(self) -> str:
+        namespace = meta.namespace(self.obj) or "default"
+        return label_of(self.obj) + f" in {namespace}" * (namespace != "default")
+
+
+class ApplicationObserver:
+    """Is told of each record. Call `begin` before the first step, and `recover` after healing."""
+
+    def __init__(
+        self, client: Client, journal: JournalWriter, pods: PodObserver, expect: Sequence[Checker]
+    ) -> None:
+        self._client, self._journal, self._pods = client, journal, pods
+        self._expect = expect
+        self._outages = [e for e in expect if isinstance(e, Outage) and e.is_permanent]
+        self._workloads: list[_Workload] = []
+        self._begun = self._healed = 0.0
+        self._recovering = math.inf
+        self._rates: dict[str, float] = {}
+        self._has_worked: set[str] = set()
+        self._latest: dict[str, list[Op]] = {}
+        """By load, its latest requests after healing."""
+
+    def saw_record(self, record: Record) -> None:
+        if type(record) is Op:
+            if record.outcome == "ok":
+                self._has_worked.add(record.load)
+            if record.t >= self._recovering and record.load in self._rates:
+                latest = sorted([*self._latest.get(record.load, ()), record], key=itemgetter(0))
+                self._latest[record.load] = latest[-streak_of(self._rates[record.load]) :]
+        elif type(record) is LoadStarted:
+            if not any(each.load in ("", record.load, record.kind) for each in self._outages):
+                self._rates[record.load] = record.rate
+        elif type(record) is FaultEnded:
+            self._healed = record.t
+
+    async def begin(self, manifests: Sequence[Obj], since: float) -> None:
+        """Note the workloads that are ready. Those of the manifests and those that were created
+        `since` this time of the wall clock, perhaps by a command, belong to the setup."""
+        self._begun, self._workloads = self._journal.now(), []
+        if any(not each.load for each in self._outages):
+            return
+        custom = (each for each in manifests if not by_gvk(each["apiVersion"], each["kind"]))
+        words = {f"{e['kind']}.{e['apiVersion'].partition('/')[0]}": None for e in custom}
+        named = {_identity(each) for each in manifests}
+        kinds = [await kind_named(self._client, word) for word in words]
+        for kind in filter(None, [*KINDS, *kinds]):
+            for obj in filter(_is_workload, (await self._client.list(kind)).items):
+                is_new = meta.parse_time(obj["metadata"]["creationTimestamp"]) >= int(since)
+                workload = _Workload(
+                    kind, obj, self._pods_of(obj), is_new or _identity(obj) in named
+                )
+                if (workload.is_from_setup or not why_not_ready(obj)) and not self._is_excused(
+                    workload
+                ):
+                    self._workloads.append(workload)
+
+    def _is_excused(self, workload: _Workload) -> bool:
+        """Whether an entry of `expect` asks for another readiness in the end than it has now."""
+        for entry in self._expect:
+            if isinstance(entry, ObjectState) and entry.window == "after":
+                chosen = [e for e in (workload.obj, *workload.pods) if _selects(entry, e)]
+                if chosen and _is_about_readiness(entry) and not state_of(entry, chosen)[0]:
+                    return True
+        return False
+
+    def _pods_of(self, obj: Obj) -> list[Obj]:
+        if obj["kind"] == "Pod":
+            return [pod for pod in [self._pods.pods.get(meta.key(obj))] if pod]
+        is_built_in = obj["apiVersion"] == "apps/v1"
+        selector = from_object(obj["spec"]["selector"] if is_built_in else None)
+        near = (p for p in self._pods.pods.values() if meta.namespace(p) == meta.namespace(obj))
+        return [pod for pod in near if selector.matches(meta.labels(pod))]
+
+    def _was_hit(self, workload: _Workload) -> bool:
+        pods = (*workload.pods, *self._pods_of(workload.obj))
+        return any(meta.key(pod) in self._pods.hit for pod in pods)
+
+    def healed(self) -> None:
+        """Record which workloads must recover: those of the setup, and those that were hit."""
+        self._recovering = self._journal.now()
+        self._workloads = [w for w in self._workloads if w.is_from_setup or self._was_hit(w)]
+        for each in self._workloads:
+            self._journal.write(WorkloadState(self._recovering, each.name, "unknown"))
+
+    async def wait_for_loads(self, seconds: float, patience: float) -> None:
+        """Wait until each load succeeds. One that never did is only given `patience`."""
+        began = trio.current_time()
+        for load, rate in self._rates.items():
+            limit = max(seconds, patience) if load in self._has_worked else patience
+            with trio.move_on_at(began + limit):
+                while not _is_streak(self._latest.get(load, ()), rate):
+                    await trio.sleep(POLL_SECONDS / 5)
+
+    async def wait_for_workloads(self, seconds: float) -> None:
+        """Wait until all workloads are ready, and have stayed so for a while."""
+        deadline, recorded = trio.current_time() + seconds, dict[str, tuple[str, str]]()
+        # One that gets ready just in time may still show that it stays so.
+        with trio.move_on_at(deadline + STEADY_SECONDS_MAX + LIST_SECONDS):
+            while self._workloads:
+                with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(LIST_SECONDS):
+                    for state in await self._states():
+                        if recorded.get(state.name) != state[2:]:
+                            recorded[state.name] = state[2:]
+                            self._journal.write(state)
+                    states = {state for state, _ in recorded.values()}
+                    if states == {"ready"} or (
+                        trio.current_time() > deadline and "unready" in states
+                    ):
+                        return
+                await trio.sleep(POLL_SECONDS)
+
+    async def _states(self) -> list[WorkloadState]:
+        places = dict.fromkeys((w.kind, meta.namespace(w.obj) or None) for w in self._workloads)
+        pages = [await self._client.list(kind, namespace) for kind, namespace in places]
+        now = {_identity(obj): obj for page in pages for obj in page.items}
+        return [
+            WorkloadState(self._journal.now(), w.name, *self._state(w, now.get(_identity(w.obj))))
+            for w in self._workloads
+        ]
+
+    def _state(
+        self, workload: _Workload, obj: Obj | None
+    ) -> tuple[Literal["unready", "settling", "ready"], str]:
+        if obj is None or meta.deleting(obj):
+            # Faults delete only pods. All else that is gone was deleted by a step.
+            is_lost = workload.kind is PODS and self._was_hit(workload)
+            return ("unready", "it is gone") if is_lost else ("ready", "")
+        pods = self._pods_of(obj)
+        lost_condition = workload.kind not in KINDS and not meta.condition_is(obj, "Ready")
+        if problem := why_not_ready(obj) or "it is not ready" * lost_condition:
+            causes = [cause for pod in pods for cause in _causes(pod)]
+            return "unready", problem + "".join(f" ({cause})" for cause in causes[:1])
+        changes = [self._pods.changed.get(meta.key(pod), 0.0) for pod in pods]
+        disturbed = max([0.0, *changes, self._healed * self._was_hit(workload)])
+        needed = max([STEADY_SECONDS, *(2 * life for life in _crash_lives(pods))])
+        is_recent = self._journal.now() - disturbed < min(needed, STEADY_SECONDS_MAX)
+        if disturbed > self._begun and is_recent:
+            return "settling", "its pods restart or change their readiness again and again"
+        return "ready", ""
+
+
+def _is_workload(obj: Obj) -> bool:
+    """Whether an object has a readiness of its own, and is meant to keep it."""
+    if meta.deleting(obj) or (obj.get("status") or {}).get("phase") == "Failed":
+        return False
+    if obj["kind"] in ("Pod", "ReplicaSet"):
+        return not any(e.get("controller") for e in obj["metadata"].get("ownerReferences", ()))
+    return obj["apiVersion"] == "apps/v1" or meta.condition_is(obj, "Ready")
+
+
+def _identity(obj: Obj) -> tuple[str, str, str]:
+    return obj["kind"], meta.namespace(obj) or "default", obj["metadata"].get("name", "")
+
+
+def _selects(entry: ObjectState, obj: Obj) -> bool:
+    word, _, name = entry.ref.partition("/")
+    kind = by_name(word)
+    is_kind = kind.kind == obj["kind"] if kind else word.lower().startswith(obj["kind"].lower())
+    is_named = _identity(obj)[1:] == (entry.namespace, name or meta.name(obj))
+    return is_kind and is_named and parse_labels(entry.selector).matches(meta.labels(obj))
+
+
+def _is_about_readiness(entry: ObjectState) -> bool:
+    if entry.absent or entry.count == 0 or entry.condition.lower().endswith(("=false", "=unknown")):
+        return True
+    return entry.equals is not None and bool(
+        re.search("(?i)ready|available|phase|state", entry.path)
+    )
+
+
+def _is_streak(latest: Sequence[Op], rate: float) -> bool:
+    """Whether enough requests succeeded, without one between them that is still unanswered."""
+    count = streak_of(rate)
+    if len(latest) < count or not all(op.outcome == "ok" for op in latest):
+        return False
+    return any(op.held for op in latest) or (latest[-1].t - latest[0].t) * rate < count - 0.5
+
+
+def _causes(pod: Obj) -> Iterator[str]:
+    for each in containers_of(pod):
+        if reason := each.get("state", {}).get("waiting", {}).get("reason"):
+            yield f"{meta.name(pod)}: {reason}, restarts: {each.get('restartCount', 0)}"
+
+
+def _crash_lives(pods: Iterable[Obj]) -> Iterator[float]:
+    """For how long each container ran that was restarted and then ended by itself."""
+    for each in (status for pod in pods for status in containers_of(pod)):
+        ended = each.get("lastState", {}).get("terminated", {})
+        by_itself = ended.get("exitCode") != KILLED or ended.get("reason") == "OOMKilled"
+        if each.get("restartCount", 0) > 1 and by_itself:
+            with contextlib.suppress(KeyError, TypeError, ValueError):
+                yield meta.parse_time(ended["finishedAt"]) - meta.parse_time(ended["startedAt"])

@@ -1,0 +1,166 @@
+"""Records the restarts, Events and logs of the pods that a fault has hit or that have crashed."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from typing import Final
+
+import trio
+
+from k8slite.api import meta
+from k8slite.api.kinds import KIND, PODS
+from k8slite.api.meta import Obj
+from k8slite.client.client import Client, with_query
+from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.lab.journal import FaultStarted, JournalWriter, LogLine, PodEvent, Record
+from k8slite.lab.world import World
+
+__all__ = ["PodObserver", "containers_of"]
+
+PODS_MAX: Final = 30
+"""Only so many pods have their logs read, since reading them is load on the cluster."""
+TAIL_LINES: Final = 200
+TEXT_MAX: Final = 500
+READ_SECONDS: Final = 3.0
+ROUND_SECONDS: Final = 1.0
+FINISH_SECONDS: Final = 15.0
+
+
+def containers_of(pod: Obj) -> list[Obj]:
+    """The status of each container of a pod, including its init containers."""
+    status = pod.get("status") or {}
+    return [*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())]
+
+
+class PodObserver:
+    """Is told of each change of a pod and of each record. `run` reads the logs meanwhile."""
+
+    def __init__(self, world: World, client: Client, journal: JournalWriter) -> None:
+        self._world, self._client, self._journal = world, client, journal
+        self._wall_origin = world.host.now() - journal.now()
+        self.pods: dict[str, Obj] = {}
+        """The pods that exist, by NAMESPACE/NAME."""
+        self.changed: dict[str, float] = {}
+        """When each pod last appeared, restarted or changed its readiness."""
+        self.hit: dict[str, None] = {}
+        self._noted: dict[str, None] = {}
+        """The pods that were hit or have crashed."""
+        self._unread: dict[str, None] = {}
+        self._lines: dict[str, dict[tuple[str, str], LogLine | None]] = {}
+        """By pod, the lines that were read. Those that are in the journal are None."""
+
+    def saw_pod(self, old: Obj | None, pod: Obj, deleted: bool) -> None:
+        key = meta.key(pod)
+        if deleted:
+            self.pods.pop(key, None)
+            return
+        self.pods[key] = pod
+        restarts = list(_restarts(old, pod)) if old and meta.uid(old) == meta.uid(pod) else []
+        for text in restarts:
+            self._journal.write(PodEvent(self._journal.now(), key, "Restarted", text, True))
+        is_new = old is None or meta.uid(old) != meta.uid(pod)
+        if is_new or restarts or _is_ready(old or pod) != _is_ready(pod):
+            self.changed[key] = self._journal.now()
+        if restarts or (_has_failed(pod) and old is not None and not _has_failed(old)):
+            self._note(key)
+
+    def saw_record(self, record: Record) -> None:
+        if type(record) is FaultStarted:
+            for key, pod in self.pods.items():
+                if record.hits(key, pod["spec"].get("nodeName", key)):
+                    self.hit[key] = None
+            # A pod that the fault has deleted may be gone already.
+            self.hit.update((target, None) for target in record.targets if "/" in target)
+            for key in self.hit:
+                self._note(key)
+
+    def _note(self, key: str) -> None:
+        if key in self._noted or len(self._noted) < PODS_MAX:
+            self._noted[key] = self._unread[key] = None
+            self._record_lines(key)
+
+    async def run(self, *, in_advance: bool) -> None:
+        """Read the logs of pods soon after they were hit or have crashed.
+
+        `in_advance`: also keep reading those of other pods, because a log is deleted with its pod.
+        """
+        while True:
+            await trio.sleep(ROUND_SECONDS)
+            others = [key for key in self.pods if in_advance and not key.startswith("kube-system/")]
+            unread, self._unread = self._unread, {}
+            for key in dict.fromkeys([*unread, *others[:PODS_MAX]]):
+                await self._read_logs(key, previous=key in unread)
+
+    async def finish(self) -> None:
+        """Record the Events and the last lines of the pods that were hit or have crashed."""
+        with trio.move_on_after(FINISH_SECONDS):
+            for namespace in dict.fromkeys(key.partition("/")[0] for key in self._noted):
+                with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(READ_SECONDS):
+                    for event in (await self._client.list(KIND["events"], namespace)).items:
+                        self._record_event(event)
+            for key in list(self._noted):
+                await self._read_logs(key, previous=True)
+
+    def _record_event(self, event: Obj) -> None:
+        about, time = event["involvedObject"], event.get("lastTimestamp") or event.get("eventTime")
+        key = meta.make_key(about.get("namespace", ""), about.get("name", ""))
+        t = meta.parse_time(time) - self._wall_origin if time else -1.0
+        if about.get("kind") == "Pod" and key in self._noted and t >= 0:
+            count = event.get("count", 1)
+            text = event.get("message", "")[:TEXT_MAX] + f" ({count} times)" * (count > 1)
+            warning = event.get("type") == "Warning"
+            t = min(t, self._journal.now())
+            self._journal.write(PodEvent(t, key, event.get("reason", ""), text, warning))
+
+    async def _read_logs(self, key: str, *, previous: bool) -> None:
+        if key not in self.pods or self._world.kind == "simulation":  # its pods run no programs
+            return
+        for status in containers_of(self.pods[key]):
+            for before in (True, False) if previous and status.get("restartCount") else (False,):
+                query = {"container": status["name"], "tailLines": TAIL_LINES, "previous": before}
+                path = with_query(f"{PODS.path(*key.split('/'))}/log", query)
+                with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(READ_SECONDS):
+                    response = await self._client.raw("GET", f"{path}&timestamps=true")
+                    if response.status == 200:
+                        self._keep_lines(key, status["name"], response.body)
+        if key in self._noted:
+            self._record_lines(key)
+
+    def _keep_lines(self, key: str, container: str, body: bytes) -> None:
+        lines = self._lines.setdefault(key, {})
+        for line in body.decode(errors="replace").split("\n"):
+            stamp, _, text = line.partition(" ")
+            with contextlib.suppress(ValueError):
+                # A node's clock may be skewed, and no record may lie in the future.
+                t = min(meta.parse_time(stamp) - self._wall_origin, self._journal.now())
+                entry = LogLine(t, f"{key}/{container}", text[:TEXT_MAX])
+                lines.setdefault((container, line[:TEXT_MAX]), entry if t >= 0 else None)
+        for old in list(lines)[: -10 * TAIL_LINES]:
+            del lines[old]
+
+    def _record_lines(self, key: str) -> None:
+        lines = self._lines.get(key, {})
+        for identity, line in lines.items():
+            if line is not None:
+                self._journal.write(line)
+                lines[identity] = None
+
+
+def _is_ready(pod: Obj) -> bool:
+    return meta.condition_is(pod, "Ready")
+
+
+def _has_failed(pod: Obj) -> bool:
+    ended = (each.get("state", {}).get("terminated", {}) for each in containers_of(pod))
+    return not meta.deleting(pod) and any(each.get("exitCode") for each in ended)
+
+
+def _restarts(old: Obj, pod: Obj) -> Iterator[str]:
+    """A sentence for each container that has restarted between two versions of a pod."""
+    before = {each["name"]: each.get("restartCount", 0) for each in containers_of(old)}
+    for each in containers_of(pod):
+        count, ended = each.get("restartCount", 0), each.get("lastState", {}).get("terminated")
+        if count > before.get(each["name"], 0):
+            how = f" after exit code {ended['exitCode']} ({ended.get('reason')})" if ended else ""
+            yield f"restart {count} of the container {each['name']}{how}"
