@@ -12,14 +12,15 @@ processes only relayed addresses, as they would bypass the relay otherwise.
 from __future__ import annotations
 
 import contextlib
-import math
 from collections.abc import AsyncIterator, Awaitable, Callable
+from functools import partial
 from typing import NamedTuple, Protocol
 
 import trio
 
 from netsim.fabric import Fabric
 from netsim.faults import NetworkFaults
+from netsim.forwarding import Chunk, forward
 from netsim.link import Link, LinkSettings
 from netsim.trace import Trace
 
@@ -27,7 +28,6 @@ __all__ = ["Relay", "RelayAddress", "open_relay"]
 
 CHUNK_BYTES = 65536
 CHUNKS_IN_FLIGHT_MAX = 64
-"""A direction that holds this many chunks is not read, which slows down the sender."""
 LOOK_AGAIN_SECONDS = 0.02
 NO_DELAY = LinkSettings(latency=0.0, jitter=0.0)
 
@@ -118,11 +118,8 @@ class Relay(NetworkFaults):
                 await _wait_open(back)
                 far = await self._net.open_stream(address)
                 try:
-                    async with trio.open_nursery() as nursery:
-                        for way in ((near, far, there), (far, near, back)):
-                            nursery.start_soon(
-                                _carry, *way, nursery.cancel_scope, self._sleep_until
-                            )
+                    out, home = (partial(self._send_over, link) for link in (there, back))
+                    await forward(near, far, out, home, CHUNKS_IN_FLIGHT_MAX)
                 finally:
                     await trio.aclose_forcefully(far)
             except OSError as error:
@@ -131,47 +128,22 @@ class Relay(NetworkFaults):
                 del self._connections[scope]
                 await trio.aclose_forcefully(near)
 
+    async def _send_over(self, link: Link, source: trio.abc.Stream) -> Chunk:
+        """The next chunk. It arrives after the link's delay, and only while the link is open."""
+        data = bytes(await source.receive_some(CHUNK_BYTES))
+        now = trio.current_time()
+        due = now + link.transit(now, len(data))
+
+        async def arrive() -> None:
+            await self._sleep_until(due)
+            await _wait_open(link)
+
+        return data, arrive
+
 
 async def _wait_open(link: Link) -> None:
     while link.blocked:
         await trio.sleep(LOOK_AGAIN_SECONDS)
-
-
-async def _carry(
-    source: trio.abc.Stream,
-    target: trio.abc.Stream,
-    link: Link,
-    scope: trio.CancelScope,
-    sleep_until: SleepUntil,
-) -> None:
-    """Forward one direction in order, with its delay, and only while the link is not blocked."""
-    sender, receiver = trio.open_memory_channel[tuple[float, bytes]](CHUNKS_IN_FLIGHT_MAX)
-
-    async def read() -> None:
-        last = -math.inf
-        async with sender:
-            with contextlib.suppress(trio.BrokenResourceError, trio.ClosedResourceError):
-                while True:
-                    data = await source.receive_some(CHUNK_BYTES)
-                    now = trio.current_time()
-                    last = max(last, now + link.transit(now, len(data)))
-                    await sender.send((last, bytes(data)))
-                    if not data:
-                        return
-            scope.cancel()
-
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(read)
-        try:
-            async for due, data in receiver:
-                await sleep_until(due)
-                await _wait_open(link)
-                if data:
-                    await target.send_all(data)
-                elif isinstance(target, trio.abc.HalfCloseableStream):
-                    await target.send_eof()
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
-            scope.cancel()
 
 
 @contextlib.asynccontextmanager

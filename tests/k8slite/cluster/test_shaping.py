@@ -1,13 +1,19 @@
 """Delays and limits of connections, and the faults of disks and clocks, on virtual time."""
 
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
 
 import pytest
 import trio
-from trio.testing import memory_stream_pair
+from trio.testing import memory_stream_pair, wait_all_tasks_blocked
 
+from k8slite.cluster.messages import to_json
+from k8slite.lab.faults.pod_faults import Chance, PodFault, Shaping
 from k8slite.lab.injection.processes.faulty_host import FaultyHost
+from k8slite.lab.injection.processes.pods.relayed_net import RelayedNet
+from k8slite.lab.injection.processes.pods.relays import PodFilter, SetFilters
 from k8slite.lab.injection.processes.shaping import Shaper, relay
+from raftkv.base.host import Address
+from raftkv.base.linux.host import TcpNet
 
 
 @asynccontextmanager
@@ -114,3 +120,32 @@ def test_a_skewed_clock_is_also_seen_by_those_who_had_it_before():
     now = host.now
     host.clock_offset = -30
     assert now() == 970
+
+
+async def test_a_fault_of_a_pod_takes_over_a_connection_that_is_in_use(nursery):
+    net, heard = RelayedNet(TcpNet(), nursery), trio.Event()
+    cut = PodFault(action="network", pods=(), incoming=True, shaping=Shaping(loss=Chance(1.0)))
+
+    async def tell(*filters):
+        return await net.handle(to_json(SetFilters(filters)))
+
+    async def hear():
+        assert await proxy.receive_some() == b"answer"
+        heard.set()
+
+    with trio.fail_after(30):
+        async with aclosing(await net.listen(Address("127.0.0.1", 0))) as listener:
+            proxy, pod = await net.open_stream(listener.address), await listener.accept()
+        async with proxy, pod:
+            nursery.start_soon(hear)
+            await wait_all_tasks_blocked()
+            await tell(on_pod := PodFilter(7, cut, ("7f000001",)))
+            await pod.send_all(b"answer")
+            while not (await tell(on_pod)).get("7", {}).get("packets dropped"):
+                await trio.sleep(0.01)
+            assert not heard.is_set()
+            await tell()
+            await heard.wait()
+            await proxy.send_all(b"request")
+            await proxy.send_eof()
+            assert [await pod.receive_some(), await pod.receive_some()] == [b"request", b""]

@@ -29,7 +29,7 @@ from k8slite.cluster.context import Context, InheritingNet
 from k8slite.cluster.spec import CONTROL_PLANES_MAX, CONTROL_ROLES
 from k8slite.lab.injection.processes import addresses
 from k8slite.lab.injection.processes.addresses import Pattern
-from k8slite.lab.injection.processes.shaping import Shaper, relay
+from k8slite.lab.injection.processes.shaping import Shaper, relay, splice
 from raftkv.base.host import Address
 
 __all__ = ["UNKNOWN_PEER", "FaultyNet", "can_filter", "program"]
@@ -199,16 +199,13 @@ class FaultyNet(InheritingNet):
         shapers = (self._shapers.get((direction, peer)) for direction in ("to", "from"))
         if not any(s and s.is_active for s in shapers) or _socket_inode(fd) in self._relayed:
             return
-        far = trio.SocketStream(trio.socket.socket(fileno=os.dup(fd)))
-        near, theirs = trio.socket.socketpair()
-        with theirs:
-            os.dup2(theirs.fileno(), fd, inheritable=False)
+        near, far = splice(fd)
         inodes = {_socket_inode(fd), _socket_inode(far.socket.fileno())}
         self._relayed |= inodes
 
         async def forward() -> None:
             out, back = self._shapers["to", peer], self._shapers["from", peer]
-            await relay(trio.SocketStream(near), far, out, back)
+            await relay(near, far, out, back)
             self._relayed -= inodes
 
         self._nursery.start_soon(forward)

@@ -9,20 +9,23 @@ healed, its backlog is delivered at once.
 
 from __future__ import annotations
 
-import contextlib
 import math
+import os
 import random
-from typing import Final
+from functools import partial
+from typing import TYPE_CHECKING, Final
 
 import trio
 
 from raftkv.base.streams import receive
 
-__all__ = ["Shaper", "relay"]
+if TYPE_CHECKING:
+    from netsim.forwarding import Chunk, Direction
+
+__all__ = ["Shaper", "relay", "splice"]
 
 CHUNK_BYTES: Final = 16 * 1024
 CHUNKS_MAX: Final = 1024
-"""A direction that holds this many chunks is not read, which slows down the sender."""
 CHUNK_SECONDS: Final = 0.02
 """On a narrow link, a chunk takes at most this long, so that connections share it evenly."""
 RESEND_SECONDS: Final = 0.2
@@ -90,14 +93,44 @@ class Shaper:
             await self._changed.wait()
 
 
+def _shaped_by(shaper: Shaper) -> Direction:
+    """One direction of one connection."""
+    resent_at = -math.inf
+
+    async def depart(source: trio.abc.Stream) -> Chunk:
+        data = bytes(await receive(source, shaper.chunk_bytes))
+        await shaper.transmit(len(data))
+        return data, partial(arrive, trio.current_time())
+
+    async def arrive(sent_at: float) -> None:
+        nonlocal resent_at
+        await shaper.travel(sent_at)
+        # What has piled up behind a lost packet arrives with its retransmission.
+        if (sent_at >= resent_at or shaper.is_cut) and await shaper.get_through():
+            resent_at = trio.current_time()
+
+    return depart
+
+
+def splice(fd: int) -> tuple[trio.SocketStream, trio.SocketStream]:
+    """Take a connection from its descriptor. Returns the streams to the owner and to the peer.
+
+    Read them with `streams.receive`, which reads only after trio has seen the data. So a task that
+    was waiting for the descriptor is woken too, and then waits for the relay.
+    """
+    far = trio.SocketStream(trio.socket.socket(fileno=os.dup(fd)))
+    near, theirs = trio.socket.socketpair()
+    with theirs:
+        os.dup2(theirs.fileno(), fd, inheritable=False)
+    return trio.SocketStream(near), far
+
+
 async def relay(near: trio.SocketStream, far: trio.SocketStream, out: Shaper, back: Shaper) -> None:
     """Forward between two streams until both directions have ended or one fails. Closes both."""
+    from netsim.forwarding import forward  # only processes with such a fault pay for the import
+
     async with near, far:
-        async with trio.open_nursery() as nursery:
-            for source, destination, shaper in ((near, far, out), (far, near, back)):
-                sender, receiver = trio.open_memory_channel[tuple[float, bytes]](CHUNKS_MAX)
-                nursery.start_soon(_read, source, shaper, sender, nursery.cancel_scope)
-                nursery.start_soon(_write, receiver, shaper, destination, nursery.cancel_scope)
+        await forward(near, far, _shaped_by(out), _shaped_by(back), CHUNKS_MAX)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_close, far, out)
             nursery.start_soon(_close, near, back)
@@ -107,41 +140,3 @@ async def _close(destination: trio.SocketStream, shaper: Shaper) -> None:
     """The news that a connection has failed does not cross a partition either."""
     await shaper.get_through()
     await destination.aclose()
-
-
-async def _read(
-    source: trio.SocketStream,
-    shaper: Shaper,
-    chunks: trio.MemorySendChannel[tuple[float, bytes]],
-    connection: trio.CancelScope,
-) -> None:
-    with contextlib.suppress(trio.BrokenResourceError, OSError):
-        while True:
-            # This reads only after trio has seen the data. So a task that was waiting for the
-            # socket before the relay took it over is woken too, and then waits for the relay.
-            data = bytes(await receive(source, shaper.chunk_bytes))
-            await shaper.transmit(len(data))
-            await chunks.send((trio.current_time(), data))
-            if not data:
-                return
-    connection.cancel()
-
-
-async def _write(
-    chunks: trio.MemoryReceiveChannel[tuple[float, bytes]],
-    shaper: Shaper,
-    destination: trio.SocketStream,
-    connection: trio.CancelScope,
-) -> None:
-    resent_at = -math.inf
-    with contextlib.suppress(trio.BrokenResourceError):
-        async for sent_at, data in chunks:
-            await shaper.travel(sent_at)
-            # What has piled up behind a lost packet arrives with its retransmission.
-            if (sent_at >= resent_at or shaper.is_cut) and await shaper.get_through():
-                resent_at = trio.current_time()
-            if not data:
-                await destination.send_eof()
-                return
-            await destination.send_all(data)
-    connection.cancel()

@@ -1,22 +1,25 @@
 """The network through which a proxy's relays reach pods. Faults of pods act on its connections.
 
-Until the first fault, it only passes calls on, and `relays.py` is not even imported.
+Until the first fault, it only notes the connections, and `relays.py` is not even imported.
 """
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any
+from contextlib import asynccontextmanager, suppress
+from typing import TYPE_CHECKING
+from weakref import WeakKeyDictionary
 
 import trio
 
 from k8slite.cluster import control
 from k8slite.cluster.layout import Layout
+from k8slite.cluster.messages import Json, from_json
 from k8slite.lab.injection.processes.pods.channel import relay_socket
+from k8slite.lab.injection.processes.shaping import splice
 from raftkv.base.host import Address, Listener, Net
 from raftkv.base.nursery import open_background
+from raftkv.base.streams import plain_socket
 
 if TYPE_CHECKING:
     from k8slite.lab.injection.processes.pods.relays import RelayFaults
@@ -27,59 +30,46 @@ __all__ = ["open_relayed_net"]
 @asynccontextmanager
 async def open_relayed_net(net: Net, layout: Layout, node: str) -> AsyncIterator[Net]:
     """The network for the relays of a node's proxy, which listens for the injector."""
-    relayed = RelayedNet(net)
     async with control.listen(relay_socket(layout, node)) as listener, open_background() as nursery:
+        relayed = RelayedNet(net, nursery)
         nursery.start_soon(control.serve, listener, relayed.handle)
         yield relayed
 
 
 class RelayedNet:
-    """A `Net`. `handle` serves the requests of the injector."""
+    """A network that gives the connections to affected pods to a relay, which holds data back."""
 
-    def __init__(self, net: Net) -> None:
-        self.faults: RelayFaults | None = None
+    def __init__(self, net: Net, nursery: trio.Nursery) -> None:
         self._net = net
+        self._nursery = nursery
+        self._faults: RelayFaults | None = None
+        self._direct: WeakKeyDictionary[trio.abc.Stream, str] = WeakKeyDictionary()
+        """The connections that have no such relay, each with the address of its pod."""
 
-    async def handle(self, request: dict[str, Any]) -> dict[str, Any]:
-        from k8slite.lab.injection.processes.pods.relays import RelayFaults
+    async def handle(self, message: Json) -> object:
+        """Answer a request of the injector."""
+        from k8slite.lab.injection.processes.pods.relays import RelayFaults, SetFilters
 
-        self.faults = self.faults or RelayFaults()
-        return self.faults.take(request)
+        self._faults = self._faults or RelayFaults()
+        answer = self._faults.take(from_json(SetFilters, message))
+        for stream in list(self._direct):
+            self._relay_if_affected(stream)
+        return answer
 
     async def listen(self, address: Address) -> Listener:
         return await self._net.listen(address)
 
     async def open_stream(self, address: Address) -> trio.abc.Stream:
-        if self.faults is not None:  # the handshake
-            await self.faults.pass_chunk(address.host, incoming=True)
-            await self.faults.pass_chunk(address.host, incoming=False)
-        return _Stream(self, address.host, await self._net.open_stream(address))
+        if self._faults is not None:
+            await self._faults.shake_hands(address.host)
+        stream = await self._net.open_stream(address)
+        self._direct[stream] = address.host
+        self._relay_if_affected(stream)
+        return stream
 
-
-class _Stream(trio.abc.HalfCloseableStream):
-    def __init__(self, net: RelayedNet, pod: str, inner: trio.abc.Stream) -> None:
-        self._net = net
-        self._pod = pod
-        self._inner = inner
-        self._ahead: deque[Any] = deque()
-
-    async def receive_some(self, max_bytes: int | None = None) -> bytes:
-        data = b"" if self._ahead else bytes(await self._inner.receive_some(max_bytes))
-        if self._net.faults is None:
-            return data
-        return await self._net.faults.delay_received(self._pod, self._inner, data, self._ahead)
-
-    async def send_all(self, data: bytes | bytearray | memoryview) -> None:
-        if self._net.faults is not None:
-            await self._net.faults.pass_chunk(self._pod, incoming=True, size=len(data))
-        await self._inner.send_all(data)
-
-    async def send_eof(self) -> None:
-        if isinstance(self._inner, trio.abc.HalfCloseableStream):
-            await self._inner.send_eof()
-
-    async def wait_send_all_might_not_block(self) -> None:
-        await self._inner.wait_send_all_might_not_block()
-
-    async def aclose(self) -> None:
-        await self._inner.aclose()
+    def _relay_if_affected(self, stream: trio.abc.Stream) -> None:
+        pod, fd = self._direct[stream], plain_socket(stream)
+        if self._faults is not None and self._faults.affects(pod) and fd >= 0:
+            with suppress(OSError):  # out of descriptors: the injector's next request tries again
+                self._nursery.start_soon(self._faults.relay, pod, *splice(fd))
+                del self._direct[stream]

@@ -10,29 +10,51 @@ from __future__ import annotations
 import contextlib
 import math
 import random
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
+from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
+import attrs
 import trio
 
 from k8slite.cluster import control
-from k8slite.cluster.messages import from_json
+from k8slite.cluster.messages import Request
 from k8slite.lab.faults.pod_faults import PodFault
 from k8slite.lab.injection.processes.pods.packets import Packet, packed
 from k8slite.lab.injection.processes.pods.traffic import Filter, Point, Traffic
+from netsim.forwarding import Chunk, forward
+from raftkv.base.streams import receive
 
-__all__ = ["RelayFaults", "Relays"]
+__all__ = ["RelayFaults", "Relays", "SetFilters"]
 
 TRUSTED_SECONDS: Final = 3.0
 """A proxy forgets its faults if the injector does not repeat them within this time."""
 ASK_SECONDS: Final = 1.0
 RETRANSMIT_SECONDS: Final = (0.2, 0.4, 0.8)
-LOOK_SECONDS: Final = 0.1
+POLL_SECONDS: Final = 0.1
+"""How often a delayed chunk checks whether its faults have ended."""
 CHUNK_BYTES: Final = 16 * 1024
 CHUNKS_MAX: Final = 64
 HEADER_BYTES: Final = 52
+
+
+@attrs.frozen
+class PodFilter:
+    """A `Filter` without peers. The addresses of its pods are packed, in hexadecimal."""
+
+    id: int
+    fault: PodFault
+    own: tuple[str, ...]
+
+
+@attrs.frozen
+class SetFilters(Request[dict[str, dict[str, int]]]):
+    """Replaces a proxy's filters. The answer has, by fault, what was counted since the last one."""
+
+    op = "filters"
+    filters: tuple[PodFilter, ...]
 
 
 class Relays:
@@ -47,19 +69,18 @@ class Relays:
         self, filters: Sequence[Filter], local: Mapping[str, Collection[bytes]]
     ) -> None:
         """Replace all filters. Any proxy may relay to any pod, so `local` does not matter."""
-        told = [[f.id, f.fault, sorted(a.hex() for a in f.own)] for f in filters]
+        told = tuple(PodFilter(f.id, f.fault, tuple(a.hex() for a in f.own)) for f in filters)
         if told or self._told:
             self._told = bool(told)
             async with trio.open_nursery() as nursery:
                 for path in self._directory.glob("relay-*.sock"):
-                    nursery.start_soon(self._tell, path, told)
+                    nursery.start_soon(self._tell, path, SetFilters(told))
 
-    async def _tell(self, path: Path, filters: list[list[Any]]) -> None:
+    async def _tell(self, path: Path, request: SetFilters) -> None:
         # A proxy may be dead or paused by another fault.
         with trio.move_on_after(ASK_SECONDS), contextlib.suppress(control.NotRunning):
-            answer: dict[str, Any] = await control.request(path, {"filters": filters})
-            for fault_id, counted in answer["counters"]:
-                self._traffic.counters[fault_id] += Counter(counted)
+            for fault_id, counted in (await control.request(path, request)).items():
+                self._traffic.counters[int(fault_id)] += Counter(counted)
 
 
 class RelayFaults:
@@ -69,17 +90,35 @@ class RelayFaults:
         self._traffic = Traffic(random.Random())
         self._trusted_until = -math.inf
 
-    def take(self, request: Mapping[str, Any]) -> dict[str, Any]:
+    def take(self, request: SetFilters) -> dict[str, dict[str, int]]:
         """Replace the filters. Returns what was counted since the last call."""
         self._trusted_until = trio.current_time() + TRUSTED_SECONDS
-        filters = [
-            Filter(fault_id, from_json(PodFault, fault), frozenset(map(bytes.fromhex, own)))
-            for fault_id, fault, own in request["filters"]
-        ]
-        self._traffic.set_filters(filters)
-        counters = list(self._traffic.counters.items())
+        self._traffic.set_filters(
+            [Filter(f.id, f.fault, frozenset(map(bytes.fromhex, f.own))) for f in request.filters]
+        )
+        counters = {str(each): dict(counted) for each, counted in self._traffic.counters.items()}
         self._traffic.counters.clear()
-        return {"counters": counters}
+        return counters
+
+    def affects(self, pod: str) -> bool:
+        """Whether a filter applies to the pod with this address."""
+        return any(packed(pod) in each.own for each in self._traffic.filters)
+
+    async def shake_hands(self, pod: str) -> None:
+        """Wait for as long as it takes to connect to a pod."""
+        for point in (Point.ARRIVES, Point.LEAVES):
+            await self._deliver(*await self._transmit(pod, point, 0))
+
+    async def relay(self, pod: str, near: trio.abc.Stream, far: trio.abc.Stream) -> None:
+        """Forward between the proxy's stream and that to a pod, and close both at the end."""
+
+        async def depart(point: Point, source: trio.abc.Stream) -> Chunk:
+            data = bytes(await receive(source, CHUNK_BYTES))
+            return data, partial(self._deliver, *await self._transmit(pod, point, len(data)))
+
+        async with near, far:
+            out, back = partial(depart, Point.ARRIVES), partial(depart, Point.LEAVES)
+            await forward(near, far, out, back, CHUNKS_MAX)
 
     def _active(self) -> frozenset[int]:
         return self._traffic.ids if trio.current_time() < self._trusted_until else frozenset()
@@ -97,32 +136,7 @@ class RelayFaults:
             attempt += 1
         return -math.inf, frozenset()
 
-    def _next_look(self, due: float, held_by: frozenset[int]) -> float | None:
-        """When to look at a delayed chunk again; None if it is due, or its faults have ended."""
-        now = trio.current_time()
-        return min(due, now + LOOK_SECONDS) if now < due and held_by & self._active() else None
-
-    async def pass_chunk(self, pod: str, *, incoming: bool, size: int = 0) -> None:
-        """Wait for as long as a chunk takes to or from a pod."""
-        held = await self._transmit(pod, Point.ARRIVES if incoming else Point.LEAVES, size)
-        while (look := self._next_look(*held)) is not None:
-            await trio.sleep_until(look)
-
-    async def delay_received(
-        self, pod: str, stream: trio.abc.Stream, data: bytes, ahead: deque[Any]
-    ) -> bytes:
-        """Return the first chunk in `ahead`, or else `data`, when it is due.
-
-        Meanwhile further chunks are read into `ahead`, so that their delays do not add up.
-        """
-        if not ahead:
-            ahead.append((await self._transmit(pod, Point.LEAVES, len(data)), data))
-        while (look := self._next_look(*ahead[0][0])) is not None:
-            more = None
-            with trio.move_on_at(look):
-                if len(ahead) >= CHUNKS_MAX or not ahead[-1][1]:
-                    await trio.sleep_forever()
-                more = await stream.receive_some(CHUNK_BYTES)
-            if more is not None:
-                ahead.append((await self._transmit(pod, Point.LEAVES, len(more)), more))
-        return bytes(ahead.popleft()[1])
+    async def _deliver(self, due: float, held_by: frozenset[int]) -> None:
+        """Wait until a chunk is due, or its faults have ended."""
+        while (now := trio.current_time()) < due and held_by & self._active():
+            await trio.sleep_until(min(due, now + POLL_SECONDS))
