@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 from raftkv.cli.flags import at_least
 from raftkv.cli.output import UsageError
 
-__all__ = ["ALIASES", "add_etcd_flags", "apply_etcd_flags"]
+__all__ = ["OWN_ARGUMENTS", "add_etcd_flags", "apply_etcd_flags"]
 
 ALIASES: Final = (
     ("--initial-cluster-token", "cluster", "NAME"),
@@ -23,6 +23,17 @@ ALIASES: Final = (
     ("--peer-cert-file", "peer_tls_cert", "FILE"),
     ("--peer-key-file", "peer_tls_key", "FILE"),
 )
+OWN_ARGUMENTS: Final = {
+    "listen-client-urls": "etcd_listen",
+    "advertise-client-urls": "etcd_advertise",
+    "listen-peer-urls": "peer_listen",
+    "initial-advertise-peer-urls": "peer_advertise",
+    "initial-cluster": "peers",
+    "heartbeat-interval": "tick",
+    "election-timeout": "election_ticks",
+    **{flag.removeprefix("--"): own for flag, own, _ in ALIASES},
+}
+"""For flags of etcd, raftkv's own argument that says the same."""
 LEVELS: Final = ("debug", "info", "warn", "error", "panic", "fatal")
 
 

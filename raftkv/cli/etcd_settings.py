@@ -13,31 +13,23 @@ from typing import Any, Final, NamedTuple
 import yaml
 
 from raftkv.base.text_files import read_config
-from raftkv.cli.etcd_flags import ALIASES
+from raftkv.cli.etcd_flags import OWN_ARGUMENTS
 from raftkv.cli.output import UsageError
 
 __all__ = ["apply_etcd_settings"]
 
-SHARED: Final[dict[str, tuple[str, ...]]] = {
-    "name": (),
-    "data-dir": (),
-    "listen-client-urls": ("etcd_listen",),
-    "advertise-client-urls": ("etcd_advertise",),
-    "listen-peer-urls": ("peer_listen",),
-    "initial-advertise-peer-urls": ("peer_advertise",),
-    "initial-cluster": ("peers",),
-    "initial-cluster-state": (),
-    "heartbeat-interval": ("tick",),
-    "election-timeout": ("election_ticks",),
-    "auto-compaction-mode": (),
-    "auto-compaction-retention": (),
-    "client-cert-auth": (),
-    "peer-client-cert-auth": (),
-    "log-level": (),
-    "unsafe-no-fsync": (),
-    **{flag.removeprefix("--"): (own,) for flag, own, _ in ALIASES},
-}
-"""The settings that are flags of `serve` too, with raftkv's own arguments for the same thing."""
+SWITCHES: Final = ("client-cert-auth", "peer-client-cert-auth", "unsafe-no-fsync")
+SHARED: Final = (
+    "name",
+    "data-dir",
+    "initial-cluster-state",
+    "auto-compaction-mode",
+    "auto-compaction-retention",
+    "log-level",
+    *SWITCHES,
+    *OWN_ARGUMENTS,
+)
+"""The settings that are flags of `serve` too."""
 
 _OFF: Final = """
 auto-tls peer-auto-tls force-new-cluster wal-dir discovery discovery-srv discovery-token
@@ -70,7 +62,6 @@ ZERO_IS_DEFAULT: Final = ("quota-backend-bytes", "snapshot-count")
 TRUTH: Final = dict.fromkeys(("1", "t", "true", "yes", "on"), "true") | dict.fromkeys(
     ("0", "f", "false", "no", "off"), "false"
 )
-SWITCHES: Final = ("client-cert-auth", "peer-client-cert-auth", "unsafe-no-fsync")
 CLIENT_URL: Final = "127.0.0.1:2379"
 
 
@@ -104,7 +95,7 @@ def apply_etcd_settings(
     for setting in settings:
         if setting.name not in SHARED:
             warnings += _check_unshared(setting, strict=bool(file))
-        elif given.flags & {setting.name.replace("-", "_"), *SHARED[setting.name]}:
+        elif given.flags & {setting.name.replace("-", "_"), OWN_ARGUMENTS.get(setting.name)}:
             warnings.append(f"{setting.source} is ignored: the command line sets the same")
         else:
             _apply(setting, given, parser)
@@ -117,12 +108,12 @@ def apply_etcd_settings(
 def _drop_flags(given: argparse.Namespace, parser: argparse.ArgumentParser) -> list[str]:
     """Undo those of etcd's flags that are on the command line, and return them."""
     dropped, defaults = [], parser.parse_args([])
-    for name, own in SHARED.items():
+    for name in SHARED:
         place = name.replace("-", "_")
         if place in given.flags or (name == "unsafe-no-fsync" and given.unsafe_no_fsync):
             dropped.append(f"--{name}")
             given.flags -= {place}
-            place = place if hasattr(defaults, place) else own[0]
+            place = place if hasattr(defaults, place) else OWN_ARGUMENTS[name]
             setattr(given, place, getattr(defaults, place))
     return dropped
 

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from raftkv.base.cli.parser import seconds
-from raftkv.cli.etcd_flags import add_etcd_flags
+from raftkv.cli.etcd_flags import OWN_ARGUMENTS, add_etcd_flags
 from raftkv.cli.flags import add_tls, at_least
 from raftkv.cli.output import UsageError
 
@@ -182,6 +182,9 @@ def complete(arguments: argparse.Namespace, environment: Mapping[str, str]) -> l
         warnings = apply_etcd_settings(arguments, environment, parser)
     if not arguments.data_dir:
         raise UsageError("--data-dir is required: say where the log and snapshots are kept")
+    for flag, own in OWN_ARGUMENTS.items():
+        if {flag.replace("-", "_"), own} <= arguments.flags:
+            warnings.append(f"--{flag} and --{own.replace('_', '-')} set the same: give only one")
     for flag, certificate in (
         ("client-cert-auth", arguments.tls_cert),
         ("peer-client-cert-auth", arguments.peer_tls_cert),

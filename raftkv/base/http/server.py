@@ -200,7 +200,8 @@ class _Connection:
         return False
 
     async def _refuse(self, error: BadRequest) -> None:
-        await self._write(Answer(error.status, error.message.encode()), keep=False)
+        text = error.message.removeprefix(f"{error.status} ").lower()
+        await self._write(Answer(error.status, text.encode()), keep=False)
         if error.status in (413, 431):
             # Many clients read only when they have sent all. Closing before that would reset the
             # connection, and they would never see the refusal.

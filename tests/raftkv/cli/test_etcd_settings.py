@@ -64,6 +64,17 @@ def test_variables_are_applied_and_flags_take_precedence():
     ]
 
 
+@pytest.mark.parametrize(
+    ("flags", "warning"),
+    [
+        ("--tick 1s --heartbeat-interval 50", "--heartbeat-interval"),
+        ("--client-cert-auth", "client-cert-auth"),
+    ],
+)
+def test_a_flag_without_effect_gets_a_warning(flags, warning):
+    assert configured(f"--data-dir d {flags}")[1] == [warning]
+
+
 def test_a_file_replaces_the_flags_and_variables_of_etcd(tmp_path):
     (tmp_path / "f").write_text(FILE, "utf-16")
     config, warned = configured(

@@ -8,16 +8,19 @@ import time
 from pathlib import Path
 
 import pytest
+import trio
 
 from raftkv.base.host import Address, parse_address
-from raftkv.cli.joining import Row, find_self
+from raftkv.base.linux.host import load_tls
+from raftkv.cli.joining import Row, ask_as_peer, find_self
 from raftkv.cli.output import UsageError
 from raftkv.mvcc.members import MemberTable
 from raftkv.server import ServerConfig
 from raftkv.server.roster import Roster
+from tests.certificates import Authority
 from tests.raftkv.cli.support import PATIENCE, Member, raftkv, raftkv_process, running
 from tests.raftkv.etcd.processes import etcdctl
-from tests.raftkv.server.support import free_addresses
+from tests.raftkv.server.support import free_addresses, open_cluster
 
 
 def test_grow_move_shrink(tmp_path: Path) -> None:
@@ -126,3 +129,15 @@ def test_an_address_is_not_used_for_the_member_whose_id_its_name_suggests() -> N
     peers = {1: Address("10.0.0.1", 1), 4: Address("10.0.0.5", 1)}
     roster = Roster(ServerConfig(peers=peers, peer_names={4: "n4"}), None)
     assert roster.peer_address(4, table) == Address("10.0.0.4", 1)
+
+
+async def test_only_a_peer_with_a_certificate_is_told_the_members(tmp_path: Path) -> None:
+    ca, certificate, key = Authority(tmp_path / "pki").files("member")
+    tls = load_tls(ca=ca, certificate=certificate, key=key)
+    async with open_cluster(tmp_path, 2, peer_tls=tls) as cluster:
+        peers = [server.peer_address for server in cluster.servers.values()]
+        with trio.move_on_after(0.5) as refused:
+            await ask_as_peer(peers, None)
+        assert refused.cancelled_caught
+        _, rows = await ask_as_peer(peers, tls)
+    assert [row.peer_address for row in rows] == list(map(str, peers))
