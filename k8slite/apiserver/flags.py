@@ -8,7 +8,6 @@ from pathlib import Path
 
 from k8slite.apiserver.admission.plugins import names_in
 from k8slite.apiserver.audit.files import Rotation
-from k8slite.apiserver.auth.configuration import duration
 from k8slite.apiserver.auth.token_file import read_token_file
 from k8slite.apiserver.config import (
     REQUEST_SECONDS,
@@ -17,6 +16,7 @@ from k8slite.apiserver.config import (
     StoreConfig,
 )
 from k8slite.apiserver.features import enabled_by
+from raftkv.base.duration import flag_seconds
 from raftkv.base.host import parse_address
 from raftkv.base.tls import verifying_context
 
@@ -89,8 +89,10 @@ def read_flags(arguments: argparse.Namespace) -> ApiserverConfig:
         enabled_plugins=names_in(arguments.enable_admission_plugins),
         disabled_plugins=names_in(arguments.disable_admission_plugins),
         encryption_config=arguments.encryption_provider_config,
-        compact_seconds=duration(arguments.etcd_compaction_interval, "--etcd-compaction-interval"),
-        shutdown_delay_seconds=duration(
+        compact_seconds=flag_seconds(
+            arguments.etcd_compaction_interval, "--etcd-compaction-interval"
+        ),
+        shutdown_delay_seconds=flag_seconds(
             arguments.shutdown_delay_duration, "--shutdown-delay-duration"
         ),
         drain_seconds=REQUEST_SECONDS,

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from k8slite.lab.clusters.light.cluster import LightCluster, Spare, open_light
+from raftkv.base.cli.parser import seconds
 from raftkv.base.cli.table import format_table
 
 __all__ = ["add_arguments", "run"]
@@ -35,7 +36,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--runs", type=int, default=15, metavar="N", help="clusters to start (default: 15)")
     add("--nodes", type=int, default=1, metavar="N", help="default: %(default)s")
-    add("--test-seconds", type=float, default=0.5, metavar="S", help="default: %(default)s")
+    add("--test-seconds", type=seconds, default=0.5, metavar="S", help="default: %(default)s")
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
 
 

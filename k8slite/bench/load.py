@@ -18,6 +18,7 @@ from k8slite.lab.experiments.experiment import plan
 from k8slite.lab.journal import Op, Phase, Record
 from k8slite.lab.scenario.files import SHIPPED, include_from
 from k8slite.lab.scenario.format import API_VERSION, KIND, scenario_from
+from raftkv.base.cli.parser import seconds
 from raftkv.base.cli.table import format_table
 
 __all__ = ["add_arguments", "run"]
@@ -30,7 +31,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--load", choices=KINDS, action="append", help="only this kind (repeatable)")
     add("--rate", type=int, default=1000, metavar="N", help="per second (default: %(default)s)")
-    add("--seconds", type=int, default=10, metavar="N", help="of each kind (default: %(default)s)")
+    add(
+        "--seconds",
+        type=seconds,
+        default=10,
+        metavar="N",
+        help="of each kind (default: %(default)s)",
+    )
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
 
 
@@ -54,13 +61,13 @@ def run(arguments: argparse.Namespace) -> int:
     return 0 if held else 1
 
 
-def _measure(kind: str, rate: int, seconds: int) -> dict[str, Any]:
+def _measure(kind: str, rate: int, seconds: float) -> dict[str, Any]:
     is_http = kind == "http"
     spec = {
         "cluster": {"controlPlanes": 1, "nodes": int(is_http)},
         "setup": ["shipped:web"] * is_http,
         "load": [{kind: {"rate": rate, **({"service": "web"} if is_http else {})}}],
-        "steps": [{"wait": f"{seconds}s"}],
+        "steps": [{"wait": f"{seconds:f}s"}],
     }
     document = {"apiVersion": API_VERSION, "kind": KIND, "spec": spec}
     scenario = scenario_from(document, include=lambda *named: include_from(SHIPPED, *named))

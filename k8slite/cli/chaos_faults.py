@@ -18,11 +18,10 @@ import attrs
 
 from k8slite.cli.common import add_name, ask, running
 from k8slite.cli.output import CommandFailed, UsageError, print_json, print_table
-from k8slite.cluster.durations import parse_seconds
 from k8slite.cluster.health.reasons import fault_words, listed
 from k8slite.lab.base.fields import Invalid, duration_text
 from k8slite.lab.faults.effects import Killed
-from k8slite.lab.faults.options import OFFSET, RATE, Option, options_of
+from k8slite.lab.faults.options import OFFSET, Option, options_of
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import (
     FAULTS,
@@ -113,18 +112,12 @@ def _help_of(option: Option, cls: type[Fault]) -> str:
     return text
 
 
-def _is_time(option: Option) -> bool:
-    return "|ms|" in str(option.type.schema.get("pattern"))
-
-
 def _metavar(option: Option) -> str:
     if "enum" in option.type.schema:
         return f"{{{','.join(map(str, option.type.schema['enum']))}}}"
     if option.type.schema.get("items") == TARGET.schema:
         return "TARGET"
-    return (
-        "TIME" if _is_time(option) else "RATE" if option.type is RATE else option.flag[2:].upper()
-    )
+    return {"s": "TIME", "B/s": "RATE"}.get(option.type.unit, option.flag[2:].upper())
 
 
 # --- injecting -----------------------------------------------------------------------------------
@@ -146,11 +139,6 @@ def fault_of(arguments: argparse.Namespace) -> Fault:
         if key not in options or options[key].is_positional:
             raise UsageError(f"{arguments.action}: {error.message}") from None
         flag, value = options[key].flag, given[key]
-        if key == "for":
-            try:
-                parse_seconds(value)
-            except ValueError as reason:
-                raise UsageError(f"{flag}: {reason}") from None
         shown = f"{flag} {value}" if isinstance(value, str) else flag
         raise UsageError(f"{shown}: {error.message}") from None
 

@@ -10,6 +10,7 @@ from typing import Any, Final
 from k8slite.cli.common import add_command, add_name, add_output
 from k8slite.cli.image_store import open_store
 from k8slite.cli.output import CommandFailed, UsageError, pluralize, print_json
+from raftkv.base.cli.parser import seconds
 
 __all__ = ["add_commands"]
 
@@ -41,7 +42,7 @@ def add_commands(actions: Any) -> None:
     add("--keep", type=_size, default=0, metavar="SIZE", help="keep this much, such as 2G")
     add(
         "--unused-for",
-        type=_duration,
+        type=seconds,
         default=-math.inf,
         metavar="TIME",
         help="keep what was used within this time, such as 24h",
@@ -59,17 +60,6 @@ def _size(text: str) -> int:
     except ValueError:
         pass
     raise argparse.ArgumentTypeError(f"{text!r} is not a size such as 500M or 2Gi")
-
-
-def _duration(text: str) -> float:
-    from k8slite.api.values.duration import parse_duration
-
-    try:
-        if (seconds := parse_duration(text)) >= 0:
-            return seconds
-    except ValueError:
-        pass
-    raise argparse.ArgumentTypeError(f"{text!r} is not a duration such as 30m or 168h")
 
 
 def _pull(arguments: argparse.Namespace) -> int:

@@ -14,10 +14,10 @@ import attrs
 from k8slite.cli.common import add_command, add_name, add_output, existing, running
 from k8slite.cli.output import CommandFailed, UsageError, error_message, pluralize, print_json
 from k8slite.cluster import lock
-from k8slite.cluster.durations import parse_seconds
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec
 from raftkv.base.cli.colour import colour
+from raftkv.base.cli.parser import seconds
 
 if TYPE_CHECKING:
     from k8slite.cluster.changes.actions import LiveCluster
@@ -83,13 +83,9 @@ def add_commands(commands: Any) -> None:
 
 
 def _seconds(text: str) -> float:
-    try:
-        seconds = parse_seconds(text)
-    except ValueError as error:
-        raise argparse.ArgumentTypeError(str(error)) from error
-    if not seconds:
+    if not (value := seconds(text, endless=True)):
         raise argparse.ArgumentTypeError("must be above 0; for no limit use inf")
-    return seconds
+    return value
 
 
 class _Report:

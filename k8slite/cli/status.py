@@ -183,7 +183,7 @@ def _essence(status: dict[str, Any]) -> object:
 
 
 def _wait(arguments: argparse.Namespace) -> int:
-    from k8slite.cluster.durations import parse_seconds
+    from raftkv.base.duration import parse_seconds
 
     name = arguments.name
     try:

@@ -7,11 +7,11 @@ import ssl
 
 import trio
 
-from k8slite.apiserver.auth.configuration import duration
 from k8slite.apiserver.config import EtcdConfig
 from k8slite.apiserver.store.etcd.servers import read_servers
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec, InvalidSpec
+from raftkv.base.duration import flag_seconds
 from raftkv.base.linux.host import OsHost
 
 __all__ = ["check_etcd", "claim_objects", "compaction_seconds", "delete_objects", "etcd_config"]
@@ -25,7 +25,7 @@ def etcd_config(spec: ClusterSpec) -> EtcdConfig:
 
 def compaction_seconds(spec: ClusterSpec) -> float:
     """How often API servers compact etcd; 0: never. Raises ValueError."""
-    return duration(spec.etcd_compaction_interval, "--etcd-compaction-interval")
+    return flag_seconds(spec.etcd_compaction_interval, "--etcd-compaction-interval")
 
 
 def check_etcd(spec: ClusterSpec) -> None:

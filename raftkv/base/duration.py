@@ -1,9 +1,20 @@
-"""Parses durations like Go's time.ParseDuration: "1h30m", "1.5s", "250ms". Pure."""
+"""Parses durations such as "1h30m", "1.5s" and "250ms". Pure.
+
+`seconds_of` reads what users give to our own flags, files and functions. The fields of Kubernetes
+need exactly Go's time.ParseDuration, which is `parse_duration`.
+"""
 
 from __future__ import annotations
 
+import math
 import re
-from typing import Final
+from datetime import timedelta
+from typing import Final, TypeAlias
+
+Duration: TypeAlias = str | float | timedelta
+"""Text such as "90s", "1m30s" or "2d"; a number of seconds; or a timedelta."""
+PATTERN: Final = r"((\d+(\.\d*)?|\.\d+)d)?((\d+(\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h))*"
+"""A duration with units, or the empty text."""
 
 _UNITS: Final = {
     "ns": 1,
@@ -51,3 +62,44 @@ def _nanoseconds(number: str, unit: int) -> int:
 def parse_duration(text: str) -> float:
     """Seconds. Raises ValueError with Go's message."""
     return parse_nanoseconds(text) / 1_000_000_000
+
+
+def seconds_of(duration: Duration, *, unit: str = "s", endless: bool = False) -> float:
+    """A duration from 0 on: as in Go, after days if there are any. Raises ValueError.
+
+    `unit` is that of a bare number. `endless` allows `inf`.
+    """
+    try:
+        seconds = _seconds(duration, unit)
+    except (ValueError, TypeError, OverflowError):
+        seconds = math.nan
+    if not 0 <= seconds < math.inf and not (endless and seconds == math.inf):
+        examples = "500ms, 20s, 1m30s or inf" if endless else "500ms, 20s or 1m30s"
+        limit = " of at least 0" if seconds < 0 else f" such as {examples}"
+        raise ValueError(f"{duration!r} is not a duration{limit}")
+    return seconds
+
+
+def parse_seconds(text: str) -> float:
+    """A limit on time, which may be `inf`. Raises ValueError."""
+    return seconds_of(text, endless=True)
+
+
+def flag_seconds(text: str, flag: str) -> float:
+    """Like `seconds_of`, with the name of the flag in the message."""
+    try:
+        return seconds_of(text)
+    except ValueError as error:
+        raise ValueError(f"{flag}: {error}") from None
+
+
+def _seconds(duration: Duration, unit: str) -> float:
+    if isinstance(duration, timedelta):
+        return duration.total_seconds()
+    try:
+        return float(duration) * (_UNITS[unit] / 1e9)
+    except ValueError:
+        text = str(duration).strip()
+    if days := re.fullmatch(r"(\d+(?:\.\d*)?|\.\d+)d(.*)", text):
+        return float(days[1]) * 86_400 + parse_duration(days[2] or "0")
+    return parse_duration(text)

@@ -9,6 +9,7 @@ from typing import Any
 
 import trio
 
+from raftkv.base.cli.parser import whole_units
 from raftkv.cli.flags import at_least
 from raftkv.cli.output import json_bytes, text, write, write_json
 from raftkv.cli.requests import add_range, add_request, lease_id, range_of
@@ -58,7 +59,7 @@ def _add_leases(commands: Any) -> None:
         title="commands", metavar="COMMAND", required=True
     )
     grant = add_request(lease, "grant", "create a lease and print its id", _lease_grant)
-    grant.add_argument("ttl", type=at_least(1), metavar="SECONDS", help="its time to live")
+    grant.add_argument("ttl", type=whole_units("s"), metavar="SECONDS", help="its time to live")
     add_request(lease, "list", "list the leases", _lease_list)
     for name, what, function in (
         ("revoke", "end a lease and delete its keys", _lease_revoke),

@@ -7,6 +7,7 @@ import math
 from typing import Final
 from urllib.parse import urlsplit
 
+from raftkv.base.cli.parser import whole_units
 from raftkv.cli.flags import at_least
 from raftkv.cli.output import UsageError
 
@@ -62,8 +63,13 @@ def add_etcd_flags(group: argparse._ArgumentGroup) -> None:
         choices=states,
         help="existing: join the members of --initial-cluster",
     )
-    add("--heartbeat-interval", type=at_least(1), metavar="MS", help="as --tick, in milliseconds")
-    add("--election-timeout", type=at_least(1), metavar="MS", help="sets --election-ticks")
+    add(
+        "--heartbeat-interval",
+        type=whole_units("ms"),
+        metavar="MS",
+        help="as --tick, in milliseconds",
+    )
+    add("--election-timeout", type=whole_units("ms"), metavar="MS", help="sets --election-ticks")
     for flag in ("--client-cert-auth", "--peer-client-cert-auth"):
         add(flag, nargs="?", const="true", choices=("true",), help="always so with TLS")
     add("--log-level", choices=LEVELS, help="the least important messages to log (default: info)")

@@ -16,7 +16,7 @@ from typing import Any
 
 import trio
 
-from raftkv.cli.flags import at_least
+from raftkv.base.cli.parser import whole_units
 from raftkv.cli.output import UsageError, json_bytes, text, write, write_json
 from raftkv.cli.requests import add_request
 from raftkv.client import KvClient, prefix_end
@@ -71,7 +71,7 @@ def add_commands(commands: Any) -> None:
         parser.formatter_class = argparse.RawDescriptionHelpFormatter
         parser.add_argument(
             "--ttl",
-            type=at_least(1),
+            type=whole_units("s"),
             default=10,
             metavar="SECONDS",
             help="how long the lease outlives this process (default: 10)",

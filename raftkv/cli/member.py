@@ -21,7 +21,7 @@ from typing import Any
 import attrs
 import trio
 
-from raftkv.base.duration import parse_duration
+from raftkv.base.duration import seconds_of
 from raftkv.base.host import Address, parse_address
 from raftkv.base.linux.host import OsDisk, OsHost
 from raftkv.base.linux.timeslice import set_low_priority
@@ -174,7 +174,7 @@ def _retention(arguments: argparse.Namespace) -> Retention | None:
         if by_revision:
             retention = Retention(revisions=int(text))
         else:
-            retention = Retention(seconds=parse_duration(f"{text}h" if text.isdigit() else text))
+            retention = Retention(seconds=seconds_of(text, unit="h"))
         if retention.revisions < 0 or (retention.seconds and retention.seconds < 1):
             raise ValueError
     except ValueError:

@@ -18,11 +18,12 @@ import json
 import math
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping
+from datetime import timedelta
 from typing import Any, Final
 
 import attrs
 
-from k8slite.api.values.duration import parse_duration
+from raftkv.base.duration import PATTERN, seconds_of
 
 __all__ = [
     "BOOLEAN", "DURATION", "NAME", "PERCENT", "POSITIVE_DURATION", "TEXT", "Invalid", "Type",
@@ -89,6 +90,8 @@ class Type:
     read: Callable[[Any], Any]
     schema: Mapping[str, Any]
     write: Callable[[Any], Any] = _same
+    unit: str = ""
+    """The unit that a bare number has in a flag or in Python, such as `s`. Files must write it."""
 
 
 # Scalars
@@ -110,12 +113,14 @@ def _read_boolean(value: Any) -> bool:
 
 
 def _read_duration(value: Any) -> float:
+    if isinstance(value, timedelta):
+        return seconds_of(value)
     text = "" if isinstance(value, bool) else str(value).strip()
     if re.fullmatch(r"\d+(\.\d*)?|\.\d+", text):
         raise Invalid(f"the duration {text} has no unit: write {text}s or {text}ms")
-    if not re.fullmatch(_DURATION_FORM, text):
+    if not re.fullmatch(DURATION_PATTERN, text):
         raise Invalid(f"must be a duration such as 200ms, 5s or 1m30s, not {shown(value)}")
-    return parse_duration(text)
+    return seconds_of(text)
 
 
 def _read_positive_duration(value: Any) -> float:
@@ -140,14 +145,15 @@ def _read_percent(value: Any) -> float:
     return float(match[1]) / 100
 
 
-_DURATION_FORM: Final = r"^((\d+(\.\d*)?|\.\d+)(ns|us|µs|ms|s|m|h))+$"
-_DURATION_SCHEMA: Final = {"type": "string", "pattern": _DURATION_FORM}
+DURATION_PATTERN: Final = f"(?=[0-9.]){PATTERN}"
 
 TEXT: Final = Type(_read_text, {"type": "string"})
 BOOLEAN: Final = Type(_read_boolean, {"type": "boolean"})
-DURATION: Final = Type(_read_duration, _DURATION_SCHEMA, duration_text)
+DURATION: Final = Type(
+    _read_duration, {"type": "string", "pattern": f"^{DURATION_PATTERN}$"}, duration_text, "s"
+)
 """Seconds, written with a unit."""
-POSITIVE_DURATION: Final = Type(_read_positive_duration, _DURATION_SCHEMA, duration_text)
+POSITIVE_DURATION: Final = attrs.evolve(DURATION, read=_read_positive_duration)
 PERCENT: Final = Type(
     _read_percent,
     {"type": "string", "pattern": r"^\d+(\.\d+)? ?%$"},

@@ -18,7 +18,6 @@ import attrs
 from k8slite.lab import journal as j
 from k8slite.lab.base.fields import Invalid, duration_text, unknown
 from k8slite.lab.checkers import judge
-from k8slite.lab.clusters.base.durations import Duration, seconds_of
 from k8slite.lab.clusters.base.manifests import read_manifests
 from k8slite.lab.explorer.campaign import Campaign, default_jobs
 from k8slite.lab.explorer.findings import Bug, Exploration, Outcome, bugs_of, findings_of
@@ -29,6 +28,7 @@ from k8slite.lab.explorer.plans import derive_plans
 from k8slite.lab.explorer.subject import ACCOUNT, KINDS_OF_PLANS, Plan, Subject
 from k8slite.lab.explorer.trial import Refused, Setting
 from k8slite.lab.report.results import write_results
+from raftkv.base.duration import Duration, seconds_of
 
 __all__ = ["Options", "explore", "explore_operator"]
 

@@ -16,10 +16,11 @@ from k8slite.lab.faults.injection import Evidence, Injection
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import make_fault, parse_step
 from k8slite.lab.targets.notation import TargetLike
+from raftkv.base.duration import Duration
 
 __all__ = ["ActiveFault", "FaultMethods"]
 
-Time = float | str
+Time = Duration
 """Seconds, or a text such as "200ms"."""
 Direction = Literal["both", "to", "from"]
 

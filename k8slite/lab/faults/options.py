@@ -8,18 +8,26 @@ import functools
 import math
 import re
 from collections.abc import Sequence
+from datetime import timedelta
 from typing import Any, Final
 
 import attrs
 
-from k8slite.lab.base.fields import DURATION, Invalid, Type, duration_text, key_of, shown
+from k8slite.lab.base.fields import (
+    DURATION,
+    DURATION_PATTERN,
+    Invalid,
+    Type,
+    duration_text,
+    key_of,
+    shown,
+)
 
 __all__ = [
     "DELAY", "LIFETIME", "OFFSET", "RATE", "Option", "bounded_duration", "loosely", "options_of",
 ]  # fmt: skip
 
 _NUMBER: Final = r"[0-9]+(\.[0-9]+)?"
-_DURATION_FORM: Final = str(DURATION.schema["pattern"]).strip("^$")
 _BYTES_PER_SECOND: Final = {
     "bit": 1 / 8, "kbit": 1e3 / 8, "mbit": 1e6 / 8, "gbit": 1e9 / 8,
     "B/s": 1, "kB/s": 1e3, "MB/s": 1e6, "KiB/s": 2**10, "MiB/s": 2**20,
@@ -76,8 +84,7 @@ def loosely(option: Option, value: Any) -> Any:
         return value
     if schema.get("type") in ("integer", "number"):
         return float(value) if "." in str(value) else int(value)
-    units = [unit for unit in ("s", "B/s") if re.match(schema.get("pattern", "$^"), f"1{unit}")]
-    return f"{value}{units[0]}" if units else value
+    return f"{value}{option.type.unit}" if option.type.unit else value
 
 
 def _decimal(number: float) -> str:
@@ -91,13 +98,16 @@ def _read_lifetime(value: Any) -> float:
 
 LIFETIME: Final = Type(
     _read_lifetime,
-    {"type": "string", "pattern": f"^({_DURATION_FORM}|inf)$"},
+    {"type": "string", "pattern": f"^({DURATION_PATTERN}|inf)$"},
     lambda seconds: "inf" if math.isinf(seconds) else duration_text(seconds),
+    "s",
 )
 """Seconds, or `inf` for no end."""
 
 
 def _read_offset(value: Any) -> float:
+    if isinstance(value, timedelta):
+        return value.total_seconds()
     text = str(value)
     seconds: float = DURATION.read(text[1:] if text.startswith(("-", "+")) else value)
     return -seconds if text.startswith("-") else seconds
@@ -105,8 +115,9 @@ def _read_offset(value: Any) -> float:
 
 OFFSET: Final = Type(
     _read_offset,
-    {"type": "string", "pattern": f"^[-+]?{_DURATION_FORM}$"},
+    {"type": "string", "pattern": f"^[-+]?{DURATION_PATTERN}$"},
     lambda seconds: ("-" if seconds < 0 else "") + duration_text(abs(seconds)),
+    "s",
 )
 """Seconds, which may be negative."""
 
@@ -141,5 +152,6 @@ RATE: Final = Type(
     _read_rate,
     {"type": "string", "pattern": f"^{_RATE_FORM}$"},
     lambda rate: f"{rate / 1000:.0f}kB/s" if rate % 1000 == 0 else f"{_decimal(rate)}B/s",
+    "B/s",
 )
 """Bytes per second."""

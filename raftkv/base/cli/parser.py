@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import argparse
-import math
 import os
+from collections.abc import Callable
 from typing import NoReturn
 
-from raftkv.base.duration import parse_duration
+from raftkv.base.duration import seconds_of
 
-__all__ = ["Parser", "UsageError", "check_writable", "seconds"]
+__all__ = ["Parser", "UsageError", "check_writable", "seconds", "whole_units"]
 
 
 class UsageError(Exception):
@@ -25,17 +25,24 @@ class Parser(argparse.ArgumentParser):
         self.exit(2, f"{self.error_prefix}: {message}\nSee `{self.prog} --help`.\n")
 
 
-def seconds(text: str) -> float:
-    """The type of an argument that is a time, such as 500ms or 2m. A bare number means seconds."""
+def seconds(text: str, *, unit: str = "s", endless: bool = False) -> float:
+    """The type of an argument that is a duration. The options are those of `seconds_of`."""
     try:
-        value = parse_duration(text.strip()) if text.strip()[-1:].isalpha() else float(text)
-    except ValueError:
-        value = math.nan
-    if value < 0:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a time of at least 0")
-    if not value < math.inf:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a time such as 500ms, 5s or 2m")
-    return value
+        return seconds_of(text, unit=unit, endless=endless)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+
+
+def whole_units(unit: str) -> Callable[[str], int]:
+    """The type of an argument that is a duration, as a whole number of this unit from 1 on."""
+
+    def parse(text: str) -> int:
+        count = round(seconds(text, unit=unit) / seconds_of(1, unit=unit), 6)
+        if count < 1 or count % 1:
+            raise argparse.ArgumentTypeError(f"{text!r} is not a multiple of 1{unit}, from 1 on")
+        return int(count)
+
+    return parse
 
 
 def check_writable(file: str | None, directory: str | None = None) -> None:

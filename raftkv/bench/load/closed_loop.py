@@ -24,6 +24,7 @@ from typing import Any
 
 import attrs
 
+from raftkv.base.duration import seconds_of
 from raftkv.base.host import Address, parse_address
 from raftkv.bench.children import tell
 from raftkv.bench.latency import histogram
@@ -234,7 +235,7 @@ def main() -> int:
     )
     add("--clients", type=int, default=64)
     add("--connections", type=int, default=8)
-    add("--seconds", type=float, default=10.0)
+    add("--seconds", type=seconds_of, default=10.0)
     add("--value-bytes", type=int, default=256)
     add("--key-bytes", type=int, default=KEY_BYTES)
     add("--keys", type=int, default=100_000)

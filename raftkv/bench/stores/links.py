@@ -13,6 +13,7 @@ from typing import Any
 import attrs
 
 from netsim.relay import open_relay
+from raftkv.base.duration import seconds_of
 from raftkv.base.host import parse_address
 from raftkv.base.linux.host import OsHost
 from raftkv.base.linux.timer import sleep_until
@@ -58,7 +59,7 @@ def parse_latency(text: str) -> Wires:
         return Wires(*PRESETS[text])
     latency, _, jitter = text.partition(":")
     try:
-        wires = Wires(float(latency), float(jitter or 0))
+        wires = Wires(*(round(1000 * seconds_of(t, unit="ms"), 6) for t in (latency, jitter or 0)))
     except ValueError:
         wires = Wires(-1)
     if not (0 <= wires.latency_ms <= 10_000 and 0 <= wires.jitter_ms <= 10_000):

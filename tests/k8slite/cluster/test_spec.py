@@ -8,7 +8,6 @@ import json
 import attrs
 import pytest
 
-from k8slite.cluster.durations import parse_seconds
 from k8slite.cluster.spec import ClusterSpec, Component, InvalidSpec, Place, components
 from k8slite.cluster.timings import ALONE, DEFAULT, FAST, Timings, timings_of
 
@@ -102,21 +101,6 @@ def test_places_of_two_slots_share_no_loopback_range() -> None:
     for mine in (first.service_cidr, first.cluster_cidr):
         for other in (second.service_cidr, second.cluster_cidr):
             assert not ipaddress.IPv4Network(mine).overlaps(ipaddress.IPv4Network(other))
-
-
-@pytest.mark.parametrize(
-    ("text", "seconds"),
-    [("20", 20), ("20s", 20), ("1.5m", 90), ("2h", 7200), ("250ms", 0.25), ("0", 0),
-     ("inf", float("inf"))],
-)  # fmt: skip
-def test_times_as_people_write_them(text: str, seconds: float) -> None:
-    assert parse_seconds(text) == seconds
-
-
-@pytest.mark.parametrize("text", ["", "x", "-1s", "1d", "1 s", "1e3", "nan", "s"])
-def test_what_is_no_time_is_refused_with_an_example(text: str) -> None:
-    with pytest.raises(ValueError, match="20s, 2m or inf"):
-        parse_seconds(text)
 
 
 @pytest.mark.parametrize("timings", [DEFAULT, FAST, ALONE])

@@ -22,10 +22,10 @@ from k8slite.cluster.spec import ClusterSpec
 from k8slite.lab.clusters.base.awaitable import AwaitableCluster
 from k8slite.lab.clusters.base.credentials import certificate_of, write_kubeconfig
 from k8slite.lab.clusters.base.diagnosis import diagnose
-from k8slite.lab.clusters.base.durations import Duration, seconds_of
 from k8slite.lab.clusters.base.objects import Objects
 from k8slite.lab.clusters.base.operators import Command, Operator
 from k8slite.lab.clusters.base.rest import Rest
+from raftkv.base.duration import Duration, seconds_of
 from raftkv.base.python import module_command
 
 __all__ = ["Cluster", "CommandError"]

@@ -15,10 +15,10 @@ import attrs
 from k8slite.api.encoding import yaml_codec
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
-from k8slite.lab.clusters.base.durations import Duration, seconds_of
 from k8slite.lab.clusters.base.expectations import NOT_YET, Expectation
 from k8slite.lab.clusters.base.manifests import Manifests, read_manifests
 from k8slite.lab.clusters.base.rest import Resource, Rest, UnknownResource
+from raftkv.base.duration import Duration, seconds_of
 
 __all__ = ["Objects", "Target", "WaitFailed"]
 __tracebackhide__ = True  # pytest then shows the line of the test that has failed

@@ -16,6 +16,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Self
 
+from raftkv.base.duration import Duration, seconds_of
+
 __all__ = ["Command", "Operator", "Request"]
 
 Command = str | Sequence[str | os.PathLike[str]]
@@ -119,8 +121,8 @@ class Operator:
         )
         self._end_is_expected = False
 
-    def stop(self, timeout: float = STOP_SECONDS) -> int | None:
-        """Send SIGTERM, and SIGKILL after `timeout` seconds. Returns the exit code."""
+    def stop(self, timeout: Duration = STOP_SECONDS) -> int | None:
+        """Send SIGTERM, and SIGKILL after `timeout`. Returns the exit code."""
         if self.returncode is None:
             self._end_is_expected = True
             self._signal(signal.SIGTERM)
@@ -153,14 +155,14 @@ class Operator:
         """Let it go on after `pause`."""
         self._signal(signal.SIGCONT)
 
-    def wait(self, timeout: float = 30.0) -> int:
+    def wait(self, timeout: Duration = 30.0) -> int:
         """Wait until it ends by itself; return its exit code. Raises TimeoutError."""
         assert self._process is not None, "run_operator has started it"
-        self._end_is_expected = True
+        self._end_is_expected, seconds = True, seconds_of(timeout, endless=True)
         try:
-            return self._process.wait(timeout)
+            return self._process.wait(seconds)
         except subprocess.TimeoutExpired:
-            raise TimeoutError(f"`{self.command}` still runs after {timeout:g} s") from None
+            raise TimeoutError(f"`{self.command}` still runs after {seconds:g} s") from None
 
     def _signal(self, number: int) -> None:
         if self._guard is not None:  # afterwards the group's id may belong to others
@@ -171,15 +173,16 @@ class Operator:
         """What all its processes have written to standard output and error."""
         return self.log.read_text(errors="replace")
 
-    def wait_for_output(self, text: str, timeout: float = 30.0) -> None:
+    def wait_for_output(self, text: str, timeout: Duration = 30.0) -> None:
         """Wait until its output contains the text. Raises TimeoutError."""
-        deadline = time.monotonic() + timeout
+        seconds = seconds_of(timeout, endless=True)
+        deadline = time.monotonic() + seconds
         while True:
             is_over = self.returncode is not None or time.monotonic() > deadline
             if text in self.output():
                 return
             if is_over:
-                when = f"in {timeout:g} s" if self.returncode is None else "before it ended"
+                when = f"in {seconds:g} s" if self.returncode is None else "before it ended"
                 raise TimeoutError(f"`{self.command}` has not written {text!r} {when}")
             time.sleep(LOOK_AGAIN_SECONDS)
 

@@ -22,7 +22,6 @@ from k8slite.cluster import control
 from k8slite.cluster.launcher.start import CannotStart
 from k8slite.cluster.layout import MARK, Layout, home
 from k8slite.cluster.spec import APISERVER_FILES, ClusterSpec, InvalidSpec
-from k8slite.lab.clusters.base.durations import Duration, seconds_of
 from k8slite.lab.clusters.base.options import plan_cluster
 from k8slite.lab.clusters.light.requests import Advance, ReadClock
 from k8slite.lab.clusters.processes import ProcessCluster
@@ -33,6 +32,7 @@ from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import write_step
 from k8slite.lab.targets.notation import TargetLike
+from raftkv.base.duration import Duration, seconds_of
 from raftkv.base.python import module_command
 
 __all__ = ["LightCluster", "Spare", "is_light", "open_light"]

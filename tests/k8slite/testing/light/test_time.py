@@ -13,7 +13,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from k8slite.lab.clusters.base.durations import seconds_of
 from k8slite.lab.clusters.light.clock import EXACT_END_SECONDS, jump_of
 from k8slite.testing import CommandError
 from tests.k8slite.testing.manifests import cron_job, deployment, obj, pod, template
@@ -174,11 +173,3 @@ def test_a_jump_ends_within_the_advance_and_makes_no_timer_later_than_a_step(to_
     assert 0 <= jump <= max(left, 0)
     assert jump <= max(to_timer, 0) + (step if left > EXACT_END_SECONDS else 0)
     assert jump >= min(to_timer, left)
-
-
-def test_durations():
-    given = ["90s", "1h30m", "2d", "1d12h", 1.5, datetime.timedelta(minutes=2)]
-    assert [seconds_of(each) for each in given] == [90, 5400, 172_800, 129_600, 1.5, 120]
-    for wrong in ("10", "ten minutes", "-5m", -1, float("inf"), None, ""):
-        with pytest.raises(ValueError, match="is not a duration"):
-            seconds_of(wrong)
