@@ -6,6 +6,7 @@ __all__ = ["MODULES", "NAMES"]
 
 MODULES: Final[dict[str, str]] = {
     "raftkv.base.http_server": "raftkv.base.http.server",
+    "raftkv.bench.load.filling": "raftkv.bench.stores.filling",
     "raftkv.bench.progress": "raftkv.base.cli.progress",
     "raftkv.etcd.rpc": "raftkv.base.grpc.service",
     "raftkv.etcd.schema": "raftkv.base.grpc.etcd_messages",

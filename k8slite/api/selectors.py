@@ -137,6 +137,22 @@ def from_object(selector: Obj | None) -> LabelSelector:
     return LabelSelector(tuple(requirements))
 
 
+def shown_selector(selector: Obj | None) -> str:
+    """A LabelSelector as Go prints it."""
+    if selector is None:
+        return "nil"
+    labels = "".join(f"{k}: {v}," for k, v in sorted((selector.get("matchLabels") or {}).items()))
+    rules = "".join(
+        f"LabelSelectorRequirement{{Key:{rule['key']},Operator:{rule['operator']},"
+        f"Values:[{' '.join(rule.get('values') or ())}],}},"
+        for rule in selector.get("matchExpressions") or ()
+    )
+    return (
+        f"&LabelSelector{{MatchLabels:map[string]string{{{labels}}},"
+        f"MatchExpressions:[]LabelSelectorRequirement{{{rules}}},}}"
+    )
+
+
 def from_map(labels: Mapping[str, str] | None) -> LabelSelector:
     """Convert a map of labels, such as a Service's selector. All must match; an empty map matches
     everything.

@@ -22,7 +22,7 @@ from typing import Final, TypeVar
 import trio
 
 from k8slite.api.status import ApiError
-from k8slite.apiserver.request.errors import store_unavailable
+from k8slite.apiserver.store.base import store_unavailable
 
 __all__ = ["Availability", "OutOfRotation"]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from k8slite.apiserver.admission.configuration import read_admission
+from k8slite.apiserver.admission_configuration import read_admission
 from k8slite.apiserver.audit.policy import read_policy
 from k8slite.apiserver.auth.configuration import read_authentication, read_authorization
 from k8slite.apiserver.store.encryption import read_encryption

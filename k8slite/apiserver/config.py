@@ -7,20 +7,38 @@ from typing import NamedTuple
 
 from attrs import frozen
 
-from k8slite.apiserver.audit.files import NO_LIMITS, Rotation
 from raftkv.base.host import Address, Tls
 
 __all__ = [
     "COMPACT_SECONDS",
+    "NO_LIMITS",
     "REQUEST_SECONDS",
     "ApiserverConfig",
     "EtcdConfig",
+    "Rotation",
     "StaticToken",
     "StoreConfig",
 ]
 
 REQUEST_SECONDS = 60.0
 COMPACT_SECONDS = 300.0
+MEGABYTE = 1024 * 1024
+
+
+@frozen
+class Rotation:
+    """Limits of audit log files; 0: none, except for the size, where it means 100 MB."""
+
+    age_days: int = 0
+    backups: int = 0
+    size_megabytes: int = 0
+
+    @property
+    def bytes_max(self) -> int:
+        return (self.size_megabytes or 100) * MEGABYTE
+
+
+NO_LIMITS = Rotation()
 
 
 class StaticToken(NamedTuple):

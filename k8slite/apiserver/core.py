@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from attrs import define, field
 
-from k8slite.apiserver.admission.plugins import Plugins
-from k8slite.apiserver.aggregation.remotes import Remotes
+from k8slite.apiserver.admission_plugins import Plugins
 from k8slite.apiserver.audit.log import AuditLog
 from k8slite.apiserver.availability import Availability
 from k8slite.apiserver.flow.control import FlowControl
-from k8slite.apiserver.outbound.kubelet_stats import Summaries
+from k8slite.apiserver.outbound.aggregated import Remotes
+from k8slite.apiserver.registry.virtual.kubelet_stats import Summaries
 from k8slite.apiserver.request.call import AdmissionPlugins, Context, KubeletStats
 from raftkv.base.host import Address
 

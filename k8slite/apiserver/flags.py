@@ -6,13 +6,13 @@ import argparse
 import ssl
 from pathlib import Path
 
-from k8slite.apiserver.admission.plugins import names_in
-from k8slite.apiserver.audit.files import Rotation
+from k8slite.apiserver.admission_plugins import names_in
 from k8slite.apiserver.auth.token_file import read_token_file
 from k8slite.apiserver.config import (
     REQUEST_SECONDS,
     ApiserverConfig,
     EtcdConfig,
+    Rotation,
     StoreConfig,
 )
 from k8slite.apiserver.features import enabled_by

@@ -10,7 +10,7 @@ from typing import Any
 
 from attrs import evolve
 
-from k8slite.api.custom.kinds import CustomKind, custom_kinds
+from k8slite.api.custom_kinds import CustomKind, custom_kinds
 from k8slite.api.helpers.resource_metrics import RESOURCE_METRICS, SCHEMAS
 from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS, KIND, KINDS, Kind
 from k8slite.api.meta import Obj, condition_is

@@ -20,11 +20,9 @@ from k8slite.api.kinds import Kind
 from k8slite.api.status import ApiError, bad_request
 from k8slite.api.values.duration import parse_duration
 from k8slite.apiserver.aggregation.proxy import AGGREGATOR, pass_to_server
-from k8slite.apiserver.aggregation.remotes import Service
 from k8slite.apiserver.audit.log import IDENT_MAX
 from k8slite.apiserver.auth.authorize import attributes_of, refusal
 from k8slite.apiserver.auth.impersonation import Impersonator, wanted_user
-from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.availability import OutOfRotation
 from k8slite.apiserver.core import Core
 from k8slite.apiserver.flow.cpu_throttle import CpuThrottle
@@ -35,15 +33,17 @@ from k8slite.apiserver.http.message import (
     UpgradeResponse,
     json_response,
 )
+from k8slite.apiserver.http.request_info import RequestInfo, request_info
+from k8slite.apiserver.identity import new_uid
 from k8slite.apiserver.nonresource.paths import serve_path
 from k8slite.apiserver.observability.health import HEALTH_PATHS
-from k8slite.apiserver.registry.identity import new_uid
+from k8slite.apiserver.outbound.aggregated import Service
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.request.errors import TooCostly, as_api_error
-from k8slite.apiserver.request.info import RequestInfo, request_info
 from k8slite.apiserver.request.negotiation import indented, may_need_rewriting, translated
 from k8slite.apiserver.request.options import check_write_options
 from k8slite.apiserver.routes import PAGE_NOT_FOUND, Handler, route, unknown_path
+from k8slite.apiserver.user import User
 from k8slite.recovery import RECOVERABLE
 from k8slite.streaming.upgrade import is_upgrade
 

@@ -14,6 +14,7 @@ from k8slite.api.status import (
     resource_not_found,
 )
 from k8slite.apiserver.http.message import Response, StreamResponse, UpgradeResponse
+from k8slite.apiserver.http.request_info import RequestInfo
 from k8slite.apiserver.kind_table import is_custom
 from k8slite.apiserver.registry.subresource.pods import bind
 from k8slite.apiserver.registry.subresource.table import SCALE, SUBRESOURCES
@@ -21,7 +22,6 @@ from k8slite.apiserver.registry.verbs import deletes, reads, watches, writes
 from k8slite.apiserver.registry.virtual import component_statuses, resource_metrics
 from k8slite.apiserver.registry.virtual.reviews import REVIEWS
 from k8slite.apiserver.request.call import Call
-from k8slite.apiserver.request.info import RequestInfo
 
 __all__ = ["PAGE_NOT_FOUND", "Handler", "no_page", "route", "unknown_path"]
 

@@ -14,10 +14,9 @@ from typing import Any, Protocol
 import trio
 
 from k8slite.api.status import ApiError
-from k8slite.apiserver.admission.plugins import open_plugins
+from k8slite.apiserver.admission_plugins import open_plugins
 from k8slite.apiserver.aggregation.availability import run_availability
 from k8slite.apiserver.aggregation.registrations import register_built_in, run_registrations
-from k8slite.apiserver.aggregation.remotes import Remotes
 from k8slite.apiserver.audit.log import open_audit
 from k8slite.apiserver.auth.jwt import Signer
 from k8slite.apiserver.auth.open import make_authenticator, make_authorizer
@@ -26,6 +25,7 @@ from k8slite.apiserver.bootstrap.identity import Membership
 from k8slite.apiserver.bootstrap.objects import bootstrap, keep_objects
 from k8slite.apiserver.bootstrap.trust import publish_trust
 from k8slite.apiserver.config import ApiserverConfig
+from k8slite.apiserver.controllers.crd_invalidation import end_former_watches
 from k8slite.apiserver.controllers.crds import run_definitions
 from k8slite.apiserver.controllers.event_ttl import expire_events
 from k8slite.apiserver.controllers.token_secrets import run_account_secrets
@@ -39,13 +39,13 @@ from k8slite.apiserver.http.message import Handler
 from k8slite.apiserver.kind_table import KindTable
 from k8slite.apiserver.listeners import Listeners
 from k8slite.apiserver.observability.gauges import add_gauges
+from k8slite.apiserver.outbound.aggregated import Remotes
 from k8slite.apiserver.outbound.backends import Backends
 from k8slite.apiserver.pipeline import Pipeline
 from k8slite.apiserver.shutdown import Shutdown
 from k8slite.apiserver.store.base import Store
 from k8slite.apiserver.store.encrypted import open_encrypted
 from k8slite.apiserver.store.open import open_store
-from k8slite.apiserver.watching.crd_invalidation import end_former_watches
 from k8slite.apiserver.watching.watch_cache import WatchCache
 from raftkv.base.host import Address, Host
 from raftkv.errors import KvError

@@ -74,7 +74,7 @@ async def open_raftkv(context: Context) -> AsyncIterator[Running]:
 
 def apiserver_config(context: Context) -> ApiserverConfig:
     """The configuration of an API server. Raises OSError, ValueError."""
-    from k8slite.apiserver.admission.plugins import names_in
+    from k8slite.apiserver.admission_plugins import names_in
     from k8slite.apiserver.config import COMPACT_SECONDS, ApiserverConfig, EtcdConfig, StoreConfig
     from k8slite.apiserver.features import enabled_by
     from k8slite.cluster.etcd import compaction_seconds, etcd_config

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 
 import trio
 
-from k8slite.api.custom.kinds import custom_kinds
+from k8slite.api.custom_kinds import custom_kinds
 from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS, Kind, by_gvk
 from k8slite.api.meta import Obj, condition_is
 from k8slite.client.cache import Index

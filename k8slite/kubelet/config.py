@@ -11,7 +11,7 @@ import attrs
 from k8slite.api.meta import Obj
 from k8slite.client.client import ClientConfig
 from k8slite.kubelet.devices.cdi import DIRECTORIES
-from k8slite.kubelet.eviction.thresholds import HARD, Threshold
+from k8slite.kubelet.eviction_thresholds import HARD, Threshold
 from k8slite.kubelet.images.garbage import Policy
 from raftkv.base.host import Address
 

@@ -12,15 +12,15 @@ from k8slite.api.meta import Obj
 from k8slite.client.api import Api
 from k8slite.client.events import EventRecorder
 from k8slite.kubelet.config import KubeletConfig
-from k8slite.kubelet.containers.fields import NodeFacts
 from k8slite.kubelet.devices.grant import Grant
+from k8slite.kubelet.inputs.fields import NodeFacts
 from k8slite.kubelet.metrics import KubeletMetrics
 from k8slite.kubelet.node.node import Machine
 from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.pods import containers, ephemeral_containers, find_container, init_containers
 from k8slite.kubelet.runtime.interface import ConfigFailure, PodNetwork, Runtime
 from k8slite.kubelet.status_manager import StatusManager
-from k8slite.kubelet.volumes.csi.source import Source
+from k8slite.kubelet.volumes.csi_source import Source
 from raftkv.base.backoff import Backoff
 from raftkv.base.host import Host
 

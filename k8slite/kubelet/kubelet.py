@@ -26,7 +26,6 @@ from k8slite.client.client import open_client
 from k8slite.client.events import EventRecorder, open_event_recorder
 from k8slite.client.informer import Handler, Informer, open_informer
 from k8slite.kubelet.config import KubeletConfig
-from k8slite.kubelet.containers.problem import describe
 from k8slite.kubelet.context import (
     Context,
 )
@@ -42,6 +41,7 @@ from k8slite.kubelet.node.static_pods import StaticPods
 from k8slite.kubelet.node_plugins import NodePlugins, open_node_plugins
 from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.pods import TERMINAL, is_mirror, phase
+from k8slite.kubelet.problem import describe
 from k8slite.kubelet.runtime.interface import (
     ConfigFailure,
     PodNetwork,
@@ -51,9 +51,9 @@ from k8slite.kubelet.runtime.interface import (
 from k8slite.kubelet.serving.authorization import Gate
 from k8slite.kubelet.serving.http_server import serve
 from k8slite.kubelet.serving.server import Server
+from k8slite.kubelet.serving.stats import Stats
 from k8slite.kubelet.stats.machine import Measure, read_machine_state
 from k8slite.kubelet.stats.sampler import Sampler
-from k8slite.kubelet.stats.server import Stats
 from k8slite.kubelet.status_manager import StatusManager
 from k8slite.kubelet.volumes.volume_files import remove_pod_directory, share
 from k8slite.kubelet.worker import PodWorker

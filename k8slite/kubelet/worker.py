@@ -18,7 +18,7 @@ from k8slite.api.kinds import PODS
 from k8slite.api.meta import Obj, parse_time
 from k8slite.api.status import ApiError
 from k8slite.kubelet.containers.messages import termination_message
-from k8slite.kubelet.containers.problem import describe
+from k8slite.kubelet.containers.pod_volumes import PodVolumes
 from k8slite.kubelet.containers.resizer import Resizer
 from k8slite.kubelet.containers.setup import PodSetup
 from k8slite.kubelet.containers.termination import give_back, remove_pod, stop_containers
@@ -51,10 +51,10 @@ from k8slite.kubelet.pods import (
 )
 from k8slite.kubelet.probes.machine import ProbeKind
 from k8slite.kubelet.probes.manager import ProbeManager
+from k8slite.kubelet.problem import describe
 from k8slite.kubelet.restarts import JointRestarts
 from k8slite.kubelet.runtime.interface import ContainerState, ContainerStatus
 from k8slite.kubelet.status import OWN_FIELDS, Facts, make_status
-from k8slite.kubelet.volumes.pod_volumes import PodVolumes
 from k8slite.recovery import recover
 
 log = logging.getLogger(__name__)

@@ -14,7 +14,7 @@ from typing import Any, Final, Protocol, runtime_checkable
 
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
-from k8slite.scheduler.queueing.hints import QueueingHint
+from k8slite.scheduler.hints import QueueingHint
 from k8slite.scheduler.results import (
     Decision,
     PostFilterResult,

@@ -31,8 +31,8 @@ from k8slite.scheduler.extension_points import (
     Score,
     wakes_of,
 )
+from k8slite.scheduler.hints import Action, Change, QueueingHint
 from k8slite.scheduler.plugin_api import Services
-from k8slite.scheduler.queueing.hints import Action, Change, QueueingHint
 from k8slite.scheduler.results import (
     SCORE_MAX,
     SKIP,

@@ -18,12 +18,12 @@ from k8slite.api.kinds import (
 )
 from k8slite.api.meta import Obj, deleting, name, namespace, uid
 from k8slite.client.informer import Handler, SharedInformers
+from k8slite.scheduler import hints
 from k8slite.scheduler.bind.volumes import VolumeBinder
 from k8slite.scheduler.cache.pod_info import PodInfo, pod_info
 from k8slite.scheduler.cache.snapshot import Snapshot
-from k8slite.scheduler.queueing import hints
-from k8slite.scheduler.queueing.hints import ASSIGNED_POD, Action, Change
-from k8slite.scheduler.queueing.queue import SchedulingQueue
+from k8slite.scheduler.hints import ASSIGNED_POD, Action, Change
+from k8slite.scheduler.queue import SchedulingQueue
 
 __all__ = ["Watchers"]
 

@@ -26,11 +26,11 @@ from k8slite.api.status import ApiError
 from k8slite.client.api import Api
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.events import EventRecorder
+from k8slite.scheduler.bind.claims import ClaimBinder
 from k8slite.scheduler.bind.permit import WaitingPods
 from k8slite.scheduler.bind.volumes import VolumeBinder
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.snapshot import Snapshot
-from k8slite.scheduler.devices.claims import ClaimBinder
 from k8slite.scheduler.extenders import Extenders
 from k8slite.scheduler.profile import Profile
 from raftkv.base.host import Host

@@ -25,7 +25,7 @@ from k8slite.scheduler.extension_points import (
     Score,
     wakes_of,
 )
-from k8slite.scheduler.queueing.hints import QueueingHint
+from k8slite.scheduler.hints import QueueingHint
 
 __all__ = ["FilterEntry", "Profile", "ScoreEntry", "make_profile"]
 

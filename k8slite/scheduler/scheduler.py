@@ -22,8 +22,8 @@ from k8slite.client.events import EventRecorder, open_event_recorder
 from k8slite.client.informer import SharedInformers, open_informers
 from k8slite.client.leader import LeaderElectionConfig, LeaderState, run_leader_elected
 from k8slite.client.metrics import Metrics, open_metrics_server
-from k8slite.scheduler.bind.cycle import BINDINGS_MAX, Binder, PodGone
 from k8slite.scheduler.bind.status import write_refusal
+from k8slite.scheduler.binding import BINDINGS_MAX, Binder, PodGone
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.config import DEFAULT_CONFIGURATION, Configuration, build_profiles
@@ -31,12 +31,12 @@ from k8slite.scheduler.cycle.decide import Feasible, choose, decide, find_feasib
 from k8slite.scheduler.extenders import ExtenderFailed, Extenders
 from k8slite.scheduler.framework import Handle
 from k8slite.scheduler.handlers import Watchers
+from k8slite.scheduler.hints import ASSIGNED_POD, Action, Change
 from k8slite.scheduler.loader import find_plugin
 from k8slite.scheduler.metrics import Measures
 from k8slite.scheduler.plugin_api import Services
 from k8slite.scheduler.profile import Profile
-from k8slite.scheduler.queueing.hints import ASSIGNED_POD, Action, Change
-from k8slite.scheduler.queueing.queue import SchedulingQueue
+from k8slite.scheduler.queue import SchedulingQueue
 from k8slite.scheduler.results import Decision, PostFilterResult
 from raftkv.base.host import Address, Host
 from raftkv.base.nursery import open_background

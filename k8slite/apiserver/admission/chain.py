@@ -1,4 +1,4 @@
-"""The admission chain: built-in plugins (`plugins`), then policies, then webhooks.
+"""The admission chain: built-in plugins (`admission_plugins`), then policies, then webhooks.
 
 `admit` runs before validation and may change `new`. `validate_admission` runs after validation and
 may only refuse.

@@ -10,7 +10,7 @@ from attrs import define, field
 
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
-from k8slite.apiserver.admission.configuration import EventLimit
+from k8slite.apiserver.admission_configuration import EventLimit
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.request.options import is_dry_run
 

@@ -7,15 +7,9 @@ from k8slite.api.meta import Obj, shown_name
 from k8slite.api.selectors import SelectorError, parse_labels
 from k8slite.api.status import ApiError, forbidden
 from k8slite.api.validation.resources import is_extended
-from k8slite.apiserver.request.call import Call, internal_call
+from k8slite.apiserver.request.call import Call
 
-__all__ = [
-    "always_pull",
-    "make_namespace",
-    "no_external_ips",
-    "selector_of_namespace",
-    "tolerate_devices",
-]
+__all__ = ["always_pull", "no_external_ips", "selector_of_namespace", "tolerate_devices"]
 
 NODE_SELECTOR = "scheduler.alpha.kubernetes.io/node-selector"
 
@@ -68,23 +62,6 @@ async def selector_of_namespace(call: Call, new: Obj, old: Obj | None) -> None:
         raise forbidden(call.kind, shown_name(new), why)
     if wanted:
         new["spec"]["nodeSelector"] = {**wanted, **own}
-
-
-async def make_namespace(call: Call, new: Obj, old: Obj | None) -> None:
-    """NamespaceAutoProvision: create missing namespaces."""
-    from k8slite.apiserver.registry.verbs.writes import create_object  # which runs admission itself
-
-    if old is not None or not call.namespace or call.info.subresource:
-        return
-    if call.context.watch_cache.cache(NAMESPACES).get("", call.namespace) is not None:
-        return
-    made = internal_call(call.context, NAMESPACES, "create", "", call.namespace)
-    try:
-        await create_object(made, {"metadata": {"name": call.namespace}})
-    except ApiError as error:
-        if error.reason != "AlreadyExists":
-            raise
-    await call.context.watch_cache.wait_fresh()
 
 
 async def no_external_ips(call: Call, new: Obj, old: Obj | None) -> None:

@@ -6,7 +6,7 @@ from k8slite.api.kinds import KIND, NODES, PRIORITY_CLASSES, RUNTIME_CLASSES, SE
 from k8slite.api.meta import Obj, shown_name
 from k8slite.api.status import forbidden, plain_internal
 from k8slite.api.values.quantity import parse
-from k8slite.apiserver.registry.identity import lasting_name
+from k8slite.apiserver.identity import lasting_name
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.watching.entry import Entry
 

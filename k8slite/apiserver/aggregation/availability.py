@@ -17,14 +17,14 @@ from k8slite.api.meta import Obj, copy, format_time, get_condition, set_conditio
 from k8slite.api.openapi import v2_protobuf
 from k8slite.api.strategies import LOCAL
 from k8slite.apiserver.aggregation.proxy import AGGREGATOR, user_headers
-from k8slite.apiserver.aggregation.remotes import DiscoveryDocuments, Service
 from k8slite.apiserver.core import Core
+from k8slite.apiserver.loops import rewrite, run_rounds
+from k8slite.apiserver.outbound.aggregated import DiscoveryDocuments, Service
 from k8slite.apiserver.outbound.backends import BackendError
 from k8slite.apiserver.outbound.endpoints import ready_endpoints
 from k8slite.apiserver.registry.verbs.managed_fields import track_own_status
 from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.watching.entry import Entry
-from k8slite.apiserver.watching.loops import rewrite, run_rounds
 from k8slite.recovery import UNFORESEEN
 
 __all__ = ["run_availability"]

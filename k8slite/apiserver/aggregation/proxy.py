@@ -11,13 +11,13 @@ from urllib.parse import quote
 import trio
 
 from k8slite.api.status import ApiError
-from k8slite.apiserver.aggregation.remotes import Service
-from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.core import Core
 from k8slite.apiserver.http.message import Request, Response
+from k8slite.apiserver.outbound.aggregated import Service
 from k8slite.apiserver.outbound.backends import BackendError
-from k8slite.apiserver.streaming.backend import Backend, Header
+from k8slite.apiserver.outbound.connection import Backend, Header
 from k8slite.apiserver.streaming.passing import HOP_BY_HOP, Answer, pass_on, upgrade_headers
+from k8slite.apiserver.user import User
 from k8slite.streaming.upgrade import is_upgrade
 
 __all__ = ["AGGREGATOR", "pass_to_server", "user_headers"]

@@ -16,10 +16,10 @@ from k8slite.api.meta import Obj, condition_is, format_time, set_condition
 from k8slite.api.status import ApiError
 from k8slite.api.strategies import LOCAL
 from k8slite.apiserver.bootstrap.objects import new_object
+from k8slite.apiserver.loops import run_rounds
 from k8slite.apiserver.objects import encode, storage_key
 from k8slite.apiserver.request.call import Context
 from k8slite.apiserver.store.base import Changed, Write
-from k8slite.apiserver.watching.loops import run_rounds
 from raftkv.errors import KvError
 
 __all__ = ["register_built_in", "run_registrations"]

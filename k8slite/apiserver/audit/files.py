@@ -13,31 +13,14 @@ import sys
 from pathlib import Path
 from typing import BinaryIO
 
-from attrs import frozen
+from k8slite.apiserver.config import Rotation
 
-__all__ = ["NO_LIMITS", "LogFile", "Rotation", "old_name", "too_many"]
+__all__ = ["LogFile", "old_name", "too_many"]
 
 log = logging.getLogger(__name__)
 
 DAY_SECONDS = 86_400.0
-MEGABYTE = 1024 * 1024
 _STAMP = "%Y-%m-%dT%H-%M-%S"
-
-
-@frozen
-class Rotation:
-    """Limits; 0: none, except for the size, where it means 100 MB."""
-
-    age_days: int = 0
-    backups: int = 0
-    size_megabytes: int = 0
-
-    @property
-    def bytes_max(self) -> int:
-        return (self.size_megabytes or 100) * MEGABYTE
-
-
-NO_LIMITS = Rotation()
 
 
 def old_name(path: Path, now: float) -> str:

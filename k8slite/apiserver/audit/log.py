@@ -13,11 +13,11 @@ from k8slite.apiserver.audit.files import LogFile
 from k8slite.apiserver.audit.policy import Policy, read_policy
 from k8slite.apiserver.audit.record import Answer, Record
 from k8slite.apiserver.auth.rbac import Decision
-from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.config import ApiserverConfig
 from k8slite.apiserver.http.message import Request, Response
-from k8slite.apiserver.registry.identity import new_uid
-from k8slite.apiserver.request.info import RequestInfo
+from k8slite.apiserver.http.request_info import RequestInfo
+from k8slite.apiserver.identity import new_uid
+from k8slite.apiserver.user import User
 from k8slite.text_files import read_config
 from raftkv.base.host import Host
 

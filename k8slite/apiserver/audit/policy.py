@@ -11,9 +11,9 @@ from attrs import frozen
 
 from k8slite.api.encoding import yaml_codec
 from k8slite.api.meta import Obj
-from k8slite.apiserver.audit.decision import Decision
-from k8slite.apiserver.auth.user import User
-from k8slite.apiserver.request.info import RequestInfo
+from k8slite.apiserver.http.audit_decision import Decision
+from k8slite.apiserver.http.request_info import RequestInfo
+from k8slite.apiserver.user import User
 
 __all__ = ["LEVELS", "STAGES", "Policy", "read_policy"]
 

@@ -13,11 +13,11 @@ from k8slite.api.encoding import yaml_codec
 from k8slite.api.encoding.protobuf_reader import MAGIC, ProtobufError, read_envelope, read_object
 from k8slite.api.meta import Obj, format_micro_time
 from k8slite.api.schema import type_of_gvk
-from k8slite.apiserver.audit.decision import Decision
 from k8slite.apiserver.auth.authorize import attributes_of
-from k8slite.apiserver.auth.user import User
+from k8slite.apiserver.http.audit_decision import Decision
 from k8slite.apiserver.http.message import Request, Response, StreamResponse, UpgradeResponse
-from k8slite.apiserver.request.info import RequestInfo
+from k8slite.apiserver.http.request_info import RequestInfo
+from k8slite.apiserver.user import User
 
 __all__ = ["Record", "readable"]
 

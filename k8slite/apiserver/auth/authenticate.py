@@ -21,10 +21,10 @@ from k8slite.apiserver.auth.bootstrap_tokens import user_of_bootstrap_token
 from k8slite.apiserver.auth.configuration import Anonymous
 from k8slite.apiserver.auth.front_proxy import FrontProxy
 from k8slite.apiserver.auth.oidc import OpenIdConnect
-from k8slite.apiserver.auth.user import ANONYMOUS, User
 from k8slite.apiserver.auth.webhooks import TokenWebhook
 from k8slite.apiserver.config import StaticToken
 from k8slite.apiserver.http.message import Request
+from k8slite.apiserver.user import ANONYMOUS, User
 from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.watch_cache import WatchCache
 

@@ -8,9 +8,9 @@ from k8slite.api.status import ApiError
 from k8slite.apiserver.auth.configuration import Authorizer as Settings
 from k8slite.apiserver.auth.nodes import NodeAuthorizer
 from k8slite.apiserver.auth.rbac import Attributes, Decision, Rbac
-from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.auth.webhooks import WebhookAuthorizer
-from k8slite.apiserver.request.info import RequestInfo
+from k8slite.apiserver.http.request_info import RequestInfo
+from k8slite.apiserver.user import User
 
 __all__ = ["MASTERS", "NODES", "NODE_PREFIX", "Authorizer", "attributes_of", "refusal"]
 

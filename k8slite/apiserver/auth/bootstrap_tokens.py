@@ -13,7 +13,7 @@ import re
 
 from k8slite.api.kinds import SECRETS
 from k8slite.api.meta import Obj, parse_time
-from k8slite.apiserver.auth.user import User
+from k8slite.apiserver.user import User
 from k8slite.apiserver.watching.watch_cache import WatchCache
 
 __all__ = ["user_of_bootstrap_token"]

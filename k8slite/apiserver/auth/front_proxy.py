@@ -12,8 +12,8 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.x509.oid import NameOID
 
-from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.http.message import Request
+from k8slite.apiserver.user import User
 
 __all__ = ["FrontProxy"]
 

@@ -19,8 +19,8 @@ from k8slite.api.validation.common import domain_prefixed_path
 from k8slite.api.values.names import check_dns_label, check_dns_subdomain
 from k8slite.apiserver.auth.authorize import MASTERS, NODE_PREFIX, NODES, Authorizer, refusal
 from k8slite.apiserver.auth.rbac import Attributes
-from k8slite.apiserver.auth.user import ANONYMOUS, User
 from k8slite.apiserver.http.message import Request
+from k8slite.apiserver.user import ANONYMOUS, User
 
 __all__ = ["Impersonator", "wanted_user"]
 

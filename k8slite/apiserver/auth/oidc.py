@@ -25,8 +25,8 @@ from k8slite.apiserver.auth.jose import (
     verifies,
 )
 from k8slite.apiserver.auth.remote import Remote, RemoteError
-from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.outbound.backends import Backends
+from k8slite.apiserver.user import User
 
 __all__ = ["OpenIdConnect", "user_of"]
 

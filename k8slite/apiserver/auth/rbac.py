@@ -17,7 +17,7 @@ from k8slite.api.selectors import (
     LabelSelector,
     from_object,
 )
-from k8slite.apiserver.auth.user import User
+from k8slite.apiserver.user import User
 from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.index import Index
 from k8slite.apiserver.watching.watch_cache import WatchCache

@@ -20,7 +20,7 @@ from k8slite.api.selectors import FieldTerm, Requirement
 from k8slite.apiserver.auth.configuration import Authorizer
 from k8slite.apiserver.auth.rbac import Attributes, Decision
 from k8slite.apiserver.auth.remote import Remote, RemoteError
-from k8slite.apiserver.auth.user import User
+from k8slite.apiserver.user import User
 
 __all__ = ["TokenWebhook", "WebhookAuthorizer", "review_of"]
 

@@ -25,8 +25,8 @@ from k8slite.api.meta import Obj, copy, format_micro_time, format_time
 from k8slite.api.values.numbers import is_count
 from k8slite.apiserver.bootstrap.objects import new_object
 from k8slite.apiserver.core import Core
+from k8slite.apiserver.identity import new_uid
 from k8slite.apiserver.objects import encode, storage_key
-from k8slite.apiserver.registry.identity import new_uid
 from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.store.base import Changed, Write
 from k8slite.recovery import recover

@@ -22,8 +22,8 @@ from k8slite.apiserver.bootstrap.rbac import rbac_objects
 from k8slite.apiserver.bootstrap.renewal import renewed
 from k8slite.apiserver.flow.control import FLOW_SCHEMAS
 from k8slite.apiserver.flow.dangling import with_condition
+from k8slite.apiserver.identity import fill_created
 from k8slite.apiserver.objects import encode, storage_key
-from k8slite.apiserver.registry.identity import fill_created
 from k8slite.apiserver.registry.verbs.managed_fields import SERVER_MANAGER
 from k8slite.apiserver.request.call import Context
 from k8slite.apiserver.request.negotiation import read

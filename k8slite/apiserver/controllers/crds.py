@@ -12,20 +12,20 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import trio
 
-from k8slite.api.custom.kinds import Names, accept_names, custom_kinds
+from k8slite.api.custom_kinds import Names, accept_names, custom_kinds
 from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS, KIND, KINDS
 from k8slite.api.meta import Obj, condition_is, copy, format_time, set_condition
 from k8slite.api.status import ApiError
 from k8slite.api.validation.definitions.spec import approval
 from k8slite.api.validation.extensions import bundle_problem
+from k8slite.apiserver.loops import rewrite, run_rounds
 from k8slite.apiserver.objects import resource_prefix
-from k8slite.apiserver.registry.kinds.custom import CLEANUP
 from k8slite.apiserver.registry.verbs.deletes import DeleteOptions, delete_object
 from k8slite.apiserver.registry.verbs.managed_fields import track_own_status
 from k8slite.apiserver.request.call import Context, internal_call
 from k8slite.apiserver.store.base import Changed, Write
+from k8slite.apiserver.strategies.custom import CLEANUP
 from k8slite.apiserver.watching.entry import Entry
-from k8slite.apiserver.watching.loops import rewrite, run_rounds
 from raftkv.errors import KvError
 
 __all__ = ["run_definitions"]

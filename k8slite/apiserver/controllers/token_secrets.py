@@ -11,8 +11,8 @@ import base64
 from k8slite.api.kinds import CONFIG_MAPS, SECRETS, SERVICE_ACCOUNTS
 from k8slite.api.meta import Obj, copy
 from k8slite.apiserver.auth.jwt import LEGACY_ISSUER
+from k8slite.apiserver.loops import rewrite, run_rounds
 from k8slite.apiserver.request.call import Context
-from k8slite.apiserver.watching.loops import rewrite, run_rounds
 
 __all__ = ["filled", "run_account_secrets"]
 

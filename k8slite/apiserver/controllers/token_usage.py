@@ -12,9 +12,9 @@ import trio
 from k8slite.api.kinds import SECRETS
 from k8slite.api.meta import copy, format_time
 from k8slite.apiserver.auth.accounts import LAST_USED
+from k8slite.apiserver.loops import rewrite
 from k8slite.apiserver.request.call import Context
 from k8slite.apiserver.watching.entry import Entry
-from k8slite.apiserver.watching.loops import rewrite
 
 __all__ = ["run_token_uses"]
 

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from k8slite.api.caches import Memo
 from k8slite.api.meta import Obj
-from k8slite.apiserver.auth.user import User
-from k8slite.apiserver.request.info import RequestInfo
+from k8slite.apiserver.http.request_info import RequestInfo
+from k8slite.apiserver.user import User
 
 __all__ = ["Classifier", "Flow"]
 

@@ -8,11 +8,11 @@ from typing import NamedTuple
 
 from k8slite.api.kinds import KIND
 from k8slite.api.meta import Obj
-from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.flow.classify import Classifier
 from k8slite.apiserver.flow.levels import Level
+from k8slite.apiserver.http.request_info import RequestInfo
 from k8slite.apiserver.kind_table import KindTable
-from k8slite.apiserver.request.info import RequestInfo
+from k8slite.apiserver.user import User
 from k8slite.apiserver.watching.watch_cache import WatchCache
 
 __all__ = ["FLOW_SCHEMAS", "LEVELS", "FlowControl"]

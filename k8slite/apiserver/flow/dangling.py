@@ -6,8 +6,8 @@ from k8slite.api.apply import server_side_apply
 from k8slite.api.meta import Obj, format_time, get_condition
 from k8slite.api.status import quote
 from k8slite.apiserver.flow.control import FLOW_SCHEMAS, LEVELS
+from k8slite.apiserver.loops import rewrite, run_rounds
 from k8slite.apiserver.request.call import Context
-from k8slite.apiserver.watching.loops import rewrite, run_rounds
 
 __all__ = ["run_dangling", "with_condition"]
 

@@ -14,8 +14,8 @@ import orjson
 import trio
 
 from k8slite.api.meta import Obj
-from k8slite.apiserver.audit.decision import Decision
-from k8slite.apiserver.auth.user import User
+from k8slite.apiserver.http.audit_decision import Decision
+from k8slite.apiserver.user import User
 from raftkv.base.host import Address
 from raftkv.base.tls import TlsStream
 

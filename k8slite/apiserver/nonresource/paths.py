@@ -10,6 +10,7 @@ from k8slite.api.status import ApiError, method_not_supported
 from k8slite.apiserver.core import Core
 from k8slite.apiserver.flow.dump import levels_text
 from k8slite.apiserver.http.message import Request, Response
+from k8slite.apiserver.http.request_info import RequestInfo
 from k8slite.apiserver.nonresource.discovery import (
     serve_api,
     serve_apis,
@@ -23,7 +24,6 @@ from k8slite.apiserver.observability.health import (
     serve_health,
 )
 from k8slite.apiserver.observability.zpages import serve_flagz, serve_statusz
-from k8slite.apiserver.request.info import RequestInfo
 from k8slite.apiserver.routes import no_page, unknown_path
 from k8slite.apiserver.version import VERSION
 from k8slite.client.metrics import TEXT_TYPE

@@ -1,1 +1,1 @@
-"""Metrics, health checks and status pages."""
+"""Gauges, health checks and status pages."""

@@ -19,9 +19,9 @@ import trio
 from k8slite.api.kinds import SERVICES
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
+from k8slite.apiserver.outbound.connection import secured
 from k8slite.apiserver.outbound.endpoints import Endpoint, PodOnNode, ready_endpoints
-from k8slite.apiserver.streaming.backend import secured
-from k8slite.apiserver.streaming.kubelets import address_of_kubelet, forward_to_pod
+from k8slite.apiserver.outbound.kubelets import address_of_kubelet, forward_to_pod
 from k8slite.apiserver.watching.watch_cache import WatchCache
 from k8slite.streaming.bytes import why
 from raftkv.base.host import Address, Host

@@ -1,1 +1,1 @@
-"""The handlers of resources: verbs, strategies of kinds, subresources and virtual resources."""
+"""The handlers of resources: verbs, subresources and virtual resources."""

@@ -17,22 +17,22 @@ from attrs import define, field
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.api.status import bad_request
-from k8slite.apiserver.admission.configuration import Settings
+from k8slite.apiserver.admission_configuration import Settings
 from k8slite.apiserver.auth.authenticate import Authenticator
 from k8slite.apiserver.auth.authorize import Authorizer
 from k8slite.apiserver.auth.jwt import Signer
 from k8slite.apiserver.auth.rbac import Attributes
-from k8slite.apiserver.auth.user import SERVER, User
 from k8slite.apiserver.config import ApiserverConfig
 from k8slite.apiserver.http.connection_tracker import ConnectionTracker
 from k8slite.apiserver.http.message import Peer, Request
+from k8slite.apiserver.http.request_info import RequestInfo, is_true
 from k8slite.apiserver.kind_table import KindTable
+from k8slite.apiserver.metrics import Metrics
 from k8slite.apiserver.objects import storage_key, storage_kind
-from k8slite.apiserver.observability.metrics import Metrics
 from k8slite.apiserver.outbound.backends import Backends
-from k8slite.apiserver.request.info import RequestInfo, is_true
 from k8slite.apiserver.store.base import Store
 from k8slite.apiserver.store.encrypted import EncryptedStore
+from k8slite.apiserver.user import SERVER, User
 from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.watch_cache import WatchCache
 from raftkv.base.host import Host

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from k8slite.api.status import ApiError, too_large
+from k8slite.apiserver.store.base import store_unavailable
 from k8slite.recovery import report
 from raftkv.errors import KvError, NotApplied, UnknownOutcome
 
-__all__ = ["TooCostly", "as_api_error", "store_unavailable"]
+__all__ = ["TooCostly", "as_api_error"]
 
 
 class TooCostly(Exception):
@@ -30,8 +31,3 @@ def as_api_error(error: Exception, where: str) -> ApiError:
             return ApiError(500, "", str(error))
     report(error, where)
     return ApiError(500, "InternalError", f"Internal error occurred: {error!r}")
-
-
-def store_unavailable(error: object) -> ApiError:
-    """503, for a request that certainly changed nothing because the store did not answer."""
-    return ApiError(503, "ServiceUnavailable", f"the store is not available: {error}", None, 1)

@@ -192,7 +192,7 @@ JSON = NegotiatedFormat()
 def read(kind: Kind, entry: Entry) -> Obj:
     """Decode an entry as a new object in the requested version.
 
-    Entries that only a webhook can convert must have been converted by `versions.prepare`.
+    Entries that only a webhook can convert must have been converted by `custom_versions.prepare`.
     """
     if kind.stored_as:
         found = entry.converted.get(kind.version)

@@ -31,8 +31,8 @@ from k8slite.api.status import (
 )
 from k8slite.api.values.numbers import NotANumber, parse_int
 from k8slite.apiserver.http.message import Request
+from k8slite.apiserver.http.request_info import is_true
 from k8slite.apiserver.request.call import Call
-from k8slite.apiserver.request.info import is_true
 from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.events import Attribute
 
@@ -59,7 +59,7 @@ class Selection(NamedTuple):
     """The label and field selector of a request.
 
     `converts`: the kind, if selectable fields differ between its versions. Entries must then have
-    been converted by `versions.prepare`.
+    been converted by `custom_versions.prepare`.
     """
 
     labels: LabelSelector

@@ -11,6 +11,8 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import NamedTuple, Protocol
 
+from k8slite.api.status import ApiError
+
 __all__ = [
     "ANY",
     "Batch",
@@ -24,6 +26,7 @@ __all__ = [
     "Write",
     "prefix_end",
     "revision_of",
+    "store_unavailable",
 ]
 
 
@@ -164,3 +167,8 @@ def prefix_end(prefix: bytes) -> bytes:
     assert prefix
     assert prefix[-1] < 255
     return prefix[:-1] + bytes([prefix[-1] + 1])
+
+
+def store_unavailable(error: object) -> ApiError:
+    """503, for a request that certainly changed nothing because the store did not answer."""
+    return ApiError(503, "ServiceUnavailable", f"the store is not available: {error}", None, 1)

@@ -7,10 +7,10 @@ import ssl
 import trio
 
 from k8slite.api.status import ApiError
+from k8slite.apiserver.outbound.connection import Backend, secured, unreachable
 from k8slite.apiserver.outbound.endpoints import PodOnNode
+from k8slite.apiserver.outbound.kubelets import address_of_kubelet, forward_to_pod
 from k8slite.apiserver.request.call import Call
-from k8slite.apiserver.streaming.backend import Backend, secured, unreachable
-from k8slite.apiserver.streaming.kubelets import address_of_kubelet, forward_to_pod
 from k8slite.streaming.bytes import BROKEN
 from raftkv.base.host import Address
 

@@ -9,7 +9,7 @@ import trio
 
 from k8slite.api.status import ApiError
 from k8slite.apiserver.http.message import UpgradeResponse
-from k8slite.apiserver.streaming.backend import Backend
+from k8slite.apiserver.outbound.connection import Backend
 from k8slite.streaming.bytes import BROKEN, LINGER_SECONDS, ByteStream, HangUp
 from k8slite.streaming.upgrade import UpgradeRefused, choose_websocket
 from k8slite.streaming.websocket import WebSocket

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping
 import trio
 
 from k8slite.apiserver.http.message import Response, StreamResponse, UpgradeResponse, Writer, chunk
-from k8slite.apiserver.streaming.backend import Backend, Header, unreachable
+from k8slite.apiserver.outbound.connection import Backend, Header, unreachable
 from k8slite.apiserver.streaming.links import LinkRewriter
 from k8slite.streaming.bytes import BROKEN, ByteStream, relay
 

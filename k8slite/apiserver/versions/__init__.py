@@ -1,1 +1,1 @@
-"""Converts objects between the versions of their kind."""
+"""Converts objects of built-in kinds between the versions of their kind."""

@@ -19,8 +19,7 @@ import trio
 from k8slite.api.kinds import Kind
 from k8slite.api.status import ApiError, too_large_resource_version
 from k8slite.apiserver.objects import FAULTS_RESOURCE, ROOT, parse_key, storage_kind
-from k8slite.apiserver.request.errors import store_unavailable
-from k8slite.apiserver.store.base import Batch, Store, Watch, prefix_end
+from k8slite.apiserver.store.base import Batch, Store, Watch, prefix_end, store_unavailable
 from k8slite.apiserver.watching.cache import KindCache
 from k8slite.apiserver.watching.dispatcher import Dispatcher
 from k8slite.apiserver.watching.events import Written

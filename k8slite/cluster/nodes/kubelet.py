@@ -70,7 +70,7 @@ def _measuring(context: Context) -> Measure:
 
 def _kubelet_config(context: Context, root: Path, pod_cidr: str) -> KubeletConfig:
     from k8slite.kubelet.config import KubeletConfig, KubeletTimings
-    from k8slite.kubelet.eviction.thresholds import HARD, MEMORY, NODE_FS, Threshold
+    from k8slite.kubelet.eviction_thresholds import HARD, MEMORY, NODE_FS, Threshold
     from k8slite.kubelet.images.garbage import Policy
     from k8slite.kubelet.images.puller import docker_config_path
 

@@ -109,7 +109,7 @@ def _check_contents(arguments: argparse.Namespace) -> None:
         for setting in ADMISSION_PLUGINS:
             flag, given = flag_of(setting), getattr(arguments, setting)
             if given:
-                from k8slite.apiserver.admission.plugins import check_names, names_in
+                from k8slite.apiserver.admission_plugins import check_names, names_in
 
                 check_names(names_in(given), ())
         flag = "--feature-gates"

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from k8slite.api.cel.policy_checks import type_warnings, with_custom
 from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS, KIND
 from k8slite.api.meta import Obj, copy, generation
+from k8slite.api.policy_checks import type_warnings, with_custom
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Update
 from k8slite.controllers.context import Context, enqueue_to

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from k8slite.api.meta import Obj, namespace
+from k8slite.api.selectors import shown_selector
 
 __all__ = [
     "NO_SELECTOR",
@@ -14,7 +15,6 @@ __all__ = [
     "ambiguous",
     "failure_of",
     "name_of",
-    "shown_selector",
     "source_of",
     "unreadable",
 ]
@@ -107,19 +107,3 @@ def name_of(metric: Obj) -> str:
     if kind == "Object" and not per_pod:
         return f"{source['describedObject']['kind']} metric {own}"
     return f"external metric {own}({shown_selector(source['metric'].get('selector'))})"
-
-
-def shown_selector(selector: Obj | None) -> str:
-    """A LabelSelector as Go prints it."""
-    if selector is None:
-        return "nil"
-    labels = "".join(f"{k}: {v}," for k, v in sorted((selector.get("matchLabels") or {}).items()))
-    rules = "".join(
-        f"LabelSelectorRequirement{{Key:{rule['key']},Operator:{rule['operator']},"
-        f"Values:[{' '.join(rule.get('values') or ())}],}},"
-        for rule in selector.get("matchExpressions") or ()
-    )
-    return (
-        f"&LabelSelector{{MatchLabels:map[string]string{{{labels}}},"
-        f"MatchExpressions:[]LabelSelectorRequirement{{{rules}}},}}"
-    )

@@ -33,11 +33,10 @@ from k8slite.api.meta import (
     set_condition,
     uid,
 )
-from k8slite.api.selectors import from_object
+from k8slite.api.selectors import from_object, shown_selector
 from k8slite.api.status import ApiError
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Note, Update
-from k8slite.controllers.autoscaling.autoscale_words import shown_selector
 from k8slite.controllers.context import Context, enqueue_to
 from k8slite.controllers.custom_kinds import CustomKinds
 from k8slite.controllers.execute import carry_out

@@ -12,7 +12,6 @@ from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
 from k8slite.api.values.duration import format_duration
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.kubelet.containers.problem import StartProblem
 from k8slite.kubelet.context import Context
 from k8slite.kubelet.images.credentials import (
     BadCredentials,
@@ -23,6 +22,7 @@ from k8slite.kubelet.images.credentials import (
 )
 from k8slite.kubelet.images.helpers import ask_helper
 from k8slite.kubelet.images.reference import InvalidReference, Reference, parse_reference
+from k8slite.kubelet.problem import StartProblem
 from k8slite.kubelet.runtime.interface import Image, RuntimeFailure
 
 __all__ = ["ensure_image"]

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from k8slite.api.meta import Obj
 from k8slite.api.values.quantity import milli_value, value
-from k8slite.kubelet.containers.fields import cpu_shares
+from k8slite.kubelet.inputs.fields import cpu_shares
 from k8slite.kubelet.node.apparmor import profile_of
 from k8slite.kubelet.runtime.interface import Resources, Security
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from k8slite.api.kinds import RUNTIME_CLASSES
 from k8slite.api.meta import Obj
-from k8slite.kubelet.containers.dns import kernel_hostname
 from k8slite.kubelet.containers.resources import memory_of, resources_of
 from k8slite.kubelet.context import Context
+from k8slite.kubelet.inputs.dns import kernel_hostname
 from k8slite.kubelet.pods import grace_seconds, host_ports
 from k8slite.kubelet.runtime.interface import ConfigFailure, Resources, SandboxConfig
 

@@ -12,14 +12,14 @@ from typing import Final
 
 from k8slite.api.meta import Obj
 from k8slite.api.values.cidrs import addresses_of
-from k8slite.kubelet.containers.problem import StartProblem, step
+from k8slite.kubelet.containers.pod_volumes import PodVolumes
 from k8slite.kubelet.containers.sandbox import sandbox_config
 from k8slite.kubelet.containers.starter import Starter
 from k8slite.kubelet.context import Context
 from k8slite.kubelet.plan import SANDBOX, Failure, Waiting, backoff_key
 from k8slite.kubelet.pods import Observed, all_containers, unsupported
+from k8slite.kubelet.problem import StartProblem, step
 from k8slite.kubelet.runtime.interface import ContainerState, SandboxStatus
-from k8slite.kubelet.volumes.pod_volumes import PodVolumes
 from raftkv.base.backoff import Backoff
 
 __all__ = ["PodSetup"]

@@ -16,22 +16,22 @@ import attrs
 import trio
 
 from k8slite.api.meta import Obj
-from k8slite.kubelet.containers.environment import (
+from k8slite.kubelet.containers.hooks import run_hook
+from k8slite.kubelet.containers.pod_volumes import PodVolumes
+from k8slite.kubelet.containers.pulling import ensure_image
+from k8slite.kubelet.containers.resources import memory_of, resources_of, security_of
+from k8slite.kubelet.containers.termination import stop_containers
+from k8slite.kubelet.context import Context
+from k8slite.kubelet.inputs.environment import (
     file_references,
     make_environment,
     references,
     service_variables,
 )
-from k8slite.kubelet.containers.expansion import expand_words
-from k8slite.kubelet.containers.hooks import run_hook
-from k8slite.kubelet.containers.objects import fetch
-from k8slite.kubelet.containers.problem import StartProblem, describe, step
-from k8slite.kubelet.containers.pulling import ensure_image
-from k8slite.kubelet.containers.resources import memory_of, resources_of, security_of
-from k8slite.kubelet.containers.termination import stop_containers
-from k8slite.kubelet.context import Context
+from k8slite.kubelet.inputs.expansion import expand_words
 from k8slite.kubelet.paths import LOG_DIRECTORY, Paths
 from k8slite.kubelet.pods import Observed, full_name, grace_seconds, init_containers, spec_hash
+from k8slite.kubelet.problem import StartProblem, describe, step
 from k8slite.kubelet.runtime.interface import (
     ConfigFailure,
     ContainerConfig,
@@ -41,7 +41,7 @@ from k8slite.kubelet.runtime.interface import (
     StartFailure,
 )
 from k8slite.kubelet.runtime.local.oci.users import RootRefused
-from k8slite.kubelet.volumes.pod_volumes import PodVolumes
+from k8slite.kubelet.volumes.objects import fetch
 
 
 @attrs.frozen

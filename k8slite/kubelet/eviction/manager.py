@@ -16,7 +16,7 @@ from k8slite.api.meta import Obj
 from k8slite.kubelet.config import KubeletConfig
 from k8slite.kubelet.eviction.disk import with_disk
 from k8slite.kubelet.eviction.ranking import Using, Verdict, over_limits, rank, verdict
-from k8slite.kubelet.eviction.thresholds import (
+from k8slite.kubelet.eviction_thresholds import (
     CONDITION_OF,
     RESOURCE_OF,
     Observation,

@@ -14,7 +14,7 @@ import attrs
 from k8slite.api.helpers.quota import pod_total
 from k8slite.api.meta import Obj
 from k8slite.api.values.quantity import canonical, value
-from k8slite.kubelet.eviction.thresholds import RESOURCE_OF, Observation, Threshold
+from k8slite.kubelet.eviction_thresholds import RESOURCE_OF, Observation, Threshold
 from k8slite.kubelet.pods import all_containers, containers, is_mirror, is_static
 
 __all__ = ["Using", "Verdict", "is_critical", "over_limits", "rank", "verdict"]

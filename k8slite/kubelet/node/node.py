@@ -13,7 +13,7 @@ from k8slite.api.meta import Obj, format_time
 from k8slite.api.values.cidrs import first_range
 from k8slite.api.values.quantity import subtract
 from k8slite.kubelet.config import KubeletConfig
-from k8slite.kubelet.eviction.thresholds import reserved
+from k8slite.kubelet.eviction_thresholds import reserved
 from k8slite.kubelet.runtime.interface import Features, Image
 from k8slite.text_files import read_host_file
 

@@ -12,12 +12,12 @@ import attrs
 import trio
 
 from k8slite.api.meta import Obj
-from k8slite.kubelet.containers.problem import describe
 from k8slite.kubelet.plan import Health
 from k8slite.kubelet.pods import find_container
 from k8slite.kubelet.probes.machine import ProbeKind, ProbeSpec, ProbeState, is_over, observe
 from k8slite.kubelet.probes.outcome import Outcome
 from k8slite.kubelet.probes.prober import probe
+from k8slite.kubelet.problem import describe
 from k8slite.kubelet.runtime.interface import ContainerStatus, Runtime
 from raftkv.base.host import Host
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import trio
 
 from k8slite.api.meta import Obj
-from k8slite.kubelet.containers.expansion import expand_words
+from k8slite.kubelet.inputs.expansion import expand_words
 from k8slite.kubelet.pods import named_port
 from k8slite.kubelet.probes.http_get import USER_AGENT, NoAnswer, http_get
 from k8slite.kubelet.probes.outcome import BODY_MAX, Outcome, os_words

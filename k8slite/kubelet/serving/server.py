@@ -28,8 +28,8 @@ from k8slite.kubelet.serving.configz import configuration
 from k8slite.kubelet.serving.http_server import Answer, Request, Takeover
 from k8slite.kubelet.serving.logs import LogOptions, follow_log
 from k8slite.kubelet.serving.node_logs import NodeLogs
+from k8slite.kubelet.serving.stats import Stats
 from k8slite.kubelet.serving.streaming import Streaming
-from k8slite.kubelet.stats.server import Stats
 from raftkv.base.host import Host
 
 

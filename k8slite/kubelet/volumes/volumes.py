@@ -13,12 +13,12 @@ import attrs
 
 from k8slite.api.meta import Obj
 from k8slite.api.values.quantity import value
-from k8slite.kubelet.containers.allowance import Allowance
-from k8slite.kubelet.containers.environment import Sources, data_of
-from k8slite.kubelet.containers.fields import NodeFacts, field_value, resource_value
+from k8slite.kubelet.inputs.allowance import Allowance
+from k8slite.kubelet.inputs.environment import Sources, data_of
+from k8slite.kubelet.inputs.fields import NodeFacts, field_value, resource_value
 from k8slite.kubelet.pods import all_containers, containers, init_containers
 from k8slite.kubelet.runtime.interface import ConfigFailure
-from k8slite.kubelet.volumes.csi.source import Source, inline_source
+from k8slite.kubelet.volumes.csi_source import Source, inline_source
 
 DEFAULT_MODE = 0o644
 

@@ -1,1 +1,1 @@
-"""The binding cycle, and the status of pods that got no node."""
+"""What a binding waits for (permits, volumes, claims), and the status of unscheduled pods."""

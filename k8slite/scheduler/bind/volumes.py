@@ -25,11 +25,11 @@ from k8slite.api.meta import Obj, name, namespace, resource_version, uid
 from k8slite.api.status import ApiError
 from k8slite.client.api import Api
 from k8slite.client.informer import Handler, SharedInformers
+from k8slite.scheduler import hints
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.cache.storage import COMPLETED, SELECTED_NODE, reaches
-from k8slite.scheduler.queueing import hints
-from k8slite.scheduler.queueing.hints import Change
+from k8slite.scheduler.hints import Change
 from k8slite.scheduler.results import BindFailed
 
 __all__ = ["VolumeBinder"]

@@ -9,7 +9,7 @@ from k8slite.api.helpers.taints import UNSCHEDULABLE, tolerates
 from k8slite.scheduler.cache.pod_info import HostPort, PodInfo, host_ports
 from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
 from k8slite.scheduler.framework import SKIP, Handle, Rejection
-from k8slite.scheduler.queueing.hints import (
+from k8slite.scheduler.hints import (
     ASSIGNED_POD,
     NODE,
     UNSCHEDULED_POD,

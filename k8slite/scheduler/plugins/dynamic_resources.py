@@ -34,7 +34,7 @@ from k8slite.scheduler.framework import (
     Rejection,
     scale_to_max,
 )
-from k8slite.scheduler.queueing.hints import (
+from k8slite.scheduler.hints import (
     DEVICE_CLASS,
     NODE,
     RESOURCE_CLAIM,

@@ -17,7 +17,7 @@ from k8slite.scheduler.framework import (
     Rejection,
     scale_to_max,
 )
-from k8slite.scheduler.queueing.hints import NODE, Action, Change, QueueingHint, becomes
+from k8slite.scheduler.hints import NODE, Action, Change, QueueingHint, becomes
 
 __all__ = ["NodeAffinity", "has_node_constraints", "matches_required"]
 

@@ -15,7 +15,7 @@ from k8slite.scheduler.cache.pod_info import PodInfo, pod_info
 from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
 from k8slite.scheduler.cache.terms import Choice, Term
 from k8slite.scheduler.framework import SCORE_MAX, SKIP, Handle, InvalidArgs, Rejection
-from k8slite.scheduler.queueing.hints import (
+from k8slite.scheduler.hints import (
     ASSIGNED_POD,
     NODE,
     UNSCHEDULED_POD,

@@ -19,7 +19,7 @@ from k8slite.scheduler.cycle.preempt import (
 )
 from k8slite.scheduler.extenders import Extenders
 from k8slite.scheduler.framework import Decision, Handle, InvalidArgs, PostFilterResult, Rejection
-from k8slite.scheduler.queueing.hints import ASSIGNED_POD, Action, Change, QueueingHint
+from k8slite.scheduler.hints import ASSIGNED_POD, Action, Change, QueueingHint
 
 __all__ = ["DefaultPreemption"]
 

@@ -14,7 +14,7 @@ from k8slite.scheduler.cache.pod_info import PodInfo, amounts, pod_requests
 from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
 from k8slite.scheduler.devices.extended import class_by_resource
 from k8slite.scheduler.framework import SCORE_MAX, SKIP, Handle, InvalidArgs, Rejection
-from k8slite.scheduler.queueing.hints import (
+from k8slite.scheduler.hints import (
     ASSIGNED_POD,
     DEVICE_CLASS,
     NODE,

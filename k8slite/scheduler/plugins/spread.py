@@ -20,9 +20,7 @@ from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
 from k8slite.scheduler.cache.terms import Choice
 from k8slite.scheduler.framework import SCORE_MAX, SKIP, Handle, InvalidArgs, Rejection
-from k8slite.scheduler.plugins.node_affinity import has_node_constraints, matches_required
-from k8slite.scheduler.plugins.taints import KEEPS_AWAY, first_untolerated
-from k8slite.scheduler.queueing.hints import (
+from k8slite.scheduler.hints import (
     ASSIGNED_POD,
     NODE,
     UNSCHEDULED_POD,
@@ -30,6 +28,8 @@ from k8slite.scheduler.queueing.hints import (
     Change,
     QueueingHint,
 )
+from k8slite.scheduler.plugins.node_affinity import has_node_constraints, matches_required
+from k8slite.scheduler.plugins.taints import KEEPS_AWAY, first_untolerated
 
 __all__ = ["TopologySpread"]
 

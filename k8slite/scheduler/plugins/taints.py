@@ -10,7 +10,7 @@ from k8slite.api.meta import Obj
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
 from k8slite.scheduler.framework import SKIP, Handle, Rejection, scale_to_max
-from k8slite.scheduler.queueing.hints import (
+from k8slite.scheduler.hints import (
     NODE,
     UNSCHEDULED_POD,
     Action,

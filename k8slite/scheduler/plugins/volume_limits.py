@@ -11,8 +11,7 @@ from k8slite.scheduler.cache.pod_info import PodInfo, pod_info
 from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
 from k8slite.scheduler.cache.storage import Storage
 from k8slite.scheduler.framework import SKIP, Handle, Rejection
-from k8slite.scheduler.plugins.volumes import is_its_claim
-from k8slite.scheduler.queueing.hints import (
+from k8slite.scheduler.hints import (
     ASSIGNED_POD,
     ATTACHMENT,
     CLAIM,
@@ -24,6 +23,7 @@ from k8slite.scheduler.queueing.hints import (
     Change,
     QueueingHint,
 )  # fmt: skip
+from k8slite.scheduler.plugins.volumes import is_its_claim
 
 __all__ = ["NodeVolumeLimits", "VolumeRestrictions", "VolumeZone"]
 

@@ -10,7 +10,7 @@ from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
 from k8slite.scheduler.cache.storage import Needs, Unusable, largest_volume, reaches
 from k8slite.scheduler.framework import SKIP, BindFailed, Handle, Rejection
-from k8slite.scheduler.queueing.hints import (
+from k8slite.scheduler.hints import (
     CAPACITY,
     CLAIM,
     CLASS,

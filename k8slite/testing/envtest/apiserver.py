@@ -15,7 +15,7 @@ import attrs
 import trio
 
 from k8slite.apiserver import flags
-from k8slite.apiserver.admission.plugins import check_names
+from k8slite.apiserver.admission_plugins import check_names
 from k8slite.apiserver.config import ApiserverConfig
 from k8slite.apiserver.features import enabled_by
 from k8slite.apiserver.server import Apiserver

@@ -27,8 +27,8 @@ from raftkv.bench.cells import POSITIVE, run_queue
 from raftkv.bench.children import Child, open_child
 from raftkv.bench.command import add_output, conclude, table
 from raftkv.bench.latency import percentile
-from raftkv.bench.load.filling import fill
 from raftkv.bench.processes import BenchFailed, Running
+from raftkv.bench.stores.filling import fill
 from raftkv.bench.stores.table import leader_of, open_store
 from raftkv.client import KvClient, open_client
 from raftkv.client.router import UNREACHABLE

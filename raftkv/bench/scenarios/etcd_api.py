@@ -20,9 +20,9 @@ from raftkv.base.cli.progress import Progress, open_progress
 from raftkv.bench.cells import LoadOptions, figures, load
 from raftkv.bench.command import add_output, conclude, table
 from raftkv.bench.load.closed_loop import WARM_UP_SECONDS
-from raftkv.bench.load.filling import fill
 from raftkv.bench.processes import Running
 from raftkv.bench.stores.etcd import find_etcd
+from raftkv.bench.stores.filling import fill
 from raftkv.bench.stores.table import open_store
 
 __all__ = ["add_arguments", "measure", "run"]

@@ -19,8 +19,8 @@ from raftkv.base.cli.progress import Progress, open_progress
 from raftkv.bench.cells import POSITIVE, Cell, LoadOptions, figures, load
 from raftkv.bench.command import add_output, conclude, numbers, table
 from raftkv.bench.load.closed_loop import WARM_UP_SECONDS
-from raftkv.bench.load.filling import fill
 from raftkv.bench.report.comparison import add_ratios
+from raftkv.bench.stores.filling import fill
 from raftkv.bench.stores.table import open_store
 
 __all__ = ["Reads", "add_arguments", "measure", "run"]

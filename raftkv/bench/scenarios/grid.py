@@ -15,11 +15,11 @@ import attrs
 from raftkv.base.cli.progress import open_progress
 from raftkv.bench.cells import POSITIVE, Cell, LoadOptions, figures, load
 from raftkv.bench.load.closed_loop import WARM_UP_SECONDS
-from raftkv.bench.load.filling import fill
 from raftkv.bench.processes import Running, TlsFiles
 from raftkv.bench.report.comparison import add_differences, add_ratios
 from raftkv.bench.sites.placement import Placement
 from raftkv.bench.sites.processes import open_placed
+from raftkv.bench.stores.filling import fill
 from raftkv.bench.stores.links import NO_WIRES, Wires
 from raftkv.bench.stores.remote import open_remote
 from raftkv.bench.stores.table import open_store

@@ -24,9 +24,9 @@ from raftkv.base.cli.progress import Progress, open_progress
 from raftkv.base.linux.host import OsHost
 from raftkv.bench.cells import POSITIVE, run_queue
 from raftkv.bench.command import add_output, conclude, numbers, table
-from raftkv.bench.load.filling import fill
 from raftkv.bench.load.sources import key_of
 from raftkv.bench.processes import BenchFailed, Running
+from raftkv.bench.stores.filling import fill
 from raftkv.bench.stores.table import open_store
 from raftkv.client import open_client
 

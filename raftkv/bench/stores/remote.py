@@ -12,8 +12,8 @@ from typing import Final
 import trio
 
 from raftkv.base.host import parse_address
-from raftkv.bench.load.filling import exchange
 from raftkv.bench.processes import BenchFailed, Running, TlsFiles
+from raftkv.bench.stores.filling import exchange
 from raftkv.client import connect
 from raftkv.client.router import UNREACHABLE
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from k8slite.api.cel.policy_checks import type_warnings, with_custom
+from k8slite.api.policy_checks import type_warnings, with_custom
 
 
 def policy(*resources: str, group: str = "apps", **validation: str) -> dict[str, Any]:

@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 
 from k8slite.api.apply import server_side_apply
 from k8slite.api.apply.typed import typed_problems
-from k8slite.api.custom.kinds import custom_kinds, validate_custom
 from k8slite.api.custom.nested_schemas import normalise_schemas
 from k8slite.api.custom.shape import apply_schema_defaults, prune
+from k8slite.api.custom_kinds import custom_kinds, validate_custom
 from k8slite.api.encoding.normalise import BadValue, WrongType
 from k8slite.api.meta import copy
 from k8slite.api.openapi import v3 as openapi

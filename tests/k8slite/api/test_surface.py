@@ -7,8 +7,8 @@ from typing import Any
 import orjson
 import pytest
 
+from k8slite.api import custom_kinds as custom
 from k8slite.api import defaults, discovery, kinds, strategies, tables, validation
-from k8slite.api.custom import kinds as custom
 from k8slite.api.kinds import CONFIG_MAPS, DEPLOYMENTS, KIND, PODS, SECRETS, SERVICES
 from k8slite.api.meta import Obj, copy
 from k8slite.api.openapi import v3 as openapi

@@ -11,11 +11,12 @@ import pytest
 import trio
 import yaml
 
-from k8slite.apiserver.audit.files import LogFile, Rotation, old_name, too_many
+from k8slite.apiserver.audit.files import LogFile, old_name, too_many
 from k8slite.apiserver.audit.policy import read_policy
-from k8slite.apiserver.auth.user import User
+from k8slite.apiserver.config import Rotation
 from k8slite.apiserver.http.message import Peer, Request
-from k8slite.apiserver.request.info import request_info
+from k8slite.apiserver.http.request_info import request_info
+from k8slite.apiserver.user import User
 from tests.k8slite.apiserver.support import (
     Watcher,
     encode_request,

@@ -20,7 +20,7 @@ from k8slite.apiserver.http import buffers
 from k8slite.apiserver.http.connection import serve_connection
 from k8slite.apiserver.http.connection_tracker import ConnectionTracker
 from k8slite.apiserver.http.message import Request, Response
-from k8slite.apiserver.registry.kinds import strategy
+from k8slite.apiserver.strategies import strategy
 from k8slite.apiserver.watchdog import Usage, watchdog
 from k8slite.apiserver.watching import cache
 from tests.k8slite.apiserver.support import Session, config_map, open_session, open_test_apiserver

@@ -9,8 +9,8 @@ import pytest
 import trio
 
 from k8slite.api.kinds import CONFIG_MAPS
+from k8slite.apiserver.loops import run_rounds
 from k8slite.apiserver.server import Apiserver
-from k8slite.apiserver.watching.loops import run_rounds
 from raftkv.errors import NoLeader, UnknownOutcome
 from tests.k8slite.apiserver.support import Session, config_map, open_watch
 

@@ -7,12 +7,12 @@ import trio
 import trio.testing
 
 from k8slite.api.status import ApiError
-from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.bootstrap.flow import flow_objects
 from k8slite.apiserver.flow.classify import Classifier
 from k8slite.apiserver.flow.control import FLOW_SCHEMAS
 from k8slite.apiserver.flow.levels import Level
-from k8slite.apiserver.request.info import RequestInfo
+from k8slite.apiserver.http.request_info import RequestInfo
+from k8slite.apiserver.user import User
 from tests.k8slite.apiserver.support import Session, open_session, open_test_apiserver
 
 NODE = User("system:node:n", "", ("system:nodes", "system:authenticated"))

@@ -11,9 +11,9 @@ from k8slite.api.status import ApiError
 from k8slite.apiserver.auth.authorize import Authorizer
 from k8slite.apiserver.auth.impersonation import Impersonator, wanted_user
 from k8slite.apiserver.auth.rbac import Attributes, Decision, Rule
-from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.http.message import Peer, Request
 from k8slite.apiserver.http.parser import RequestParser
+from k8slite.apiserver.user import User
 
 ALICE = User("alice")
 AGENT = User(

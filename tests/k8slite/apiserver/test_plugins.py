@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from k8slite.apiserver.admission.configuration import read_admission
-from k8slite.apiserver.admission.plugins import Plugins
+from k8slite.apiserver.admission_configuration import read_admission
+from k8slite.apiserver.admission_plugins import Plugins
 from tests.k8slite.apiserver.support import Session, open_session, open_test_apiserver
 
 CORE = "/api/v1/namespaces"

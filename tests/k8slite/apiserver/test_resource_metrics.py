@@ -12,7 +12,7 @@ import trio
 
 from k8slite.api.helpers.resource_metrics import pod_metrics
 from k8slite.api.values.quantity import milli_value
-from k8slite.apiserver.outbound import kubelet_stats
+from k8slite.apiserver.registry.virtual import kubelet_stats
 from tests.k8slite.apiserver.support import ALICE, Session, open_session, open_test_apiserver
 
 TIME = "2026-01-02T03:04:05Z"

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from k8slite.apiserver.registry.kinds.ip_families import settle_families
 from k8slite.apiserver.server import Apiserver
+from k8slite.apiserver.strategies.ip_families import settle_families
 from tests.k8slite.apiserver.support import Session, open_session, open_test_apiserver
 
 SERVICES = "/api/v1/namespaces/default/services"

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import trio
 
-from k8slite.api.custom.kinds import custom_kinds
+from k8slite.api.custom_kinds import custom_kinds
 from k8slite.api.kinds import (
     CUSTOM_RESOURCE_DEFINITIONS,
     DEPLOYMENTS,

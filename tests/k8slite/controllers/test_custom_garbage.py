@@ -6,7 +6,7 @@ from typing import Any
 
 import trio
 
-from k8slite.api.custom.kinds import custom_kinds
+from k8slite.api.custom_kinds import custom_kinds
 from k8slite.api.kinds import (
     CONFIG_MAPS,
     CUSTOM_RESOURCE_DEFINITIONS,

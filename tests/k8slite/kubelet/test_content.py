@@ -9,15 +9,15 @@ from typing import Any
 import pytest
 
 from k8slite.api.meta import Obj
-from k8slite.kubelet.containers.allowance import Allowance
-from k8slite.kubelet.containers.environment import (
+from k8slite.kubelet.inputs.allowance import Allowance
+from k8slite.kubelet.inputs.environment import (
     Sources,
     make_environment,
     references,
     service_variables,
 )
-from k8slite.kubelet.containers.fields import NodeFacts, field_value, resource_value
-from k8slite.kubelet.containers.variables import parse_variables
+from k8slite.kubelet.inputs.fields import NodeFacts, field_value, resource_value
+from k8slite.kubelet.inputs.variables import parse_variables
 from k8slite.kubelet.runtime.interface import (
     ConfigFailure,
 )

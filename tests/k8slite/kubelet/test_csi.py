@@ -16,8 +16,8 @@ from k8slite.api.meta import Obj
 from k8slite.kubelet.cleanup import cleanup, leftovers
 from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.volumes.csi.node import with_driver
-from k8slite.kubelet.volumes.csi.source import Source, attachment_name, inline_source, source_of
 from k8slite.kubelet.volumes.csi.volumes import mounted_claims
+from k8slite.kubelet.volumes.csi_source import Source, attachment_name, inline_source, source_of
 from tests.k8slite.kubelet.drivers import Start, starting
 from tests.k8slite.kubelet.test_kubelet_real import log_of, open_real
 from tests.k8slite.kubelet.world import NODE, KubeletApi, container, pod

@@ -17,7 +17,7 @@ from k8slite.kubelet.config import KubeletTimings
 from k8slite.kubelet.eviction.disk import with_disk
 from k8slite.kubelet.eviction.manager import EvictionManager
 from k8slite.kubelet.eviction.ranking import Using, over_limits, rank, verdict
-from k8slite.kubelet.eviction.thresholds import (
+from k8slite.kubelet.eviction_thresholds import (
     HARD,
     MEMORY,
     NODE_FS,

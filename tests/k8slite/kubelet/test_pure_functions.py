@@ -10,10 +10,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from k8slite.api.meta import Obj
-from k8slite.kubelet.containers.dns import hostname_of, hosts_file, resolv_conf
-from k8slite.kubelet.containers.expansion import expand
-from k8slite.kubelet.containers.fields import NodeFacts
 from k8slite.kubelet.containers.resources import resources_of, security_of
+from k8slite.kubelet.inputs.dns import hostname_of, hosts_file, resolv_conf
+from k8slite.kubelet.inputs.expansion import expand
+from k8slite.kubelet.inputs.fields import NodeFacts
 from k8slite.kubelet.network import LoopbackNetwork
 from k8slite.kubelet.probes.machine import ProbeKind, ProbeSpec, ProbeState, is_over, observe
 from k8slite.kubelet.runtime.interface import (

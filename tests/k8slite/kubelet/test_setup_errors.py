@@ -13,12 +13,11 @@ import trio
 from k8slite.api.kinds import PODS
 from k8slite.client.errors import Unreachable
 from k8slite.kubelet import kubelet
-from k8slite.kubelet.containers import sandbox, starter
+from k8slite.kubelet.containers import pod_volumes, sandbox, starter
 from k8slite.kubelet.context import NoClaims, NoDevices
 from k8slite.kubelet.network import LoopbackNetwork
 from k8slite.kubelet.runtime.fake import FakeRuntime
 from k8slite.kubelet.runtime.interface import Features, RuntimeFailure
-from k8slite.kubelet.volumes import pod_volumes
 from tests.k8slite.kubelet.test_server import open_logging_node
 from tests.k8slite.kubelet.world import container, open_fake_node, pod
 

@@ -19,12 +19,12 @@ from k8slite.kubelet.runtime.fake import open_fake_runtime
 from k8slite.kubelet.runtime.interface import ContainerState, ContainerStatus, Usage
 from k8slite.kubelet.runtime.local.usage import ProcessTable, of_group, of_process
 from k8slite.kubelet.serving.http_server import Request
+from k8slite.kubelet.serving.stats import Stats
 from k8slite.kubelet.stats.exposition import cadvisor_text, resource_text
 from k8slite.kubelet.stats.kubelet_metrics import kubelet_text, measure
 from k8slite.kubelet.stats.machine import read_machine_state
 from k8slite.kubelet.stats.sample import Sample
 from k8slite.kubelet.stats.sampler import Sampler
-from k8slite.kubelet.stats.server import Stats
 from k8slite.kubelet.stats.summary import (
     FileSystem,
     MachineState,

@@ -18,7 +18,7 @@ from k8slite.scheduler.config import default_profile
 from k8slite.scheduler.cycle.decide import decide, nodes_to_find
 from k8slite.scheduler.cycle.preempt import candidates, cheapest, useless_message
 from k8slite.scheduler.framework import Handle
-from k8slite.scheduler.queueing.hints import Action, assigned_change
+from k8slite.scheduler.hints import Action, assigned_change
 from k8slite.scheduler.results import Decision
 from tests.k8slite.scheduler.objects import node, pod
 

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from k8slite.api.meta import Obj
+from k8slite.scheduler import hints
 from k8slite.scheduler.cache.pod_info import pod_info
 from k8slite.scheduler.config import default_profile
-from k8slite.scheduler.queueing import hints
-from k8slite.scheduler.queueing.hints import (
+from k8slite.scheduler.hints import (
     Change,
     assigned_change,
     node_change,

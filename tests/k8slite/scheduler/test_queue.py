@@ -7,8 +7,8 @@ from typing import Any
 from k8slite.api.meta import Obj
 from k8slite.scheduler.cache.pod_info import PodInfo, pod_info
 from k8slite.scheduler.config import default_profile
-from k8slite.scheduler.queueing.hints import ASSIGNED_POD, Action, Change, node_change
-from k8slite.scheduler.queueing.queue import CHANGES_MAX, UNSCHEDULABLE_SECONDS_MAX, SchedulingQueue
+from k8slite.scheduler.hints import ASSIGNED_POD, Action, Change, node_change
+from k8slite.scheduler.queue import CHANGES_MAX, UNSCHEDULABLE_SECONDS_MAX, SchedulingQueue
 from tests.k8slite.scheduler.objects import node, pod
 
 

@@ -19,7 +19,7 @@ from k8slite.scheduler.cache.pod_info import pod_info, pod_requests
 from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.config import default_profile
 from k8slite.scheduler.handlers import Watchers
-from k8slite.scheduler.queueing.queue import SchedulingQueue
+from k8slite.scheduler.queue import SchedulingQueue
 from k8slite.scheduler.scheduler import SchedulerConfig, run_scheduling
 from raftkv.base.host import Address
 from tests.k8slite.client.fake_api import FakeApi, Flaky

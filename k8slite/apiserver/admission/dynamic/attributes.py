@@ -9,11 +9,11 @@ import orjson
 from k8slite.api.encoding.codec import IGNORE, Expected, from_parsed
 from k8slite.api.kinds import NAMESPACES, Kind
 from k8slite.api.meta import Obj
-from k8slite.apiserver.auth.user import SERVER
-from k8slite.apiserver.registry.kinds.table import strategy_of
 from k8slite.apiserver.request.call import Call
+from k8slite.apiserver.request.custom_versions import in_version
 from k8slite.apiserver.request.options import is_dry_run
-from k8slite.apiserver.versions.custom import in_version
+from k8slite.apiserver.strategies.table import strategy_of
+from k8slite.apiserver.user import SERVER
 
 __all__ = ["CREATE", "DELETE", "UPDATE", "Attributes", "is_exempt"]
 

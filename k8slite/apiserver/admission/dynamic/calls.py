@@ -18,9 +18,9 @@ from k8slite.api.validation.admission import CONDITION_VARIABLES
 from k8slite.apiserver.admission.dynamic.attributes import Attributes
 from k8slite.apiserver.admission.dynamic.expressions import Bindings, conditions_hold
 from k8slite.apiserver.admission.dynamic.matching import matching_kind
+from k8slite.apiserver.identity import new_uid
 from k8slite.apiserver.outbound.backends import BackendError
-from k8slite.apiserver.outbound.webhook_reviews import ask_for_review
-from k8slite.apiserver.registry.identity import new_uid
+from k8slite.apiserver.request.webhook_reviews import ask_for_review
 
 __all__ = ["Verdict", "ask", "kind_for_webhook"]
 

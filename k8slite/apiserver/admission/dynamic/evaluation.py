@@ -17,8 +17,8 @@ from k8slite.api.validation.admission import policy_variables
 from k8slite.apiserver.admission.dynamic.attributes import Attributes
 from k8slite.apiserver.admission.dynamic.expressions import Bindings, conditions_hold
 from k8slite.apiserver.admission.dynamic.matching import matching_kind
+from k8slite.apiserver.request.custom_versions import prepare
 from k8slite.apiserver.request.negotiation import read
-from k8slite.apiserver.versions.custom import prepare
 from k8slite.apiserver.watching.entry import Entry
 
 __all__ = ["Evaluation", "Invocation", "invocations"]

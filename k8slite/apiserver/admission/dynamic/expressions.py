@@ -16,7 +16,7 @@ from k8slite.api.meta import Obj
 from k8slite.api.selectors import SelectorError, parse_fields, parse_labels
 from k8slite.apiserver.admission.dynamic.attributes import Attributes
 from k8slite.apiserver.auth import rbac
-from k8slite.apiserver.auth.user import User
+from k8slite.apiserver.user import User
 
 __all__ = ["Bindings", "conditions_hold"]
 

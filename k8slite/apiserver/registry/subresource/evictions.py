@@ -21,7 +21,6 @@ from k8slite.api.status import (
 )
 from k8slite.apiserver.admission.chain import admit_part
 from k8slite.apiserver.http.message import Response, json_response
-from k8slite.apiserver.registry.kinds.pods import DONE
 from k8slite.apiserver.registry.verbs import deletes
 from k8slite.apiserver.registry.verbs.commits import ATTEMPTS_MAX
 from k8slite.apiserver.registry.verbs.managed_fields import track_answer, track_own_status
@@ -29,6 +28,7 @@ from k8slite.apiserver.registry.verbs.modify import modify
 from k8slite.apiserver.registry.verbs.writes import read_as
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.request.negotiation import read
+from k8slite.apiserver.strategies.pods import DONE
 from k8slite.apiserver.watching.entry import Entry
 
 __all__ = ["evict"]

@@ -14,10 +14,10 @@ from k8slite.api.status import (
     not_supported,
 )
 from k8slite.apiserver.http.message import Response, StreamResponse, UpgradeResponse
+from k8slite.apiserver.outbound.connection import unreachable
 from k8slite.apiserver.registry.verbs.reads import find
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.request.options import integer
-from k8slite.apiserver.streaming.backend import unreachable
 from k8slite.apiserver.streaming.dial import kubelet_address, open_kubelet
 from k8slite.apiserver.streaming.log_socket import choose, log_socket
 from k8slite.apiserver.streaming.passing import copying

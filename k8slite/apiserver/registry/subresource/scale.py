@@ -29,8 +29,8 @@ from k8slite.apiserver.registry.verbs.modify import Transform, modify
 from k8slite.apiserver.registry.verbs.patches import apply_patch
 from k8slite.apiserver.registry.verbs.reads import find
 from k8slite.apiserver.request.call import Call
+from k8slite.apiserver.request.custom_versions import prepare
 from k8slite.apiserver.request.negotiation import negotiate, read
-from k8slite.apiserver.versions.custom import prepare
 
 __all__ = ["get_scale", "patch_scale", "put_scale"]
 

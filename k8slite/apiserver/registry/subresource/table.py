@@ -12,13 +12,13 @@ from k8slite.apiserver.registry.subresource import pods
 from k8slite.apiserver.registry.subresource.connect import connecting
 from k8slite.apiserver.registry.subresource.evictions import evict
 from k8slite.apiserver.registry.subresource.logs import pod_log
+from k8slite.apiserver.registry.subresource.proxy import PROXY
 from k8slite.apiserver.registry.subresource.scale import get_scale, patch_scale, put_scale
+from k8slite.apiserver.registry.subresource.streams import attach_pod, exec_pod, forward_ports
 from k8slite.apiserver.registry.subresource.tokens import create_token
 from k8slite.apiserver.registry.verbs import reads, writes
 from k8slite.apiserver.registry.verbs.modify import modify
 from k8slite.apiserver.request.call import Call
-from k8slite.apiserver.streaming.pods import attach_pod, exec_pod, forward_ports
-from k8slite.apiserver.streaming.proxy import PROXY
 
 __all__ = ["SCALE", "SUBRESOURCES"]
 

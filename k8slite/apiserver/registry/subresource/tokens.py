@@ -16,7 +16,7 @@ from k8slite.api.status import (
 )
 from k8slite.apiserver.admission.chain import admit_part
 from k8slite.apiserver.http.message import Response, json_response
-from k8slite.apiserver.registry.identity import new_uid
+from k8slite.apiserver.identity import new_uid
 from k8slite.apiserver.registry.verbs.managed_fields import track_answer
 from k8slite.apiserver.registry.verbs.reads import find
 from k8slite.apiserver.registry.verbs.writes import read_as

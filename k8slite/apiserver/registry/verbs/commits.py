@@ -14,14 +14,14 @@ from k8slite.api.status import conflict
 from k8slite.apiserver.admission.chain import validate_admission
 from k8slite.apiserver.admission.quota import charges, quota_turn
 from k8slite.apiserver.objects import storage_key, storage_kind
-from k8slite.apiserver.registry.kinds.strategy import Strategy
 from k8slite.apiserver.registry.verbs.fencing import claimed, report_write
 from k8slite.apiserver.request.call import Call, Written
+from k8slite.apiserver.request.custom_versions import as_read, stored_value
 from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.request.options import is_dry_run
 from k8slite.apiserver.store.base import Changed, Item, Write
+from k8slite.apiserver.strategies.strategy import Strategy
 from k8slite.apiserver.versions.conversion import is_stored_version
-from k8slite.apiserver.versions.custom import as_read, stored_value
 from k8slite.apiserver.watching.entry import Entry
 
 __all__ = ["ATTEMPTS_MAX", "Conflict", "commit", "remove"]

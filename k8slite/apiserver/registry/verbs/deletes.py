@@ -26,15 +26,15 @@ from k8slite.api.status import (
 from k8slite.api.strategies import RETURNS_DELETED
 from k8slite.apiserver.admission.chain import review_delete
 from k8slite.apiserver.http.message import Response, json_response
-from k8slite.apiserver.registry.kinds.table import strategy_of
+from k8slite.apiserver.http.request_info import is_true
 from k8slite.apiserver.registry.verbs import writes
 from k8slite.apiserver.registry.verbs.commits import ATTEMPTS_MAX, Conflict, commit, remove
 from k8slite.apiserver.registry.verbs.reads import read_slice
 from k8slite.apiserver.request.call import Call
-from k8slite.apiserver.request.info import is_true
+from k8slite.apiserver.request.custom_versions import prepare
 from k8slite.apiserver.request.negotiation import negotiate, read
 from k8slite.apiserver.request.options import integer, list_options
-from k8slite.apiserver.versions.custom import prepare
+from k8slite.apiserver.strategies.table import strategy_of
 from k8slite.apiserver.watching.entry import Entry
 
 __all__ = [

@@ -37,7 +37,7 @@ from k8slite.api.status import (
 )
 from k8slite.apiserver.kind_table import is_custom
 from k8slite.apiserver.request.call import Call, Context
-from k8slite.apiserver.versions.custom import answer_steps, differing
+from k8slite.apiserver.request.custom_versions import answer_steps, differing
 
 __all__ = [
     "SERVER_MANAGER",

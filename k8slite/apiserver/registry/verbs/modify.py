@@ -23,8 +23,6 @@ from k8slite.api.strategies import set_generation
 from k8slite.api.warnings import warnings_of
 from k8slite.apiserver.admission.chain import admit, validate_admission
 from k8slite.apiserver.objects import storage_key, storage_kind
-from k8slite.apiserver.registry.kinds.strategy import Strategy
-from k8slite.apiserver.registry.kinds.table import strategy_of
 from k8slite.apiserver.registry.verbs.commits import ATTEMPTS_MAX, Conflict, commit, remove
 from k8slite.apiserver.registry.verbs.escalation import refuse_escalation
 from k8slite.apiserver.registry.verbs.managed_fields import (
@@ -32,8 +30,10 @@ from k8slite.apiserver.registry.verbs.managed_fields import (
     track,
 )
 from k8slite.apiserver.request.call import Call
+from k8slite.apiserver.request.custom_versions import is_outdated, prepare
 from k8slite.apiserver.request.negotiation import read
-from k8slite.apiserver.versions.custom import is_outdated, prepare
+from k8slite.apiserver.strategies.strategy import Strategy
+from k8slite.apiserver.strategies.table import strategy_of
 from k8slite.apiserver.watching.entry import Entry
 
 __all__ = ["Change", "Transform", "modify", "other_object", "relevant_errors"]

@@ -21,7 +21,7 @@ from k8slite.apiserver.http.message import Response, encoded
 from k8slite.apiserver.objects import list_metadata, object_bytes, resource_prefix, storage_kind
 from k8slite.apiserver.request.accept import PROTOBUF_TYPE
 from k8slite.apiserver.request.call import Call
-from k8slite.apiserver.request.errors import store_unavailable
+from k8slite.apiserver.request.custom_versions import prepare
 from k8slite.apiserver.request.negotiation import JSON, NegotiatedFormat, message, negotiate
 from k8slite.apiserver.request.options import (
     EXACT,
@@ -33,9 +33,8 @@ from k8slite.apiserver.request.options import (
     list_options,
     resource_version,
 )
-from k8slite.apiserver.store.base import prefix_end
+from k8slite.apiserver.store.base import prefix_end, store_unavailable
 from k8slite.apiserver.versions.conversion import is_stored_version
-from k8slite.apiserver.versions.custom import prepare
 from k8slite.apiserver.watching.cache import KindCache
 from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.watch_cache import WatchCache

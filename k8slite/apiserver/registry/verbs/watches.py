@@ -19,9 +19,9 @@ from k8slite.api.status import ApiError, not_acceptable, too_old_resource_versio
 from k8slite.apiserver.http.message import StreamResponse, Writer, chunk
 from k8slite.apiserver.request.accept import JSON_TYPE, PROTOBUF_TYPE, YAML_TYPE
 from k8slite.apiserver.request.call import Call, Context
+from k8slite.apiserver.request.custom_versions import prepare, with_current_schema
 from k8slite.apiserver.request.negotiation import NegotiatedFormat, message, negotiate
 from k8slite.apiserver.request.options import ListOptions, list_options
-from k8slite.apiserver.versions.custom import prepare, with_current_schema
 from k8slite.apiserver.watching.cache import KindCache
 from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.events import ADDED, DELETED, Event, Filter, Interest, Pair

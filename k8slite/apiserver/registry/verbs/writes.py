@@ -29,9 +29,8 @@ from k8slite.apiserver.admission.chain import admit, validate_admission
 from k8slite.apiserver.auth import authorize
 from k8slite.apiserver.auth.rbac import Attributes
 from k8slite.apiserver.http.message import Response
+from k8slite.apiserver.identity import clear_system_fields, fill_created, new_name
 from k8slite.apiserver.objects import body_of, object_bytes
-from k8slite.apiserver.registry.identity import clear_system_fields, fill_created, new_name
-from k8slite.apiserver.registry.kinds.table import strategy_of
 from k8slite.apiserver.registry.verbs.commits import ATTEMPTS_MAX, Conflict, commit
 from k8slite.apiserver.registry.verbs.escalation import refuse_escalation
 from k8slite.apiserver.registry.verbs.managed_fields import (
@@ -46,6 +45,7 @@ from k8slite.apiserver.registry.verbs.patches import apply_patch, strict_problem
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.request.negotiation import negotiate
 from k8slite.apiserver.request.options import is_dry_run
+from k8slite.apiserver.strategies.table import strategy_of
 
 __all__ = [
     "answer",

@@ -22,12 +22,12 @@ from k8slite.api.status import FieldError, bad_request, invalid_kind
 from k8slite.api.validation.reviews import validate_access_review
 from k8slite.apiserver.admission.chain import admit_part
 from k8slite.apiserver.auth.rbac import Attributes, Rule
-from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.http.message import Response, json_response
 from k8slite.apiserver.registry.verbs.managed_fields import track_answer
 from k8slite.apiserver.registry.verbs.writes import read_as
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.request.negotiation import negotiate
+from k8slite.apiserver.user import User
 
 __all__ = ["REVIEWS"]
 

@@ -21,11 +21,11 @@ from k8slite.kubelet.runtime.interface import (
     RuntimeFailure,
     Usage,
 )
-from k8slite.kubelet.runtime.local.oci.cgroups import BASE
 from k8slite.kubelet.runtime.local.records import read_json
 
-__all__ = ["ProcessTable", "check_fits", "disk_usage", "of_group", "of_process", "of_shims"]
+__all__ = ["BASE", "ProcessTable", "check_fits", "disk_usage", "of_group", "of_process", "of_shims"]
 
+BASE: Final = Path("/sys/fs/cgroup")
 TICK_NS: Final = 1_000_000_000 // os.sysconf("SC_CLK_TCK")
 PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 MICROSECOND_NS: Final = 1000

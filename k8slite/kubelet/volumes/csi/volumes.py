@@ -25,12 +25,12 @@ from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
 from k8slite.api.values.quantity import value
 from k8slite.client.api import Api
-from k8slite.kubelet.containers.objects import create_token
 from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.plugins.registry import Plugin, PluginRegistry, ask
 from k8slite.kubelet.runtime.interface import ConfigFailure
 from k8slite.kubelet.runtime.local.records import read_json, write_json
-from k8slite.kubelet.volumes.csi.source import Source, attachment_name, pod_context
+from k8slite.kubelet.volumes.csi_source import Source, attachment_name, pod_context
+from k8slite.kubelet.volumes.objects import create_token
 from k8slite.kubelet.volumes.volume_files import give_to_group, mount_points
 from k8slite.kubelet.volumes.volumes import TokenRequest
 

@@ -16,8 +16,7 @@ import trio
 
 from k8slite.api.status import ApiError
 from k8slite.apiserver.objects import FAULTS_RESOURCE, encode, resource_prefix
-from k8slite.apiserver.request.errors import store_unavailable
-from k8slite.apiserver.store.base import ANY, Changed, Write
+from k8slite.apiserver.store.base import ANY, Changed, Write, store_unavailable
 from k8slite.lab.faults.api_faults import ApiFault
 from k8slite.lab.faults.vocabulary import parse_step, write_step
 from k8slite.lab.injection.api.server_access import Parts

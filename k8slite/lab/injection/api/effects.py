@@ -12,9 +12,9 @@ from k8slite.api.encoding.codec import IGNORE, decode
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
-from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.http.message import Request, Response, UpgradeResponse
-from k8slite.apiserver.request.info import RequestInfo
+from k8slite.apiserver.http.request_info import RequestInfo
+from k8slite.apiserver.user import User
 from k8slite.apiserver.watching.events import ADDED, DELETED, Event
 from k8slite.lab.faults.api_requests import WRITES, ApiRequest, changed_fields
 from k8slite.lab.injection.api.identities import credential_of

@@ -11,8 +11,8 @@ from typing import Protocol
 
 import trio
 
-from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.http.message import Request, Writer
+from k8slite.apiserver.user import User
 
 __all__ = ["Gate", "Keeper"]
 

@@ -16,9 +16,9 @@ import trio
 from k8slite.apiserver.config import ApiserverConfig
 from k8slite.apiserver.core import Core
 from k8slite.apiserver.http.message import Request, StreamResponse, Writer
+from k8slite.apiserver.http.request_info import request_info
 from k8slite.apiserver.objects import FAULTS_RESOURCE
 from k8slite.apiserver.pipeline import Pipeline
-from k8slite.apiserver.request.info import request_info
 from k8slite.apiserver.server import Apiserver, serve_api
 from k8slite.apiserver.store.base import Store
 from k8slite.apiserver.watching.events import Interest

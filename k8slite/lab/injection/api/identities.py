@@ -7,9 +7,9 @@ from k8slite.api.status import ApiError
 from k8slite.apiserver.auth.accounts import CREDENTIAL
 from k8slite.apiserver.auth.authorize import attributes_of
 from k8slite.apiserver.auth.impersonation import Impersonator, wanted_user
-from k8slite.apiserver.auth.user import ANONYMOUS, User
 from k8slite.apiserver.http.message import Request
-from k8slite.apiserver.request.info import RequestInfo
+from k8slite.apiserver.http.request_info import RequestInfo
+from k8slite.apiserver.user import ANONYMOUS, User
 from k8slite.lab.injection.api.server_access import Parts
 
 __all__ = ["credential_of", "identify", "kind_of", "names_of"]

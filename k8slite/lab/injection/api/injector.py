@@ -14,9 +14,9 @@ import trio
 
 from k8slite.api.kinds import Kind
 from k8slite.api.status import ApiError, internal, service_unavailable, too_many_requests
-from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.http.message import Request, Response, json_response
-from k8slite.apiserver.request.info import RequestInfo, request_info
+from k8slite.apiserver.http.request_info import RequestInfo, request_info
+from k8slite.apiserver.user import User
 from k8slite.lab.faults.api_faults import FOREIGN
 from k8slite.lab.faults.api_requests import ApiRequest
 from k8slite.lab.injection.api.board import Aimed, Board

@@ -12,8 +12,8 @@ from k8slite.api.encoding.protobuf_writer import encode
 from k8slite.api.kinds import Kind
 from k8slite.api.status import not_found
 from k8slite.apiserver.http.message import Request, Response, StreamResponse, Writer, json_response
+from k8slite.apiserver.http.request_info import RequestInfo
 from k8slite.apiserver.request.accept import PROTOBUF_TYPE
-from k8slite.apiserver.request.info import RequestInfo
 from k8slite.lab.injection.api.gate import Gate
 from k8slite.lab.injection.api.server_access import Answer, Parts
 from k8slite.lab.injection.api.watches import frame

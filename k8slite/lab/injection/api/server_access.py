@@ -11,7 +11,6 @@ import orjson
 
 from k8slite.apiserver.auth.authenticate import Authenticator
 from k8slite.apiserver.auth.authorize import Authorizer
-from k8slite.apiserver.auth.user import User
 from k8slite.apiserver.http.message import (
     Handler,
     Peer,
@@ -22,6 +21,7 @@ from k8slite.apiserver.http.message import (
 )
 from k8slite.apiserver.kind_table import KindTable
 from k8slite.apiserver.store.base import Store
+from k8slite.apiserver.user import User
 from k8slite.apiserver.watching.watch_cache import WatchCache
 from raftkv.base.host import Host
 

@@ -11,8 +11,8 @@ import trio
 from k8slite.api.encoding.protobuf_writer import encode, watch_frame
 from k8slite.api.status import too_old_resource_version
 from k8slite.apiserver.http.message import Writer, chunk
+from k8slite.apiserver.http.request_info import request_info
 from k8slite.apiserver.request.accept import PROTOBUF_TYPE
-from k8slite.apiserver.request.info import request_info
 from k8slite.lab.injection.api.board import Aimed, Board
 from k8slite.lab.injection.api.gate import Gate
 from k8slite.lab.injection.api.identities import credential_of, identify, kind_of, names_of

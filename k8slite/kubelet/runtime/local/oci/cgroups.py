@@ -18,8 +18,8 @@ from k8slite.kubelet.ids import own_ids
 from k8slite.kubelet.runtime.interface import Resources
 from k8slite.kubelet.runtime.local.oci.delegated import CONTROLLERS, delegated_group, find_groups
 from k8slite.kubelet.runtime.local.oci.weights import container_weight, pod_weight
+from k8slite.kubelet.runtime.local.usage import BASE
 
-BASE = Path("/sys/fs/cgroup")
 HYBRID = BASE / "unified"
 weight_of = container_weight
 

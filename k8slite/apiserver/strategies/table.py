@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from k8slite.api.kinds import KIND, Kind
 from k8slite.apiserver.kind_table import is_custom
-from k8slite.apiserver.registry.kinds.custom import CustomStrategy, DefinitionStrategy
-from k8slite.apiserver.registry.kinds.namespaces import NamespaceStrategy
-from k8slite.apiserver.registry.kinds.pods import PodStrategy
-from k8slite.apiserver.registry.kinds.services import ServiceStrategy
-from k8slite.apiserver.registry.kinds.simple import (
+from k8slite.apiserver.strategies.custom import CustomStrategy, DefinitionStrategy
+from k8slite.apiserver.strategies.namespaces import NamespaceStrategy
+from k8slite.apiserver.strategies.pods import PodStrategy
+from k8slite.apiserver.strategies.services import ServiceStrategy
+from k8slite.apiserver.strategies.simple import (
     CertificateStrategy,
     ConfirmedStrategy,
     StatefulSetStrategy,
 )
-from k8slite.apiserver.registry.kinds.strategy import Strategy
+from k8slite.apiserver.strategies.strategy import Strategy
 
 __all__ = ["strategy_of"]
 

@@ -8,8 +8,8 @@ import trio
 
 from k8slite.api.kinds import NODES
 from k8slite.api.status import ApiError, not_found
+from k8slite.apiserver.outbound.connection import Backend
 from k8slite.apiserver.outbound.endpoints import PodOnNode
-from k8slite.apiserver.streaming.backend import Backend
 from k8slite.apiserver.watching.watch_cache import WatchCache
 from raftkv.base.host import Address
 

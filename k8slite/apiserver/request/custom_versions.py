@@ -18,18 +18,18 @@ import trio
 
 from k8slite.api.apply.server_side import Seen, Steps
 from k8slite.api.apply.shapes import shape_of
-from k8slite.api.custom.kinds import CustomKind
 from k8slite.api.custom.shape import apply_schema_defaults, prune
+from k8slite.api.custom_kinds import CustomKind
 from k8slite.api.kinds import Kind, by_path
 from k8slite.api.meta import Obj, copy
 from k8slite.api.status import ApiError, resource_not_found
+from k8slite.apiserver.identity import new_uid
 from k8slite.apiserver.kind_table import is_custom
 from k8slite.apiserver.objects import decode_body, encode
 from k8slite.apiserver.outbound.backends import ANSWER_BYTES_MAX, BackendError
-from k8slite.apiserver.outbound.webhook_reviews import ask_for_review
-from k8slite.apiserver.registry.identity import new_uid
 from k8slite.apiserver.request.call import Context
 from k8slite.apiserver.request.negotiation import read
+from k8slite.apiserver.request.webhook_reviews import ask_for_review
 from k8slite.apiserver.versions.conversion import from_stored, is_stored_version, to_stored
 from k8slite.apiserver.watching.entry import Entry
 

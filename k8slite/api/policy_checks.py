@@ -13,7 +13,7 @@ from k8slite.api.cel.library import new_environment
 from k8slite.api.cel.program import words
 from k8slite.api.cel.schema_types import without_struct
 from k8slite.api.cel.type_table import TypeTable
-from k8slite.api.custom.kinds import custom_kinds
+from k8slite.api.custom_kinds import custom_kinds
 from k8slite.api.kinds import Kind, by_path
 from k8slite.api.meta import Obj, condition_is
 from k8slite.api.schema import Field, Type, get_type, type_of

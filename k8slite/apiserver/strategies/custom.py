@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from k8slite.api.custom.kinds import CustomKind, validate_custom
 from k8slite.api.custom.nested_schemas import normalise_schemas
 from k8slite.api.custom.shape import apply_schema_defaults, prune
+from k8slite.api.custom_kinds import CustomKind, validate_custom
 from k8slite.api.encoding.normalise import BadValue, WrongType
 from k8slite.api.meta import Obj, set_condition
 from k8slite.api.status import (
@@ -20,8 +20,8 @@ from k8slite.api.validation.objectmeta import (
     validate_meta_update,
 )
 from k8slite.api.values import names
-from k8slite.apiserver.registry.kinds.strategy import Strategy
 from k8slite.apiserver.request.call import Call
+from k8slite.apiserver.strategies.strategy import Strategy
 
 __all__ = ["CustomStrategy", "DefinitionStrategy"]
 

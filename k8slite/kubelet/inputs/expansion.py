@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 
-from k8slite.kubelet.containers.allowance import Allowance
+from k8slite.kubelet.inputs.allowance import Allowance
 from k8slite.kubelet.runtime.interface import ConfigFailure
 
 _REFERENCE = re.compile(r"\$\$|\$\(([^)]*)\)")

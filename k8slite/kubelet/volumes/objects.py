@@ -20,9 +20,9 @@ from k8slite.api.kinds import (
 from k8slite.api.meta import Obj, is_controlled_by, key, parse_time
 from k8slite.api.status import ApiError
 from k8slite.client.api import Api
-from k8slite.kubelet.containers.environment import Sources
+from k8slite.kubelet.inputs.environment import Sources
 from k8slite.kubelet.runtime.interface import ConfigFailure
-from k8slite.kubelet.volumes.csi.source import source_of
+from k8slite.kubelet.volumes.csi_source import source_of
 from k8slite.kubelet.volumes.volumes import BlockDevice, Claimed, HostPath, TokenRequest, claim_name
 from raftkv.base.host import Host
 

@@ -17,8 +17,8 @@ from typing import Any
 from attrs import define
 
 from k8slite.scheduler.cache.pod_info import PodInfo
+from k8slite.scheduler.hints import Change, pod_change
 from k8slite.scheduler.profile import Profile
-from k8slite.scheduler.queueing.hints import Change, pod_change
 
 __all__ = ["PLACES", "SchedulingQueue"]
 

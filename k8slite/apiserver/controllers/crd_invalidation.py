@@ -12,9 +12,9 @@ from typing import Any
 import trio
 
 from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS
+from k8slite.apiserver.loops import run_rounds
 from k8slite.apiserver.request.call import Context
 from k8slite.apiserver.watching.entry import Entry
-from k8slite.apiserver.watching.loops import run_rounds
 from k8slite.apiserver.watching.subscription import Subscription
 
 __all__ = ["end_former_watches"]

@@ -13,10 +13,10 @@ from collections.abc import Iterable, Mapping
 import attrs
 
 from k8slite.api.meta import Obj
-from k8slite.kubelet.containers.allowance import Allowance
-from k8slite.kubelet.containers.expansion import expand
-from k8slite.kubelet.containers.fields import NodeFacts, field_value, resource_value
-from k8slite.kubelet.containers.variables import parse_variables
+from k8slite.kubelet.inputs.allowance import Allowance
+from k8slite.kubelet.inputs.expansion import expand
+from k8slite.kubelet.inputs.fields import NodeFacts, field_value, resource_value
+from k8slite.kubelet.inputs.variables import parse_variables
 from k8slite.kubelet.runtime.interface import ConfigFailure
 from raftkv.base.host import Address
 

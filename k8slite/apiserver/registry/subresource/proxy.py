@@ -10,11 +10,11 @@ import re
 from urllib.parse import quote
 
 from k8slite.apiserver.http.message import Response
+from k8slite.apiserver.outbound.connection import Header
+from k8slite.apiserver.registry.subresource.proxy_targets import Target, locate
 from k8slite.apiserver.request.call import Call
-from k8slite.apiserver.streaming.backend import Header
 from k8slite.apiserver.streaming.dial import open_backend, open_kubelet, open_pod
 from k8slite.apiserver.streaming.links import LinkRewriter, turned
-from k8slite.apiserver.streaming.locate import Target, locate
 from k8slite.apiserver.streaming.passing import HOP_BY_HOP, Answer, pass_on, upgrade_headers
 from k8slite.streaming.upgrade import is_upgrade
 

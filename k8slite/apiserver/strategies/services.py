@@ -18,13 +18,13 @@ import orjson
 from k8slite.api.kinds import KIND
 from k8slite.api.meta import Obj, deleting, format_time
 from k8slite.api.status import FieldError, internal, invalid, invalid_value
+from k8slite.apiserver.identity import new_uid
 from k8slite.apiserver.objects import ROOT, encode, storage_key
-from k8slite.apiserver.registry.identity import new_uid
-from k8slite.apiserver.registry.kinds.ip_families import family_of, settle_families
-from k8slite.apiserver.registry.kinds.strategy import Strategy
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.request.options import is_dry_run
 from k8slite.apiserver.store.base import ANY, Write
+from k8slite.apiserver.strategies.ip_families import family_of, settle_families
+from k8slite.apiserver.strategies.strategy import Strategy
 
 __all__ = ["NODE_PORTS", "ServiceStrategy"]
 

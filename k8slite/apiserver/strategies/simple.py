@@ -10,8 +10,8 @@ from k8slite.api.validation.certificates import (
     validate_certificate_status,
 )
 from k8slite.apiserver.features import MAX_UNAVAILABLE_STATEFUL_SET
-from k8slite.apiserver.registry.kinds.strategy import Strategy
 from k8slite.apiserver.request.call import Call
+from k8slite.apiserver.strategies.strategy import Strategy
 
 __all__ = ["CertificateStrategy", "ConfirmedStrategy", "StatefulSetStrategy"]
 

@@ -13,7 +13,6 @@ from typing import Final, NamedTuple
 
 from k8slite.apiserver.admission import optional
 from k8slite.apiserver.admission.certificates import may_approve, may_sign, no_master
-from k8slite.apiserver.admission.configuration import Settings, read_admission
 from k8slite.apiserver.admission.events import EventLimits
 from k8slite.apiserver.admission.ingresses import default_ingress_class
 from k8slite.apiserver.admission.limits import default_limits, within_limits
@@ -38,7 +37,9 @@ from k8slite.apiserver.admission.storage import (
     protect,
 )
 from k8slite.apiserver.admission.taints import taint_new_node
+from k8slite.apiserver.admission_configuration import Settings, read_admission
 from k8slite.apiserver.config import ApiserverConfig
+from k8slite.apiserver.registry.auto_provision import make_namespace
 from k8slite.apiserver.request.call import Hook
 from k8slite.text_files import read_config
 
@@ -66,7 +67,7 @@ class Row(NamedTuple):
 
 
 CHANGING: Final[tuple[Row, ...]] = (
-    Row("NamespaceAutoProvision", optional.make_namespace, (EVERY,)),
+    Row("NamespaceAutoProvision", make_namespace, (EVERY,)),
     Row("NamespaceLifecycle", namespace_lifecycle, (EVERY,)),
     Row("PodNodeSelector", optional.selector_of_namespace, ("pods",)),
     Row("LimitRanger", default_limits, ("pods",)),

@@ -14,24 +14,24 @@ import trio
 from k8slite.api.meta import Obj
 from k8slite.api.values.cidrs import addresses_of
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.kubelet.containers.allowance import Allowance
-from k8slite.kubelet.containers.dns import (
+from k8slite.kubelet.containers.pulling import ensure_image
+from k8slite.kubelet.context import Context
+from k8slite.kubelet.inputs.allowance import Allowance
+from k8slite.kubelet.inputs.dns import (
     domain_of,
     hostname_of,
     hosts_file,
     kernel_hostname,
     resolv_conf,
 )
-from k8slite.kubelet.containers.environment import file_references
-from k8slite.kubelet.containers.expansion import expand_path
-from k8slite.kubelet.containers.objects import TokenCache, fetch, fetch_claims
-from k8slite.kubelet.containers.problem import StartProblem
-from k8slite.kubelet.containers.pulling import ensure_image
-from k8slite.kubelet.context import Context
+from k8slite.kubelet.inputs.environment import file_references
+from k8slite.kubelet.inputs.expansion import expand_path
 from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.pods import containers, init_containers, phase
+from k8slite.kubelet.problem import StartProblem
 from k8slite.kubelet.runtime.interface import ConfigFailure, Device, Mount, RuntimeFailure
-from k8slite.kubelet.volumes.csi.source import Source
+from k8slite.kubelet.volumes.csi_source import Source
+from k8slite.kubelet.volumes.objects import TokenCache, fetch, fetch_claims
 from k8slite.kubelet.volumes.volume_files import give_to_group, realise, share
 from k8slite.kubelet.volumes.volumes import (
     BlockDevice,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError, forbidden
-from k8slite.apiserver.registry.kinds.strategy import Strategy
 from k8slite.apiserver.request.call import Call
+from k8slite.apiserver.strategies.strategy import Strategy
 
 __all__ = ["NamespaceStrategy"]
 

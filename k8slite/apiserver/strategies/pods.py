@@ -5,8 +5,8 @@ from __future__ import annotations
 from k8slite.api.meta import Obj
 from k8slite.api.status import FieldError
 from k8slite.api.validation.pods.subresources import validate_ephemeral_update, validate_resize
-from k8slite.apiserver.registry.kinds.strategy import Strategy
 from k8slite.apiserver.request.call import Call
+from k8slite.apiserver.strategies.strategy import Strategy
 
 __all__ = ["DONE", "PodStrategy"]
 

@@ -9,7 +9,7 @@ from collections.abc import Container
 from typing import NamedTuple
 
 from k8slite.api.kinds import Kind
-from k8slite.apiserver.request.info import RequestInfo
+from k8slite.apiserver.http.request_info import RequestInfo
 from k8slite.client import metrics
 from k8slite.client.metrics import Series
 

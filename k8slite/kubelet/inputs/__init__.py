@@ -1,0 +1,1 @@
+"""What containers are given from their pod: variables, the downward API, and DNS files."""

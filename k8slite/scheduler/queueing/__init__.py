@@ -1,1 +1,0 @@
-"""Which pod is tried next, and which changes make another try worthwhile."""
