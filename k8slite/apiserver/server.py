@@ -69,8 +69,11 @@ Intercept = Callable[[Core, Pipeline], Interceptor]
 class Apiserver:
     """A running server."""
 
-    def __init__(self, core: Core, shutdown: Shutdown) -> None:
+    def __init__(
+        self, core: Core, shutdown: Shutdown, interceptor: Interceptor | None = None
+    ) -> None:
         self.core = core
+        self.interceptor = interceptor
         self._shutdown = shutdown
 
     @property
@@ -171,7 +174,7 @@ async def serve_api(
                 nursery.start_soon(keep_objects, core)
             core.ready["bootstrap"] = True
             shutdown = Shutdown(core, listeners, membership)
-            yield Apiserver(core, shutdown)
+            yield Apiserver(core, shutdown, interceptor)
             await shutdown.leave(config.shutdown_delay_seconds, config.drain_seconds)
             nursery.cancel_scope.cancel()
 

@@ -9,30 +9,38 @@ import argparse
 import contextlib
 import inspect
 import math
+import signal
 import sys
 import time
-from collections.abc import Callable
-from typing import Any, Final
+from collections.abc import Callable, Sequence
+from typing import Any, Final, TypeVar
 
 import attrs
 
 from k8slite.cli.common import add_name, ask, running
 from k8slite.cli.output import CommandFailed, UsageError, print_json, print_table
 from k8slite.cluster.health.reasons import fault_words, listed
+from k8slite.cluster.messages import Json, Request, to_json
+from k8slite.cluster.requests import Status
 from k8slite.lab.base.fields import Invalid, duration_text
-from k8slite.lab.faults.effects import Killed
+from k8slite.lab.faults.effects import Effect, Killed, ShutDown
+from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.options import OFFSET, Option, options_of
+from k8slite.lab.faults.scripted import ScriptedFault
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import (
     FAULTS,
-    describe,
     help_of,
     make_fault,
-    parse_step,
+    write_step,
 )
+from k8slite.lab.injection import requests as r
+from k8slite.lab.injection.processes.remote import RemoteFaults, is_unknown_target, no_such_target
 from k8slite.lab.targets.notation import TARGET, TARGETS_HELP, parse_target
 
 __all__ = ["add_commands", "fault_of"]
+
+T = TypeVar("T")
 
 LOOK_AGAIN_SECONDS: Final = 0.2
 
@@ -144,61 +152,91 @@ def fault_of(arguments: argparse.Namespace) -> Fault:
 
 
 def _fail_if_unknown_target(arguments: argparse.Namespace, error: Invalid) -> None:
-    from k8slite.lab.injection.processes.remote import is_unknown_target, no_such_target
-
     if is_unknown_target(error):
-        status = _ask(arguments, "status", memory=False)
+        status = ask(arguments.name, to_json(Status(memory=False)))
         raise CommandFailed(no_such_target(error, status)) from None
 
 
 def _inject(arguments: argparse.Namespace) -> int:
-    from k8slite.lab.injection.processes.remote import RemoteFaults, request_for
-
     fault, is_text = fault_of(arguments), arguments.output == "text"
-    request = {**request_for(fault), "replace": True}
-    with contextlib.closing(RemoteFaults(running(arguments.name).socket)) as owner:
+    if isinstance(fault, ScriptedFault):
+        return _act(arguments, fault)
+    with contextlib.closing(RemoteFaults(running(arguments.name).socket)) as faults:
         if arguments.hold:
-            ask(arguments.name, {"op": "injected"})  # for its messages if the cluster cannot
-            request["owner"] = owner.connect()
-        answer = ask(arguments.name, request)
+            _ask(arguments, r.ListFaults())  # for its messages if the cluster cannot
+        owner = faults.connect() if arguments.hold else None
+        answer = _ask(arguments, r.Inject(write_step(fault), owner=owner, replace=True))
         if is_text:
             _print_injected(arguments, fault, answer)
-        if "injection" in answer:  # the supervisor of an earlier release has no more to say
-            _follow(arguments, fault, answer)
+        later = _follow(arguments, answer.injection) if answer.injection else {}
     if not is_text:
-        print_json(answer)
+        print_json(to_json(answer) | to_json(later))
     return 0
 
 
-def _follow(arguments: argparse.Namespace, fault: Fault, answer: dict[str, Any]) -> None:
-    """Wait for what the fault leads to, print it, and add it to the answer."""
-    number, is_text = answer["injection"]["id"], arguments.output == "text"
+def _follow(arguments: argparse.Namespace, injection: Injection) -> dict[str, Any]:
+    """Wait for what the fault leads to, print it, and return what it adds to the answer."""
+    fault, is_text, later = injection.fault, arguments.output == "text", dict[str, Any]()
     waits = not getattr(arguments, "no_wait", False)
-    is_momentary = waits and answer["seconds"] == 0 and fault.effect != Killed()
+    is_momentary = waits and injection.seconds == 0 and fault.effect != Killed()
     try:
         if fault.ends_leaders and waits:
             sys.stdout.flush()
-            answer["takeovers"] = _ask(arguments, "takeovers", id=number)["takeovers"]
-            for takeover in answer["takeovers"] if is_text else ():
+            later["takeovers"] = _ask(arguments, r.WaitForTakeovers(injection.id)).takeovers
+            for takeover in later["takeovers"] if is_text else ():
                 print(_takeover_words(takeover))
         if not (arguments.hold or is_momentary):
-            return
+            return later
         sys.stdout.flush()
-        while _ask(arguments, "inspect", id=number, evidence=False)["injection"]["active"]:
+        while _ask(arguments, r.Inspect(injection.id, evidence=False)).injection.active:
             time.sleep(LOOK_AGAIN_SECONDS)
     except KeyboardInterrupt:
         if not arguments.hold:
             raise
-    healed = _ask(arguments, "heal", id=number)
-    answer |= {"injection": healed["injections"][0], "faults": healed["faults"]}
+    healed = _ask(arguments, r.Heal(injection.id))
     if is_text:
-        print(
-            f"{'Healed' if arguments.hold else 'Done'}: {answer['injection']['evidence']['text']}"
-        )
+        print(f"{'Healed' if arguments.hold else 'Done'}: {healed.injections[0].evidence.text}")
+    return {**later, "injection": healed.injections[0], "faults": healed.faults}
 
 
-def _ask(arguments: argparse.Namespace, operation: str, **more: Any) -> dict[str, Any]:
-    return ask(arguments.name, {"op": operation, **more})
+def _act(arguments: argparse.Namespace, fault: ScriptedFault) -> int:
+    """Stay until a scripted fault has ended, since its code runs in this process."""
+    import trio
+
+    from k8slite.lab.journal import JournalWriter
+    from k8slite.lab.runner.nemesis import open_nemesis
+    from k8slite.lab.world import CannotInject, WorldError
+    from k8slite.lab.worlds.processes.world import open_process_world
+
+    async def act() -> Injection:
+        with (
+            open_process_world(running(arguments.name)) as world,
+            trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals,
+        ):
+            async with open_nemesis(world, JournalWriter(None, trio.current_time)) as nemesis:
+                begun = await nemesis.begin(fault)
+                print(f"{fault.label()} has begun; Ctrl-C heals it.", file=sys.stderr)
+                while begun.id in nemesis.active:
+                    with trio.move_on_after(LOOK_AGAIN_SECONDS):
+                        await anext(signals)
+                        break
+        return begun.injection
+
+    try:
+        injection = trio.run(act)
+    except (CannotInject, WorldError) as error:
+        raise CommandFailed(str(error)) from error
+    if not injection.evidence.took_effect:
+        raise CommandFailed(f"{fault.kind} had no effect: {injection.evidence.text}")
+    if arguments.output == "json":
+        print_json({"injection": injection.to_json()})
+    else:
+        print(f"Healed: {injection.evidence.text}")
+    return 0
+
+
+def _ask(arguments: argparse.Namespace, request: Request[T]) -> T:
+    return request.read_answer(ask(arguments.name, to_json(request)))
 
 
 def _takeover_words(takeover: dict[str, Any]) -> str:
@@ -212,40 +250,41 @@ def _takeover_words(takeover: dict[str, Any]) -> str:
     return f"{takeover['to']} took over as {role} after {after}{term}"
 
 
-def _print_injected(arguments: argparse.Namespace, fault: Fault, answer: dict[str, Any]) -> None:
-    done, seconds = answer["done"], answer["seconds"]
+def _print_injected(arguments: argparse.Namespace, fault: Fault, answer: r.Injected) -> None:
+    done, seconds = answer.done, answer.seconds
     if done and "component" in done[0]:
         for each in done:
-            words = _process_words(fault.kind, each["component"], each["pid"], seconds)
+            words = _process_words(fault.effect, each["component"], each["pid"], seconds)
             is_repeated = each.get("was") == fault.kind and not arguments.hold
             print(words + (" (this replaces the earlier time)" if is_repeated else ""))
     else:
         print(*dict.fromkeys(map(fault_words, done)), sep="\n")
         until = "until Ctrl-C." if arguments.hold else "until `k8slite chaos heal`."
         if seconds != 0:
-            print("This lasts " + (until if seconds is None else f"{seconds:g} s."))
-    for note in answer.get("notes", ()):
+            print("This lasts " + (until if math.isinf(seconds) else f"{seconds:g} s."))
+    for note in answer.notes:
         print(f"note: {note}")
-    own = answer.get("injection", {}).get("id")
-    if any(each.get("id") != own for each in answer.get("faults", ())):
-        _print_active(answer)
+    own = answer.injection and answer.injection.id
+    if any(each.get("id") != own for each in answer.faults):
+        _print_active(answer.faults)
 
 
-def _process_words(action: str, component: str, pid: int, seconds: float | None) -> str:
+def _process_words(effect: Effect | None, component: str, pid: int, seconds: float) -> str:
+    """What was done to a process. Without an effect, it was resumed."""
     when = f"after {seconds:g} s" if seconds else "at once"
-    when = "only by `k8slite chaos resume`" if seconds is None else when
-    if action in ("kill", "restart"):
-        fate = "is killed" if action == "kill" else "is shutting down"
+    when = "only by `k8slite chaos resume`" if math.isinf(seconds) else when
+    if isinstance(effect, Killed | ShutDown):
+        fate = "is killed" if isinstance(effect, Killed) else "is shutting down"
         was = f"{component} (pid {pid}) {fate}" if pid else f"{component} was not running"
         return f"{was}; it restarts {when}"
     if not pid:
-        return f"{component} was not running" + ("; it is started" if action == "resume" else "")
-    ends = f" for {seconds:g} s" if action == "pause" and seconds is not None else ""
-    return f"{component} (pid {pid}) is {action}d{ends}"
+        return f"{component} was not running" + ("" if effect else "; it is started")
+    ends = f" for {seconds:g} s" if math.isfinite(seconds) else ""
+    return f"{component} (pid {pid}) is {'paused' if effect else 'resumed'}{ends}"
 
 
-def _print_active(answer: dict[str, Any]) -> None:
-    lines = {fault_words(each): _left(each["seconds"]) for each in answer.get("faults", ())}
+def _print_active(faults: Sequence[Json]) -> None:
+    lines = {fault_words(each): _left(each["seconds"]) for each in faults}
     if lines:
         print("Now in effect:")
     for words, left in lines.items():
@@ -260,23 +299,21 @@ def _left(seconds: float | None) -> str:
 
 
 def _list(arguments: argparse.Namespace) -> int:
-    found = _ask(arguments, "injected", evidence=True)["injections"]
+    found = _ask(arguments, r.ListFaults(evidence=True)).injections
     if arguments.output == "json":
-        print_json({"injections": found})
+        print_json({"injections": to_json(found)})
     elif not found:
         print("There are no faults.")
     else:
         rows = [
             (
-                each["id"],
-                describe(parse_step(each["fault"])),
-                listed(each["targets"]) if each["targets"] else "-",
-                "-"
-                if each["secondsLeft"] is None
-                else duration_text(math.ceil(each["secondsLeft"])),
-                each["evidence"]["text"],
+                injection.id,
+                injection.fault.label(),
+                listed(injection.targets) if injection.targets else "-",
+                duration_text(math.ceil(left)) if math.isfinite(left) else "-",
+                injection.evidence.text,
             )
-            for each in found
+            for injection, left in ((each.injection, each.seconds_left) for each in found)
         ]
         print_table(("ID", "FAULT", "HIT", "LEFT", "EVIDENCE"), rows)
     return 0
@@ -292,36 +329,33 @@ def _target(arguments: argparse.Namespace) -> str:
 
 
 def _resume(arguments: argparse.Namespace) -> int:
-    answer = _ask(arguments, "resume", target=_target(arguments))
+    answer = _ask(arguments, r.Resume(_target(arguments)))
     if arguments.output == "json":
-        print_json(answer)
+        print_json(to_json(answer))
         return 0
-    for each in answer["done"]:
-        print(_process_words("resume", each["component"], each["pid"], None))
-    for pod in answer.get("pods", ()):
+    for each in answer.done:
+        print(_process_words(None, each["component"], each["pid"], math.inf))
+    for pod in answer.pods:
         print(f"{pod} is resumed")
-    if not (answer["done"] or answer.get("pods")):
+    if not (answer.done or answer.pods):
         print(f"Nothing of {arguments.target} was paused or killed.")
-    _print_active(answer)
+    _print_active(answer.faults)
     return 0
 
 
 def _heal(arguments: argparse.Namespace) -> int:
     target = arguments.target and _target(arguments)
     if arguments.id is not None:
-        _ask(arguments, "inspect", id=arguments.id)  # an earlier release would heal everything
-    which = (
-        {"targets": [target] if target else []} if arguments.id is None else {"id": arguments.id}
-    )
-    answer = _ask(arguments, "heal", **which)
+        _ask(arguments, r.Inspect(arguments.id))  # an earlier release would heal everything
+    answer = _ask(arguments, r.Heal(arguments.id, (target,) if target else ()))
     if arguments.output == "json":
-        print_json(answer)
+        print_json(to_json(answer))
         return 0
-    for words in dict.fromkeys(map(fault_words, answer["done"])):
+    for words in dict.fromkeys(map(fault_words, answer.done)):
         print(f"healed: {words}")
-    if not answer["done"] and arguments.id is not None:
+    if not answer.done and arguments.id is not None:
         print(f"Fault {arguments.id} has already ended.")
-    elif not answer["done"]:
+    elif not answer.done:
         print("There were no faults" + (f" of {target}." if target else "."))
-    _print_active(answer)
+    _print_active(answer.faults)
     return 0

@@ -58,7 +58,11 @@ def _list(arguments: argparse.Namespace) -> int:
 
 
 def _change(arguments: argparse.Namespace) -> int:
-    ask(arguments.name, {"op": f"{arguments.action}-machine", "target": arguments.node})
+    from k8slite.cluster.messages import to_json
+    from k8slite.lab.injection.requests import DeleteMachine, RestoreMachine
+
+    request = DeleteMachine if arguments.action == "delete" else RestoreMachine
+    ask(arguments.name, to_json(request(arguments.node)))
     done = "deleted; its node leaves the cluster" if arguments.action == "delete" else "restored"
     print(f"machine {arguments.node} is {done}")
     return 0

@@ -118,5 +118,6 @@ async def _serve(arguments: argparse.Namespace, layout: Layout, loads: Sequence[
                 print(f"The dashboard of cluster {arguments.name!r} is at\n\n    {dashboard.url}\n")
                 print("Ctrl-C ends it, and heals the faults that it has injected.", flush=True)
             await anext(signals)
-        if healed := await dashboard.injector.heal_own():
-            print(f"Healed {pluralize(healed, 'fault')}.", file=sys.stderr)
+        own = [each for each in dashboard.nemesis.active.values() if each.is_own]
+    if own:
+        print(f"Healed {pluralize(len(own), 'fault')}.", file=sys.stderr)

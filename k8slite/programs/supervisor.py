@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from k8slite.cluster.supervision.daemon import main
 
@@ -11,23 +11,15 @@ if TYPE_CHECKING:
     from k8slite.cluster.messages import Json
     from k8slite.cluster.supervision.supervisor import Supervisor
 
-CHAOS_OPERATIONS: Final = (
-    "own", "inject", "inspect", "hold", "takeovers", "injected", "heal", "resume", "kill", "pause",
-    "break", "delete-machine", "restore-machine",
-)  # fmt: skip
-
 
 async def _answer_on_faults(supervisor: Supervisor, request: Json) -> object:
     """The injector is imported only now, so that it does not slow down the cluster's start."""
-    from k8slite.cluster import control
     from k8slite.lab.injection.processes.injector import FaultInjector
     from k8slite.lab.injection.processes.requests import Requests
 
-    if request.get("op") not in CHAOS_OPERATIONS:
-        return await control.route({})(request)
     if not isinstance(supervisor.faults, FaultInjector):
         supervisor.faults = FaultInjector(supervisor, supervisor.nursery)
-    return await Requests(supervisor, supervisor.faults).handle(request["op"], request)
+    return await Requests(supervisor, supervisor.faults).handle(request)
 
 
 if __name__ == "__main__":

@@ -21,7 +21,7 @@ import pytest
 
 if TYPE_CHECKING:
     from k8slite.lab.clusters.light.cluster import Spare
-    from k8slite.lab.clusters.processes import ProcessCluster
+    from k8slite.lab.clusters.processes import ProcessCluster, ServedCluster
 
 __all__ = [
     "k8slite",
@@ -71,7 +71,7 @@ def k8slite_options(pytestconfig: pytest.Config) -> dict[str, Any]:
 @pytest.fixture
 def k8slite(
     request: pytest.FixtureRequest, k8slite_options: dict[str, Any]
-) -> Iterator[ProcessCluster]:
+) -> Iterator[ServedCluster]:
     """A new cluster for this test, which KUBECONFIG names meanwhile.
 
     It is a LightCluster, unless the options ask for several control planes, real pods or a store.
@@ -93,7 +93,7 @@ def k8slite(
 
 def _open(
     config: pytest.Config, options: dict[str, Any]
-) -> contextlib.AbstractContextManager[ProcessCluster]:
+) -> contextlib.AbstractContextManager[ServedCluster]:
     from k8slite.lab.clusters.light.cluster import Spare, is_light
     from k8slite.lab.clusters.processes import open_processes
 
@@ -138,7 +138,7 @@ def pytest_runtest_call(item: pytest.Item) -> None:
             item.addfinalizer(tidy)
 
 
-def _has_faults(cluster: ProcessCluster) -> bool:
+def _has_faults(cluster: ServedCluster) -> bool:
     from k8slite.cluster.control import NotRunning
 
     try:
@@ -149,7 +149,7 @@ def _has_faults(cluster: ProcessCluster) -> bool:
     return bool(status["faults"]) or states != {"running"}
 
 
-def _tidy(cluster: ProcessCluster, operators: int, had_faults: bool) -> None:
+def _tidy(cluster: ServedCluster, operators: int, had_faults: bool) -> None:
     """Operators and faults from before the test belong to a fixture, and stay."""
     while len(cluster.operators) > operators:
         cluster.operators.pop().kill()
@@ -185,13 +185,13 @@ def pytest_runtest_makereport(
     return report
 
 
-def _clusters_of(item: pytest.Item) -> list[ProcessCluster]:
+def _clusters_of(item: pytest.Item) -> list[ServedCluster]:
     """The clusters among the values of a test's fixtures, also of the user's own."""
     module = sys.modules.get("k8slite.lab.clusters.processes")
     if module is None:
         return []
     values = {id(value): value for value in getattr(item, "funcargs", {}).values()}
-    return [value for value in values.values() if isinstance(value, module.ProcessCluster)]
+    return [value for value in values.values() if isinstance(value, module.ServedCluster)]
 
 
 def _given_options(config: pytest.Config) -> dict[str, Any]:

@@ -30,19 +30,19 @@ from k8slite.lab.clusters.base.options import plan_cluster
 from k8slite.lab.faults.api_faults import user_name
 from k8slite.lab.faults.api_requests import ApiRequest
 from k8slite.lab.faults.injection import Injection
-from k8slite.lab.faults.methods import ActiveFault, FaultMethods
+from k8slite.lab.faults.methods import ActiveFault, BasicFaultMethods, FaultMethods
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.injection.processes.remote import RemoteFaults, is_unknown_target, no_such_target
 from k8slite.lab.targets.notation import TargetLike
 
-__all__ = ["ProcessCluster", "open_processes"]
+__all__ = ["ProcessCluster", "ServedCluster", "open_processes"]
 
 HITS_SHOWN = 10
 
 
 @attrs.frozen
-class ProcessCluster(Cluster, FaultMethods):
-    """A running cluster, with a method for each fault of `k8slite chaos`.
+class ServedCluster(Cluster, BasicFaultMethods):
+    """A real or a light cluster, whose faults are injected through its control socket.
 
     Targets are those of the command: `raft-leader`, `apiserver-2`, `pods:default/app=web`... The
     methods raise k8slite.cluster.control.Refused if the cluster has no such target.
@@ -123,6 +123,11 @@ class ProcessCluster(Cluster, FaultMethods):
             if is_unknown_target(error):
                 raise InvalidArgument(no_such_target(error, self.status())) from None
             raise InvalidArgument(error.message, *error.path) from None
+
+
+@attrs.frozen
+class ProcessCluster(ServedCluster, FaultMethods):
+    """A running cluster of real processes, with a method for each fault of `k8slite chaos`."""
 
 
 class InvalidArgument(Invalid, Refused):

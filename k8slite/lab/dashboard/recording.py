@@ -26,7 +26,7 @@ class Episode:
     fault: Fault
     start: float
     planned: float
-    end: float | None = None
+    end: float = math.inf
 
 
 def _rounded(seconds: float) -> float:
@@ -45,7 +45,7 @@ def steps_of(episodes: Sequence[Episode], now: float) -> tuple[Step, ...]:
             skipped = max(0.0, episode.start - quiet_from - QUIET_SECONDS_MAX)
             steps.append(Wait(_rounded(episode.start - previous - skipped)))
         fault, lasted = episode.fault, episode.planned
-        if episode.end is not None and episode.end - episode.start < lasted - 0.1:
+        if episode.end - episode.start < lasted - 0.1:
             fault = attrs.evolve(fault, seconds=(lasted := _rounded(episode.end - episode.start)))
         elif math.isinf(lasted):
             fault = attrs.evolve(fault, seconds=(lasted := _rounded(now - episode.start)))

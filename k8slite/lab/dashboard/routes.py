@@ -12,9 +12,10 @@ from k8slite.lab.base.fields import Invalid
 from k8slite.lab.dashboard import access, menu
 from k8slite.lab.dashboard.document import dashboard_page
 from k8slite.lab.dashboard.feed import Feed
-from k8slite.lab.dashboard.injector import Injector
-from k8slite.lab.dashboard.recording import steps_of
+from k8slite.lab.dashboard.recording import Episode, steps_of
 from k8slite.lab.faults import vocabulary
+from k8slite.lab.faults.scripted import StandIn
+from k8slite.lab.runner.nemesis import Nemesis
 from k8slite.lab.scenario.format import yaml_of
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.world import CannotInject, WorldError
@@ -50,7 +51,7 @@ class Routes:
     named: str
     """The `--name` in the commands that the page shows; empty for the default cluster."""
     feed: Feed
-    injector: Injector
+    nemesis: Nemesis
     now: Callable[[], float]
     template: Scenario
     """What a saved scenario has besides its steps."""
@@ -103,24 +104,30 @@ class Routes:
         except (ValueError, RecursionError):
             raise Invalid('`step` must be JSON, such as {"kill": "raft-leader"}') from None
         fault = vocabulary.parse_step(step)
-        injection = await self.injector.inject(fault)
+        injection = (await self.nemesis.begin(fault)).injection
         command = vocabulary.command_of(fault, self.named)
         return _json({"command": command, **injection.to_json()})
 
     async def _heal(self, query: Query) -> Answer:
         which = query.get("id", "")
-        active = {str(number): each for number, each in self.injector.active.items()}
+        active = {str(number): each for number, each in self.nemesis.active.items()}
         if which != "all" and which not in active:
             return _text(404, "This fault has ended already.")
         chosen = list(active.values()) if which == "all" else [active[which]]
-        healed = [await self.injector.heal(each) for each in chosen]
+        await self.nemesis.heal(chosen)
+        healed = [each.injection for each in chosen]
         words = ["k8slite chaos heal", which != "all" and f"--id {which}"]
         words.append(self.named and f"--name {self.named}")
         evidence = [each.evidence.text for each in healed if each.evidence.text]
         return _json({"command": " ".join(word for word in words if word), "evidence": evidence})
 
     async def _scenario(self, query: Query) -> Answer:
-        steps = steps_of(self.injector.episodes, self.now())
+        episodes = [
+            Episode(each.injection.fault, each.start, each.injection.seconds, each.end)
+            for each in self.nemesis.recorded.values()
+            if not isinstance(each.injection.fault, StandIn)  # only another process has its code
+        ]
+        steps = steps_of(episodes, self.now())
         if not steps:
             return _text(409, "There is nothing to save yet: inject a fault first.")
         text = yaml_of(attrs.evolve(self.template, steps=steps))

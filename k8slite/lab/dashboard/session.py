@@ -10,17 +10,14 @@ from typing import Final
 import attrs
 import trio
 
-from k8slite.cluster import control
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec
 from k8slite.lab.base.fields import Invalid
 from k8slite.lab.dashboard.feed import Feed
-from k8slite.lab.dashboard.injector import Injector
 from k8slite.lab.dashboard.routes import Routes
-from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.world import FaultWorld
-from k8slite.lab.injection.processes.remote import RemoteFaults
 from k8slite.lab.journal import JournalWriter, Note
+from k8slite.lab.runner.nemesis import Nemesis, open_nemesis
 from k8slite.lab.runner.observers import open_observers
 from k8slite.lab.scenario.values import Cluster, Scenario
 from k8slite.lab.workloads import NotReady, open_loads
@@ -37,7 +34,6 @@ __all__ = ["Dashboard", "open_dashboard"]
 LOOPBACK: Final = "127.0.0.1"
 LOOK_SECONDS: Final = 0.25
 RETRY_SECONDS: Final = 5.0
-HEAL_SECONDS: Final = 60.0
 
 
 @attrs.frozen
@@ -45,7 +41,7 @@ class Dashboard:
     """A dashboard that is serving. `url` includes the token."""
 
     url: str
-    injector: Injector
+    nemesis: Nemesis
 
 
 @contextlib.asynccontextmanager
@@ -65,30 +61,27 @@ async def open_dashboard(
                 pass
         except Invalid as error:
             raise WorldError(error.message) from None
-        injector = Injector(world, lambda: _list_active(layout), journal)
-        routes = Routes(
-            token=secrets.token_urlsafe(24),
-            cluster=world.spec.name,
-            named=named,
-            feed=feed,
-            injector=injector,
-            now=journal.now,
-            template=_template(world.spec, loads),
-        )
         listener = await world.host.net.listen(Address(LOOPBACK, port))
         async with (
             contextlib.aclosing(listener),
             open_observers(world, journal),
             open_background() as nursery,
+            # Its faults are healed before the load ends, which needs the cluster to clean up.
+            open_nemesis(world, journal, secrets.randbits(32)) as nemesis,
         ):
+            routes = Routes(
+                token=secrets.token_urlsafe(24),
+                cluster=world.spec.name,
+                named=named,
+                feed=feed,
+                nemesis=nemesis,
+                now=journal.now,
+                template=_template(world.spec, loads),
+            )
             nursery.start_soon(server.serve, listener, routes.handle)
-            nursery.start_soon(_follow_faults, injector, layout, world.spec.name)
+            nursery.start_soon(_fail_when_stopped, layout, world.spec.name)
             nursery.start_soon(_send_load, loads, world, journal)
-            try:
-                yield Dashboard(f"http://{listener.address}/?token={routes.token}", injector)
-            finally:  # before the load ends, which needs the cluster to remove its objects
-                with trio.move_on_after(HEAL_SECONDS, shield=True):
-                    await injector.heal_own()
+            yield Dashboard(f"http://{listener.address}/?token={routes.token}", nemesis)
 
 
 def _template(spec: ClusterSpec, loads: Sequence[Workload]) -> Scenario:
@@ -109,23 +102,10 @@ def _template(spec: ClusterSpec, loads: Sequence[Workload]) -> Scenario:
     )
 
 
-async def _list_active(layout: Layout) -> list[Injection]:
-    request = RemoteFaults(layout.socket).list_faults
-    try:
-        listed = await trio.to_thread.run_sync(request, abandon_on_cancel=True)
-    except (control.NotRunning, control.Refused, OSError) as error:
-        raise WorldError(str(error)) from error
-    return [injection for injection, _ in listed]
-
-
-async def _follow_faults(injector: Injector, layout: Layout, name: str) -> None:
-    while True:
-        try:
-            await injector.look()
-        except WorldError as error:  # the observers show that the cluster does not answer
-            if not layout.is_running():
-                raise WorldError(f"cluster {name!r} has stopped") from error
+async def _fail_when_stopped(layout: Layout, name: str) -> None:
+    while layout.is_running():
         await trio.sleep(LOOK_SECONDS)
+    raise WorldError(f"cluster {name!r} has stopped")
 
 
 async def _send_load(loads: Sequence[Workload], world: FaultWorld, journal: JournalWriter) -> None:

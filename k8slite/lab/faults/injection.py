@@ -63,7 +63,9 @@ class Injection:
     seconds: float = math.inf
     """How long it lasts from its start, unless it is healed earlier."""
     began: float = 0.0
-    """On a real cluster, its start in seconds since 1970."""
+    """Its start, in seconds since 1970."""
+    ended: float = 0.0
+    """Its end in the same form; 0 while it is active."""
     active: bool = True
     evidence: Evidence = Evidence()
     notes: tuple[str, ...] = ()
@@ -98,6 +100,7 @@ class Injection:
             "choices": {role: list(names) for role, names in self.choices.items()},
             "seconds": self.seconds if math.isfinite(self.seconds) else None,
             "began": self.began,
+            "ended": self.ended,
             "active": self.active,
             "evidence": {
                 "tookEffect": evidence.took_effect,
@@ -123,6 +126,7 @@ class Injection:
             choices={role: tuple(names) for role, names in stored["choices"].items()},
             seconds=math.inf if stored["seconds"] is None else stored["seconds"],
             began=stored.get("began", 0.0),
+            ended=stored.get("ended", 0.0),
             active=stored["active"],
             evidence=Evidence(
                 evidence["tookEffect"], evidence["text"], evidence["counters"], pods, peers

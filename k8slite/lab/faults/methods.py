@@ -9,16 +9,19 @@ from __future__ import annotations
 
 import abc
 import math
-from collections.abc import Mapping, Sequence
-from typing import Any, Literal, Self
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Literal, Self
 
+from k8slite.lab.base.fields import Invalid
 from k8slite.lab.faults.injection import Evidence, Injection
+from k8slite.lab.faults.options import options_of
+from k8slite.lab.faults.scripted import ScriptedFault
 from k8slite.lab.faults.values import Fault
-from k8slite.lab.faults.vocabulary import make_fault, parse_step
+from k8slite.lab.faults.vocabulary import FAULTS, make_fault, parse_step
 from k8slite.lab.targets.notation import TargetLike
 from raftkv.base.duration import Duration
 
-__all__ = ["ActiveFault", "FaultMethods"]
+__all__ = ["ActiveFault", "BasicFaultMethods", "FaultMethods"]
 
 Time = Duration
 """Seconds, or a text such as "200ms"."""
@@ -31,7 +34,7 @@ class ActiveFault(list[str]):
     As a `with` block, it lasts until the end of the block, or for its duration if that is shorter.
     """
 
-    def __init__(self, cluster: FaultMethods, injection: Injection) -> None:
+    def __init__(self, cluster: BasicFaultMethods, injection: Injection) -> None:
         pods = [name for name in injection.targets if "/" in name]
         super().__init__([*injection.components, *pods])
         self.injection = injection
@@ -57,8 +60,8 @@ class ActiveFault(list[str]):
         self.heal()
 
 
-class FaultMethods(abc.ABC):
-    """One method for each fault. Each begins its fault at once and returns an `ActiveFault`.
+class BasicFaultMethods(abc.ABC):
+    """The faults that every cluster has. A method begins its fault and returns an `ActiveFault`.
 
     Targets are those of `k8slite chaos`, such as "raft-leader" or "pods:default/app=web", or lists
     of them. Without `seconds`, a fault lasts until it is healed, unless its method says otherwise.
@@ -89,18 +92,49 @@ class FaultMethods(abc.ABC):
     def inject(self, fault: Fault | Mapping[str, Any]) -> ActiveFault:
         """Begin a fault that is given as a value, or as the step of a scenario."""
         value = fault if isinstance(fault, Fault) else parse_step(fault)
+        if isinstance(value, ScriptedFault):
+            raise Invalid("runs its code in a scenario: pass it to run_scenario", value.kind)
         return ActiveFault(self, self.begin_fault(value))
 
     def _inject(self, kind: str, **values: Any) -> ActiveFault:
         return self.inject(make_fault(kind, **values))
-
-    # --- processes ------------------------------------------------------------------------------
 
     def kill(self, target: TargetLike, *, seconds: Time | None = "default") -> ActiveFault:
         """Kill the target with SIGKILL. It stays dead for `seconds`, or with None until it is
         healed. The default is long enough for a standby to take over.
         """
         return self._inject("kill", target=target, seconds=_dead_for(seconds))
+
+    def api_fault(self, perturbation: str, identity: str, **options: Any) -> ActiveFault:
+        """Disturb the requests and watches of a user, or of a service account ("namespace/name").
+
+        The options are those of `k8slite chaos api`, with `seconds` for --for.
+        """
+        return self._inject("api", perturbation=perturbation, identity=identity, **options)
+
+    if not TYPE_CHECKING:  # so that a type checker still finds misspelled names
+
+        def __getattr__(self, name: str) -> Callable[..., ActiveFault]:
+            """The method of any fault in the table, with the arguments of its command."""
+            kind = name.replace("_", "-")
+            if name.startswith("_") or kind not in FAULTS:
+                raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}")
+            names = [each.attribute for each in options_of(FAULTS[kind]) if each.is_positional]
+
+            def begin(*values: Any, **options: Any) -> ActiveFault:
+                if len(values) > len(names):
+                    raise TypeError(f"{name}() takes at most {len(names)} positional arguments")
+                return self._inject(kind, **dict(zip(names, values, strict=False)), **options)
+
+            return begin
+
+
+class FaultMethods(BasicFaultMethods):
+    """Typed methods for the other built-in faults. A fault needs none here to have a method."""
+
+    __slots__ = ()
+
+    # --- processes ------------------------------------------------------------------------------
 
     def pause(self, target: TargetLike, *, seconds: Time | None = None) -> ActiveFault:
         """Stop the target with SIGSTOP."""
@@ -224,15 +258,6 @@ class FaultMethods(abc.ABC):
     def skew(self, target: TargetLike, *, by: Time, seconds: Time | None = None) -> ActiveFault:
         """Set the wall clock of the target ahead, or back if `by` is negative."""
         return self._inject("skew", target=target, by=by, seconds=seconds)
-
-    # --- the API --------------------------------------------------------------------------------
-
-    def api_fault(self, perturbation: str, identity: str, **options: Any) -> ActiveFault:
-        """Disturb the requests and watches of a user, or of a service account ("namespace/name").
-
-        The options are those of `k8slite chaos api`, with `seconds` for --for.
-        """
-        return self._inject("api", perturbation=perturbation, identity=identity, **options)
 
 
 def _dead_for(seconds: Time | None) -> Time | None:

@@ -7,6 +7,7 @@ cluster gets a `StandIn`, for which it resolves the targets and keeps the id, ti
 from __future__ import annotations
 
 import abc
+import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -54,6 +55,10 @@ class ScriptedFault(Fault):
 
     effect = Scripted()
     on_pods = True
+
+    def __init_subclass__(cls) -> None:
+        if "act" in vars(cls) and not inspect.isasyncgenfunction(cls.act):
+            raise TypeError(f"{cls.__name__}.act must be an `async def` with one `yield`")
 
     @abc.abstractmethod
     def act(self, context: FaultContext) -> AsyncIterator[None]:

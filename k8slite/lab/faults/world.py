@@ -17,12 +17,19 @@ class FaultWorld(World, Protocol):
     async def inject(self, fault: Fault, seed: int) -> Injection:
         """Resolve the fault's targets, with `seed` for any choice among them, and start it.
 
-        The caller ends it with `heal`, after `Injection.seconds`. A world whose cluster can outlive
-        the caller also ends it when the caller dies. Raises CannotInject, WorldError.
+        It ends after `Injection.seconds`, or when the caller dies. The caller learns its evidence
+        from `heal`. Raises CannotInject, WorldError.
         """
         ...
 
     async def heal(self, injection: Injection) -> Injection:
         """End a fault, even if it has ended or its targets are gone, and return it with its
         evidence. Raises WorldError."""
+        ...
+
+    async def faults(self, since: float, evidence: bool = False) -> list[Injection]:
+        """The faults that are active or have ended since a time of `host`, whoever injected them.
+
+        `evidence`: whether that of the active ones must be up to date. Raises WorldError.
+        """
         ...

@@ -1,4 +1,8 @@
-"""The nemesis, as Jepsen calls it: starts faults, ends them in time, and records both."""
+"""The nemesis, as Jepsen calls it: starts faults, and records all that a cluster has.
+
+The cluster's injector owns the faults. The nemesis follows its list, so the journal also has those
+that a command or another person injects, with the ids of `k8slite chaos list`.
+"""
 
 from __future__ import annotations
 
@@ -13,11 +17,13 @@ import attrs
 import trio
 
 from k8slite.lab.faults.injection import Injection
+from k8slite.lab.faults.scripted import ScriptedFault, StandIn
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import command_of, describe, write_step
 from k8slite.lab.faults.world import FaultWorld
 from k8slite.lab.journal import FaultEnded, FaultEvidence, FaultStarted, JournalWriter, Note
-from k8slite.lab.world import CannotInject
+from k8slite.lab.runner.scripts import Script
+from k8slite.lab.world import CannotInject, WorldError
 from raftkv.base.nursery import open_background
 
 __all__ = ["Nemesis", "RunningFault", "evidence_record", "open_nemesis", "started_record"]
@@ -26,6 +32,11 @@ SHAPE_PARTS: Final = ("minority", "bridge", "ring")
 """The choices of a partition that its targets do not show."""
 HEAL_SECONDS: Final = 150.0
 """The limit for healing at the end, which cannot be cancelled."""
+UPDATE_SECONDS: Final = 0.25
+ANSWER_SECONDS: Final = 30.0
+OVERLAP_SECONDS: Final = 5.0
+"""Each update reaches so far behind the last one, in case the machine's clock was set back."""
+RECORDED_MAX: Final = 5000
 
 
 def started_record(t: float, id_: int, injection: Injection, name: str = "") -> FaultStarted:
@@ -48,24 +59,43 @@ def evidence_record(t: float, id_: int, injection: Injection) -> FaultEvidence:
 
 @attrs.define(eq=False)
 class RunningFault:
-    """A fault that was started. `id` is that of its records."""
+    """A fault that has begun. `id` is that of its records, and times are those of the journal."""
 
     id: int
     name: str
     injection: Injection
-    timer: trio.CancelScope
+    start: float
+    is_own: bool
+    """Whether this nemesis has started it."""
+    must_heal: bool
+    end: float = math.inf
+    in_force: tuple[float, float] = (0.0, 0.0)
+    """From the time when it was known to be wholly injected until its healing began."""
+    timer: trio.CancelScope = attrs.field(factory=trio.CancelScope)
+    """Cancelled when the fault is to be healed, or has ended."""
     healed: trio.Event = attrs.field(factory=trio.Event)
 
 
 class Nemesis:
-    """The faults of one run, made by `open_nemesis`."""
+    """Starts faults, and records all faults of a cluster. Made by `open_nemesis`."""
 
     def __init__(
-        self, world: FaultWorld, journal: JournalWriter, seed: int, nursery: trio.Nursery
+        self,
+        world: FaultWorld,
+        journal: JournalWriter,
+        seed: int,
+        nursery: trio.Nursery,
+        directory: str = ".",
     ) -> None:
         self._world, self._journal, self._nursery = world, journal, nursery
+        self._directory = directory
         self._rng = random.Random(f"faults {seed}")
-        self._ids = itertools.count(1)
+        self._spare_ids = itertools.count(-1, -1)
+        self._opened = self._updated = world.host.now()
+        self._starting = 0
+        self._is_in_charge = False
+        self.recorded: dict[tuple[int, float], RunningFault] = {}
+        """The latest faults, by the id and the start in the cluster's record."""
         self.active: dict[int, RunningFault] = {}
         """The faults that are not healed yet, by id."""
 
@@ -74,30 +104,31 @@ class Nemesis:
 
         Raises CannotInject after recording that the fault had no effect.
         """
-        id_, journal = next(self._ids), self._journal
-        began = journal.now()
+        journal, asked = self._journal, self._journal.now()
         try:
-            injection = await self._world.inject(fault, self._rng.getrandbits(32))
+            return await self.begin(fault, name)
         except CannotInject as error:
-            journal.write(started_record(began, id_, Injection(id=0, fault=fault), name))
+            id_ = next(self._spare_ids)
+            journal.write(started_record(asked, id_, Injection(id=0, fault=fault), name))
             journal.write(FaultEvidence(journal.now(), id_, str(error), effective=False))
             journal.write(FaultEnded(journal.now(), id_))
             raise
-        if injection.began:  # it may have waited for its target, such as a leader
-            now = journal.now()
-            began = min(max(began, now - (self._world.host.now() - injection.began)), now)
-        journal.write(started_record(began, id_, injection, name))
-        shapes = [
-            f"{part}: {', '.join(injection.choices[part])}"
-            for part in SHAPE_PARTS
-            if part in injection.choices
-        ]
-        for note in (*shapes, *injection.notes):
-            journal.write(Note(journal.now(), note))
-        seconds = injection.seconds if injection.active else 0.0
-        timer = trio.CancelScope(deadline=trio.current_time() + seconds)
-        running = self.active[id_] = RunningFault(id_, name, injection, timer)
-        self._nursery.start_soon(self._end_in_time, running, began)
+
+    async def begin(self, fault: Fault, name: str = "") -> RunningFault:
+        """Like `start`, but a fault that cannot be injected leaves no record."""
+        asked = self._journal.now()
+        sent = StandIn.of(fault) if isinstance(fault, ScriptedFault) else fault
+        self._starting += 1
+        try:
+            injection = await self._world.inject(sent, self._rng.getrandbits(32))
+        finally:
+            self._starting -= 1
+        began = max(asked, self._time_of(injection.began))  # later if it waited for a leader
+        running = self._record(attrs.evolve(injection, fault=fault), began, name, is_own=True)
+        running.timer.deadline = trio.current_time() + (
+            injection.seconds if injection.active else 0
+        )
+        await self._nursery.start(self._follow, running)
         return running
 
     async def heal(self, faults: Iterable[RunningFault]) -> None:
@@ -109,31 +140,150 @@ class Nemesis:
             await each.healed.wait()
 
     async def wait_for_timed(self) -> None:
-        """Wait until all faults have ended, except for those that last until they are healed."""
+        """Wait for the end of the faults that it must heal, if they end by themselves."""
+        await self.update()
         for each in list(self.active.values()):
-            if math.isfinite(each.timer.deadline):
-                await each.healed.wait()
+            if each.must_heal and math.isfinite(each.injection.seconds):
+                # Whoever else has injected it may still make it last until it is healed.
+                with trio.move_on_after(math.inf if each.is_own else each.injection.seconds):
+                    await each.healed.wait()
 
-    async def _end_in_time(self, running: RunningFault, began: float) -> None:
-        injected = self._journal.now()
+    @contextlib.asynccontextmanager
+    async def in_charge(self) -> AsyncIterator[None]:
+        """At the end of the block, heal all faults that have begun in it, whoever started them."""
+        await self.update()
+        self._is_in_charge = True
         try:
-            with running.timer:
-                await trio.sleep_forever()
-        finally:  # the end of the block, an error and Ctrl-C all heal, too
+            yield
+        finally:
             with trio.move_on_after(HEAL_SECONDS, shield=True):
-                # A cluster ends a fault by itself when its time, counted from `began`, is over.
-                in_force = (injected, min(self._journal.now(), began + running.injection.seconds))
-                ended = await self._world.heal(running.injection)
-                self._journal.write(evidence_record(self._journal.now(), running.id, ended))
-                self._journal.write(FaultEnded(self._journal.now(), running.id, in_force))
-            del self.active[running.id]
-            running.healed.set()
+                await self.update()
+                self._is_in_charge = False
+                await self.heal(each for each in self.active.values() if each.must_heal)
+
+    async def update(self, *, evidence: bool = False) -> None:
+        """Record the faults that others have started or ended since the last time."""
+        asked, before, listed = self._world.host.now(), list(self.active.values()), None
+        since = max(self._opened, self._updated - OVERLAP_SECONDS)
+        with trio.move_on_after(ANSWER_SECONDS), contextlib.suppress(WorldError):
+            listed = {_key(each): each for each in await self._world.faults(since, evidence)}
+        if listed is None or self._starting:  # a fault of ours may be listed before we know its id
+            return
+        self._updated = asked
+        for key, injection in listed.items():
+            if key not in self.recorded:
+                running = self._record(injection, self._time_of(injection.began), "", is_own=False)
+                self._nursery.start_soon(self._follow, running)
+            running = self.recorded[key]
+            if not running.is_own:
+                running.injection = injection
+            if not (injection.active or running.timer.cancel_called):
+                running.end = max(running.start, self._time_of(injection.ended))
+                running.timer.cancel()
+        for running in before:
+            if not running.is_own and _key(running.injection) not in listed:
+                running.timer.cancel()  # an earlier release lists only the active ones
+
+    def _time_of(self, moment: float) -> float:
+        """The journal's time of a moment in seconds since 1970; 0 if that was before its start."""
+        return max(0.0, self._journal.now() - max(0.0, self._world.host.now() - moment))
+
+    def _record(self, injection: Injection, t: float, name: str, *, is_own: bool) -> RunningFault:
+        """Record the start of a fault. Its id is the cluster's, unless that is missing or taken."""
+        is_free = injection.id > 0 and all(f.id != injection.id for f in self.recorded.values())
+        id_ = injection.id if is_free else next(self._spare_ids)
+        running = RunningFault(id_, name, injection, t, is_own, is_own or self._is_in_charge)
+        self.active[id_] = self.recorded[_key(injection)] = running
+        if len(self.recorded) > RECORDED_MAX:
+            del self.recorded[next(k for k, f in self.recorded.items() if f.healed.is_set())]
+        self._journal.write(started_record(t, id_, injection, name))
+        choices = injection.choices
+        shapes = [f"{part}: {', '.join(choices[part])}" for part in SHAPE_PARTS if part in choices]
+        origin = [] if is_own else [f"`{injection.fault.label()}` was injected from elsewhere"]
+        for note in (*origin, *shapes, *injection.notes):
+            self._journal.write(Note(self._journal.now(), note))
+        return running
+
+    async def _follow(
+        self, running: RunningFault, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
+    ) -> None:
+        """Wait until a fault is over, and record its end."""
+        fault, script, parts = running.injection.fault, None, list[RunningFault]()
+
+        async def start_part(part: Fault) -> Injection:
+            parts.append(started := await self.start(part))
+            return started.injection
+
+        async def last() -> None:
+            nonlocal task_status
+            task_status.started()
+            task_status = trio.TASK_STATUS_IGNORED
+            injected = self._journal.now()
+            try:
+                with running.timer:
+                    await trio.sleep_forever()
+            finally:
+                due = running.start + running.injection.seconds
+                running.in_force = injected, min(self._journal.now(), running.end, due)
+
+        try:
+            if isinstance(fault, ScriptedFault):
+                targets = running.injection.targets
+                script = Script(fault, targets, self._world, self._directory, start_part)
+            await (script.act(last) if script else last())
+        finally:  # the end of the block, an error and Ctrl-C all heal, too
+            try:
+                with trio.move_on_after(HEAL_SECONDS, shield=True):
+                    await self.heal(parts)
+                    await self._finish(running, script)
+            finally:
+                del self.active[running.id]
+                running.healed.set()
+        task_status.started()  # if a script has failed at its beginning
+
+    async def _finish(self, running: RunningFault, script: Script | None) -> None:
+        """Record the evidence of a fault. Unless it outlasts the nemesis, heal it first."""
+        journal, ends = self._journal, running.must_heal or running.timer.cancel_called
+        if running.is_own:
+            ended = await self._world.heal(running.injection)
+            running.injection = attrs.evolve(ended, fault=running.injection.fault)
+        elif ends and running.injection.active:
+            with contextlib.suppress(WorldError):  # its cluster may have been restarted
+                running.injection = await self._world.heal(running.injection)
+        if script:
+            running.injection = attrs.evolve(running.injection, evidence=script.evidence)
+        t = journal.now() if script else min(journal.now(), running.end)
+        journal.write(evidence_record(t, running.id, running.injection))
+        if ends:
+            running.end = t
+            journal.write(FaultEnded(t, running.id, running.in_force))
+
+
+def _key(injection: Injection) -> tuple[int, float]:
+    """What identifies a fault, even if its cluster is restarted and counts anew."""
+    return injection.id, injection.began
 
 
 @contextlib.asynccontextmanager
 async def open_nemesis(
-    world: FaultWorld, journal: JournalWriter, seed: int = 0
+    world: FaultWorld, journal: JournalWriter, seed: int = 0, directory: str = "."
 ) -> AsyncIterator[Nemesis]:
-    """A nemesis whose faults are all healed when the block is left, however that happens."""
+    """A nemesis whose own faults are all healed when the block is left, however that happens.
+
+    The commands of scripted faults run in `directory`.
+    """
+
+    async def keep_updating() -> None:
+        while True:
+            await nemesis.update()
+            await trio.sleep(UPDATE_SECONDS)
+
     async with open_background() as nursery:
-        yield Nemesis(world, journal, seed, nursery)
+        nemesis = Nemesis(world, journal, seed, nursery, directory)
+        nursery.start_soon(keep_updating)
+        try:
+            yield nemesis
+        finally:
+            with trio.move_on_after(HEAL_SECONDS, shield=True):
+                await nemesis.heal(each for each in nemesis.active.values() if each.must_heal)
+                await nemesis.update(evidence=True)

@@ -95,6 +95,7 @@ async def _experiment(
     directory = scenario.directory
     journal.write(Phase(journal.now(), "setup"))
     async with (
+        open_nemesis(world, journal, seed, directory) as nemesis,
         _open_objects(world, keep) as objects,
         open_observers(world, journal, scenario.checkers, directory) as observers,
     ):
@@ -105,7 +106,7 @@ async def _experiment(
             await _wait_healthy(world, observers)  # the setup or the load may be too much for it
             await observers.begin(scenario)
             journal.write(Phase(journal.now(), "steps"))
-            async with open_nemesis(world, journal, seed) as nemesis:
+            async with nemesis.in_charge():
                 steps = expand(scenario.steps, seed)
                 await run_steps(steps, world, journal, nemesis, objects, directory)
             journal.write(Phase(journal.now(), "recovery"))

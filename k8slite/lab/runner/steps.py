@@ -117,6 +117,7 @@ class _Steps:
             case s.WaitUntil():
                 return await self._wait_until(step)
             case s.Heal():
+                await self.nemesis.update()
                 active = self.nemesis.active.values()
                 await self.nemesis.heal(
                     each for each in active if step.ends(s.Inject(each.injection.fault, each.name))

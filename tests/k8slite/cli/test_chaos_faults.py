@@ -5,6 +5,8 @@ from types import SimpleNamespace
 import pytest
 
 from k8slite.cli import chaos_faults, command
+from k8slite.lab.faults.injection import Injection
+from k8slite.lab.faults.vocabulary import parse_step
 
 ENTRY = {"host": "node-1", "others": [], "loss": 1.0, "delay": 0.0, "disk_full": False}
 KILLED = {"done": [{"component": "raftkv-2", "pid": 7}], "seconds": 8}
@@ -66,7 +68,8 @@ def test_an_older_cluster_gets_no_request_that_it_would_misread(supervisor, flag
 
 
 def test_a_kill_names_the_successor_unless_told_not_to_wait(supervisor, capsys):
-    killed = {**KILLED, "injection": {"id": 1}, "faults": []}
+    injection = Injection(id=1, fault=parse_step({"kill": "raftkv-2"}), seconds=8)
+    killed = {**KILLED, "injection": injection.to_json(), "faults": []}
     takeover = {"role": "raft-leader", "from": "raftkv-2", "to": "raftkv-3", "term": 4}
     supervisor.answers = [dict(killed), {"takeovers": [{**takeover, "seconds": 0.1524}]}, killed]
     assert command.main(["chaos", "kill", "raftkv-2"]) == 0

@@ -11,7 +11,7 @@ from k8slite.cluster.health.probe import node_problem
 from k8slite.cluster.health.reasons import listed
 from k8slite.cluster.health.verdict import judge
 from k8slite.cluster.spec import ClusterSpec, components
-from k8slite.lab.injection.processes.entries import FaultEntry as Fault
+from k8slite.lab.injection.entries import FaultEntry as Fault
 
 
 def observed(**options):

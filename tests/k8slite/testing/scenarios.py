@@ -63,7 +63,7 @@ async def evictions(cluster: SimCluster) -> dict[str, float]:
             while await cluster.wait_leader(role) == old:
                 await trio.sleep(0.5)
         after[role] = cluster.now() - began
-        await cluster.restart(old)
+        await cluster.start_again(old)
 
     victim = sorted((await running_pods(cluster)).values())[0]
     began = cluster.now()
@@ -76,7 +76,7 @@ async def evictions(cluster: SimCluster) -> dict[str, float]:
     with trio.fail_after(600):
         await cluster.eventually(moved)
     after["node"] = cluster.now() - began
-    await cluster.restart(victim)
+    await cluster.start_again(victim)
 
     async def back() -> bool:
         node = await client.get(NODES, victim)

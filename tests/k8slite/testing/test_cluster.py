@@ -109,7 +109,7 @@ def test_an_operator_under_test_is_killed_and_catches_up() -> None:
         await create(2)
         await trio.sleep(60)
         assert not await all_seen()
-        await cluster.restart("operator")
+        await cluster.start_again("operator")
         with cluster.isolate("apiserver-2"), trio.fail_after(300):
             await cluster.eventually(all_seen)
 

@@ -17,7 +17,7 @@ from k8slite.lab.clusters.base.operators import Operator
 from k8slite.lab.faults.api_faults import ApiFault
 from k8slite.lab.faults.api_requests import ApiRequest
 from k8slite.lab.faults.injection import Injection
-from k8slite.lab.faults.methods import ActiveFault, FaultMethods
+from k8slite.lab.faults.methods import ActiveFault, BasicFaultMethods
 
 __all__ = ["OF_PROCESSES", "OperatorFault", "recorded_requests"]
 
@@ -33,7 +33,9 @@ class OperatorFault(ActiveFault):
     kills it until the fault ends, and a zombie leader is stopped for as long.
     """
 
-    def __init__(self, cluster: FaultMethods, injection: Injection, operator: Operator) -> None:
+    def __init__(
+        self, cluster: BasicFaultMethods, injection: Injection, operator: Operator
+    ) -> None:
         super().__init__(cluster, injection)
         self._operator = operator
         self._healed = threading.Event()

@@ -5,16 +5,14 @@ from __future__ import annotations
 import atexit
 import contextlib
 import datetime
-import itertools
 import json
-import math
 import os
 import socket
 import subprocess
 import tempfile
 import threading
 from collections.abc import Iterator, Mapping
-from typing import IO, Any, Final, NamedTuple
+from typing import IO, TYPE_CHECKING, Any, Final, NamedTuple
 
 import attrs
 
@@ -24,14 +22,8 @@ from k8slite.cluster.layout import MARK, Layout, home
 from k8slite.cluster.spec import APISERVER_FILES, ClusterSpec, InvalidSpec
 from k8slite.lab.clusters.base.options import plan_cluster
 from k8slite.lab.clusters.light.requests import Advance, ReadClock
-from k8slite.lab.clusters.processes import ProcessCluster
-from k8slite.lab.faults.api_evidence import PATH as API_FAULTS
-from k8slite.lab.faults.api_evidence import evidence_of
-from k8slite.lab.faults.api_faults import ApiFault
-from k8slite.lab.faults.injection import Injection
-from k8slite.lab.faults.values import Fault
-from k8slite.lab.faults.vocabulary import write_step
-from k8slite.lab.targets.notation import TargetLike
+from k8slite.lab.clusters.processes import ProcessCluster, ServedCluster
+from k8slite.lab.faults.methods import FaultMethods
 from raftkv.base.duration import Duration, seconds_of
 from raftkv.base.python import module_command
 
@@ -47,58 +39,14 @@ FIXED: Final = {"control_planes": 1, "store": "memory", "runtime": "fake", "prox
 FILES: Final = ("token_auth_file", "scheduler_config", *APISERVER_FILES)
 """Options whose contents a test may have changed since the spare cluster has read them."""
 
-_numbers = itertools.count(1)
-
 
 @attrs.frozen
-class LightCluster(ProcessCluster):
+class LightCluster(ServedCluster):
     """A cluster in a single process, with fake nodes and a clock that can be moved.
 
     Of the faults of components it has only `kill`, whose `seconds` count in the cluster's time.
     It has all faults of the API.
     """
-
-    _api_faults: dict[int, tuple[str, Injection]] = attrs.field(
-        init=False, factory=dict, eq=False, repr=False
-    )
-    """Without a supervisor, they are switched from here. Their ids are negative."""
-
-    def begin_fault(self, fault: Fault) -> Injection:
-        if not isinstance(fault, ApiFault):
-            return super().begin_fault(fault)
-        state = self.request("POST", API_FAULTS, write_step(fault))
-        number, seconds = -next(_numbers), math.inf if fault.seconds is None else fault.seconds
-        injection = Injection(id=number, fault=fault, seconds=seconds, notes=tuple(state["notes"]))
-        self._api_faults[number] = state["id"], injection
-        return injection
-
-    def inspect_fault(self, id: int) -> Injection:  # noqa: A002
-        return self._api_fault(id, "GET") if id < 0 else super().inspect_fault(id)
-
-    def end_fault(self, id: int) -> Injection:  # noqa: A002
-        return self._api_fault(id, "DELETE") if id < 0 else super().end_fault(id)
-
-    def adopt_fault(self, id: int) -> None:  # noqa: A002
-        if id >= 0:
-            super().adopt_fault(id)
-
-    def heal(self, target: TargetLike | None = None) -> None:
-        """Undo the faults of a target, or all faults."""
-        super().heal(target)
-        for number in list(self._api_faults) if target is None else ():
-            self.end_fault(number)
-
-    def _api_fault(self, number: int, method: str) -> Injection:
-        """Read or delete a fault of the API, and return its record."""
-        name, injection = self._api_faults[number]
-        path = f"{API_FAULTS}/{name}" if method == "DELETE" else API_FAULTS
-        injection = attrs.evolve(injection, active=False)
-        for state in self.request(method, path)["faults"]:
-            if state["id"] == name:
-                is_active = state["active"] and method != "DELETE"
-                injection = attrs.evolve(injection, evidence=evidence_of(state), active=is_active)
-                self._api_faults[number] = name, injection
-        return injection
 
     def advance(self, duration: Duration, *, step: Duration | None = None) -> None:
         """Move the cluster's time forward, by "10m", "1h30m", seconds or a timedelta.
@@ -114,6 +62,18 @@ class LightCluster(ProcessCluster):
         """The cluster's time: that of the machine, plus all advances."""
         reading = control.ask(self.layout.socket, ReadClock())
         return datetime.datetime.fromtimestamp(reading.now, datetime.UTC)
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> Any:
+            """Calling a fault that only real processes have tells the caller how to get them."""
+            is_method = not name.startswith("_") and name in vars(FaultMethods)
+            return (
+                vars(FaultMethods)[name].__get__(self) if is_method else super().__getattr__(name)
+            )
+
+
+ProcessCluster.register(LightCluster)  # tests use isinstance for what the fixtures give them
 
 
 class _Template:

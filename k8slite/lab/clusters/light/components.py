@@ -30,6 +30,7 @@ from k8slite.kubelet.kubelet import open_kubelet
 from k8slite.kubelet.network import LoopbackNetwork
 from k8slite.kubelet.runtime.fake import open_fake_runtime
 from k8slite.lab.injection.api.hook import open_apiserver
+from k8slite.lab.injection.api.server_access import CONTROL_PATH
 from raftkv.base.host import Address, Listener
 from raftkv.base.nursery import open_background
 
@@ -131,6 +132,8 @@ async def _accept(server: Apiserver, listener: Listener, connections: trio.Nurse
     pipeline = Pipeline(core)
 
     async def handle(request: Request) -> Response | StreamResponse | UpgradeResponse:
+        if server.interceptor and request.path.startswith(CONTROL_PATH):  # the injector's requests
+            return await server.interceptor.handle(request)
         if request.param("watch"):  # renewing all watches would be most of the cost of `advance`
             request.query.update(timeoutSeconds=[str(LONG_SECONDS)], allowWatchBookmarks=["false"])
         return await pipeline.handle(request)

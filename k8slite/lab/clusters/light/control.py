@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Callable
 from typing import Any
+
+import trio
 
 from k8slite.cluster.control import Refused, Routes, route
 from k8slite.cluster.health.verdict import judge
 from k8slite.cluster.requests import Status, Stop
-from k8slite.lab.base.fields import Invalid
-from k8slite.lab.clusters.light.kills import NEEDS_PROCESSES, Kills
+from k8slite.lab.clusters.light.kills import NEEDS_PROCESSES, LightInjector
 from k8slite.lab.clusters.light.requests import Advance, ClockReading, ReadClock
 from k8slite.lab.clusters.light.running import Members
-from k8slite.lab.targets.resolution import NoTarget
+from k8slite.lab.injection.handlers import Handlers
 
 __all__ = ["Operations"]
 
@@ -23,39 +23,24 @@ Message = dict[str, Any]
 class Operations:
     """`handle` is for `control.serve`."""
 
-    def __init__(self, members: Members) -> None:
+    def __init__(self, members: Members, nursery: trio.Nursery) -> None:
         self._members = members
-        self._kills = kills = Kills(members)
-        self._handlers: dict[str, Callable[[Message], Awaitable[Message]]] = {
-            "own": kills.own,
-            **dict.fromkeys(("inject", "kill", "pause", "break"), kills.inject),
-            "inspect": kills.inspect,
-            "hold": kills.hold,
-            "takeovers": kills.takeovers,
-            "injected": kills.injected,
-            "heal": kills.heal,
-            "resume": kills.resume,
-        }
-
-    async def handle(self, request: Message) -> object:
-        """Raises Refused."""
-        await self._members.wait_started()
+        self._injector = LightInjector(members, nursery)
         routes: Routes = {
             Stop: self._stop,
             Status: self._status,
             Advance: self._advance,
             ReadClock: self._now,
         }
-        return await route(routes, self._on_faults)(request)
+        self._handle = route(routes, Handlers(self._injector, self._refuse).handle)
 
-    async def _on_faults(self, request: Message) -> Message:
-        handler = self._handlers.get(str(request.get("op")))
-        if handler is None:
-            raise Refused(NEEDS_PROCESSES)
-        try:
-            return await handler(request)
-        except (Invalid, NoTarget) as error:
-            raise Refused(str(error)) from error
+    async def handle(self, request: Message) -> object:
+        """Raises Refused."""
+        await self._members.wait_started()
+        return await self._handle(request)
+
+    async def _refuse(self, request: Message) -> None:
+        raise Refused(NEEDS_PROCESSES)
 
     async def _stop(self, request: Stop) -> None:
         os._exit(0)  # nothing needs to be saved
@@ -71,7 +56,7 @@ class Operations:
             "started_at": members.started_at,
             "stopping": False,
             "deleted_machines": [],
-            "faults": self._kills.entries(),
+            "faults": self._injector.listed(),
             "components": await members.rows(),
             "own": {"supervisor": {"pid": os.getpid(), "memory": 0}},
         }

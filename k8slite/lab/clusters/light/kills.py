@@ -1,29 +1,28 @@
-"""Kills components of a light cluster, for the requests of `cluster/chaos/requests.py`."""
+"""The injector of a light cluster, which kills components and has the faults of the API."""
 
 from __future__ import annotations
 
-import math
 import os
 import random
-from typing import Any, Final
+from collections.abc import Collection
+from typing import Final
 
-import attrs
 import trio
 
-from k8slite.cluster.control import OpenAnswer, Refused
+from k8slite.cluster.control import Refused
 from k8slite.cluster.nodes.machines import zone_of
 from k8slite.lab.clusters.light.running import Member, Members
-from k8slite.lab.faults.injection import Evidence, Injection
-from k8slite.lab.faults.kinds.processes import Kill
-from k8slite.lab.faults.values import resolve
-from k8slite.lab.faults.vocabulary import parse_step
-from k8slite.lab.injection.processes.entries import entries_of
-from k8slite.lab.targets.notation import Pods, Role, Target, parse_target, parts_of
-from k8slite.lab.targets.resolution import Hit, NoTarget, Process, Snapshot, resolve_target
+from k8slite.lab.faults.effects import ApiDisturbance, Effect, Killed, Scripted
+from k8slite.lab.faults.injection import Evidence
+from k8slite.lab.faults.pods import hits_pods
+from k8slite.lab.faults.values import Fault, resolve
+from k8slite.lab.injection.injector import Active
+from k8slite.lab.injection.processes.api import ApiFaults
+from k8slite.lab.injection.served import Mechanism, ServedInjector
+from k8slite.lab.targets.notation import Target
+from k8slite.lab.targets.resolution import Hit, Process, Snapshot, resolve_target
 
-__all__ = ["NEEDS_PROCESSES", "Kills"]
-
-Message = dict[str, Any]
+__all__ = ["NEEDS_PROCESSES", "LightInjector"]
 
 DEAD_SECONDS: Final = 1.0
 """How long a killed component stays dead by default. There is no standby to wait for."""
@@ -33,132 +32,33 @@ NEEDS_PROCESSES: Final = (
 )
 
 
-@attrs.define
-class _Kill:
-    injection: Injection
-    hit: Hit
-    owner: int | None = None
+class LightInjector(ServedInjector[Member]):
+    """The faults of one light cluster. Their durations count in the cluster's time."""
 
-
-class Kills:
-    """The kills so far. Its methods answer requests, and raise Refused, Invalid and NoTarget.
-
-    A kill of a component replaces an earlier one.
-    """
-
-    def __init__(self, members: Members) -> None:
+    def __init__(self, members: Members, nursery: trio.Nursery) -> None:
+        super().__init__(nursery)
         self._members = members
-        self._kills: dict[int, _Kill] = {}
-        self._latest: dict[str, int] = {}
-        """By component, the id of its last kill."""
-        self._owners = 0
+        self._mechanisms: dict[Effect, Mechanism[Member]] = {
+            Killed(): _Kills(members),
+            ApiDisturbance(): ApiFaults(members.client, None),
+            Scripted(): Mechanism(),
+        }
 
-    async def own(self, request: Message) -> Message:
-        owner = self._owners = self._owners + 1
-
-        def release() -> None:
-            for kill in self._kills.values():
-                for member in self._dead_by(kill) if kill.owner == owner else ():
-                    member.resume()
-
-        return OpenAnswer({"owner": owner}, release)
-
-    async def inject(self, request: Message) -> Message:
-        fault = parse_step(request.get("fault"))
-        if not isinstance(fault, Kill):
+    async def _aim(self, fault: Fault, seed: int) -> Active[Member]:
+        if fault.effect not in self._mechanisms:
             raise Refused(f"{fault.kind}: {NEEDS_PROCESSES}")
-        if any(isinstance(part, Pods) for part in parts_of(fault.target)):
-            raise Refused(f"kill of pods: {NEEDS_PROCESSES}; or delete the pods")
-        resolved = resolve(fault, self._snapshot(), random.Random(request.get("seed")))
-        seconds, names = fault.duration(DEAD_SECONDS), resolved.hit.components
-        injection = attrs.evolve(
-            Injection.of(len(self._kills) + 1, resolved, seconds),
-            evidence=Evidence(True, f"{', '.join(names)} stopped"),
-        )
-        kill = self._kills[injection.id] = _Kill(injection, resolved.hit, request.get("owner"))
-        for name in names:
-            self._latest[name] = injection.id
-            await self._members.by_name[name].kill(seconds)
-        done = [{"component": name, "pid": os.getpid()} for name in names]
-        return self._answer(done=done, seconds=_finite(seconds), injection=self._record(kill))
+        if hits_pods(fault):
+            raise Refused(f"{fault.kind} of pods: {NEEDS_PROCESSES}; or delete the pods")
+        resolved = resolve(fault, self._snapshot(), random.Random(seed))
+        active = self._add(fault, resolved, DEAD_SECONDS)
+        active.held = {name: self._members.by_name[name] for name in resolved.hit.components}
+        return active
 
-    async def inspect(self, request: Message) -> Message:
-        return self._answer(injection=self._record(self._find(request)))
+    def _mechanism(self, active: Active[Member]) -> Mechanism[Member]:
+        return self._mechanisms[active.fault.effect]
 
-    async def hold(self, request: Message) -> Message:
-        kill = self._find(request)
-        kill.owner = request.get("owner", kill.owner)
-        for member in self._dead_by(kill) if request.get("forever") else ():
-            await member.kill(math.inf)
-        return self._answer(injection=self._record(kill))
-
-    async def takeovers(self, request: Message) -> Message:
-        return self._answer(takeovers=[])
-
-    async def injected(self, request: Message) -> Message:
-        return self._answer(
-            injections=[
-                {**self._record(kill), "secondsLeft": _finite(self._seconds_left(kill))}
-                for kill in self._active()
-            ]
-        )
-
-    async def heal(self, request: Message) -> Message:
-        kills = [self._find(request)] if "id" in request else self._active()
-        dead = [member for kill in kills for member in self._dead_by(kill)]
-        if request.get("targets"):
-            dead = self._dead_of(parse_target(request["targets"]))
-        before = self.entries()
-        await self._start(dead)
-        left = {(entry["id"], entry["host"]) for entry in self.entries()}
-        done = [entry for entry in before if (entry["id"], entry["host"]) not in left]
-        return self._answer(done=done, injections=[self._record(kill) for kill in kills])
-
-    async def resume(self, request: Message) -> Message:
-        dead = self._dead_of(parse_target(request.get("target")))
-        await self._start(dead)
-        return self._answer(done=[{"component": m.component.name, "pid": 0} for m in dead], pods=[])
-
-    def entries(self) -> list[Message]:
-        """The active faults, as in `k8slite status -o json`."""
-        return [
-            entry
-            for kill in self._active()
-            for entry in entries_of(kill.injection, kill.hit, (), self._seconds_left(kill))
-        ]
-
-    async def _start(self, members: list[Member]) -> None:
-        for member in members:
-            member.resume()
-        await self._members.wait_started()
-
-    def _answer(self, **fields: Any) -> Message:
-        return {**fields, "faults": self.entries()}
-
-    def _find(self, request: Message) -> _Kill:
-        if request.get("id") not in self._kills:
-            raise NoTarget(f"there is no fault {request.get('id')}")
-        return self._kills[request["id"]]
-
-    def _active(self) -> list[_Kill]:
-        return [kill for kill in self._kills.values() if self._dead_by(kill)]
-
-    def _dead_by(self, kill: _Kill) -> list[Member]:
-        names = [name for name in kill.hit.components if self._latest[name] == kill.injection.id]
-        return [member for name in names if (member := self._members.by_name[name]).is_killed]
-
-    def _dead_of(self, target: Target) -> list[Member]:
-        snapshot, names = self._snapshot(), list[str]()
-        for part in parts_of(target):
-            whole = Role(part.role, "all") if isinstance(part, Role) else part
-            names += resolve_target(whole, snapshot, random.Random()).components
-        return [m for name, m in self._members.by_name.items() if name in names and m.is_killed]
-
-    def _seconds_left(self, kill: _Kill) -> float:
-        return max(member.dead_until for member in self._dead_by(kill)) - trio.current_time()
-
-    def _record(self, kill: _Kill) -> Message:
-        return attrs.evolve(kill.injection, active=bool(self._dead_by(kill))).to_json()
+    async def resolve(self, target: Target) -> Hit:
+        return resolve_target(target, self._snapshot(), random.Random())
 
     def _snapshot(self) -> Snapshot:
         processes = []
@@ -169,5 +69,35 @@ class Kills:
         return Snapshot(tuple(processes))
 
 
-def _finite(seconds: float) -> float | None:
-    return seconds if math.isfinite(seconds) else None
+class _Kills(Mechanism[Member]):
+    """Keeps each component dead until the last of its kills ends."""
+
+    def __init__(self, members: Members) -> None:
+        self._members = members
+        self._active: list[Active[Member]] = []
+
+    async def begin(self, active: Active[Member]) -> None:
+        self._active.append(active)
+        active.done = [{"component": name, "pid": os.getpid()} for name in active.held]
+        self.reschedule(active)
+        for member in active.held.values():
+            await member.kill()
+
+    async def end(self, active: Active[Member]) -> None:
+        self._active.remove(active)
+        await self.release(active, active.held.values())
+
+    async def evidence(self, active: Active[Member]) -> Evidence:
+        return Evidence(True, f"{', '.join(active.injection.components)} stopped")
+
+    async def release(self, active: Active[Member], components: Collection[Member]) -> None:
+        self._set_dead_times(components)
+        await self._members.wait_started()
+
+    def reschedule(self, active: Active[Member]) -> None:
+        self._set_dead_times(active.held.values())
+
+    def _set_dead_times(self, members: Collection[Member]) -> None:
+        for member in members:
+            ends = (each.until for each in self._active if member.component.name in each.held)
+            member.stay_dead_until(max(ends, default=trio.current_time()))

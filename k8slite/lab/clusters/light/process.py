@@ -121,7 +121,7 @@ async def _live(
         async with open_members(layout, seed.spec, place, api, seed.store, clock) as members:
             listener = control.listen(layout.socket)
             _tell(channel, ready=True)
-            await control.serve(listener, Operations(members).handle)
+            await control.serve(listener, Operations(members, nursery).handle)
 
 
 async def _follow_owner(layout: Layout, channel: socket.socket) -> None:

@@ -17,6 +17,7 @@ import trio
 
 from k8slite.apiserver.server import Apiserver
 from k8slite.apiserver.store.memory import MemoryStore
+from k8slite.client.client import Client
 from k8slite.cluster.context import Running
 from k8slite.cluster.health.probe import probe
 from k8slite.cluster.layout import Layout
@@ -55,18 +56,16 @@ class Member:
     def is_killed(self) -> bool:
         return self.dead_until > trio.current_time()
 
-    async def kill(self, seconds: float) -> None:
-        """End the component, and start it again after `seconds` of the cluster's time."""
-        self.dead_until = self.death.deadline = trio.current_time() + seconds
+    def stay_dead_until(self, time: float) -> None:
+        """Set the time of the cluster at which the component starts again after a `kill`."""
+        self.dead_until = self.death.deadline = time
+
+    async def kill(self) -> None:
+        """End the component."""
         life = self.life
         life.cancel()
         while self.running is not None and self.life is life:
             await trio.sleep(LOOK_AGAIN_SECONDS)
-
-    def resume(self) -> None:
-        """Start the component now, if it is killed."""
-        if self.is_killed:
-            self.dead_until = self.death.deadline = -math.inf
 
 
 class Members:
@@ -104,12 +103,19 @@ class Members:
         while not (server.is_killed or all(each.running or each.is_killed for each in members)):
             await trio.sleep(LOOK_AGAIN_SECONDS)
 
+    def _context(self, member: Member) -> LightContext:
+        return LightContext(
+            member.component, self.spec, self.place, self.layout, self._host, secret=self._secret
+        )
+
+    def client(self) -> Client:
+        """A new client of the API with all permissions."""
+        return Client(self._context(self.by_name["apiserver-1"]).client("admin"), self._host)
+
     async def keep(self, member: Member) -> None:
         """Run a component, and again after each kill. Its errors end the cluster."""
         role = member.component.role
-        context = LightContext(
-            member.component, self.spec, self.place, self.layout, self._host, secret=self._secret
-        )
+        context = self._context(member)
         if role != "apiserver":
             await self.served.wait()
         while True:

@@ -14,9 +14,11 @@ from k8slite.lab.clusters.simulated.components import Components
 from k8slite.lab.clusters.simulated.config import ADMIN, CLIENTS_HOST
 from k8slite.lab.clusters.simulated.evidence import Observe
 from k8slite.lab.faults.api_evidence import NOT_FIRED
-from k8slite.lab.faults.injection import Evidence
-from k8slite.lab.faults.values import Fault
+from k8slite.lab.faults.injection import Evidence, Injection
+from k8slite.lab.faults.values import Fault, Resolved
+from k8slite.lab.injection.injector import Active
 from k8slite.lab.injection.processes.api import ApiFaults
+from raftkv.base.nursery import open_background
 
 __all__ = ["disturb_api"]
 
@@ -26,27 +28,25 @@ LOOK_AGAIN_SECONDS: Final = 0.1
 @contextmanager
 def disturb_api(components: Components, fault: Fault) -> Iterator[Observe]:
     """As on a real cluster, the fault is switched by requests, which take a few milliseconds."""
-    evidence, ended = NOT_FIRED, trio.Event()
-    host = components.world.host(CLIENTS_HOST)
+    active = Active[None](Injection(id=0, fault=fault, evidence=NOT_FIRED), Resolved(fault))
+    host, ended = components.world.host(CLIENTS_HOST), trio.Event()
 
     async def run() -> None:
-        nonlocal evidence
         config = components.config.client(ADMIN)
-        async with open_client(config, host) as client, trio.open_nursery() as nursery:
-            faults = ApiFaults(client, nursery)
+        async with open_client(config, host) as client, open_background() as nursery:
+            faults = ApiFaults(lambda: client, nursery)
             try:
-                await faults.begin(0, fault, 0)
+                await faults.begin(active)
             except Refused as error:
-                evidence = Evidence(False, str(error))
+                active.update(evidence=Evidence(False, str(error)))
                 return
             while not ended.is_set():
                 with trio.move_on_after(LOOK_AGAIN_SECONDS):
                     await ended.wait()
                     break
-                evidence = await faults.evidence(0)
-            await faults.end(0)
-            nursery.cancel_scope.cancel()
+                await faults.evidence(active)
+            await faults.end(active)
 
     host.start(run)
-    yield lambda: evidence
+    yield lambda: active.injection.evidence
     ended.set()

@@ -30,7 +30,7 @@ from k8slite.lab.clusters.simulated.awaitable import AwaitableFault, RestartUnle
 from k8slite.lab.clusters.simulated.components import Components
 from k8slite.lab.clusters.simulated.config import ADMIN, BALANCER_HOST, USER_HOST, ClusterConfig
 from k8slite.lab.clusters.simulated.explanation import chosen_seed, open_explanation
-from k8slite.lab.clusters.simulated.injector import Injector
+from k8slite.lab.clusters.simulated.injector import SimInjector
 from k8slite.lab.clusters.simulated.routes import Routes, balance_apiservers
 from k8slite.lab.clusters.simulated.status import snapshot_of, status_of
 from k8slite.lab.faults.effects import Killed, Paused
@@ -70,7 +70,7 @@ class SimCluster(FaultMethods):
         self.running = {} if running is None else running
         """The last handle of each component, by host name."""
         self.components = Components(world, config, self.running)
-        self._injector = Injector(self.components)
+        self._injector = SimInjector(self.components)
         self._rng = world.rng("targets")
         self._admin: Client | None = None
 
@@ -156,20 +156,24 @@ class SimCluster(FaultMethods):
         return self._injector.begin(fault, self._snapshot(), rng)
 
     def inspect_fault(self, id: int) -> Injection:  # noqa: A002
-        return self._injector.inspect(id)
+        return self._injector.inspect(self._injector.find(id))
 
     def hold_fault(self, id: int) -> None:  # noqa: A002
-        self._injector.hold(id)
+        self._injector.hold(self._injector.find(id))
 
     def end_fault(self, id: int) -> Injection:  # noqa: A002
-        return self._injector.end(id)
+        return self._injector.end(self._injector.find(id))
 
     def inject(self, fault: Fault | Mapping[str, Any]) -> AwaitableFault:
         return AwaitableFault(self, super().inject(fault).injection)
 
     def active_faults(self) -> list[Injection]:
         """The faults that have not ended."""
-        return self._injector.active
+        return [each.injection for each in self._injector.active()]
+
+    def faults_since(self, time: float) -> list[Injection]:
+        """The faults that are active, or have ended since this time of the hosts' clocks."""
+        return [self._injector.inspect(each) for each in self._injector.since(time)]
 
     def heal(self, target: TargetLike | None = None) -> None:
         """End all faults, or those that have hit the target. A role stands for all its members."""
@@ -198,19 +202,23 @@ class SimCluster(FaultMethods):
     ) -> Any:
         """Shut the target down gracefully, and start it again: at once, or after `seconds`.
 
-        `await restart(HOST)` instead starts a host that is down, and leaves one that runs alone.
+        To start a host that is down, use `start_again`.
         """
+        # Released tests call `await restart(host)` for `start_again`, which keeps its meaning.
         target = target or host
         begin = partial(super().restart, target, seconds=seconds)
         if seconds is not None or not isinstance(target, str) or target not in self.world.hosts:
             return begin()
         if not self.world.hosts[target].alive:
-            return self._start_again(target)
+            return self.start_again(target)
         hit = resolve_target(parse_target(self._qualified(target)), self._snapshot(), self._rng)
         return RestartUnlessAwaited(self, [*hit.components], begin, self.world.host(BALANCER_HOST))
 
-    async def _start_again(self, host: str) -> None:
+    async def start_again(self, host: str) -> None:
+        """Start a host that is down, as after `crash` or `kill`. One that runs is left alone."""
         await trio.lowlevel.checkpoint()
+        if self.world.hosts[host].alive:
+            return
         self.resume(host)
         self.world.restart_nowait(host)
 
@@ -269,7 +277,7 @@ class SimCluster(FaultMethods):
             is_aimed = any(part in parts for part in targets_of(each.fault))
             return is_aimed or not names.isdisjoint((*each.components, *each.targets))
 
-        active = [each for each in self._injector.active if isinstance(each.fault.effect, kinds)]
+        active = [each for each in self.active_faults() if isinstance(each.fault.effect, kinds)]
         return [self.end_fault(each.id) for each in active if target is None or is_meant(each)]
 
     # Hosts
@@ -291,14 +299,14 @@ class SimCluster(FaultMethods):
 
     async def kill_leader(self, role: Role, *, power: bool = False) -> str:
         """Kill the leading process, or with `power` its whole machine; return the name of its
-        host. It stays down until `await restart(host)`."""
+        host. It stays down until `await start_again(host)`."""
         leader = await self.wait_leader(role)
         self.world.crash(leader, power=power)
         return leader
 
     def crash(self, host: str, *, power: bool = True) -> None:
         """Cut a host's power; with `power=False`, only kill its process. It stays down until
-        `await restart(host)`."""
+        `await start_again(host)`."""
         self.world.crash(host, power=power)
 
     def isolate(self, host: str) -> AbstractContextManager[None]:

@@ -1,13 +1,12 @@
-"""Begins and ends the faults of a simulated cluster, and keeps their records."""
+"""The injector of a simulated cluster, where a fault begins and ends without taking any time."""
 
 from __future__ import annotations
 
-import math
 import random
+import weakref
 from contextlib import ExitStack
 
 import attrs
-import trio
 
 from k8slite.cluster.timings import DEFAULT
 from k8slite.lab.clusters.simulated import mesh
@@ -20,87 +19,61 @@ from k8slite.lab.faults.effects import ShutDown
 from k8slite.lab.faults.injection import Evidence, Injection
 from k8slite.lab.faults.pod_faults import PodFault
 from k8slite.lab.faults.values import Fault, Platform, resolve
-from k8slite.lab.faults.vocabulary import describe
+from k8slite.lab.injection.injector import Active, Injector
 from k8slite.lab.targets.resolution import NoTarget, Snapshot
 
-__all__ = ["Injector"]
+__all__ = ["SimInjector"]
 
 
-@attrs.define
-class _Entry:
-    injection: Injection
-    effects: ExitStack
-    observers: list[Observe]
-    timer: trio.CancelScope = attrs.field(factory=trio.CancelScope)
-
-
-class Injector:
-    """The faults of one cluster, by their ids."""
+class SimInjector(Injector[None]):
+    """The faults of one simulated cluster."""
 
     def __init__(self, components: Components) -> None:
-        self._components = components
-        self._world = components.world
+        super().__init__(lambda: components.world.host(BALANCER_HOST).now())
+        self._config, self._world = components.config, components.world
         self._effects = Effects(components)
-        self._entries: dict[int, _Entry] = {}
-
-    @property
-    def active(self) -> list[Injection]:
-        return [entry.injection for entry in self._entries.values() if entry.injection.active]
+        self._running = weakref.WeakKeyDictionary[Active[None], tuple[ExitStack, list[Observe]]]()
 
     def begin(self, fault: Fault, snapshot: Snapshot, rng: random.Random) -> Injection:
         """Begin a fault, which ends by itself after its duration. Raises NoTarget and NotNow."""
-        config, effect = self._components.config, fault.effect
-        if reason := fault.why_not(Platform("simulation", config.raft_members)):
+        effect, stack = fault.effect, ExitStack()
+        if reason := fault.why_not(Platform("simulation", self._config.raft_members)):
             raise NoTarget(reason)
         if isinstance(effect, PodFault):
             resolved = mesh.aim(fault, effect, snapshot.pods, rng)
         else:
             resolved = resolve(fault, snapshot, rng)
-        number, effects = len(self._entries) + 1, self._effects.of(resolved)
-        seconds = fault.duration((config.timings or DEFAULT).chaos_dead)
-        injection = Injection.of(number, resolved, seconds)
+        observers = [stack.enter_context(each) for each in self._effects.of(resolved)]
+        active = self._add(fault, resolved, (self._config.timings or DEFAULT).chaos_dead)
+        self._running[active], active.has_begun = (stack, observers), True
         if isinstance(fault, ApiFault):
-            injection = attrs.evolve(injection, targets=(fault.user,))
+            active.update(targets=(fault.user,))
         if isinstance(effect, PodFault) and any(each.burst for each in effect.shaping.buckets):
-            injection = attrs.evolve(injection, notes=(mesh.BURST_NOTE,))
-        self._world.note(f"{describe(fault)} begins on {', '.join(injection.targets)}")
-        stack = ExitStack()
-        observers = [stack.enter_context(each) for each in effects]
-        entry = self._entries[number] = _Entry(injection, stack, observers)
-        if injection.seconds < math.inf:
-            self._world.host(BALANCER_HOST).start(self._expire, entry)
-        return injection
+            active.note(mesh.BURST_NOTE)
+        self._world.note(f"{fault.label()} begins on {', '.join(active.injection.targets)}")
+        self._world.host(BALANCER_HOST).start(self._expire, active)
+        return active.injection
 
-    async def _expire(self, entry: _Entry) -> None:
-        with entry.timer:
-            await trio.sleep(entry.injection.seconds)
-            self.end(entry.injection.id)
-
-    def hold(self, number: int) -> None:
-        """Make a fault last until it is ended."""
-        entry = self._entries[number]
-        entry.timer.cancel()
-        entry.injection = attrs.evolve(entry.injection, seconds=math.inf)
-
-    def inspect(self, number: int) -> Injection:
+    def inspect(self, active: Active[None]) -> Injection:
         """The record of a fault, with its evidence until now."""
-        entry = self._entries[number]
-        injection = entry.injection
+        injection = active.injection
         # A graceful stop and a deletion go on after their fault has ended.
         if injection.active or injection.fault.effect == ShutDown() or not injection.seconds:
-            evidence = _joined([observe() for observe in entry.observers])
-            entry.injection = attrs.evolve(injection, evidence=evidence)
-        return entry.injection
+            active.update(evidence=_joined([observe() for observe in self._running[active][1]]))
+        return active.injection
 
-    def end(self, number: int) -> Injection:
+    def end(self, active: Active[None]) -> Injection:
         """End a fault unless it has ended, and return its record."""
-        entry, injection = self._entries[number], self.inspect(number)
+        injection = self.inspect(active)
         if injection.active:
-            entry.timer.cancel()
-            entry.injection = attrs.evolve(injection, active=False)
-            self._world.note(f"{describe(injection.fault)} ends: {injection.evidence.text}")
-            entry.effects.close()
-        return entry.injection
+            active.heal()
+            self._retire(active)
+            self._world.note(f"{injection.fault.label()} ends: {injection.evidence.text}")
+            self._running[active][0].close()
+        return active.injection
+
+    async def _undo(self, active: Active[None]) -> None:
+        self.end(active)
 
 
 def _joined(parts: list[Evidence]) -> Evidence:

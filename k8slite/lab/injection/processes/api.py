@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Mapping
-from typing import Any, Final
+import functools
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 import orjson
 import trio
 
-from k8slite.client.client import Client
 from k8slite.client.errors import ClientError
 from k8slite.cluster.control import Refused
 from k8slite.lab.faults.api_evidence import PATH, evidence_of
 from k8slite.lab.faults.api_faults import ApiFault
 from k8slite.lab.faults.injection import Evidence
-from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import write_step
+from k8slite.lab.injection.injector import Active
+from k8slite.lab.injection.served import Mechanism
+
+if TYPE_CHECKING:
+    from k8slite.client.client import Client
 
 __all__ = ["ApiFaults"]
 
@@ -26,52 +30,61 @@ LEASE_SECONDS: Final = 10.0
 """A fault that is not renewed ends after this time, so none survives its supervisor for long."""
 
 
-class ApiFaults:
-    """A `Delegate`. The client is an administrator's; the nursery renews the faults."""
+class ApiFaults(Mechanism[Any]):
+    """`connect` makes an administrator's client, when the first fault needs it.
 
-    def __init__(self, client: Client, nursery: trio.Nursery) -> None:
-        self._client = client
+    `nursery` renews the faults. It is None where the API server cannot outlive the injector.
+    """
+
+    def __init__(self, connect: Callable[[], Client], nursery: trio.Nursery | None) -> None:
+        self._client = functools.cache(connect)
         self._nursery = nursery
+        self._lease = f"?lease={LEASE_SECONDS:.0f}" if nursery else ""
         self._names: dict[int, str] = {}
-        self._evidence: dict[int, Evidence] = {}
+        """The API server's id of each fault."""
 
-    async def begin(self, id: int, fault: Fault, seed: int) -> Mapping[str, Any]:  # noqa: A002
+    async def begin(self, active: Active[Any]) -> None:
+        fault = active.fault
         assert isinstance(fault, ApiFault)
-        step = write_step(attrs.evolve(fault, seconds=None))  # its duration is the caller's concern
-        state = await self._ask("POST", f"{PATH}?lease={LEASE_SECONDS:.0f}", orjson.dumps(step))
-        self._names[id], self._evidence[id] = state["id"], evidence_of(state)
-        self._nursery.start_soon(self._renew, id)
-        if fault.lasts is None or fault.has_trigger:
-            return {"notes": state["notes"]}
-        return {"notes": state["notes"], "seconds": fault.lasts}
+        step = write_step(attrs.evolve(fault, seconds=None))  # the injector has its timer
+        state = await self._ask("POST", f"{PATH}{self._lease}", orjson.dumps(step))
+        self._names[active.id] = state["id"]
+        active.update(evidence=evidence_of(state), notes=tuple(state["notes"]))
+        is_timed = fault.seconds is None and not fault.has_trigger
+        active.last_for((is_timed and fault.lasts) or active.injection.seconds)
+        if self._nursery:
+            self._nursery.start_soon(self._renew, active)
 
-    async def evidence(self, id: int) -> Evidence:  # noqa: A002
-        await self._update(id, "GET", PATH)
-        return self._evidence[id]
+    async def evidence(self, active: Active[Any]) -> Evidence:
+        if active.id in self._names:
+            await self._update(active, "GET", PATH)
+        return active.injection.evidence
 
-    async def end(self, id: int) -> Evidence:  # noqa: A002
-        await self._update(id, "DELETE", f"{PATH}/{self._names[id]}")
-        del self._names[id]
-        return self._evidence.pop(id)
+    async def end(self, active: Active[Any]) -> None:
+        if name := self._names.get(active.id):
+            await self._update(active, "DELETE", f"{PATH}/{name}")
+            del self._names[active.id]
 
-    async def _renew(self, id: int) -> None:  # noqa: A002
+    async def _renew(self, active: Active[Any]) -> None:
         await trio.sleep(LEASE_SECONDS / 4)
-        while name := self._names.get(id):
-            await self._update(id, "PUT", f"{PATH}/{name}?lease={LEASE_SECONDS:.0f}")
+        while name := self._names.get(active.id):
+            await self._update(active, "PUT", f"{PATH}/{name}{self._lease}")
             await trio.sleep(LEASE_SECONDS / 4)
 
-    async def _update(self, id: int, method: str, target: str) -> None:  # noqa: A002
+    async def _update(self, active: Active[Any], method: str, target: str) -> None:
         """Make a request that answers with faults. Without an answer, the last evidence stays."""
         with contextlib.suppress(Refused):
             for state in (await self._ask(method, target))["faults"]:
-                if state["id"] == self._names.get(id):
-                    self._evidence[id] = evidence_of(state)
+                if state["id"] == self._names.get(active.id):
+                    active.update(evidence=evidence_of(state))
+                    if state["seconds"] == 0:  # it `lasts` only so long after it has fired
+                        active.heal()
 
     async def _ask(self, method: str, target: str, body: bytes | None = None) -> dict[str, Any]:
         """Raises Refused."""
         try:
             with trio.fail_after(ANSWER_SECONDS):
-                response = await self._client.raw(method, target, body)
+                response = await self._client().raw(method, target, body)
             answer: dict[str, Any] = orjson.loads(response.body)
         except (ClientError, ValueError, trio.TooSlowError) as error:
             raise Refused(f"a fault of the API needs an API that answers: {error}") from error

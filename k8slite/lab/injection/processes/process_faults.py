@@ -19,7 +19,7 @@ from k8slite.cluster.processes.link import Spawned
 from k8slite.cluster.processes.supervised import StartFailed, SupervisedProcess, how_ended
 from k8slite.lab.faults.effects import Killed, Paused, ShutDown
 from k8slite.lab.faults.injection import Evidence
-from k8slite.lab.injection.processes.active import Active, Cluster
+from k8slite.lab.injection.processes.active import Active, Cluster, Mechanism
 from k8slite.lab.injection.processes.jobs import SignalNodePods
 from k8slite.lab.injection.processes.settings import Settings
 from k8slite.lab.injection.processes.takeover import wait_for_successor
@@ -39,8 +39,8 @@ def summary_of(kept: SupervisedProcess) -> dict[str, Any]:
     return {"component": kept.name, "pid": kept.process.pid if kept.process else 0, "was": was}
 
 
-class ProcessFaults:
-    """The `Mechanism` for the effects on processes."""
+class ProcessFaults(Mechanism):
+    """Carries out the effects on processes."""
 
     def __init__(self, cluster: Cluster, settings: Settings, nursery: trio.Nursery) -> None:
         self._cluster = cluster
@@ -142,7 +142,7 @@ class ProcessFaults:
             await self._signal_pods(node, "resume")
         off = self._deleted_nodes & self._cluster.deleted
         for active in self._active:
-            if isinstance(active.fault.effect, Killed) and active.resolved:
+            if isinstance(active.fault.effect, Killed):
                 back = {p.node for p in active.resolved.hit.processes if p.name not in active.held}
                 off |= set(active.hit.nodes) - back
         await self._settings.silence(off)

@@ -2,48 +2,28 @@
 
 from __future__ import annotations
 
-import math
 import threading
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from k8slite.cluster import control
+from k8slite.cluster.messages import Request
 from k8slite.lab.base.fields import Invalid
+from k8slite.lab.faults.effects import Killed, Paused
 from k8slite.lab.faults.injection import Injection
-from k8slite.lab.faults.kinds.disks import Fill
-from k8slite.lab.faults.kinds.network import Delay, Drop, NetworkFault, Partition
-from k8slite.lab.faults.kinds.processes import Kill, Pause
 from k8slite.lab.faults.methods import FaultMethods
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import write_step
-from k8slite.lab.targets.notation import TargetLike, parse_target, parts_of, write_target
+from k8slite.lab.injection import requests as r
+from k8slite.lab.targets.notation import TargetLike, parse_target, write_target
 from k8slite.lab.targets.resolution import Process, known_targets
 
-__all__ = ["RemoteFaults", "is_unknown_target", "no_such_target", "request_for"]
+__all__ = ["RemoteFaults", "is_unknown_target", "no_such_target"]
+
+T = TypeVar("T")
 
 ASK_SECONDS: Final = 150.0
 """Ending a restart waits for the component, which may take 90 s to shut down."""
-
-
-def request_for(fault: Fault) -> dict[str, Any]:
-    """The request that injects a fault.
-
-    A cluster keeps running when k8slite is upgraded. So a fault that earlier releases have also
-    gets the op and the arguments that their supervisors understand.
-    """
-    request: dict[str, Any] = {"op": "inject", "fault": write_step(fault)}
-    if fault.seconds is not None:
-        request["seconds"] = fault.seconds if math.isfinite(fault.seconds) else None
-    if isinstance(fault, Kill | Pause):
-        return {**request, "op": fault.kind, "target": str(fault.target)}
-    if isinstance(fault, Fill):
-        return {**request, "op": "break", "targets": [str(fault.target)], "disk_full": True}
-    is_plain = isinstance(fault, NetworkFault) and fault.direction == "both"
-    is_plain &= not any(getattr(fault, key, None) for key in ("groups", "shape", "jitter"))
-    if is_plain and isinstance(fault, Partition | Drop | Delay):
-        ends, link = [str(fault.target), *map(str, parts_of(fault.peers))], fault.effect
-        return {**request, "op": "break", "targets": ends, "loss": link.loss, "delay": link.delay}
-    return request
 
 
 def is_unknown_target(error: Invalid) -> bool:
@@ -73,8 +53,8 @@ class RemoteFaults(FaultMethods):
         self._socket = socket
         self._owned = owned
         self._turn = threading.Lock()
-        self._line: control.Line[Any] | None = None
-        self._blocks: dict[int, control.Line[Any]] = {}
+        self._line: control.Line[r.Owner] | None = None
+        self._blocks: dict[int, control.Line[r.Owner]] = {}
 
     def connect(self, *, pods: bool = False) -> int:
         """Become the owner of the faults that follow, and return the owner's id. This happens by
@@ -84,9 +64,8 @@ class RemoteFaults(FaultMethods):
         with self._turn:
             if self._line is None or not self._line.is_open():
                 self.close()
-                self._line = control.Line(self._socket, {"op": "own", "pods": pods})
-            owner: int = self._line.answer["owner"]
-            return owner
+                self._line = control.Line(self._socket, r.Own(pods))
+            return self._line.answer.owner
 
     def close(self) -> None:
         """Give up the owned faults. The supervisor ends them; this does not wait for that."""
@@ -97,53 +76,49 @@ class RemoteFaults(FaultMethods):
     def begin_fault(self, fault: Fault, seed: int | None = None) -> Injection:
         """Inject a fault. `seed` decides any choice among its targets."""
         owner = self.connect() if self._owned else None
-        replace = not self._owned and isinstance(fault, Kill | Pause)
-        request = {**request_for(fault), "seed": seed, "owner": owner, "replace": replace}
-        answer = self._ask(request.pop("op"), **request)
-        if "injection" not in answer:  # an earlier release says only what it has done
-            names = tuple(each.get("component") or each["host"] for each in answer["done"])
+        replace = not self._owned and isinstance(fault.effect, Killed | Paused)
+        answer = self._ask(r.Inject(write_step(fault), seed, owner, replace))
+        if answer.injection is None:  # an earlier release says only what it has done
+            names = tuple(each.get("component") or each["host"] for each in answer.done)
             return Injection(id=0, fault=fault, targets=names, components=names)
-        return Injection.from_json(answer["injection"])
+        return answer.injection
 
     def inspect_fault(self, id: int) -> Injection:  # noqa: A002
-        return Injection.from_json(self._ask("inspect", id=id)["injection"])
+        return self._ask(r.Inspect(id)).injection
 
     def hold_fault(self, id: int) -> None:  # noqa: A002
-        self._ask("hold", id=id, forever=True)
+        self._ask(r.Hold(id, forever=True))
 
     def adopt_fault(self, id: int) -> None:  # noqa: A002
         if not self._owned and id not in self._blocks:
-            line = self._blocks[id] = control.Line(self._socket, {"op": "own"})
-            self._ask("hold", id=id, owner=line.answer["owner"])
+            line = self._blocks[id] = control.Line(self._socket, r.Own())
+            self._ask(r.Hold(id, line.answer.owner))
 
     def end_fault(self, id: int) -> Injection:  # noqa: A002
         try:
-            return Injection.from_json(self._ask("heal", id=id)["injections"][0])
+            return self._ask(r.Heal(id)).injections[0]
         finally:
             if line := self._blocks.pop(id, None):
                 line.close()
 
     def list_faults(self) -> list[tuple[Injection, float]]:
         """All active faults, whoever injected them, each with the seconds until its end."""
-        found = self._ask("injected")["injections"]
-        lefts = [math.inf if each["secondsLeft"] is None else each["secondsLeft"] for each in found]
-        return list(zip(map(Injection.from_json, found), lefts, strict=True))
+        return [
+            (each.injection, each.seconds_left) for each in self._ask(r.ListFaults()).injections
+        ]
 
     def takeovers(self, id: int) -> list[dict[str, Any]]:  # noqa: A002
-        """Wait until others lead in place of the leaders that a fault has just hit. For each: its
-        `role`, `from`, `to` (None if nobody took over), `term` and `seconds`.
-        """
-        found: list[dict[str, Any]] = self._ask("takeovers", id=id)["takeovers"]
-        return found
+        """Wait until others lead in place of the leaders that a fault has just hit."""
+        return list(self._ask(r.WaitForTakeovers(id)).takeovers)
 
     def heal(self, target: TargetLike | None = None) -> None:
         """End the faults of a target, or all faults, whoever injected them."""
-        self._ask("heal", targets=[] if target is None else [write_target(parse_target(target))])
+        self._ask(r.Heal(targets=() if target is None else (write_target(parse_target(target)),)))
 
     def resume(self, target: TargetLike) -> list[str]:
         """Continue what is paused and start what is killed. Returns the components and pods."""
-        answer = self._ask("resume", target=write_target(parse_target(target)))
-        return [*(each["component"] for each in answer["done"]), *answer.get("pods", ())]
+        answer = self._ask(r.Resume(write_target(parse_target(target))))
+        return [*(each["component"] for each in answer.done), *answer.pods]
 
-    def _ask(self, operation: str, **arguments: Any) -> dict[str, Any]:
-        return control.ask(self._socket, {"op": operation, **arguments}, seconds=ASK_SECONDS)
+    def _ask(self, request: Request[T]) -> T:
+        return control.ask(self._socket, request, seconds=ASK_SECONDS)

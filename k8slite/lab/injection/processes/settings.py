@@ -22,7 +22,7 @@ from k8slite.lab.faults.injection import Evidence
 from k8slite.lab.faults.kinds.network import Partition
 from k8slite.lab.faults.states import clock_offset, disk_state
 from k8slite.lab.faults.values import Resolved
-from k8slite.lab.injection.processes.active import Active, Cluster
+from k8slite.lab.injection.processes.active import Active, Cluster, Mechanism
 from k8slite.lab.injection.processes.addresses import hosts_of
 from k8slite.lab.injection.processes.faulty_net import UNKNOWN_PEER, can_filter
 from k8slite.lab.injection.processes.hooks import ReadCounters, ResetConnections, SetFaults
@@ -39,8 +39,8 @@ COUNT_SECONDS: Final = 0.25
 NO_SPACE: Final = "No space left on device"
 
 
-class Settings:
-    """The `Mechanism` for the effects on links, connections, disks and clocks."""
+class Settings(Mechanism):
+    """Carries out the effects on links, connections, disks and clocks."""
 
     def __init__(self, cluster: Cluster, nursery: trio.Nursery) -> None:
         self._cluster = cluster
@@ -103,11 +103,7 @@ class Settings:
         async with self._turn:
             await self._count()  # on behalf of the faults that were active until now
             wanted = list(self._wanted)
-            resolved = {
-                each.id: attrs.evolve(each.resolved, hit=each.hit)
-                for each in wanted
-                if each.resolved
-            }
+            resolved = {each.id: attrs.evolve(each.resolved, hit=each.hit) for each in wanted}
             active = list(resolved.values())
             if cluster.spec.bridged:
                 rules = switch_rules(resolved | self._silence_as_fault(), cluster.spec)
@@ -162,7 +158,6 @@ class Settings:
 
     async def _reset(self, active: Active) -> None:
         resolved, hosts = active.resolved, hosts_of(self._cluster.spec)
-        assert resolved is not None
 
         async def reset(kept: SupervisedProcess) -> None:
             peers = [peer for peer in hosts if resolved.carries(_host_of(kept), peer)]
@@ -221,7 +216,6 @@ class Settings:
     def _keys(self, active: Active, kept: SupervisedProcess) -> Iterator[str]:
         """The counters of a process that a fault can have raised."""
         effect, resolved, host = active.fault.effect, active.resolved, _host_of(kept)
-        assert resolved is not None
         if isinstance(effect, DiskState) and kept.name in active.held:
             yield "full" if effect.full else "syncs"
         peers = hosts_of(self._cluster.spec) if resolved.flows else []

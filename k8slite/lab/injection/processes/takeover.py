@@ -54,7 +54,7 @@ def _why_nobody(cluster: Cluster, role: str) -> str:
 async def takeovers(cluster: Cluster, active: Active) -> list[dict[str, Any]]:
     """For each leader that a fault has hit: its successor or None, and the seconds until then."""
     names = {role: target for target, role in LEADERS.items()}
-    leaders = [p for p in active.resolved.hit.processes if p.leading] if active.resolved else []
+    leaders = [p for p in active.resolved.hit.processes if p.leading]
     found: dict[str, dict[str, Any]] = {}
 
     async def follow(former: Process) -> None:

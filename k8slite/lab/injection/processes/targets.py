@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Collection, Iterable
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import attrs
 import trio
@@ -28,9 +28,13 @@ from k8slite.lab.targets.resolution import (
     Snapshot,
     resolve_target,
 )
+from raftkv.base.linux.host import OsHost
+
+if TYPE_CHECKING:
+    from k8slite.client.client import Client
 
 __all__ = [
-    "NoTarget", "OnPods", "admin_context", "aim", "find", "limits_of", "observe_processes",
+    "NoTarget", "admin_context", "aim", "api_client", "find", "limits_of", "observe_processes",
     "why_not",
 ]  # fmt: skip
 
@@ -41,26 +45,20 @@ PATIENCE_SECONDS: Final = 5.0
 """How long a target may take to appear, such as a leader during an election."""
 
 
-@attrs.frozen
-class OnPods:
-    """A fault with pods at one end, in which all other targets are replaced by plain names."""
-
-    fault: Fault
-    choices: dict[str, tuple[str, ...]]
-
-
 def why_not(fault: Fault, spec: ClusterSpec) -> str:
     """Why a real cluster can never have this fault; "" if it depends on its targets."""
     reason = fault.why_not(Platform("processes", spec.raft_members))
     return reason or pods.why_not(fault, spec.runtime, spec.control_planes)
 
 
-async def aim(cluster: Cluster, fault: Fault, seed: int) -> Resolved | OnPods:
+async def aim(cluster: Cluster, fault: Fault, seed: int) -> Resolved:
     """Decide what a fault hits now. Raises NoTarget."""
 
+    if not fault.targets():
+        return Resolved(fault)
     is_scripted = fault.effect == Scripted()
 
-    def decide(snapshot: Snapshot) -> Resolved | OnPods:
+    def decide(snapshot: Snapshot) -> Resolved:
         if is_scripted:
             return resolve(fault, snapshot, random.Random(seed))
         if any(isinstance(each, Pods | LeaseHolder) for each in fault.targets()):
@@ -133,6 +131,14 @@ def admin_context(cluster: Cluster) -> Context:
     return Context(Component("apiserver", 1), cluster.spec, cluster.place, cluster.layout, host)
 
 
+def api_client(cluster: Cluster) -> Client:
+    """A new client of the API that no fault affects."""
+    from k8slite.client.client import Client
+    from k8slite.client.kubeconfig import read_kubeconfig
+
+    return Client(read_kubeconfig(cluster.layout.kubeconfig), OsHost("chaos"))
+
+
 async def _with_leases(
     cluster: Cluster, snapshot: Snapshot, targets: Collection[Target]
 ) -> Snapshot:
@@ -161,7 +167,8 @@ async def _with_leases(
     return attrs.evolve(snapshot, holders=holders, pods=PodInfo.all_of(listed))
 
 
-def _pin(fault: Fault, snapshot: Snapshot, rng: random.Random) -> OnPods:
+def _pin(fault: Fault, snapshot: Snapshot, rng: random.Random) -> Resolved:
+    """Replace all targets but pods by plain names, for the process that selects the pods."""
     choices: dict[str, tuple[str, ...]] = {}
 
     def pinned(end: Target) -> Target:
@@ -176,7 +183,7 @@ def _pin(fault: Fault, snapshot: Snapshot, rng: random.Random) -> OnPods:
                 choices[str(part)] = names
         return parse_target(parts)
 
-    return OnPods(fault.retargeted(pinned), choices)
+    return Resolved(fault.retargeted(pinned), choices=tuple(choices.items()))
 
 
 def _check(resolved: Resolved, cluster: Cluster) -> Resolved:

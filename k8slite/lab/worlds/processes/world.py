@@ -25,6 +25,7 @@ from k8slite.lab.base.commands import run_command
 from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.injection.processes.remote import RemoteFaults
+from k8slite.lab.injection.requests import ListFaults
 from k8slite.lab.runner.observers.sources import file_reports
 from k8slite.lab.world import CannotInject, CommandResult, Connect, Report, WorldError
 from k8slite.lab.worlds.processes.brief_stream import open_brief_stream
@@ -126,6 +127,13 @@ class ProcessWorld:
             raise WorldError(f"a fault cannot be healed: {error}") from error
         finally:
             self._active.pop(injection.id, None)
+
+    async def faults(self, since: float, evidence: bool = False) -> list[Injection]:
+        try:
+            listing = await control.request(self.layout.socket, ListFaults(evidence, since))
+        except (control.NotRunning, control.Refused) as error:
+            raise WorldError(f"cluster {self.spec.name!r} does not answer: {error}") from error
+        return [each.injection for each in listing.injections]
 
     async def run_command(self, command: Command, directory: str) -> CommandResult:
         environment = {

@@ -107,6 +107,9 @@ class SimWorld:
                 ended = self.cluster.inspect_fault(injection.id)
         return ended
 
+    async def faults(self, since: float, evidence: bool = False) -> list[Injection]:
+        return self.cluster.faults_since(since)
+
     async def reach_service(self, namespace: str, name: str, port: str) -> Connect:
         """Connections come from the nodes in turn, except from those that a fault has hit."""
         if (namespace, name, port) in self._services:

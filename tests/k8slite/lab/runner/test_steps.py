@@ -1,5 +1,7 @@
 """Steps run in order, and every fault ends, whatever becomes of the run."""
 
+from types import SimpleNamespace
+
 import attrs
 import pytest
 import trio
@@ -18,6 +20,7 @@ class World:
 
     def __init__(self):
         self.events, self.records = [], []
+        self.host = SimpleNamespace(now=trio.current_time)
 
     def note(self, text):
         self.events.append((round(trio.current_time(), 3), text))
@@ -32,6 +35,9 @@ class World:
         await trio.lowlevel.checkpoint()
         self.note(f"-{injection.fault.target}")
         return attrs.evolve(injection, evidence=Evidence(True, "seen"))
+
+    async def faults(self, since, evidence):
+        return []
 
     async def run_command(self, command, directory):
         await trio.sleep(len(command))

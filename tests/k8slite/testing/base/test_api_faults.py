@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from k8slite.cluster.control import Refused
 from k8slite.testing import open_light, open_processes
 from tests.campaign.operators.cases import HERE, PLANTED
 
@@ -49,6 +50,19 @@ def test_a_fault_of_an_operator_includes_its_process():
         refusal = cluster.api_fault("refusal", operator, lasts="1h")
         cluster.heal()
         assert not cluster.inspect_fault(refusal.injection.id).active
+
+
+def test_a_light_cluster_lists_faults_of_the_api_and_ends_them_in_its_own_time():
+    with open_light() as cluster:
+        kill = cluster.kill("scheduler-1", seconds="1m")
+        refusal = cluster.api_fault("refusal", "robot", seconds="2m")
+        assert [each["id"] for each in cluster.status()["faults"]] == [1, 2]
+        cluster.advance("10m")
+        assert not any(cluster.inspect_fault(f.injection.id).active for f in (kill, refusal))
+        assert cluster.request("GET", "/k8slite/faults") == {"faults": []}
+        assert "partition" not in dir(cluster)
+        with pytest.raises(Refused, match="ask for real processes"):
+            cluster.partition("node-1")
 
 
 def test_the_command_aims_a_fault_through_all_api_servers():

@@ -1,0 +1,166 @@
+"""The injector, which owns the ids, timers, owners and evidence of the faults of one cluster.
+
+Real, light and simulated clusters each have a subclass that carries out the effects.
+"""
+
+from __future__ import annotations
+
+import abc
+import collections
+import itertools
+import math
+from collections import Counter
+from collections.abc import Callable, Collection
+from typing import Any, Final, Generic, TypeVar
+
+import attrs
+import trio
+
+from k8slite.lab.faults.injection import Injection
+from k8slite.lab.faults.values import Fault, Resolved
+from k8slite.lab.targets.resolution import Hit, NoTarget
+
+__all__ = ["Active", "Injector"]
+
+C = TypeVar("C")
+"""What stands for a component in one kind of cluster."""
+
+ENDED_MAX: Final = 1000
+"""How many faults are remembered after their end, with their evidence."""
+
+
+@attrs.define(eq=False)
+class Active(Generic[C]):
+    """A fault from its beginning to its end. Times are on trio's clock."""
+
+    injection: Injection
+    resolved: Resolved
+    """Without any hit if its mechanism finds the targets, as for pods and the API."""
+    seed: int = 0
+    owner: int | None = None
+    began: float = attrs.field(factory=trio.current_time)
+    until: float = math.inf
+    held: dict[str, C] = attrs.field(factory=dict)
+    """The components that it still applies to. They can be healed one by one."""
+    counters: Counter[str] = attrs.field(factory=Counter)
+    observed: list[str] = attrs.field(factory=list)
+    """Evidence in words, such as "raftkv-1 (pid 7) was killed by SIGKILL"."""
+    done: list[dict[str, Any]] = attrs.field(factory=list)
+    """What was done to each process, as `k8slite chaos kill -o json` lists it."""
+    has_begun: bool = False
+    timer: trio.CancelScope = attrs.field(factory=trio.CancelScope)
+    ended: trio.Event = attrs.field(factory=trio.Event)
+
+    @property
+    def id(self) -> int:
+        return self.injection.id
+
+    @property
+    def fault(self) -> Fault:
+        return self.injection.fault
+
+    @property
+    def hit(self) -> Hit:
+        """The part of its target that it still applies to."""
+        whole = self.resolved.hit
+        processes = tuple(each for each in whole.processes if each.name in self.held)
+        return Hit(processes, tuple(n for n in whole.nodes if any(p.node == n for p in processes)))
+
+    def update(self, **fields: Any) -> None:
+        """Change fields of its record."""
+        self.injection = attrs.evolve(self.injection, **fields)
+
+    def note(self, *notes: str) -> None:
+        self.update(notes=(*self.injection.notes, *notes))
+
+    def last_for(self, seconds: float) -> None:
+        """Make it end so long from now, unless it is healed earlier."""
+        self.until = self.timer.deadline = trio.current_time() + seconds
+        self.update(seconds=seconds)
+
+    def heal(self) -> None:
+        """Make it end now. If it is still beginning, it ends right afterwards."""
+        self.until = min(self.until, trio.current_time())
+        self.timer.cancel()
+
+    def release(self, components: Collection[str]) -> None:
+        """Stop applying to these components. Without any left, it ends."""
+        self.held = {name: each for name, each in self.held.items() if name not in components}
+        if not self.held:
+            self.heal()
+
+
+class Injector(abc.ABC, Generic[C]):
+    """The faults of one cluster, by id. `clock` gives the seconds since 1970.
+
+    A subclass calls `_add`, puts the fault into effect, and runs `_expire` in a task.
+    """
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        self._clock = clock
+        self._ids = itertools.count(1)
+        self._active: dict[int, Active[C]] = {}
+        self._ended: collections.deque[Active[C]] = collections.deque(maxlen=ENDED_MAX)
+        self._owners: set[int] = set()
+        self._owner_ids = itertools.count(1)
+
+    @abc.abstractmethod
+    async def _undo(self, active: Active[C]) -> None:
+        """Undo the effect of a fault, take its final evidence, and call `_retire`."""
+
+    def _add(self, fault: Fault, resolved: Resolved, takeover_seconds: float) -> Active[C]:
+        """Give a fault its id and its end. `resolved.fault` may have names in place of roles."""
+        active = Active[C](Injection.of(next(self._ids), resolved, math.inf), resolved)
+        active.update(fault=fault, began=self._clock())
+        active.last_for(resolved.fault.duration(takeover_seconds))
+        self._active[active.id] = active
+        return active
+
+    async def _expire(self, active: Active[C]) -> None:
+        with active.timer:
+            await trio.sleep_forever()
+        await self._undo(active)
+
+    def _retire(self, active: Active[C]) -> None:
+        active.update(active=False, ended=self._clock())
+        self._ended.append(self._active.pop(active.id))
+        active.ended.set()
+
+    def find(self, number: int) -> Active[C]:
+        """The fault with this id, also if it has ended. Raises NoTarget."""
+        found = self._active.get(number) or next((a for a in self._ended if a.id == number), None)
+        if found is None:
+            raise NoTarget(f"there is no fault with the id {number}")
+        return found
+
+    def active(self) -> list[Active[C]]:
+        """The faults that have not ended, also those that are still beginning."""
+        return list(self._active.values())
+
+    def since(self, time: float) -> list[Active[C]]:
+        """The faults that are in effect, or were so at any moment from this time on."""
+        ended = itertools.takewhile(lambda a: a.injection.ended >= time, reversed(self._ended))
+        return sorted((a for a in (*self.active(), *ended) if a.has_begun), key=lambda a: a.id)
+
+    def hold(self, active: Active[C]) -> None:
+        """Make a fault last until it is healed, unless it is already ending."""
+        if trio.current_time() < active.until:
+            active.last_for(math.inf)
+
+    def add_owner(self) -> int:
+        owner = next(self._owner_ids)
+        self._owners.add(owner)
+        return owner
+
+    def adopt(self, active: Active[C], owner: int) -> None:
+        """Make a fault end with this owner; at once if that is gone."""
+        active.owner = owner
+        if owner not in self._owners:
+            active.heal()
+
+    def remove_owner(self, owner: int) -> None:
+        """End the faults of an owner that is gone."""
+        self._owners.discard(owner)
+        for active in self._active.values():
+            if active.owner == owner:
+                active.heal()

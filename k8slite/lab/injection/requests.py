@@ -1,0 +1,190 @@
+"""The requests about faults on the control socket of a cluster, and their answers. Pure."""
+
+from __future__ import annotations
+
+import math
+from typing import Any
+
+import attrs
+
+from k8slite.cluster.messages import Json, Request
+from k8slite.lab.faults.injection import Injection
+from k8slite.lab.faults.vocabulary import parse_step
+from k8slite.lab.injection.former_requests import former_form
+
+__all__ = [
+    "DeleteMachine", "Heal", "Healed", "Hold", "Inject", "Injected", "Inspect", "ListFaults",
+    "Listed", "Listing", "Own", "Owner", "Record", "RestoreMachine", "Resume", "Resumed",
+    "Takeovers", "WaitForTakeovers",
+]  # fmt: skip
+
+
+@attrs.frozen(kw_only=True)
+class _Answer:
+    faults: tuple[Json, ...] = ()
+    """The faults that are active now, as `k8slite status -o json` lists them."""
+
+
+@attrs.frozen
+class Owner:
+    owner: int
+
+
+@attrs.frozen
+class Own(Request[Owner]):
+    """Become an owner of faults. They end when the connection of this request does."""
+
+    op = "own"
+
+    pods: bool = False
+    """Whether to prepare for faults of pods."""
+
+
+@attrs.frozen(kw_only=True)
+class Injected(_Answer):
+    done: tuple[Json, ...]
+    """What was done to each process, or else the fault's entries in `faults`."""
+    seconds: float = math.inf
+    notes: tuple[str, ...] = ()
+    injection: Injection | None = None
+    """None from the supervisor of a release without ids."""
+
+
+@attrs.frozen
+class Inject(Request[Injected]):
+    """Begin a fault. With `replace`, it ends those of the same kind, target and owner."""
+
+    op = "inject"
+
+    fault: Json
+    """The fault as a step."""
+    seed: int | None = None
+    owner: int | None = None
+    replace: bool = False
+
+    def to_json(self) -> Json:
+        return {"op": self.op, **attrs.asdict(self), **former_form(parse_step(self.fault))}
+
+
+@attrs.frozen(kw_only=True)
+class Record(_Answer):
+    injection: Injection
+
+
+@attrs.frozen
+class Inspect(Request[Record]):
+    """Get the record of a fault, also after its end."""
+
+    op = "inspect"
+
+    id: int
+    evidence: bool = True
+    """Whether to bring its evidence up to date."""
+
+
+@attrs.frozen
+class Hold(Request[Record]):
+    """Give a fault an owner, or make it last until it is healed."""
+
+    op = "hold"
+
+    id: int
+    owner: int | None = None
+    forever: bool = False
+
+
+@attrs.frozen(kw_only=True)
+class Takeovers(_Answer):
+    takeovers: tuple[Json, ...]
+    """For each leader: its `role`, `from`, `to` (None if nobody), `term`, `seconds`, `reason`."""
+
+
+@attrs.frozen
+class WaitForTakeovers(Request[Takeovers]):
+    """Wait until others lead in place of the leaders that a fault has just hit."""
+
+    op = "takeovers"
+
+    id: int
+
+
+@attrs.frozen
+class Listed:
+    """A fault in a list."""
+
+    injection: Injection
+    seconds_left: float
+
+    def to_json(self) -> Json:
+        left = self.seconds_left if math.isfinite(self.seconds_left) else None
+        return {**self.injection.to_json(), "secondsLeft": left}
+
+    @classmethod
+    def from_json(cls, data: Json) -> Listed:
+        left = data["secondsLeft"]
+        return cls(Injection.from_json(data), math.inf if left is None else left)
+
+
+@attrs.frozen(kw_only=True)
+class Listing(_Answer):
+    injections: tuple[Listed, ...]
+
+
+@attrs.frozen
+class ListFaults(Request[Listing]):
+    """List the active faults, and those that have ended `since` this time in seconds from 1970."""
+
+    op = "injected"
+
+    evidence: bool = False
+    since: float = math.inf
+
+
+@attrs.frozen(kw_only=True)
+class Healed(_Answer):
+    done: tuple[Json, ...]
+    """The entries that have left `faults`."""
+    injections: tuple[Injection, ...] = ()
+
+
+@attrs.frozen
+class Heal(Request[Healed]):
+    """End one fault, those of some targets, or all."""
+
+    op = "heal"
+
+    id: int | None = None
+    targets: tuple[Any, ...] = ()
+    """As scenarios write them."""
+
+
+@attrs.frozen(kw_only=True)
+class Resumed(_Answer):
+    done: tuple[Json, ...]
+    seconds: float = math.inf
+    pods: tuple[str, ...] = ()
+
+
+@attrs.frozen
+class Resume(Request[Resumed]):
+    """End the faults that keep a target dead or paused, and start what waits for its restart."""
+
+    op = "resume"
+
+    target: Any
+
+
+@attrs.frozen
+class DeleteMachine(Request[None]):
+    """Delete the machine of a node, as in a cloud. That is no fault, so `Heal` leaves it."""
+
+    op = "delete-machine"
+
+    target: str
+
+
+@attrs.frozen
+class RestoreMachine(Request[None]):
+    op = "restore-machine"
+
+    target: str
