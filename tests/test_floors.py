@@ -1,13 +1,16 @@
-"""Import rules: the contracts of pyproject.toml hold, and modules documented as pure are pure."""
+"""Import rules: the contracts of pyproject.toml hold, no cycles, and pure modules are pure."""
 
 from __future__ import annotations
 
 import ast
+import json
 import re
 import subprocess
 import sys
+from collections import defaultdict
 from collections.abc import Iterator
 from graphlib import CycleError, TopologicalSorter
+from itertools import pairwise
 from pathlib import Path
 
 import grimp
@@ -71,6 +74,7 @@ def test_what_says_pure_is_pure(path: Path) -> None:
 
 def test_every_file_can_be_read_in_one_sitting() -> None:
     files = [path for top in PACKAGES for path in (ROOT / top).rglob("*.py")]
+    files.remove(ROOT / "k8slite/moved.py")  # a table that grows with each move, and is not read
     lines = {str(path.relative_to(ROOT)): path.read_bytes().count(b"\n") for path in files}
     assert {path: count for path, count in lines.items() if count > LINES_MAX} == {}
 
@@ -80,27 +84,74 @@ def test_impurities_are_found() -> None:
     assert list(impurities(source)) == ["line 1: os.path", "line 2: trio", "line 3: random.random"]
 
 
+def siblings(importer, imported):
+    """The files or folders in one folder that an import leads from and to."""
+    paths = [*importer.split("."), "__init__"], [*imported.split("."), "__init__"]
+    depth = next((n for n, (a, b) in enumerate(zip(*paths, strict=False), 1) if a != b), None)
+    return tuple(".".join(path[:depth]) for path in paths)
+
+
 def cycles(imports):
-    """The groups of modules that import each other, directly or through others."""
-    left, found = {module: set(targets) for module, targets in imports.items()}, []
+    """Cycles among siblings. For each step of a cycle, the imports that make it."""
+    steps, found = defaultdict(lambda: defaultdict(list)), []
+    for importer, imported in sorted(imports):
+        source, target = siblings(importer, imported)
+        steps[source][target].append(f"{importer} imports {imported}")
     while True:
         try:
-            TopologicalSorter(left).prepare()
+            TopologicalSorter(steps).prepare()
         except CycleError as error:
-            found.append(sorted(set(error.args[1])))
-            left[error.args[1][1]].discard(error.args[1][0])
+            cycle = sorted(pairwise(reversed(error.args[1])))
+            found.append({f"{a} -> {b}": steps[a][b] for a, b in cycle})
+            # The step with the fewest imports is the likely mistake. Other cycles may remain.
+            source, target = min(cycle, key=lambda step: len(steps[step[0]][step[1]]))
+            del steps[source][target]
         else:
             return found
 
 
-def test_there_is_no_import_cycle():
-    """Imports within functions and under TYPE_CHECKING count as well."""
-    graph = grimp.build_graph("raftkv", "netsim", "k8slite", cache_dir=None)
-    assert (
-        cycles({name: graph.find_modules_directly_imported_by(name) for name in graph.modules})
-        == []
-    )
+def imports_of(*packages):
+    """All imports in these packages, also those within functions and under TYPE_CHECKING."""
+    graph = grimp.build_graph(*packages, cache_dir=None)
+    return [(a, b) for a in graph.modules for b in graph.find_modules_directly_imported_by(a)]
 
 
-def test_cycles_are_found():
-    assert cycles({"a": "b", "b": "cd", "c": "a", "d": ""}) == [["a", "b", "c"]]
+def test_no_files_or_folders_import_each_other_in_a_cycle():
+    found = cycles(imports_of("raftkv", "netsim", "k8slite"))
+    assert not found, json.dumps(found, indent=2)
+
+
+def test_a_cycle_of_folders_is_found_although_no_modules_form_one(tmp_path, monkeypatch):
+    files = {
+        "__init__.py": "",
+        "shop/__init__.py": "",
+        "shop/orders/__init__.py": "",
+        "shop/orders/total.py": "def total():\n    import tangled.shop.stock.prices",
+        "shop/orders/order.py": "",
+        "shop/stock/__init__.py": "",
+        "shop/stock/prices.py": "",
+        "shop/stock/shelf.py": "if TYPE_CHECKING:\n    from ..orders import order",
+    }
+    for name, source in files.items():
+        path = tmp_path / "tangled" / name
+        path.parent.mkdir(exist_ok=True)
+        path.write_text(source)
+    monkeypatch.syspath_prepend(tmp_path)
+    assert cycles(imports_of("tangled")) == [
+        {
+            "tangled.shop.orders -> tangled.shop.stock": [
+                "tangled.shop.orders.total imports tangled.shop.stock.prices"
+            ],
+            "tangled.shop.stock -> tangled.shop.orders": [
+                "tangled.shop.stock.shelf imports tangled.shop.orders.order"
+            ],
+        }
+    ]
+
+
+def test_cycles_of_modules_and_through_a_package_are_found():
+    imports = [("a", "b"), ("b", "c"), ("b", "d"), ("c", "a"), ("p", "p.x"), ("p.x", "p")]
+    assert [list(cycle) for cycle in cycles(imports)] == [
+        ["a -> b", "b -> c", "c -> a"],
+        ["p.__init__ -> p.x", "p.x -> p.__init__"],
+    ]
