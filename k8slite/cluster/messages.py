@@ -23,8 +23,12 @@ T = TypeVar("T")
 R = TypeVar("R", bound="Request[Any]")
 
 
+@attrs.frozen
 class Request(Generic[T]):
-    """A message whose answer is a `T`. Its key `op` tells the receiver which class it has."""
+    """A message whose answer is a `T`. Its key `op` tells the receiver which class it has.
+
+    A subclass needs `attrs.frozen` only if it has fields.
+    """
 
     op: ClassVar[str]
 

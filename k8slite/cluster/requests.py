@@ -19,7 +19,6 @@ class Status(Request[Json]):
     memory: bool = True
 
 
-@attrs.frozen
 class Stop(Request[None]):
     """Makes the cluster begin to stop. The answer does not wait for the end."""
 
@@ -36,7 +35,6 @@ class Observation:
     forcing: bool
 
 
-@attrs.frozen
 class Observe(Request[Observation]):
     """Asks for the state of the cluster between two steps of a change."""
 
@@ -68,7 +66,6 @@ class ReplaceMember(Request[None]):
     component: str
 
 
-@attrs.frozen
 class ForceQuorum(Request[Json]):
     """Makes the most advanced member the only voter. The answer is the report for the user."""
 

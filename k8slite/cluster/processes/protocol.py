@@ -40,14 +40,12 @@ class Spawn:
 # --- components ---------------------------------------------------------------------------------
 
 
-@attrs.frozen
 class GetStatus(Request[Json]):
     """Asks a component for its counters and states, as a flat map."""
 
     op = "status"
 
 
-@attrs.frozen
 class Probe(Request[Json]):
     """Makes a component test whether it can do its work."""
 
@@ -79,7 +77,6 @@ class JobResult:
     failed: str | None = None
 
 
-@attrs.frozen
 class ClaimEtcd(Request[None]):
     """Checks that the objects in etcd belong to this cluster, or that there are none."""
 
@@ -95,7 +92,6 @@ class Network:
     switch: Json
 
 
-@attrs.frozen
 class MakeNetwork(Request[Network]):
     """Creates the switch and the nodes again. In a user namespace, the job also sends the API
     servers' listening socket through the descriptor that it was given.
@@ -121,14 +117,12 @@ class WaitReady(Request[None]):
     nodes: int
 
 
-@attrs.frozen
 class MakeCertificates(Request[None]):
     """Creates the certificates of new members and nodes."""
 
     op = "certificates"
 
 
-@attrs.frozen
 class RemoveSurplus(Request[None]):
     """Removes the pods, networks and files of members and nodes that were scaled away."""
 
@@ -140,14 +134,12 @@ class Survey:
     outage: str
 
 
-@attrs.frozen
 class SurveyStore(Request[Survey]):
     """Reads the logs of all members. `outage` says why they have no majority, if that is so."""
 
     op = "survey-store"
 
 
-@attrs.frozen
 class Clean(Request[None]):
     """Removes the pods, mounts, cgroups and network of a cluster whose components have ended."""
 

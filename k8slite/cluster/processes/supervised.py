@@ -224,7 +224,7 @@ def how_ended(code: int | None) -> str:
 def too_few(kept: Sequence[SupervisedProcess]) -> SupervisedProcess | None:
     """A component that was given up and is indispensable: its role lacks a majority (store), or has
     no other one left, or it belongs to a node. Members without data are judged by their directories
-    instead (`store/starting.py`).
+    instead (`supervision/starting_store.py`).
     """
     kept = [k for k in kept if not needs_repair(k.last_words)]
     lost = [k for k in kept if k.given_up]

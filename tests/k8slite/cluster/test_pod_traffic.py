@@ -15,13 +15,13 @@ from k8slite.lab.faults.pods import translate, why_not
 from k8slite.lab.faults.vocabulary import make_fault, parse_step, write_step
 from k8slite.lab.injection.processes.pods import aiming, packets
 from k8slite.lab.injection.processes.pods.processes import ProcessTable
-from k8slite.lab.injection.processes.pods.shaping import Shaper
+from k8slite.lab.injection.processes.pods.shaping import PacketShaper
 from k8slite.lab.injection.processes.pods.traffic import Point, Traffic
 from k8slite.lab.targets.pods import PodInfo, Pods
 
 
 def delays(shaping, count=20_000, size=100, interval=0.0):
-    shaper = Shaper(shaping, random.Random(1))
+    shaper = PacketShaper(shaping, random.Random(1))
     return [shaper.delay_of(size, number * interval) for number in range(count)]
 
 

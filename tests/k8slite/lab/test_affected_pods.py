@@ -72,7 +72,7 @@ def test_a_name_also_stands_for_the_replacement():
 def test_the_record_lists_later_pods_at_both_ends_also_after_a_restart_of_the_injector():
     fault = PodFault(action="network", pods=(PRIMARY,), peers=(Pods(labels="role=replica"),))
     aimed = aiming.aim([fault], [pod("a", "primary"), pod("b", "replica")], random.Random(0))
-    aimed = from_json(aiming.Aimed, to_json(aimed))
+    aimed = from_json(aiming.AimedFault, to_json(aimed))
     swapped = [pod("a", "replica"), pod("b", "primary"), pod("h", "primary", host_network=True)]
     own, peers = aimed.parts[0].update([*swapped, pod("c", "primary"), pod("d", "replica")])
     assert (names(own), names(peers)) == (["a", "c"], ["b", "d"])

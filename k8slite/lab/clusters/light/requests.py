@@ -16,7 +16,6 @@ class ClockReading:
     now: float
 
 
-@attrs.frozen
 class ReadClock(Request[ClockReading]):
     """Asks for the cluster's time."""
 

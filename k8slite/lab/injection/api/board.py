@@ -1,4 +1,4 @@
-"""The faults of a cluster and their progress.
+"""Stores the faults of the API, and how far each has got.
 
 They are keys of the store, so all API servers count the same requests, and a fault that is to fire
 once does so once. Every change is a compare-and-swap.
@@ -19,10 +19,10 @@ from k8slite.apiserver.objects import FAULTS_RESOURCE, encode, resource_prefix
 from k8slite.apiserver.store.base import ANY, Changed, Write, store_unavailable
 from k8slite.lab.faults.api_faults import ApiFault
 from k8slite.lab.faults.vocabulary import parse_step, write_step
-from k8slite.lab.injection.api.server_access import Parts
+from k8slite.lab.injection.api.server_access import ServerAccess
 from raftkv.errors import KvError
 
-__all__ = ["Aimed", "Board"]
+__all__ = ["FaultTable", "StoredFault"]
 
 STORE_SECONDS: Final = 5.0
 HITS_MAX: Final = 100
@@ -31,7 +31,7 @@ _RECORD: Final = "record:"
 
 
 @attrs.frozen
-class Aimed:
+class StoredFault:
     """A fault that is switched on. Times are those of the wall clock."""
 
     id: str
@@ -56,7 +56,7 @@ class Aimed:
     def end(self) -> float:
         return min((each for each in (self.until, self.lease) if each is not None), default=inf)
 
-    def fire(self, revision: int, now: float) -> Aimed:
+    def fire(self, revision: int, now: float) -> StoredFault:
         lasts = self.fault.lasts
         until = self.until if lasts is None else min(self.until or inf, now + lasts)
         return attrs.evolve(self, fired=revision, until=until)
@@ -65,15 +65,15 @@ class Aimed:
         return {**attrs.asdict(self, recurse=False), "fault": write_step(self.fault)}
 
 
-class Board:
-    """See the module. Methods that write raise ApiError 503 without a store."""
+class FaultTable:
+    """Reads and changes the stored faults. Writes raise ApiError 503 if the store is away."""
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: ServerAccess) -> None:
         self._parts = parts
         self._cache = parts.watch_cache.raw_cache(*FAULTS_RESOURCE)
         self._read_at = -1
-        self._all: dict[str, Aimed] = {}
-        self._by_user: dict[str, list[Aimed]] = {}
+        self._all: dict[str, StoredFault] = {}
+        self._by_user: dict[str, list[StoredFault]] = {}
         self._news = trio.Event()
 
     def _refresh(self) -> None:
@@ -84,12 +84,12 @@ class Board:
             stored = entry.parsed()
             of_user = self._by_user.setdefault(stored["user"], [])
             if state := stored.get("state"):
-                aimed = Aimed(**{**state, "fault": parse_step(state["fault"])})
+                aimed = StoredFault(**{**state, "fault": parse_step(state["fault"])})
                 self._all[aimed.id] = aimed
                 of_user.append(aimed)
                 of_user.sort(key=lambda each: each.added)
 
-    def all(self) -> dict[str, Aimed]:
+    def all(self) -> dict[str, StoredFault]:
         """All faults by their ids, also those whose time is over."""
         self._refresh()
         return self._all
@@ -99,26 +99,26 @@ class Board:
         self._refresh()
         return user in self._by_user
 
-    def of(self, user: str) -> list[Aimed]:
+    def of(self, user: str) -> list[StoredFault]:
         """The faults of a user that have not ended, oldest first."""
         self._refresh()
         now = self._parts.host.now()
         return [each for each in self._by_user.get(user, ()) if now < each.end]
 
     def announce(self) -> None:
-        """Wake those that wait: a fault may have ended."""
+        """Wake the callers of `wait_for_end`, since a fault may have ended."""
         news, self._news = self._news, trio.Event()
         news.set()
 
-    async def wait_for_end(self, aimed: Aimed) -> None:
+    async def wait_for_end(self, aimed: StoredFault) -> None:
         while any(each.id == aimed.id for each in self.of(aimed.fault.user)):
             await self._news.wait()
 
-    async def add(self, fault: ApiFault, lease: float | None) -> Aimed:
+    async def add(self, fault: ApiFault, lease: float | None) -> StoredFault:
         host, revision = self._parts.host, await self._parts.watch_cache.wait_fresh()
         seconds = fault.seconds
         until = None if seconds is None or seconds == inf else host.now() + seconds
-        aimed = Aimed(f"{host.rng.getrandbits(32):08x}", fault, revision, until, lease)
+        aimed = StoredFault(f"{host.rng.getrandbits(32):08x}", fault, revision, until, lease)
         if not fault.has_trigger:
             aimed = aimed.fire(revision, host.now())
         await self._write(aimed.id, {"user": fault.user, "state": aimed.to_json()}, 0)
@@ -132,7 +132,9 @@ class Board:
     async def remove(self, name: str) -> None:
         await self._write(name, None, ANY)
 
-    async def update(self, name: str, change: Callable[[Aimed], Aimed]) -> Aimed | None:
+    async def update(
+        self, name: str, change: Callable[[StoredFault], StoredFault]
+    ) -> StoredFault | None:
         """Change the newest state of a fault. Returns the result; None if the fault is gone."""
         while (aimed := self.all().get(name)) is not None:
             changed = change(aimed)
@@ -143,8 +145,8 @@ class Board:
                 return changed
         return None
 
-    async def count_hit(self, aimed: Aimed) -> None:
-        """Add to the evidence of a fault, if the store allows."""
+    async def count_hit(self, aimed: StoredFault) -> None:
+        """Count one more disturbed request or watch. The count is lost if the store is away."""
         with suppress(ApiError):
             await self.update(
                 aimed.id, lambda each: attrs.evolve(each, hits=min(each.hits + 1, HITS_MAX))

@@ -28,19 +28,21 @@ from k8slite.apiserver.watching.events import Event
 from k8slite.lab.faults.api_faults import ApiFault, user_name
 from k8slite.lab.faults.api_requests import ApiRequest
 from k8slite.lab.faults.vocabulary import parse_step
-from k8slite.lab.injection.api.board import Aimed, Board
+from k8slite.lab.injection.api.board import FaultTable, StoredFault
 from k8slite.lab.injection.api.identities import names_of
-from k8slite.lab.injection.api.server_access import CONTROL_PATH, Parts
+from k8slite.lab.injection.api.server_access import CONTROL_PATH, ServerAccess
 
-__all__ = ["Control"]
+__all__ = ["FaultEndpoints"]
 
 FAULTS_MAX: Final = 1_000
 
 
 @attrs.frozen
-class Control:
-    parts: Parts
-    board: Board
+class FaultEndpoints:
+    """Answers the requests for the paths below /k8slite/."""
+
+    parts: ServerAccess
+    board: FaultTable
     requests: Iterable[ApiRequest]
 
     async def answer(self, request: Request) -> dict[str, Any]:
@@ -78,7 +80,7 @@ class Control:
         seconds = _number(request, "lease")
         return self.parts.host.now() + seconds if seconds else None
 
-    def _shown(self, aimed: Aimed) -> dict[str, Any]:
+    def _shown(self, aimed: StoredFault) -> dict[str, Any]:
         left = aimed.end - self.parts.host.now()
         seconds = None if aimed.until is None else max(0.0, left)
         return {**aimed.to_json(), "active": left > 0, "seconds": seconds}

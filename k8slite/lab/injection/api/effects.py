@@ -18,7 +18,7 @@ from k8slite.apiserver.user import User
 from k8slite.apiserver.watching.events import ADDED, DELETED, Event
 from k8slite.lab.faults.api_requests import WRITES, ApiRequest, changed_fields
 from k8slite.lab.injection.api.identities import credential_of
-from k8slite.lab.injection.api.server_access import Answer, Parts
+from k8slite.lab.injection.api.server_access import Answer, ServerAccess
 from k8slite.streaming.upgrade import is_upgrade
 
 __all__ = ["answered", "described", "previewed"]
@@ -67,7 +67,7 @@ def _stores(request: Request, seen: ApiRequest, kind: Kind | None) -> bool:
 
 
 async def previewed(
-    parts: Parts, request: Request, seen: ApiRequest, kind: Kind | None, user: User
+    parts: ServerAccess, request: Request, seen: ApiRequest, kind: Kind | None, user: User
 ) -> ApiRequest:
     """The record of a write with the effect that it would have, as a dry run shows it."""
     if kind is None or not _stores(request, seen, kind):
@@ -92,7 +92,12 @@ async def previewed(
 
 
 async def answered(
-    parts: Parts, request: Request, seen: ApiRequest, kind: Kind | None, answer: Answer, since: int
+    parts: ServerAccess,
+    request: Request,
+    seen: ApiRequest,
+    kind: Kind | None,
+    answer: Answer,
+    since: int,
 ) -> ApiRequest:
     """The record with the answer, and the effect of a write that began after revision `since`."""
     status = 101 if isinstance(answer, UpgradeResponse) else answer.status

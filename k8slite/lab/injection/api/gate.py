@@ -14,29 +14,29 @@ import trio
 from k8slite.apiserver.http.message import Request, Writer
 from k8slite.apiserver.user import User
 
-__all__ = ["Gate", "Keeper"]
+__all__ = ["Gate", "GatePolicy"]
 
 
-class Keeper(Protocol):
-    """Decides when gates are closed. It is only asked while there are faults."""
+class GatePolicy(Protocol):
+    """Decides when a watch must hold back its events. It is only asked while there are faults."""
 
     def may_hold(self, gate: Gate) -> bool: ...
 
     async def hold(self, gate: Gate) -> None:
-        """Return when the gate may send."""
+        """Wait until the watch may send events again."""
         ...
 
 
 class Gate:
-    """See the module. `opened` is the revision at which the watch began."""
+    """Passes the events of one watch on to its client. The watch began at revision `opened`."""
 
     __slots__ = (
-        "_faults", "_keeper", "_writer", "ending", "holding", "in_frame", "opened", "request",
+        "_faults", "_policy", "_writer", "ending", "holding", "in_frame", "opened", "request",
         "scope", "user",
     )  # fmt: skip
 
     def __init__(
-        self, writer: Writer, request: Request, opened: int, faults: Sized, keeper: Keeper
+        self, writer: Writer, request: Request, opened: int, faults: Sized, policy: GatePolicy
     ) -> None:
         self.request = request
         self.opened = opened
@@ -50,10 +50,10 @@ class Gate:
         """Whether the client has got a part of an event, so that nothing else may follow."""
         self._writer = writer
         self._faults = faults
-        self._keeper = keeper
+        self._policy = policy
 
     def send_now(self, framed: bytes) -> bytes | None:
-        if self._faults and self._keeper.may_hold(self):
+        if self._faults and self._policy.may_hold(self):
             return framed
         rest = self._writer.send_now(framed)
         self.in_frame = rest is not None
@@ -62,7 +62,7 @@ class Gate:
     async def send(self, framed: bytes) -> None:
         if self._faults and not self.in_frame:
             self.holding = True
-            await self._keeper.hold(self)
+            await self._policy.hold(self)
             await trio.lowlevel.checkpoint_if_cancelled()
             self.holding = False
         await self.send_anyway(framed)

@@ -24,12 +24,12 @@ from k8slite.apiserver.store.base import Store
 from k8slite.apiserver.watching.events import Interest
 from k8slite.apiserver.watching.subscription import Subscription
 from k8slite.lab.injection.api.gate import Gate
-from k8slite.lab.injection.api.server_access import CONTROL_PATH, Answer, Parts
+from k8slite.lab.injection.api.server_access import CONTROL_PATH, Answer, ServerAccess
 from k8slite.recovery import recover
 from raftkv.base.host import Host
 
 if TYPE_CHECKING:
-    from k8slite.lab.injection.api.injector import Injector
+    from k8slite.lab.injection.api.injector import ApiInjector
 
 __all__ = ["FaultHook", "intercept", "open_apiserver"]
 
@@ -46,7 +46,7 @@ def open_apiserver(
 def intercept(core: Core, pipeline: Pipeline) -> FaultHook:
     """Make the interceptor that applies the faults of the API in one server."""
     return FaultHook(
-        Parts(
+        ServerAccess(
             core.host,
             core.store,
             core.watch_cache,
@@ -62,7 +62,7 @@ def intercept(core: Core, pipeline: Pipeline) -> FaultHook:
 class FaultHook:
     """Applies the stored faults to the requests and watches of a server. `run` must be running."""
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: ServerAccess) -> None:
         self._parts = parts
         self._cache = parts.watch_cache.raw_cache(*FAULTS_RESOURCE)
         self._faults = self._cache.entries
@@ -70,10 +70,10 @@ class FaultHook:
         self._gates: dict[Gate, None] = {}
 
     @cached_property
-    def _injector(self) -> Injector:
-        from k8slite.lab.injection.api.injector import Injector
+    def _injector(self) -> ApiInjector:
+        from k8slite.lab.injection.api.injector import ApiInjector
 
-        return Injector(self._parts, self._gates)
+        return ApiInjector(self._parts, self._gates)
 
     def handle(self, request: Request) -> Awaitable[Answer]:
         """Return the response. Raises BrokenResourceError if a fault resets the connection."""

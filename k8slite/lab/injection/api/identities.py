@@ -10,12 +10,12 @@ from k8slite.apiserver.auth.impersonation import Impersonator, wanted_user
 from k8slite.apiserver.http.message import Request
 from k8slite.apiserver.http.request_info import RequestInfo
 from k8slite.apiserver.user import ANONYMOUS, User
-from k8slite.lab.injection.api.server_access import Parts
+from k8slite.lab.injection.api.server_access import ServerAccess
 
 __all__ = ["credential_of", "identify", "kind_of", "names_of"]
 
 
-async def identify(parts: Parts, request: Request, info: RequestInfo) -> User:
+async def identify(parts: ServerAccess, request: Request, info: RequestInfo) -> User:
     """The user as whom a request acts. It is anonymous if the pipeline is going to refuse it."""
     try:
         at = request.received_at or parts.host.now()
@@ -33,7 +33,7 @@ def credential_of(user: User) -> str:
     return "".join(user.extra.get(CREDENTIAL, ()))
 
 
-def kind_of(parts: Parts, info: RequestInfo) -> Kind | None:
+def kind_of(parts: ServerAccess, info: RequestInfo) -> Kind | None:
     return parts.kinds.find(info.group, info.version, info.resource)
 
 

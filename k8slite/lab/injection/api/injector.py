@@ -19,16 +19,16 @@ from k8slite.apiserver.http.request_info import RequestInfo, request_info
 from k8slite.apiserver.user import User
 from k8slite.lab.faults.api_faults import FOREIGN
 from k8slite.lab.faults.api_requests import ApiRequest
-from k8slite.lab.injection.api.board import Aimed, Board
-from k8slite.lab.injection.api.control import Control
+from k8slite.lab.injection.api.board import FaultTable, StoredFault
+from k8slite.lab.injection.api.control import FaultEndpoints
 from k8slite.lab.injection.api.effects import answered, described, previewed
 from k8slite.lab.injection.api.gate import Gate
 from k8slite.lab.injection.api.identities import identify, kind_of, names_of
 from k8slite.lab.injection.api.past import read_past
-from k8slite.lab.injection.api.server_access import CONTROL_PATH, Answer, Parts
+from k8slite.lab.injection.api.server_access import CONTROL_PATH, Answer, ServerAccess
 from k8slite.lab.injection.api.watches import Watches, reaches
 
-__all__ = ["Injector"]
+__all__ = ["ApiInjector"]
 
 REQUESTS_MAX: Final = 10_000
 """How many requests a server remembers, of all recorded identities together."""
@@ -58,19 +58,19 @@ class _Exchange:
     user: User
     seen: ApiRequest
     preview: ApiRequest | None = None
-    hit_by: dict[str, Aimed] = attrs.field(factory=dict)
+    hit_by: dict[str, StoredFault] = attrs.field(factory=dict)
     """The faults that this request has fired or suffered, by perturbation."""
 
 
-class Injector:
-    """See the module."""
+class ApiInjector:
+    """Records the requests that one API server gets, and applies the stored faults to them."""
 
-    def __init__(self, parts: Parts, gates: Collection[Gate]) -> None:
+    def __init__(self, parts: ServerAccess, gates: Collection[Gate]) -> None:
         self._parts = parts
-        self._board = Board(parts)
+        self._board = FaultTable(parts)
         self._requests: deque[ApiRequest] = deque(maxlen=REQUESTS_MAX)
         self._numbers = count(1)
-        self._control = Control(parts, self._board, self._requests)
+        self._control = FaultEndpoints(parts, self._board, self._requests)
         self.watches = Watches(parts, self._board, gates)
 
     async def review(self) -> float:
@@ -152,7 +152,7 @@ class Injector:
         exchange.seen = await answered(parts, request, seen, kind, answer, since)
         return answer
 
-    async def _suffers(self, exchange: _Exchange, perturbation: str) -> Aimed | None:
+    async def _suffers(self, exchange: _Exchange, perturbation: str) -> StoredFault | None:
         """The lasting fault of this kind that affects the request, which is counted as a hit."""
         for aimed in self._board.of(exchange.user.name):
             fault = aimed.fault
@@ -164,7 +164,7 @@ class Injector:
                 return aimed
         return None
 
-    async def _try_trigger(self, exchange: _Exchange, aimed: Aimed) -> None:
+    async def _try_trigger(self, exchange: _Exchange, aimed: StoredFault) -> None:
         """Count the request if it fits the trigger of a fault, and fire the fault if it is due."""
         fault, seen, parts = aimed.fault, exchange.seen, self._parts
         if _is_spent(aimed) or not fault.matches(seen, names_of(exchange.kind)):
@@ -177,7 +177,7 @@ class Injector:
                 return
         fires = False
 
-        def advance(state: Aimed) -> Aimed:
+        def advance(state: StoredFault) -> StoredFault:
             nonlocal fires
             fires = not _is_spent(state) and state.matches + 1 >= fault.nth
             if _is_spent(state):
@@ -227,7 +227,7 @@ class Injector:
                 await self._parts.call("DELETE", path, {"gracePeriodSeconds": "0"})
 
 
-def _is_spent(aimed: Aimed) -> bool:
+def _is_spent(aimed: StoredFault) -> bool:
     """Whether no further request can fire the fault."""
     fault = aimed.fault
     if not fault.per_request:

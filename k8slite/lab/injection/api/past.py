@@ -1,7 +1,7 @@
 """Answers reads from an old revision, as an API server whose cache lags would.
 
 Only for reads with `resourceVersion=0`. If the store no longer has the revision, or the format is
-one that is not made here, the present is the answer: that is as correct.
+one that is not made here, the answer is the present state, which such a read also allows.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from k8slite.apiserver.http.message import Request, Response, StreamResponse, Wr
 from k8slite.apiserver.http.request_info import RequestInfo
 from k8slite.apiserver.request.accept import PROTOBUF_TYPE
 from k8slite.lab.injection.api.gate import Gate
-from k8slite.lab.injection.api.server_access import Answer, Parts
+from k8slite.lab.injection.api.server_access import Answer, ServerAccess
 from k8slite.lab.injection.api.watches import frame
 
 __all__ = ["read_past"]
@@ -31,7 +31,7 @@ def _with_query(request: Request, **changes: str | None) -> Request:
 
 
 async def read_past(
-    parts: Parts, request: Request, info: RequestInfo, kind: Kind, revision: int
+    parts: ServerAccess, request: Request, info: RequestInfo, kind: Kind, revision: int
 ) -> Answer | None:
     """The answer to a get, list or watch as of this revision; None if there is none."""
     exact = {"resourceVersion": str(revision), "resourceVersionMatch": "Exact"}

@@ -25,7 +25,7 @@ from k8slite.apiserver.user import User
 from k8slite.apiserver.watching.watch_cache import WatchCache
 from raftkv.base.host import Host
 
-__all__ = ["CONTROL_PATH", "Answer", "Parts"]
+__all__ = ["CONTROL_PATH", "Answer", "ServerAccess"]
 
 Answer = Response | StreamResponse | UpgradeResponse
 
@@ -34,7 +34,9 @@ _CHAOS: Final = User("k8slite:chaos", "", ("system:masters",))
 
 
 @attrs.frozen
-class Parts:
+class ServerAccess:
+    """The parts of an API server that faults use, and a way to send it requests from within."""
+
     host: Host
     store: Store
     watch_cache: WatchCache
@@ -49,7 +51,7 @@ class Parts:
     async def call(
         self, method: str, path: str, query: dict[str, str] | None = None, patch: Any = None
     ) -> tuple[int, Any]:
-        """Make a request as another party. Returns the status and the decoded body."""
+        """Make a request as the user k8slite:chaos. Returns the status and the decoded body."""
         headers = {b"user-agent": b"k8slite-chaos"}
         if patch is not None:
             headers[b"content-type"] = b"application/merge-patch+json"

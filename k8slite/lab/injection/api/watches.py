@@ -13,10 +13,10 @@ from k8slite.api.status import too_old_resource_version
 from k8slite.apiserver.http.message import Writer, chunk
 from k8slite.apiserver.http.request_info import request_info
 from k8slite.apiserver.request.accept import PROTOBUF_TYPE
-from k8slite.lab.injection.api.board import Aimed, Board
+from k8slite.lab.injection.api.board import FaultTable, StoredFault
 from k8slite.lab.injection.api.gate import Gate
 from k8slite.lab.injection.api.identities import credential_of, identify, kind_of, names_of
-from k8slite.lab.injection.api.server_access import Parts
+from k8slite.lab.injection.api.server_access import ServerAccess
 
 __all__ = ["Watches", "frame"]
 
@@ -41,21 +41,21 @@ def frame(content_type: bytes, event: str, obj: Any) -> bytes:
     return chunk(orjson.dumps({"type": event, "object": obj}) + b"\n")
 
 
-def reaches(aimed: Aimed, credential: str) -> bool:
+def reaches(aimed: StoredFault, credential: str) -> bool:
     """Whether a fault has fired, and concerns the sender with this credential."""
     is_for_all = aimed.fault.perturbation not in _OF_ONE_REPLICA or not aimed.credential
     return bool(aimed.fired) and (is_for_all or aimed.credential == credential)
 
 
 class Watches:
-    """The keeper of all gates of a server."""
+    """Decides, for all watches of a server, when faults hold them back or end them."""
 
-    def __init__(self, parts: Parts, board: Board, gates: Collection[Gate]) -> None:
+    def __init__(self, parts: ServerAccess, board: FaultTable, gates: Collection[Gate]) -> None:
         self._parts = parts
         self._board = board
         self._gates = gates
 
-    def _faults_of(self, gate: Gate, names: Collection[str]) -> list[Aimed]:
+    def _faults_of(self, gate: Gate, names: Collection[str]) -> list[StoredFault]:
         """The faults with these names that affect a watch whose user is known."""
         assert gate.user is not None
         found = []
@@ -106,7 +106,7 @@ class Watches:
                     await self._board.count_hit(aimed)
 
     async def finish(self, gate: Gate, writer: Writer, content_type: bytes) -> None:
-        """Do what precedes the end of a response. Raises BrokenResourceError for a reset."""
+        """Send what a fault ends a watch with. Raises BrokenResourceError for a reset."""
         await self._identify(gate)
         for aimed in self._faults_of(gate, ("silent-watch",)):  # not even its timeout is heard
             await self._board.wait_for_end(aimed)

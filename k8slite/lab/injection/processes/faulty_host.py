@@ -46,7 +46,7 @@ class FaultyHost(OsHost):
         return self.disk_is_full
 
     def check_room(self) -> None:
-        """Raises OSError if the disk is full."""
+        """Fail a write with OSError if the disk is full."""
         if self.disk_is_full and self.finds_disk_full():
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 

@@ -55,8 +55,9 @@ class Counters:
     clock_offset: float
 
 
-@attrs.frozen
 class ReadCounters(Request[Counters]):
+    """Asks a component what its faults have done."""
+
     op = "counters"
 
 

@@ -19,11 +19,11 @@ from k8slite.lab.targets.affected import AffectedPods
 from k8slite.lab.targets.pods import PodInfo, Pods, select_pods
 from k8slite.lab.targets.resolution import NoTarget
 
-__all__ = ["Aimed", "Part", "addresses_of", "aim", "evidence_of", "filter_of", "ips_of"]
+__all__ = ["AimedAction", "AimedFault", "addresses_of", "aim", "evidence_of", "filter_of", "ips_of"]
 
 
 @attrs.frozen
-class Part:
+class AimedAction:
     """One action of a fault, in which the pods that were drawn stand by name."""
 
     fault: PodFault
@@ -31,16 +31,16 @@ class Part:
     peers: AffectedPods
 
     def update(self, pods: Iterable[PodInfo]) -> tuple[list[PodInfo], list[PodInfo]]:
-        """Look at these pods, and return those that the action applies to and those at its peer."""
+        """Take note of these pods. Returns those that the action applies to, and its peers."""
         pods = [pod for pod in pods if _has_effect(self.fault, pod)]
         return self.pods.among(pods), self.peers.among(pods)
 
 
 @attrs.frozen
-class Aimed:
+class AimedFault:
     """The parts of a fault, the pods that it hit when it began, and remarks for the user."""
 
-    parts: tuple[Part, ...]
+    parts: tuple[AimedAction, ...]
     pods: tuple[str, ...]
     notes: tuple[str, ...] = ()
 
@@ -50,7 +50,7 @@ def _matching(targets: Sequence[Pods], pods: Iterable[PodInfo]) -> list[PodInfo]
     return [pod for pod in pods if any(target.matches(pod) for target in targets)]
 
 
-def aim(parts: Iterable[PodFault], pods: Sequence[PodInfo], rng: random.Random) -> Aimed:
+def aim(parts: Iterable[PodFault], pods: Sequence[PodInfo], rng: random.Random) -> AimedFault:
     """Draw the pods of the targets that do not follow their selector. Raises NoTarget."""
     notes: list[str] = []
     aimed, hit = [], set[str]()
@@ -60,11 +60,11 @@ def aim(parts: Iterable[PodFault], pods: Sequence[PodInfo], rng: random.Random) 
         if own and (peers or part.addresses or not part.has_peers):
             seen = [pod for pod in pods if part.lasts and _has_effect(part, pod)]
             ends = (AffectedPods.at_start(end, seen) for end in (own, peers))
-            aimed.append(Part(attrs.evolve(part, pods=own, peers=peers), *ends))
+            aimed.append(AimedAction(attrs.evolve(part, pods=own, peers=peers), *ends))
             found = [pod for pod in _matching(own, pods) if _can_hit(part, own[0], pod)]
             _check_containers(part, found)
             hit.update(pod.key for pod in found)
-    return Aimed(tuple(aimed), tuple(sorted(hit)), tuple(dict.fromkeys(notes)))
+    return AimedFault(tuple(aimed), tuple(sorted(hit)), tuple(dict.fromkeys(notes)))
 
 
 def _pinned(
@@ -134,7 +134,7 @@ def addresses_of(pods: Iterable[PodInfo]) -> frozenset[bytes]:
     return frozenset(packed(ip) for pod in own for ip in ips_of(pod.obj))
 
 
-def filter_of(fault_id: int, aimed: Part, pods: Sequence[PodInfo]) -> Filter:
+def filter_of(fault_id: int, aimed: AimedAction, pods: Sequence[PodInfo]) -> Filter:
     """The filter for a fault of the network or of DNS, whose addresses are no host names."""
     part = aimed.fault
     if part.action == "dns":  # it acts on the answers
@@ -145,13 +145,13 @@ def filter_of(fault_id: int, aimed: Part, pods: Sequence[PodInfo]) -> Filter:
     return Filter(fault_id, part, own, peers, networks)
 
 
-def evidence_of(aimed: Aimed, counted: Counter[str]) -> Evidence:
+def evidence_of(aimed: AimedFault, counted: Counter[str]) -> Evidence:
     """What the counters of a fault prove, and which pods it has applied to."""
     own, peers = [part.pods for part in aimed.parts], [part.peers for part in aimed.parts]
     return _proven_by(aimed, counted).with_pods(own, peers)
 
 
-def _proven_by(aimed: Aimed, counted: Counter[str]) -> Evidence:
+def _proven_by(aimed: AimedFault, counted: Counter[str]) -> Evidence:
     counters = {name: count for name, count in sorted(counted.items()) if count}
     text = ", ".join(f"{name}: {count}" for name, count in counters.items())
     # A limit of the bandwidth is in effect also if the traffic stays below it.

@@ -28,7 +28,6 @@ __all__ = [
 SELECTED_CHARS: Final = 64
 
 
-@attrs.frozen
 class RunPodInjector(Request[None]):
     """The job that injects the faults of pods. Unlike other jobs, it runs until it is killed."""
 

@@ -33,7 +33,7 @@ from k8slite.lab.faults.pod_faults import PodFault
 from k8slite.lab.faults.pods import translate
 from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.injection.processes.pods import aiming, channel
-from k8slite.lab.injection.processes.pods.aiming import Aimed, Part
+from k8slite.lab.injection.processes.pods.aiming import AimedAction, AimedFault
 from k8slite.lab.injection.processes.pods.known_pods import KnownPods
 from k8slite.lab.injection.processes.pods.node_network import NodeNetworks
 from k8slite.lab.injection.processes.pods.processes import Container, ProcessTable, send
@@ -63,7 +63,7 @@ class _Saved:
     """A fault in the state file, from which a restarted injector goes on."""
 
     id: int
-    aimed: Aimed
+    aimed: AimedFault
     counters: dict[str, int]
     counted: tuple[str, ...]
 
@@ -75,13 +75,15 @@ async def run_injector(context: Context) -> None:
         open_informer(client, PODS, context.host) as pods,
         trio.open_nursery() as nursery,
     ):
-        injector = _Injector(context, client, pods, nursery)
+        injector = _PodInjector(context, client, pods, nursery)
         nursery.start_soon(injector.follow)
         listener = control.listen(channel.injector_socket(context.layout))
         await control.serve(listener, control.route(injector.routes()))
 
 
-class _Injector:
+class _PodInjector:
+    """Answers the supervisor and the kubelets, and keeps the faults of pods in effect."""
+
     def __init__(
         self, context: Context, client: Client, informer: Informer, nursery: trio.Nursery
     ) -> None:
@@ -99,7 +101,7 @@ class _Injector:
             if spec.bridged
             else Relays(layout.socket.parent, self._traffic)
         )
-        self._faults: dict[int, Aimed] = {}
+        self._faults: dict[int, AimedFault] = {}
         self._stopped = channel.stopped_processes(layout)
         """The start times of the processes that we have stopped, by pid, parents first."""
         self._counted: dict[int, set[str]] = {}
@@ -126,7 +128,7 @@ class _Injector:
             await self._informer.wait_synced()
 
     async def _evidence(self, request: ReadEvidence | End) -> Evidence:
-        aimed, ends = self._faults.get(request.id, Aimed((), ())), isinstance(request, End)
+        aimed, ends = self._faults.get(request.id, AimedFault((), ())), isinstance(request, End)
         await (self._end(request.id) if ends else self._try_to_reconcile())
         evidence = aiming.evidence_of(aimed, self._counters[request.id])
         if ends:
@@ -137,7 +139,7 @@ class _Injector:
         aimed = self._faults.get(request.id) or await self._begin(request.id, request)
         return Begun(aimed.pods, aimed.notes)
 
-    async def _begin(self, fault_id: int, request: Begin) -> Aimed:
+    async def _begin(self, fault_id: int, request: Begin) -> AimedFault:
         try:
             with trio.fail_after(API_SECONDS):
                 aimed = await self._aim(request)
@@ -154,7 +156,7 @@ class _Injector:
             raise control.Refused(words if is_api else str(error)) from error
         return aimed
 
-    async def _aim(self, request: Begin) -> Aimed:
+    async def _aim(self, request: Begin) -> AimedFault:
         await self._informer.wait_synced()
         fault, rng = parse_step(request.step), random.Random(request.seed)
         active = [pod for pod in self._pods.all() if pod.is_active]
@@ -168,7 +170,7 @@ class _Injector:
         return aiming.aim(parts, self._pods.all(), rng)
 
     async def _strike(self, fault_id: int, part: PodFault, hit: Sequence[str]) -> None:
-        """Do what a fault does only once."""
+        """Kill or delete the pods, if the fault does that once instead of for a while."""
         pods = [pod for pod in self._pods.all() if pod.key in hit]
         if part.action == "kill":
             await self._signal(signal.SIGKILL, [(fault_id, part, pod) for pod in pods])
@@ -237,7 +239,7 @@ class _Injector:
             log.error("faults of pods: %s", error)
 
     async def _reconcile(self) -> None:
-        """Raises OSError."""
+        """Make signals and filters match the present faults and pods. Raises OSError."""
         async with self._turn:
             if self._faults and not self._informer.synced:
                 return  # after a restart; knowing no pod would heal them all
@@ -255,7 +257,7 @@ class _Injector:
             local = {node: aiming.addresses_of(each) for node, each in by_node.items() if node}
             await self._network.apply(filters, local)
 
-    def _parts(self, actions: Sequence[str]) -> Iterator[tuple[int, Part]]:
+    def _parts(self, actions: Sequence[str]) -> Iterator[tuple[int, AimedAction]]:
         for fault_id, aimed in self._faults.items():
             yield from ((fault_id, part) for part in aimed.parts if part.fault.action in actions)
 

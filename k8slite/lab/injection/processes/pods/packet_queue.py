@@ -75,7 +75,7 @@ class PacketQueue:
     """Some queues of the calling thread's network namespace. Closing drops their packets."""
 
     def __init__(self, queues: Iterable[int]) -> None:
-        """Raises OSError."""
+        """Bind the queues. Raises OSError."""
         self.socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
         try:
             self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER_BYTES)

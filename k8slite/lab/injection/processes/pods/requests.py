@@ -12,7 +12,6 @@ from k8slite.lab.faults.injection import Evidence
 __all__ = ["Begin", "Begun", "End", "Prepare", "ReadEvidence"]
 
 
-@attrs.frozen
 class Prepare(Request[None]):
     """Waits a while until the injector knows the pods."""
 

@@ -7,15 +7,15 @@ from typing import Final
 
 from k8slite.lab.faults.pod_faults import Chance, Shaping
 
-__all__ = ["Shaper"]
+__all__ = ["PacketShaper"]
 
 QUEUE_SECONDS: Final = 0.5
 QUEUE_BYTES_MIN: Final = 16 * 1024
 """By default, a limited link queues what it carries in QUEUE_SECONDS, but at least this."""
 
 
-class Shaper:
-    """One direction of one pod's link, under one fault."""
+class PacketShaper:
+    """Applies one fault to the packets that one pod sends, or to those that it gets."""
 
     def __init__(self, shaping: Shaping, rng: random.Random) -> None:
         self._shaping = shaping

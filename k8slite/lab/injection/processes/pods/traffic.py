@@ -24,7 +24,7 @@ import attrs
 from k8slite.lab.faults.pod_faults import PodFault
 from k8slite.lab.injection.processes.pods import packets
 from k8slite.lab.injection.processes.pods.packets import Packet
-from k8slite.lab.injection.processes.pods.shaping import Shaper
+from k8slite.lab.injection.processes.pods.shaping import PacketShaper
 
 __all__ = [
     "CHAINS",
@@ -32,9 +32,9 @@ __all__ = [
     "QUEUES",
     "Filter",
     "Network",
+    "PacketVerdict",
     "Point",
     "Traffic",
-    "Verdict",
     "points_of",
     "rules_of",
 ]
@@ -130,7 +130,7 @@ def rules_of(filters: Iterable[Filter], local: Collection[bytes]) -> dict[int, l
     return rules
 
 
-class Verdict(NamedTuple):
+class PacketVerdict(NamedTuple):
     """What happens to a packet. `held_by` has the ids of the faults that delay it."""
 
     delay: float | None = 0.0
@@ -149,15 +149,17 @@ class Traffic:
         """The faults that have filters."""
         self.counters: defaultdict[int, Counter[str]] = defaultdict(Counter)
         self._rng = rng
-        self._shapers: dict[tuple[int, tuple[str, bytes]], Shaper] = {}
+        self._shapers: dict[tuple[int, tuple[str, bytes]], PacketShaper] = {}
 
     def set_filters(self, filters: Sequence[Filter]) -> None:
         self.filters, self.ids = filters, frozenset(each.id for each in filters)
         self._shapers = {key: each for key, each in self._shapers.items() if key[0] in self.ids}
 
-    def judge(self, packet: Packet, points: Point, local: Collection[bytes], now: float) -> Verdict:
+    def judge(
+        self, packet: Packet, points: Point, local: Collection[bytes], now: float
+    ) -> PacketVerdict:
         """Decide about a packet on the node whose pods have the `local` addresses."""
-        verdict, seen = Verdict(), set()
+        verdict, seen = PacketVerdict(), set()
         for each in self.filters:
             link = None if each.id in seen else each.link_of(packet, points, local)
             if link is None:
@@ -172,24 +174,29 @@ class Traffic:
         return verdict
 
     def _shape(
-        self, each: Filter, link: tuple[str, bytes], packet: Packet, before: Verdict, now: float
-    ) -> Verdict:
+        self,
+        each: Filter,
+        link: tuple[str, bytes],
+        packet: Packet,
+        before: PacketVerdict,
+        now: float,
+    ) -> PacketVerdict:
         if (each.id, link) not in self._shapers:
-            self._shapers[each.id, link] = Shaper(each.fault.shaping, self._rng)
+            self._shapers[each.id, link] = PacketShaper(each.fault.shaping, self._rng)
         delay = self._shapers[each.id, link].delay_of(packet.size, now)
         outcome = "dropped" if delay is None else "delayed" if delay else "passed"
         self.counters[each.id][f"packets {outcome}"] += 1
         if delay is None:
-            return Verdict(None)
+            return PacketVerdict(None)
         held_by = before.held_by | {each.id} if delay else before.held_by
-        return Verdict((before.delay or 0.0) + delay, held_by, before.replacement)
+        return PacketVerdict((before.delay or 0.0) + delay, held_by, before.replacement)
 
-    def _answer(self, each: Filter, packet: Packet, before: Verdict) -> Verdict:
+    def _answer(self, each: Filter, packet: Packet, before: PacketVerdict) -> PacketVerdict:
         if not packets.is_answer_for(packet, each.fault.patterns):
             return before
         # A segment of TCP cannot change its length.
         if each.fault.answer == "timeout" or packet.protocol != packets.UDP:
             self.counters[each.id]["DNS answers dropped"] += 1
-            return Verdict(None)
+            return PacketVerdict(None)
         self.counters[each.id]["DNS answers replaced"] += 1
         return before._replace(replacement=packets.falsified(packet, each.fault.answer, self._rng))
