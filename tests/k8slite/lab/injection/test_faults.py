@@ -305,7 +305,7 @@ async def test_the_write_of_a_zombie_arrives_late(session, alice):
 
 @pytest.mark.slow
 def test_a_server_loads_no_chaos_until_it_is_used():
-    program = "import sys, k8slite.apiserver.server; print(*sys.modules)"
+    program = "import sys, k8slite.programs.apiserver; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     assert "k8slite.lab.injection.api.hook" in loaded
     assert not [name for name in loaded if name.startswith("k8slite.lab.faults")]
