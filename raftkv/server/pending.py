@@ -13,11 +13,13 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from raftkv.errors import KvError, LeaderChanged, ProposalDropped
-from raftkv.server.inbox import Proposal, Read
+from raftkv.errors import KvError, LeaderChanged, NoSpace, ProposalDropped
+from raftkv.mvcc.sessions import SessionTable
+from raftkv.server.entries import grows
+from raftkv.server.inbox import Inbox, Proposal, Read
 from raftkv.wire.protocol import ONCE, error_result
 
-__all__ = ["Batch", "Pending"]
+__all__ = ["Batch", "Pending", "fail", "refuse_growth", "refuse_waiting"]
 
 
 class Batch(NamedTuple):
@@ -117,3 +119,18 @@ def fail(requests: list[Proposal] | list[Read], error: KvError) -> None:
     result = error_result(error)
     for request in requests:
         request.session.reply(request.request_id, result)
+
+
+def refuse_waiting(inbox: Inbox, error: KvError) -> None:
+    """Refuse the requests in the inbox, so that their clients need not wait for a hanging disk."""
+    fail(inbox.proposals, error)
+    fail(inbox.reads, error)
+    inbox.proposals, inbox.reads = [], []
+    inbox.emptied()
+
+
+def refuse_growth(proposals: list[Proposal], sessions: SessionTable, quota: int) -> list[Proposal]:
+    """Refuse the writes that would grow a full store, and return the others, such as deletes."""
+    growing = [each for each in proposals if grows(each.command, sessions)]
+    fail(growing, NoSpace(f"{NoSpace.text}: the quota is {quota} bytes"))
+    return [each for each in proposals if not grows(each.command, sessions)]

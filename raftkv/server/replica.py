@@ -27,7 +27,6 @@ from raftkv.errors import (
     KvError,
     LeaderChanged,
     NoLeader,
-    NoSpace,
     NotLeader,
     ProposalDropped,
     SnapshotDamaged,
@@ -49,10 +48,10 @@ from raftkv.raft.node import RaftNode
 from raftkv.server.batching import Batching, CommitNotifier
 from raftkv.server.catch_up import CatchUp
 from raftkv.server.corruption import CHECK, CorruptionChecker
-from raftkv.server.entries import entries_of, grows
+from raftkv.server.entries import entries_of
 from raftkv.server.inbox import Inbox, Proposal, Read, ReplyTo
 from raftkv.server.leases import LeaseManager
-from raftkv.server.pending import Batch, Pending, fail
+from raftkv.server.pending import Batch, Pending, fail, refuse_growth, refuse_waiting
 from raftkv.server.reading import answer_reads
 from raftkv.server.reporting import Reporter
 from raftkv.server.roster import Roster, change_of, context_of, refusal_of
@@ -280,7 +279,7 @@ class Replica(ReplyTo):
             fail(proposals, refusal)
             return
         if self.machine.size > self._quota_bytes:
-            proposals = self._within_quota(proposals)
+            proposals = refuse_growth(proposals, self.machine.sessions, self._quota_bytes)
         for data, part in entries_of(proposals):
             self._propose_entry(data, part)
 
@@ -293,13 +292,6 @@ class Replica(ReplyTo):
             fail(proposals, ProposalDropped())
         else:
             self.pending.add(index, Batch(term, proposals))
-
-    def _within_quota(self, proposals: list[Proposal]) -> list[Proposal]:
-        """Refuse writes that grow a full store. Deletes and compaction remain possible."""
-        sessions = self.machine.sessions
-        growing = [each for each in proposals if grows(each.command, sessions)]
-        fail(growing, NoSpace(f"{NoSpace.text}: the quota is {self._quota_bytes} bytes"))
-        return [each for each in proposals if not grows(each.command, sessions)]
 
     def _apply(self, entries: list[Entry]) -> None:
         """Apply committed entries, answer their authors, and notify watches."""
@@ -448,6 +440,8 @@ class Replica(ReplyTo):
         self.node.tick()
         self._look_at_leadership()
         self._ticked()
+        if not self.is_leader:
+            refuse_waiting(self.inbox, self.refusal() or NoLeader())
 
     def _ticked(self) -> None:
         now = trio.current_time()

@@ -181,6 +181,20 @@ def test_a_leader_whose_disk_hangs_gives_way() -> None:
     run(1, scenario)
 
 
+def test_requests_that_arrive_while_the_leaders_disk_hangs_go_to_its_successor() -> None:
+    async def scenario(world: World) -> None:
+        async with cluster(world) as (members, kv):
+            await kv.put(b"k", b"before")
+            with world.hung_disk(leader_of(members)), trio.fail_after(30):
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(insist, kv, b"k", b"makes the leader sync")
+                    await trio.sleep(0.05)
+                    nursery.start_soon(kv.get, b"k")
+                    await kv.put(b"other", b"waits behind it")
+
+    run(1, scenario)
+
+
 def test_a_member_whose_disk_fails_ends_and_the_others_go_on() -> None:
     async def scenario(world: World) -> None:
         async with cluster(world) as (members, kv):
