@@ -20,12 +20,14 @@ from typing import Any, Final
 import orjson
 
 from k8slite.api.meta import Obj
+from k8slite.apiserver.auth.token_file import tokens_in
 from k8slite.apiserver.objects import parse_key
 from k8slite.apiserver.store.encryption import Encryption, Undecipherable, read_encryption
 from k8slite.cluster.backup.reading import CannotRead, read_objects
-from k8slite.cluster.control_plane import read_tokens
+from k8slite.cluster.config_files import in_use, read_option
 from k8slite.cluster.health.redaction import Redactor, secret_values, without_user_text
 from k8slite.cluster.layout import Layout, NoSuchCluster
+from raftkv.base.text_files import decode_text
 
 __all__ = ["CannotExport", "export"]
 
@@ -107,8 +109,8 @@ def _write(path: Path, data: bytes) -> None:
 def _objects(layout: Layout) -> dict[str, list[Obj]]:
     """The objects of KINDS and the Secrets, by their plural."""
     spec, place = layout.read()
-    path = spec.encryption_provider_config
-    encryption = read_encryption(Path(path).read_text()) if path else Encryption(())
+    texts = _versions(layout, "encryption_provider_config")
+    encryption = read_encryption(texts[0]) if texts else Encryption(())
     found: dict[str, list[Obj]] = {}
     for key, value, revision in read_objects(layout, spec, place)[1]:
         group, plural, _ = parse_key(key)
@@ -121,10 +123,21 @@ def _objects(layout: Layout) -> dict[str, list[Obj]]:
 
 
 def _static_tokens(layout: Layout) -> list[bytes]:
-    try:
-        return [each.token.encode() for each in read_tokens(layout.read()[0].token_auth_file)]
-    except (NoSuchCluster, OSError, ValueError):
-        return []
+    tokens = []
+    with contextlib.suppress(NoSuchCluster, OSError, ValueError):
+        for text in _versions(layout, "token_auth_file"):
+            tokens += [each.token.encode() for each in tokens_in(text, "the token file")]
+    return tokens
+
+
+def _versions(layout: Layout, option: str) -> list[str]:
+    """The texts of a configuration file: as components use it, and then as it is on the disk."""
+    spec = layout.read()[0]
+    files = list(in_use(layout, spec).get(option, {}).values())
+    if getattr(spec, option):
+        with contextlib.suppress(OSError):
+            files.append(read_option(spec, option))
+    return [decode_text(file.data, file.name) for file in files]
 
 
 def _summary(layout: Layout, version: str, missing: list[str]) -> dict[str, Any]:

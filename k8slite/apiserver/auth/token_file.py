@@ -11,7 +11,7 @@ from typing import Final
 from k8slite.apiserver.config import StaticToken
 from k8slite.text_files import read_config
 
-__all__ = ["read_token_file"]
+__all__ = ["read_token_file", "tokens_in"]
 
 log = logging.getLogger(__name__)
 
@@ -27,10 +27,15 @@ def read_token_file(path: str) -> tuple[StaticToken, ...]:
     Raises OSError, or ValueError with the line. No message shows a token.
     """
     try:
-        lines = read_config(path).split("\n")
+        text = read_config(path)
     except ValueError as error:
         raise ValueError(f"{path}: {error}") from None
-    lines = ["" if line.lstrip().startswith(("#", "sep=")) else line for line in lines]
+    return tokens_in(text, path)
+
+
+def tokens_in(text: str, path: str) -> tuple[StaticToken, ...]:
+    """Like `read_token_file`, for the text of the file. Raises ValueError."""
+    lines = ["" if line.lstrip().startswith(("#", "sep=")) else line for line in text.split("\n")]
     rows = [line for line in lines if line.strip()]
     delimiter = _delimiter(rows[0]) if rows else ","
     if rows[1:] and HEADER.match(rows[0]):
