@@ -1,9 +1,9 @@
-"""The fault matrix: every fault of `k8slite chaos` on every part of the control plane, simulated.
+"""The fault matrix: each fault that can be simulated, on each part of the control plane.
 
-    cases.py    the targets and faults, and what is promised for each (pure)
-    checks.py   watches nodes, pods, leaders and requests during a fault
-    branches.py copies a started cluster for each fault
-    run.py      injects the faults into simulated clusters
+    cases.py     the cells, and the scenario of each (pure)
+    checks.py    the checker of what a single fault must not disturb, and its workload
+    branches.py  copies a started cluster for each cell
+    run.py       prepares the simulated clusters, and hands the scenarios to the runner
 
 `k8slite chaos matrix` prints it.
 """

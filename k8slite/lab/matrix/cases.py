@@ -1,4 +1,10 @@
-"""The cases of the fault matrix, and their results. Pure."""
+"""The cells of the fault matrix, their scenarios and their results. Pure.
+
+During its fault, a scenario scales a Deployment up, which needs the watches of the controller
+manager, the scheduler and a kubelet. The fault lasts until the new pod runs, every node had the
+time to renew its Lease, and a leader that could not renew would have stopped. A `long` one lasts
+until every Lease that it could endanger would have expired.
+"""
 
 from __future__ import annotations
 
@@ -8,13 +14,21 @@ from typing import Any, Final, NamedTuple
 from attrs import frozen
 
 from k8slite.cluster.timings import DEFAULT, FAST, Timings
+from k8slite.lab.faults.values import TargetedFault
+from k8slite.lab.faults.vocabulary import BUILT_IN
 
-__all__ = ["FAULTS", "TARGETS", "TIMINGS", "Case", "Result", "Target", "cases"]
+__all__ = ["FAULTS", "TARGETS", "TIMINGS", "Case", "Result", "Target", "cases", "deployment"]
 
 TIMINGS: Final = {"default": DEFAULT, "fast": FAST}
-FAULTS: Final = ("kill", "pause", "partition", "partition-store", "drop", "delay", "fill")
-"""The actions of `k8slite chaos` with their defaults. `partition-store` cuts an API server off from
-the store only."""
+_KINDS: Final = {
+    cls.kind: cls
+    for cls in BUILT_IN
+    if issubclass(cls, TargetedFault) and "simulation" not in cls.unavailable
+}
+FAULTS: Final = (*_KINDS, "partition-store")
+"""Each kind of fault that can be simulated, with its defaults. `partition-store` cuts an API server
+off from the store only."""
+REPLICAS: Final = 2
 CONTROL_PLANE: Final = ("raft", "apiserver", "scheduler", "controller-manager")
 
 
@@ -51,13 +65,62 @@ class Case(NamedTuple):
         roles = TARGETS[self.target].roles
         if self.fault == "partition-store":
             return roles == ("apiserver",)
-        return self.fault != "fill" or "raft" in roles
+        can_hit = _KINDS[self.fault].roles
+        return not can_hit or ("raftkv" in can_hit and "raft" in roles)
 
     def step(self, hit: Sequence[str]) -> dict[str, Any]:
         """Its fault on these components, as the step of a scenario."""
         if self.fault == "partition-store":
             return {"partition": {"target": hit, "peers": "raft-all"}}
-        return {self.fault: {"target": hit}}
+        kind = _KINDS[self.fault]
+        target = [each for each in hit if not kind.roles or each.startswith("raft")]
+        return {self.fault: {**kind.example, "target": target}}
+
+    def scenario(self, hit: Sequence[str], delay: float, *, long: bool) -> dict[str, Any]:
+        """The `spec` of its scenario, whose fault begins after `delay` seconds."""
+        timings, replicas = self.table, REPLICAS + 1
+        ready = {"ref": "deployment/web", "jsonPath": ".status.readyReplicas", "equals": replicas}
+        scaled = {"until": {"object": ready}, "timeout": f"{self._scaling_seconds:g}s"}
+        scale = {"sequence": [{"apply": deployment(replicas)}, {"wait": scaled}]}
+        # The return of a component must do no harm either.
+        after = timings.recovery if long else 2 * timings.raft_election
+        lasts = f"{self._fault_seconds(long):g}s"
+        limits = {"pods": replicas, "recovery": f"{timings.recovery:g}s", "renewal": lasts}
+        return {
+            "load": [
+                {"api": {"rate": 9, "reads": "0%", "keys": 9, "timeout": "2s"}},
+                {"node-leases": {"rate": 2, "timeout": "2s"}},
+            ],
+            "steps": [
+                {"wait": f"{delay:.3f}s"},
+                self.step(hit),
+                {"parallel": [scale, {"wait": lasts}]},
+                {"heal": "all"},
+                {"wait": f"{after:g}s"},
+            ],
+            "expect": [{"undisturbed": limits}],
+        }
+
+    def _fault_seconds(self, long: bool) -> float:
+        timings = self.table
+        renewed = timings.node_lease_renew + timings.recovery + 1
+        least = max(timings.election[1], timings.node_grace if self.is_slow else renewed)
+        if not long:
+            return least
+        if self.on_request_path or self.target == "controller-manager-leader":
+            return max(least, timings.takeover, timings.node_grace + timings.node_monitor)
+        return max(least, timings.takeover)
+
+    @property
+    def _scaling_seconds(self) -> float:
+        """The time in which a new pod must run."""
+        takeover = self.table.takeover if TARGETS[self.target].leads else 0
+        return 2 * self.table.recovery + takeover + (60 if self.is_slow else 0)
+
+    @property
+    def is_slow(self) -> bool:
+        """Whether the fault slows each request down, instead of making a component fail."""
+        return self.fault in ("drop", "bandwidth", "slow-disk")
 
     @property
     def table(self) -> Timings:
@@ -69,6 +132,15 @@ class Case(NamedTuple):
         return not {"raft", "apiserver"}.isdisjoint(TARGETS[self.target].roles)
 
 
+def deployment(replicas: int = REPLICAS) -> dict[str, Any]:
+    """The Deployment that runs during every fault."""
+    labels = {"app": "web"}
+    pod = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "c", "image": "web"}]}}
+    spec = {"replicas": replicas, "selector": {"matchLabels": labels}, "template": pod}
+    metadata = {"name": "web", "namespace": "default"}
+    return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec}
+
+
 def cases() -> list[Case]:
     """All possible cases."""
     every = (Case(a, b, c) for a in TIMINGS for b in TARGETS for c in FAULTS)
@@ -77,8 +149,8 @@ def cases() -> list[Case]:
 
 @frozen
 class Result:
-    """`gap_seconds`: the longest time that a write needed to succeed, including its retries. The
-    first write begins with the fault. `violations`: the promises that were broken."""
+    """`gap_seconds`: see `checks.longest_wait`. `violations`:
+    the texts of the checks that did not pass."""
 
     case: Case
     gap_seconds: float

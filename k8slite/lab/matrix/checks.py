@@ -1,153 +1,127 @@
-"""Watches a simulated cluster during a fault, and says which promises were broken."""
+"""The checker of what a single fault must not disturb, and the workload that feeds it."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Collection
-from contextlib import asynccontextmanager
-from itertools import count
+import math
+from collections.abc import Collection, Iterator
 from typing import Final
 
-import trio
+import attrs
 
-from k8slite.api.kinds import CONFIG_MAPS, LEASES, NODES, PODS
-from k8slite.api.meta import Obj, condition_is, name, resource_version
+from k8slite.api import meta
+from k8slite.api.kinds import LEASES
+from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.client.informer import Informer, open_informer
-from k8slite.lab.clusters.simulated.cluster import SimCluster
-from raftkv.base.nursery import open_background
+from k8slite.lab.base.fields import DURATION, integer, option
+from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.journal import Journal, LeaseHeld, Op, Readiness, RoleChanged
+from k8slite.lab.journal.verdict import Check, Subject, Violation
+from k8slite.lab.workloads.workload import Failed, LoadClient, LoadContext, Workload
 
-__all__ = ["Checks", "open_checks"]
+__all__ = ["NodeLeases", "Undisturbed", "longest_wait"]
 
-WRITE_PAUSE_SECONDS: Final = 0.5
-RETRY_SECONDS: Final = 0.1
-IN_FLIGHT_SECONDS: Final = 0.5
-REQUEST_SECONDS: Final = 2.0
-"""As in `kubectl --request-timeout=2s`."""
-ELECTED: Final = {"kube-scheduler": "scheduler", "kube-controller-manager": "controller-manager"}
+NODES: Final = ("node-1", "node-2")
 
 
-class Checks:
-    """Collects violations. `hit`: the hosts that may lose their leadership."""
+class NodeLeases(Workload):
+    """Reads the Leases of the nodes in turn. The value of a request is the time of the renewal."""
 
-    def __init__(self, cluster: SimCluster, hit: Collection[str]) -> None:
-        self.violations: dict[str, None] = {}
-        self.gap_seconds = 0.0
-        self._cluster = cluster
-        self._hit = hit
-        self._began_at = self._written_at = trio.current_time()
-        self._pods: set[str] = set()
-        self._unrenewed: set[str] = set()
-        self._began = trio.Event()
+    kind = "node-leases"
 
-    def fail(self, text: str) -> None:
-        self.violations[text] = None
-
-    def begin(self) -> None:
-        """Note that the fault has just begun."""
-        self._began_at = self._written_at = trio.current_time()
-        self._unrenewed = {host for host in self._cluster.running if host.startswith("node-")}
-        self._began.set()
-
-    def on_node_lease(self, old: Obj | None, new: Obj | None) -> None:
-        # A renewal that was under way when the fault began proves nothing.
-        if new is not None and trio.current_time() > self._began_at + IN_FLIGHT_SECONDS:
-            self._unrenewed.discard(name(new))
-
-    async def wait_nodes_renewed(self, seconds: float) -> None:
-        """Wait until each node has renewed its Lease, at most `seconds` from the fault's start."""
-        with trio.move_on_at(self._began_at + seconds):
-            while self._unrenewed:
-                await trio.sleep(RETRY_SECONDS)
-        for node in sorted(self._unrenewed):
-            self.fail(f"{node} did not renew its Lease")
-
-    def on_node(self, old: Obj | None, new: Obj | None) -> None:
-        if new is None or not condition_is(new, "Ready") or new["spec"].get("taints"):
-            self.fail(f"{name(new or old or {})} was not ready")
-
-    def on_pod(self, old: Obj | None, new: Obj | None) -> None:
-        if new is None or new["metadata"].get("deletionTimestamp"):
-            self.fail(f"pod {name(new or old or {})} was evicted")
-            return
-        self._pods.add(name(new))
-        if old is not None and condition_is(old, "Ready") and not condition_is(new, "Ready"):
-            self.fail(f"pod {name(new)} was not ready")
-
-    def on_lease(self, old: Obj | None, new: Obj | None) -> None:
-        if old is None or new is None or name(new) not in ELECTED:
-            return
-        holder = old["spec"].get("holderIdentity")
-        terms = ("holderIdentity", "leaseTransitions")
-        changed = any(old["spec"].get(key) != new["spec"].get(key) for key in terms)
-        if changed and holder and holder not in self._hit:
-            self.fail(f"{holder} lost its Lease")
-
-    def expect_pods(self, replicas: int) -> None:
-        """Check that no more pods than these have ever existed."""
-        if len(self._pods) != replicas:
-            self.fail(f"{len(self._pods)} pods were created for {replicas} replicas")
-
-    async def watch_raft_leader(self) -> None:
-        cluster = self._cluster
-        while True:
-            leader = await cluster.wait_leader("raft")
-            while cluster.running[leader].is_leader and cluster.world.hosts[leader].alive:
-                await trio.sleep(WRITE_PAUSE_SECONDS)
-                if leader in self._hit:
-                    break  # while it is paused, it still claims to lead
-            else:
-                if leader not in self._hit:
-                    self.fail(f"{leader} lost its leadership")
-
-    async def keep_writing(self) -> None:
-        """Write as a user would, with a short timeout and retries."""
-        client = self._cluster.client()
-        await self._began.wait()
-        for number in count():
-            with trio.move_on_after(REQUEST_SECONDS):
-                try:
-                    patch = {"data": {"number": str(number)}}
-                    await client.patch(CONFIG_MAPS, "writes", "default", patch)
-                except REQUEST_ERRORS:
-                    await trio.sleep(RETRY_SECONDS)
-                    continue
-                self.note_gap()
-                self._written_at = trio.current_time() + WRITE_PAUSE_SECONDS
-            await trio.sleep_until(self._written_at)
-
-    def note_gap(self) -> None:
-        self.gap_seconds = max(self.gap_seconds, trio.current_time() - self._written_at)
+    async def open(self, context: LoadContext) -> LoadClient:
+        return _Reader(await context.stack.enter_async_context(context.world.open_api(2)), context)
 
 
-@asynccontextmanager
-async def open_checks(cluster: SimCluster, hit: Collection[str]) -> AsyncIterator[Checks]:
-    """Watch the cluster during the block. At its end, the watches have seen every change."""
-    checks = Checks(cluster, hit)
-    client, host = cluster.client(), cluster.world.host("user")
-    async with (
-        open_informer(client, NODES, host) as nodes,
-        open_informer(client, PODS, host, "default") as pods,
-        open_informer(client, LEASES, host, "kube-system") as leases,
-        open_informer(client, LEASES, host, "kube-node-lease") as node_leases,
-        open_background() as nursery,
-    ):
-        handlers = {
-            nodes: checks.on_node,
-            pods: checks.on_pod,
-            leases: checks.on_lease,
-            node_leases: checks.on_node_lease,
+@attrs.define
+class _Reader(LoadClient):
+    client: Client
+    context: LoadContext
+
+    def generate(self, op: Op, number: int) -> Op:
+        return op._replace(key=NODES[number % len(NODES)])
+
+    async def invoke(self, op: Op) -> Op:
+        try:
+            lease = await self.client.get(LEASES, op.key, "kube-node-lease")
+        except REQUEST_ERRORS as error:
+            raise Failed(str(error), certain=True) from None
+        age = self.context.world.host.now() - meta.parse_time(lease["spec"]["renewTime"])
+        return op._replace(value=f"{self.context.journal.now() - age:.3f}")
+
+
+@attrs.frozen(kw_only=True)
+class Undisturbed(Checker):
+    """Checks that nodes, pods and the leaders that were not hit do not notice a fault."""
+
+    kind = "undisturbed"
+    subject = Subject.CONTROL_PLANE
+    pods: int = option(integer(0, 1000), "how many pods are created during the whole run")
+    recovery: float = option(DURATION, "the time in which each client must be able to write again")
+    renewal: float = option(DURATION, "the time in which each node must renew its Lease")
+
+    def check(self, journal: Journal) -> Iterator[Check]:
+        """Makes one check for each violation, since the matrix prints all of them."""
+        hit = {target for span in journal.faults for target in span.fault.targets}
+        found = [*_unready(journal), *_deposed(journal, hit), *_unrenewed(journal, self.renewal)]
+        pods = {each.name for each in journal.of(Readiness) if each.kind == "pod"}
+        if len(pods) > self.pods:
+            text = f"{len(pods)} pods were created for {self.pods} replicas"
+            found.append(Violation(journal.duration, text))
+        if (waited := longest_wait(journal)) > self.recovery:
+            found.append(Violation(journal.duration, f"no write succeeded for {waited:.1f} s"))
+        for violations in [[each] for each in found] or [[]]:
+            yield self.conclude("nodes, pods and other leaders were not disturbed", violations)
+
+
+def longest_wait(journal: Journal) -> float:
+    """The longest time from a write of the API until it, or a later one of its client, succeeded.
+
+    Each client prefers another API server, so the success of one says nothing about the others.
+    """
+    longest, succeeded = 0.0, dict[int, float]()
+    for op in reversed(journal.ops.get("api", ())):
+        if op.outcome == "ok":
+            succeeded[op.process] = min(op.end, succeeded.get(op.process, math.inf))
+        longest = max(longest, succeeded.get(op.process, op.end) - op.t)
+    return longest
+
+
+def _unready(journal: Journal) -> Iterator[Violation]:
+    was_ready = set()
+    for each in journal.of(Readiness):
+        name = f"pod {each.name.partition('/')[2]}" if each.kind == "pod" else each.name
+        if each.state == "ready":
+            was_ready.add(name)
+        elif each.kind == "pod" and (each.state == "gone" or each.reason == "Terminating"):
+            yield Violation(each.t, f"{name} was evicted")
+        elif each.kind != "component" and name in was_ready:
+            yield Violation(each.t, f"{name} was not ready")
+
+
+def _deposed(journal: Journal, hit: Collection[str]) -> Iterator[Violation]:
+    holders: dict[str, str] = {}
+    for held in journal.of(LeaseHeld):
+        former, holders[held.lease] = holders.get(held.lease), held.holder
+        if former and former not in hit:
+            yield Violation(held.t, f"{former} lost its Lease")
+    roles: dict[str, str] = {}
+    for change in journal.of(RoleChanged):
+        former, roles[change.member] = roles.get(change.member), change.role
+        if former == "leader" != change.role and change.member not in hit:
+            yield Violation(change.t, f"{change.member} lost its leadership")
+
+
+def _unrenewed(journal: Journal, seconds: float) -> Iterator[Violation]:
+    """The nodes that did not renew their Lease within so many seconds of a fault's start.
+
+    This shows in a few seconds what would make a node NotReady only after its grace period.
+    """
+    reads = [op for op in journal.ops.get(NodeLeases.kind, ()) if op.value is not None]
+    for span in journal.faults:
+        renewed = {
+            op.key
+            for op in reads
+            if span.start < float(op.value or 0) and op.end <= span.start + seconds
         }
-        for informer, handler in handlers.items():
-            await informer.wait_synced()
-            informer.add_handler(handler)
-        nursery.start_soon(checks.watch_raft_leader)
-        nursery.start_soon(checks.keep_writing)
-        yield checks
-        checks.note_gap()
-        for informer, space in ((nodes, None), (pods, "default"), (leases, "kube-system")):
-
-            async def has_all(informer: Informer = informer, space: str | None = space) -> bool:
-                listed = await client.list(informer.kind, space)
-                return all(informer.seen(resource_version(obj)) for obj in listed.items)
-
-            await cluster.eventually(has_all)
+        for node in sorted({*NODES} - renewed):
+            yield Violation(span.start, f"{node} did not renew its Lease")

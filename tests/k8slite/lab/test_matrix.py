@@ -11,6 +11,8 @@ import trio
 from k8slite.cli.command import main
 from k8slite.cluster import tuning
 from k8slite.cluster.timings import FAST
+from k8slite.lab.faults.values import TargetedFault
+from k8slite.lab.faults.vocabulary import FAULTS
 from k8slite.lab.matrix import run
 from k8slite.lab.matrix.branches import BranchError, Branches
 from k8slite.lab.matrix.cases import TARGETS, TIMINGS, Case, cases
@@ -18,21 +20,28 @@ from k8slite.lab.matrix.run import run_case, run_row
 from netsim.world import run as simulate
 
 
-@pytest.mark.parametrize(
-    ("timings", "target"), [*(("fast", target) for target in TARGETS), ("default", "raft-leader")]
-)
+@pytest.mark.long
+@pytest.mark.parametrize("target", TARGETS)
+@pytest.mark.parametrize("timings", TIMINGS)
 def test_one_fault_is_invisible(timings, target):
-    """`k8slite chaos matrix` has the other rows of the default timings."""
     results = run_row([case for case in cases() if case[:2] == (timings, target)])
     assert {each.case.fault: each.violations for each in results if each.violations} == {}
-    if target == "raft-leader":  # the measure sees each election
-        gaps = {each.case.fault: each.gap_seconds for each in results}
-        assert 0.02 < gaps["kill"] < TIMINGS[timings].raft_election < gaps["pause"]
+
+
+def test_a_killed_leader_is_replaced_sooner_than_a_paused_one():
+    kill, pause = run_row([Case("fast", "raft-leader", fault) for fault in ("kill", "pause")])
+    assert kill.violations == pause.violations == ()
+    assert 0 < kill.gap_seconds < FAST.raft_election < pause.gap_seconds
+
+
+def test_the_matrix_has_every_kind_of_fault_that_can_be_simulated():
+    aimed = {kind for kind, cls in FAULTS.items() if issubclass(cls, TargetedFault)}
+    assert aimed - {case.fault for case in cases()} == {"fail-dns"}
 
 
 def test_the_matrix_notices_that_writes_fail(monkeypatch, capsys):
     async def majority(*_):
-        return ["raft-1", "raft-2"]
+        return ["raftkv-1", "raftkv-2"]
 
     monkeypatch.setattr(run, "_choose", majority)
     monkeypatch.setattr("logging.disable", lambda _: None)

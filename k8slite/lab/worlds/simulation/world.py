@@ -42,7 +42,7 @@ from k8slite.lab.worlds.simulation.limits import config_of
 from raftkv import client as store
 from raftkv.base.streams import only_error
 
-__all__ = ["SimWorld", "simulate", "warm_up"]
+__all__ = ["SimWorld", "run_on", "simulate", "warm_up"]
 
 TARGET_SECONDS: Final = 5.0
 """How long a fault waits for its target, such as a leader that is being elected."""
@@ -142,20 +142,33 @@ def simulate(
     After Ctrl-C, the journal ends there. Raises Invalid for a mistake that only the cluster sees.
     """
     config = config_of(scenario.cluster)
-    about = {"cluster": f"{config.apiservers} control planes, {config.nodes} nodes, simulated"}
 
     async def main(world: netsim.World) -> None:
         world.fabric.detailed = False
         async with open_cluster(seed, config, world=world) as cluster:
-            journal = JournalWriter(file, world.fabric.now)
-            journal.listeners += listeners
-            for process in cluster.components.processes.values():
-                process.on_bug = partial(_record_bug, journal)
-            options: dict[str, Any] = {"command": command, "about": about, "keep": True}
             with _cancelled_at_signal():
-                await run(scenario, SimWorld(cluster), journal, seed=seed, **options)
+                await run_on(cluster, scenario, seed, file, command, listeners)
 
     netsim.run(seed, main)
+
+
+async def run_on(
+    cluster: SimCluster,
+    scenario: Scenario,
+    seed: int,
+    file: IO[bytes],
+    command: str = "",
+    listeners: Sequence[Callable[[Record], None]] = (),
+) -> None:
+    """Like `simulate`, on a simulated cluster that is already running."""
+    config = cluster.config
+    about = {"cluster": f"{config.apiservers} control planes, {config.nodes} nodes, simulated"}
+    journal = JournalWriter(file, cluster.world.fabric.now)
+    journal.listeners += listeners
+    for process in cluster.components.processes.values():
+        process.on_bug = partial(_record_bug, journal)
+    world = SimWorld(cluster)
+    await run(scenario, world, journal, seed=seed, command=command, about=about, keep=True)
 
 
 def warm_up() -> None:
