@@ -16,6 +16,7 @@ from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.findings import Findings
 from k8slite.lab.checkers.run.baseline import Baseline
 from k8slite.lab.checkers.run.completion import Completion
+from k8slite.lab.checkers.starvation import unless_starved
 from k8slite.lab.checkers.table import CHECKERS, always_applied, expect_entry
 from k8slite.lab.journal import Journal, LogLine, PodEvent
 from k8slite.lab.journal.contents import without_collector
@@ -48,7 +49,7 @@ def _judge(journal: Journal) -> Verdict:
     began = not run.always or journal.phase("steps") is not None
     saw_data = False
     for checker in checkers:
-        made = _checks_of(checker, journal)
+        made = [unless_starved(check, journal) for check in _checks_of(checker, journal)]
         if doubt and not checker.safety:
             made = [_doubted(check, doubt) for check in made]
         if not began and not isinstance(checker, Completion | Baseline):

@@ -1,0 +1,135 @@
+"""Turns a missed limit on time into an inconclusive check, if starvation explains it. Pure.
+
+A run is starved while its processes wait much longer for a processor than they run. A time that
+was measured then says more about the machine than about the system. But starvation only delays:
+what is far too late, or never comes back, still fails.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from typing import Final, NamedTuple
+
+from attrs import evolve
+
+from k8slite.lab.checkers.loads import load_subject
+from k8slite.lab.journal import Health, Journal, ProcessorTime, Step
+from k8slite.lab.journal.verdict import Check, Measurement, Result, Subject, seconds
+
+__all__ = ["unless_starved"]
+
+WORK_SECONDS: Final = 1.0
+"""Queues grow while processes are starved, so shorter limits get the allowance of this one."""
+SHARE_MIN: Final = 0.1
+"""For so much of the time a run must be starved to explain what has no time of its own."""
+BEFORE_SECONDS: Final = 10.0
+"""Starvation in this time before a timeout can have caused it."""
+PATIENCE_SECONDS: Final = 30.0
+"""What a healthy cluster has not done in this time is not just late."""
+BROKEN: Final = re.compile(r"CrashLoopBackOff|ImagePull|ErrImage| down: | has lost | damaged ")
+"""States of pods and components that no delay leads to."""
+
+
+class Starvation(NamedTuple):
+    """The starved samples of a time span, added up."""
+
+    seconds: float
+    share: float
+    """Of the span."""
+    ran: float
+    waited: float
+
+    @property
+    def slowdown(self) -> float:
+        """How many times as long work took."""
+        return 1 + self.waited / max(self.ran, 0.001)
+
+    def __str__(self) -> str:
+        return (
+            f"the machine was too busy: for {seconds(self.seconds)}, "
+            f"processes waited {self.slowdown - 1:.0f} times as long for a processor as they ran"
+        )
+
+
+def unless_starved(check: Check, journal: Journal) -> Check:
+    """The check, made inconclusive if it may have failed for lack of a processor."""
+    if check.result is Result.INCONCLUSIVE and check.name in ("baseline", "load"):
+        cause = _notable(journal, 0.0, journal.duration)
+    elif check.result is Result.FAIL and check.violation is not None:
+        cause = _cause(check, check.violation.t, journal)
+    else:
+        cause = None
+    if cause is None:
+        return check
+    text = f"{check.text}; but {cause}"
+    return evolve(check, result=Result.INCONCLUSIVE, text=text, violation=None)
+
+
+def _cause(check: Check, t: float, journal: Journal) -> Starvation | None:
+    """The starvation that explains a violation at `t`."""
+    wait = _timed_out_wait(journal, t) if check.name == "run" else None
+    if not (check.timed or wait) or BROKEN.search(check.text):
+        return None
+    if check.subject is Subject.APPLICATION and _has_dead_load(journal):
+        return None
+    if missed := [each for each in check.measurements if not each.holds and each.unit != "count"]:
+        causes = [_cause_of_excess(each, t, journal) for each in missed]
+        return causes[0] if all(causes) else None
+    # Nothing was measured: something has not happened by the end of a wait.
+    recovery = journal.phase("recovery")
+    was_long = t - wait.t >= PATIENCE_SECONDS if wait else recovery is not None and t >= recovery
+    if was_long and check.subject is not Subject.CONTROL_PLANE and _was_healthy(journal, t):
+        return None
+    return _notable(journal, t - BEFORE_SECONDS, t)
+
+
+def _cause_of_excess(missed: Measurement, t: float, journal: Journal) -> Starvation | None:
+    """The starvation that explains by how much a limit was missed, first at `t`."""
+    value, limit = missed.value, missed.limit or 0.0
+    if missed.unit == "share":  # at most the requests of the starved time can have suffered
+        found = _starvation(journal, journal.phase("steps") or 0.0, journal.duration)
+        return found if found.share >= abs(value - limit) else None
+    spans = [_starvation(journal, t - limit, t - limit + value)]
+    if re.fullmatch(r"p\d+", missed.name):  # a percentile allows some slow requests before
+        spans += filter(None, [_notable(journal, t, journal.duration)])
+    for each in spans:
+        if value <= min(limit + each.waited, max(limit, WORK_SECONDS) * each.slowdown):
+            return each
+    return None
+
+
+def _starvation(journal: Journal, start: float, stop: float) -> Starvation:
+    samples = [s for s in journal.of(ProcessorTime) if s.starved and s.t < stop and s.end > start]
+    # The samples of the cluster and the runner have the same times, which count once.
+    covered = sum({s.t: min(s.end, stop) - max(s.t, start) for s in samples}.values())
+    ran, waited = sum(s.ran for s in samples), sum(s.waited for s in samples)
+    return Starvation(covered, covered / max(stop - start, 1e-9), ran, waited)
+
+
+def _notable(journal: Journal, start: float, stop: float) -> Starvation | None:
+    """The starvation in a span, unless it was only a moment."""
+    found = _starvation(journal, start, stop)
+    return found if found.share > SHARE_MIN else None
+
+
+def _timed_out_wait(journal: Journal, t: float) -> Step | None:
+    steps = journal.of(Step)
+    return next((s for s in steps if s.end == t and s.error.startswith("not within")), None)
+
+
+def _was_healthy(journal: Journal, t: float) -> bool:
+    seen = [each for each in journal.of(Health) if each.t <= t]
+    return bool(seen) and not seen[-1].problems
+
+
+def _has_dead_load(journal: Journal) -> bool:
+    """Whether a load on the application only failed since the cluster was healthy again."""
+    recovery = journal.phase("recovery") or math.inf
+    well = (each.t for each in journal.of(Health) if each.t >= recovery and not each.problems)
+    since = next(well, math.inf)
+    return any(
+        (late := [op for op in ops if op.t >= since]) and all(op.outcome != "ok" for op in late)
+        for load, ops in journal.ops.items()
+        if load_subject(journal, load) is Subject.APPLICATION
+    )
