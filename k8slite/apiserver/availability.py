@@ -10,7 +10,7 @@ one of three ways:
 - The silence becomes an outage. Requests that need the store fail at once, with the reason.
 
 Silence is counted in periods of the check, not by the clock, so that a server whose own process was
-stalled does not blame the store.
+stalled does not blame the store. The periods of a starved server are longer.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ import trio
 
 from k8slite.api.status import ApiError
 from k8slite.apiserver.store.base import store_unavailable
+from raftkv.base.starvation import stretched
 
 __all__ = ["Availability", "OutOfRotation"]
 
@@ -83,7 +84,7 @@ class Availability:
                     log.warning("the store answers again after=%.1fs", self.silent_seconds)
                 self.silent_seconds = 0.0
                 self._notify()
-            await trio.sleep(self._period)
+            await trio.sleep(stretched(self._period))
 
     async def _wait_answer(self) -> None:
         while True:
@@ -96,7 +97,7 @@ class Availability:
 
     async def _count_silence(self) -> None:
         while True:
-            await trio.sleep(self._period)
+            await trio.sleep(stretched(self._period))
             self.silent_seconds += self._period
             if self.silent_seconds >= self._outage_seconds:
                 self._end_requests()

@@ -31,6 +31,7 @@ from k8slite.client.watch import Stream, Watch
 from raftkv.base.host import Address, Host
 from raftkv.base.http.client import Connection, ConnectionLost, Response, encode_request
 from raftkv.base.nursery import open_background
+from raftkv.base.starvation import stretched
 
 __all__ = ["Client", "ClientConfig", "error_of", "open_client", "with_query"]
 
@@ -100,6 +101,8 @@ class Client:
             Dialler(host.net, config.tls), addresses, config.spare_endpoints, config.connect_seconds
         )
         self._pool = Pool(self._endpoints, connections_max=config.connections_max)
+        self._leases = Pool(self._endpoints, connections_max=config.connections_max)
+        """The renewal of a Lease must not wait behind the lists of a leader that starts."""
         self._streams = Pool(self._endpoints, connections_max=STREAMS_MAX)
 
     async def monitor(self) -> None:
@@ -107,8 +110,8 @@ class Client:
         await self._endpoints.monitor(self._config.ping_seconds, self._headers(None, JSON, "*/*"))
 
     async def aclose(self) -> None:
-        await self._pool.aclose()
-        await self._streams.aclose()
+        for pool in (self._pool, self._leases, self._streams):
+            await pool.aclose()
         await self._endpoints.aclose()
 
     def claiming(self, claim: Claim) -> Client:
@@ -305,7 +308,7 @@ class Client:
     ) -> Stream:
         headers = self._headers(None, JSON, "*/*")
         data = encode_request(method, target, str(connection.address), headers, None)
-        with trio.move_on_after(self._config.patience_seconds):
+        with trio.move_on_after(stretched(self._config.patience_seconds)):
             try:
                 head = await connection.request(data)
                 if head.status >= 300:
@@ -335,12 +338,12 @@ class Client:
 
         Raises Unreachable or UnknownOutcome.
         """
-        reasons = []
-        refusal = None
+        reasons, refusal = [], None
+        pool = self._leases if "/leases/" in target else self._pool
         for attempt in range(len(self._config.endpoints) + 1):
-            connection = await self._pool.acquire(fresh=attempt > 0)
+            connection = await pool.acquire(fresh=attempt > 0)
             try:
-                response = await self._exchange(connection, method, target, headers, body)
+                response = await self._exchange(pool, connection, method, target, headers, body)
             except ConnectionLost as error:
                 if error.sent and method != "GET":
                     raise UnknownOutcome(f"{method} {target}: {error}") from error
@@ -349,13 +352,14 @@ class Client:
             if not _is_out_of_rotation(response):
                 return response
             refusal = response
-            await self._pool.avoid(connection.address)
+            await pool.avoid(connection.address)
         if refusal is not None:
             return refusal
         raise Unreachable(f"{method} {target}: " + "; ".join(reasons))
 
     async def _exchange(
         self,
+        pool: Pool,
         connection: Connection,
         method: str,
         target: str,
@@ -367,7 +371,7 @@ class Client:
         started = trio.current_time()
         answered = False
         try:
-            with trio.move_on_after(self._config.patience_seconds):
+            with trio.move_on_after(stretched(self._config.patience_seconds)):
                 head = await connection.request(data)
                 content = await connection.receive_all()
                 answered = True
@@ -377,8 +381,8 @@ class Client:
             is_kept = answered and connection.reusable  # else it is closed, which is quick
             with nullcontext() if is_kept else trio.CancelScope(shield=True):
                 if not answered and self._is_suspect(connection, started):
-                    await self._pool.avoid(connection.address)
-                await self._pool.release(connection)
+                    await pool.avoid(connection.address)
+                await pool.release(connection)
 
     def _is_suspect(self, connection: Connection, started: float) -> bool:
         """Whether a request without a response indicates a problem of the endpoint.
@@ -386,7 +390,7 @@ class Client:
         A request to a hanging server usually ends with the caller's own timeout. If the caller was
         cancelled shortly after the start, the endpoint is not to blame.
         """
-        return connection.lost or trio.current_time() - started >= SLOW_SECONDS
+        return connection.lost or trio.current_time() - started >= stretched(SLOW_SECONDS)
 
     def _headers(
         self, body: bytes | None, content_type: str, accept: str

@@ -19,6 +19,7 @@ from k8slite.client.dialler import Dialler
 from k8slite.client.errors import Unreachable
 from raftkv.base.host import Address
 from raftkv.base.http.client import STREAM_ERRORS, Connection, ConnectionLost, encode_request
+from raftkv.base.starvation import stretched
 
 __all__ = ["CONNECT_SECONDS_MAX", "FAILOVER_PINGS", "Endpoints"]
 
@@ -78,7 +79,7 @@ class Endpoints:
         reasons = []
         for server in list(self._servers.values()):
             reason = "no connection in time"
-            with trio.move_on_after(self._connect_seconds) as attempt:
+            with trio.move_on_after(stretched(self._connect_seconds)) as attempt:
                 server.attempts.append(attempt)
                 try:
                     return await self._open(server)
@@ -113,9 +114,10 @@ class Endpoints:
         while True:
             if trio.current_time() >= calm_at:
                 period = usual
-            await trio.sleep(period / 2)
+            await trio.sleep(stretched(period) / 2)
             for server in list(self._servers.values()):
-                if server.is_awaited() and not server.heard_since(trio.current_time() - period):
+                since = trio.current_time() - stretched(period)
+                if server.is_awaited() and not server.heard_since(since):
                     changed = await self._check(server, period, headers)
                     if changed:
                         if trio.current_time() < calm_at:
@@ -136,8 +138,8 @@ class Endpoints:
                 nursery.cancel_scope.cancel()
 
             nursery.start_soon(ping)
-            await trio.sleep(2 * period)
-            replacement = await self._find_other(server, 2 * period, headers)
+            await trio.sleep(stretched(2 * period))
+            replacement = await self._find_other(server, stretched(2 * period), headers)
             nursery.cancel_scope.cancel()
         if replacement is None or server.heard_since(asked_at):
             return False

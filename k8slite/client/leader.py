@@ -8,6 +8,8 @@ the candidate's monotonic clock*. The update contains the resourceVersion, so on
 candidates succeeds. A leader that could not renew for `renew_seconds` stops its work (`run` is
 cancelled) before others may take over, since renew_seconds < lease_seconds.
 
+A starved leader writes a longer duration into the Lease, and renews it less often.
+
 If a leader's process was suspended (SIGSTOP, swapping), or its clock is too slow, it may not notice
 that it is no longer the leader. So it gets a fenced API (`fence`), whose writes carry the Lease as
 a claim. Our API server checks the claim in the same store transaction as the write. This includes
@@ -23,6 +25,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Awaitable, Callable
 from enum import Enum
+from math import ceil, inf
 
 import trio
 from attrs import define, evolve, frozen
@@ -36,6 +39,7 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.fence import Fenced
 from raftkv.base.host import Host
 from raftkv.base.reports import report
+from raftkv.base.starvation import stretched
 
 __all__ = ["LeaderElectionConfig", "LeaderState", "run_leader_elected"]
 
@@ -45,6 +49,8 @@ NOT_FOUND = 404
 CONFLICT = 409
 RELEASE_SECONDS_MAX = 2.0
 JITTER = 1.2
+SLOW_PERIODS = 3
+"""Renewals take at most one part in so many of the time, while so many fit before the deadline."""
 SHORT_TERM_LEASES = 5
 LONG_LEASE_SECONDS = 15.0
 """The maximum lease duration, as it may take that long until a dead leader is replaced."""
@@ -71,7 +77,8 @@ class LeaderElectionConfig:
             )
 
     def lasting(self, times: int) -> LeaderElectionConfig:
-        """The same Lease with all its times multiplied."""
+        """The same Lease, lasting so many times as long, but `LONG_LEASE_SECONDS` at most."""
+        times = min(times, max(1, int(LONG_LEASE_SECONDS / self.lease_seconds)))
         return evolve(
             self,
             lease_seconds=self.lease_seconds * times,
@@ -115,18 +122,25 @@ class Decision(Enum):
     WAIT = "wait"
 
 
-def decide(state: LeaderState, identity: str, lease: Obj | None, now: float) -> Decision:
-    """What to do with the Lease (None: there is none), after `state.observe` (pure)."""
+def decide(
+    state: LeaderState, identity: str, lease: Obj | None, now: float, usual_seconds: float = inf
+) -> Decision:
+    """What to do with the Lease (None: there is none), after `state.observe` (pure).
+
+    A restarted leader takes its Lease back at once, unless that lasts longer than `usual_seconds`.
+    It then waits like the standbys, so that a busy machine does not change who takes over.
+    """
     if lease is None:  # the term ends with its Lease, as our claim would fail
         return Decision.WAIT if state.leading else Decision.CREATE
-    if state.holder == identity:
+    duration = lease["spec"].get("leaseDurationSeconds") or 0
+    has_led = state.leading or state.leads_until > 0
+    if state.holder == identity and (has_led or duration <= usual_seconds):
         # The Lease has our name, but from another term: an earlier process had the same name, and
         # its last requests may still arrive.
         if not state.leading:
             return Decision.TAKE
         term = lease["spec"].get("leaseTransitions") or 0
         return Decision.RENEW if term == state.transitions else Decision.WAIT
-    duration = lease["spec"].get("leaseDurationSeconds") or 0
     if not state.holder or now >= state.changed_at + duration:
         return Decision.TAKE
     return Decision.WAIT
@@ -202,8 +216,8 @@ async def run_leader_elected(
     finally:
         state.leading = False
         was_short = trio.current_time() - began < SHORT_TERM_LEASES * config.lease_seconds
-        longest = max(1, int(LONG_LEASE_SECONDS / config.lease_seconds))
-        state.patience = min(2 * state.patience, longest) if was_short else 1
+        longer = config.lasting(2 * state.patience).lease_seconds / config.lease_seconds
+        state.patience = round(longer) if was_short else 1
         with trio.move_on_after(RELEASE_SECONDS_MAX, shield=True):
             await elector.release()
 
@@ -215,30 +229,48 @@ class _Elector:
         self._api = api
         self._host = host
         self._usual = config
-        self._config = config.lasting(state.patience)
+        self._config = config
+        self._patience = state.patience
         self.state = state
 
+    def _adapt(self) -> None:
+        """Choose the times of the next attempt. It may shorten the Lease although it fails."""
+        usual = self._usual
+        starved = usual.lasting(round(stretched(usual.lease_seconds) / usual.lease_seconds))
+        retry = usual.retry_seconds * starved.lease_seconds / usual.lease_seconds
+        longer = max(starved, usual.lasting(self._patience), key=lambda each: each.lease_seconds)
+        self._config = evolve(longer, retry_seconds=retry)
+        ends = trio.current_time() + longer.renew_seconds
+        self.state.leads_until = min(self.state.leads_until, ends)
+
     async def acquire(self) -> None:
+        self._adapt()
         while not await self._try():
             pause = self._config.retry_seconds
             await trio.sleep(pause * (1 + (JITTER - 1) * self._host.rng.random()))
+            self._adapt()
 
     async def renew_until_lost(self) -> str:
         """Renew every retry period until none has succeeded for renew_seconds. Returns the reason.
 
         The deadline counts from the *start* of the last successful attempt, as the write may have
-        been executed then. So does the period: a slow attempt is followed by the next one at once.
+        been executed then. So does the period. Slow renewals get a longer one: a fenced write fails
+        if the Lease changes while it is under way, so it needs pauses between them.
         """
         began = renewed_at = trio.current_time()
         while True:
-            await trio.sleep_until(renewed_at + self._config.retry_seconds)
-            if renewed_at - began >= SHORT_TERM_LEASES * self._usual.lease_seconds:
-                self._config = self._usual  # the start is complete
             deadline = renewed_at + self._config.renew_seconds
+            took = trio.current_time() - renewed_at
+            period = min(SLOW_PERIODS * took, self._config.renew_seconds / SLOW_PERIODS)
+            await trio.sleep_until(renewed_at + max(self._config.retry_seconds, period))
+            if renewed_at - began >= SHORT_TERM_LEASES * self._usual.lease_seconds:
+                self._patience = 1  # the start is complete
             while True:
                 started = trio.current_time()
                 if started >= deadline:
                     return f"no renewal has succeeded for {started - renewed_at:.1f} s"
+                self._adapt()
+                deadline = min(deadline, started + self._config.renew_seconds)
                 with trio.CancelScope(deadline=deadline):
                     if await self._try():
                         renewed_at = started
@@ -268,14 +300,10 @@ class _Elector:
                 return True
             except ApiError as error:
                 log.info("lease=%s cannot be read, retrying error=%s", config.name, error)
-        try:
-            lease = await self._api.get(LEASES, config.name, config.namespace)
-            state.observe(lease, now)
-        except ApiError as error:
-            if error.code != NOT_FOUND:
-                raise
-            lease = None
-        decision = decide(state, config.identity, lease, now)
+        elif lease is not None and self._decide(await self._read(now, "0"), now) is Decision.WAIT:
+            return False  # the API server's cache is enough to go on waiting, and needs no quorum
+        lease = await self._read(now)
+        decision = self._decide(lease, now)
         if decision is Decision.WAIT:
             state.leading = False
             return False
@@ -286,6 +314,23 @@ class _Elector:
             report("leaseSought", lease=where, candidate=config.identity, reason=reason)
         await self._write(decision, lease, now)
         return True
+
+    async def _read(self, now: float, version: str | None = None) -> Obj | None:
+        config = self._config
+        try:
+            lease = await self._api.get(
+                LEASES, config.name, config.namespace, resource_version=version
+            )
+        except ApiError as error:
+            if error.code != NOT_FOUND:
+                raise
+            return None
+        self.state.observe(lease, now)
+        return lease
+
+    def _decide(self, lease: Obj | None, now: float) -> Decision:
+        usual = self._usual
+        return decide(self.state, usual.identity, lease, now, ceil(usual.lease_seconds))
 
     async def _write(self, decision: Decision, lease: Obj | None, now: float) -> None:
         stamp = format_micro_time(self._host.now())

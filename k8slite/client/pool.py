@@ -10,8 +10,13 @@ import trio
 from k8slite.client.endpoints import Endpoints
 from raftkv.base.host import Address
 from raftkv.base.http.client import Connection
+from raftkv.base.starvation import is_starved
 
 __all__ = ["Pool"]
+
+STARVED_HANDSHAKES = 2
+"""How many connections a starved client opens at once. Dozens of TLS handshakes would keep a
+starved server from everything else for seconds, and most callers can reuse a connection by then."""
 
 
 class Pool:
@@ -22,6 +27,7 @@ class Pool:
         self._endpoints = endpoints
         self._idle: list[Connection] = []
         self._slots = trio.Semaphore(connections_max)
+        self._handshakes = trio.Semaphore(STARVED_HANDSHAKES)
 
     async def acquire(self, *, fresh: bool = False) -> Connection:
         """Get a connection for one request; return it with `release`.
@@ -31,11 +37,12 @@ class Pool:
         """
         await self._slots.acquire()
         try:
-            if not fresh:
-                connection = await self._reuse()
-                if connection is not None:
-                    return connection
-            return await self._endpoints.connect()
+            connection = None if fresh else await self._reuse()
+            if connection is None and is_starved():
+                async with self._handshakes:
+                    connection = None if fresh else await self._reuse()
+                    return connection or await self._endpoints.connect()
+            return connection or await self._endpoints.connect()
         except BaseException:
             self._slots.release()
             raise

@@ -15,6 +15,7 @@ from k8slite.api.meta import Obj
 from k8slite.api.status import from_status
 from k8slite.client.errors import Unreachable
 from raftkv.base.http.client import Connection, ConnectionLost, ResponseHead
+from raftkv.base.starvation import stretched
 
 __all__ = ["LineBuffer", "Stream", "Watch"]
 
@@ -67,7 +68,7 @@ class Stream:
 
     async def receive_some(self) -> bytes:
         """The next bytes, b"" at the end. Raises Unreachable when the connection breaks."""
-        with trio.move_on_after(self._silence):
+        with trio.move_on_after(stretched(self._silence)):
             try:
                 return await self._connection.receive()
             except ConnectionLost as error:

@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple, Protocol
 import trio
 
 from k8slite.cluster.timings import Timings
+from raftkv.base.starvation import stretched
 
 __all__ = ["Backend", "Report", "Rotation", "balance"]
 
@@ -81,7 +82,7 @@ async def balance(backends: Callable[[], Mapping[str, Backend]], timings: Timing
     """Check the current backends periodically, until cancelled."""
     rotation = Rotation(timings.withdrawal)
     while True:
-        await trio.sleep(timings.store_check)
+        await trio.sleep(stretched(timings.store_check))
         current = backends()
         reports = await _reports(current)
         for name, wanted in rotation.decide(reports).items():

@@ -47,6 +47,7 @@ class Timings:
     raft_tick: float = 0.1
     raft_election_ticks: int = 10
     """A member campaigns after one to two times this many ticks without a leader."""
+    raft_heartbeat_ticks: int = 1
     store_connect: float = 3.0
     """The limit for an attempt to connect to a member."""
     store_silence: float = 6.0
@@ -164,6 +165,7 @@ FAST = Timings(
     endpoint=6.0,
     chaos_dead=8.0,
     raft_tick=0.05,
+    raft_heartbeat_ticks=2,
     store_connect=2.0,
     store_silence=3.0,
     ping=0.5,

@@ -31,6 +31,7 @@ def member(config: ServerConfig, timings: Timings) -> ServerConfig:
         config,
         tick_seconds=timings.raft_tick,
         election_ticks=timings.raft_election_ticks,
+        heartbeat_ticks=timings.raft_heartbeat_ticks,
         connect_seconds=timings.store_connect,
     )
 

@@ -25,6 +25,7 @@ from raftkv.base.duration import seconds_of
 from raftkv.base.host import Address, parse_address
 from raftkv.base.linux.host import OsDisk, OsHost
 from raftkv.base.linux.timeslice import set_low_priority
+from raftkv.base.starvation import Meter, stretching
 from raftkv.cli import joining
 from raftkv.cli.etcd_flags import apply_etcd_flags
 from raftkv.cli.flags import (
@@ -246,7 +247,8 @@ def run(arguments: argparse.Namespace) -> int:
     with contextlib.suppress(ValueError):  # The usual 1,024 are fewer than the clients it accepts.
         resource.setrlimit(resource.RLIMIT_NOFILE, (descriptors, descriptors))
     tune_collector()
-    trio.run(serve, config, retention, further)
+    with stretching(Meter()):
+        trio.run(serve, config, retention, further)
     return 0
 
 

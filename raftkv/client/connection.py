@@ -21,6 +21,7 @@ import outcome  # a dependency of trio
 import trio
 
 from raftkv.base.host import Address, Net, Tls
+from raftkv.base.starvation import stretched
 from raftkv.base.streams import GONE, receive, secured
 from raftkv.base.tls import TlsStream
 from raftkv.client.types import WatchBatch, event
@@ -121,7 +122,7 @@ class Connection:
         cls, net: Net, address: Address, tls: Tls | None, seconds: float = CONNECT_SECONDS
     ) -> Connection:
         """Raises OSError, trio.TooSlowError, trio.BrokenResourceError (TLS)."""
-        with trio.fail_after(seconds):
+        with trio.fail_after(stretched(seconds)):
             stream = secured(
                 await net.open_stream(address), tls.client if tls else None, address.host
             )
@@ -276,11 +277,12 @@ class Connection:
     async def _guard(
         self,
         checks: Sequence[Check],
-        quiet_seconds: float,
-        silence_seconds: float,
+        usual_quiet: float,
+        usual_silence: float,
     ) -> None:
         """Close a connection that has become silent."""
         while True:
+            quiet_seconds, silence_seconds = stretched(usual_quiet), stretched(usual_silence)
             await trio.sleep_until(self._heard_at + quiet_seconds)
             asked_at = trio.current_time()
             if asked_at < self._heard_at + quiet_seconds:
@@ -304,7 +306,7 @@ class Connection:
     async def _wait_heard_or_replaced(self, since: float, checks: Sequence[Check]) -> None:
         async def repeat(check: Check) -> None:
             while self._heard_at < since and not await check(self):
-                await trio.sleep(LOOK_AGAIN_SECONDS)
+                await trio.sleep(stretched(LOOK_AGAIN_SECONDS))
             nursery.cancel_scope.cancel()
 
         async with trio.open_nursery() as nursery:

@@ -22,6 +22,7 @@ from typing import Any
 import trio
 
 from raftkv.base.host import Address, Net, Tls, parse_address
+from raftkv.base.starvation import stretched
 from raftkv.client.connection import (
     CONNECT_SECONDS,
     QUIET_SECONDS,
@@ -237,7 +238,7 @@ class Router:
         await self.pause()
 
     async def pause(self) -> None:
-        await trio.sleep(PAUSE_SECONDS * self._rng.uniform(0.5, 1.5))
+        await trio.sleep(stretched(PAUSE_SECONDS) * self._rng.uniform(0.5, 1.5))
 
     def avoid(self, connection: Connection) -> None:
         """Try this member last from now on."""
@@ -339,7 +340,7 @@ class Router:
             return False
         began = trio.current_time()
         try:
-            with trio.move_on_after(ASK_SECONDS), contextlib.suppress(*UNREACHABLE):
+            with trio.move_on_after(stretched(ASK_SECONDS)), contextlib.suppress(*UNREACHABLE):
                 fresh = await self._open(address)
                 await fresh.call("hello", VERSION)
                 still_silent = silent.silent_seconds() >= trio.current_time() - began
@@ -360,7 +361,7 @@ class Router:
         for address in self.endpoints:
             if address == silent.address:
                 continue
-            with trio.move_on_after(ASK_SECONDS), contextlib.suppress(*UNREACHABLE):
+            with trio.move_on_after(stretched(ASK_SECONDS)), contextlib.suppress(*UNREACHABLE):
                 rows = await (await self._connect(address)).call("members", False)
                 if _names_another(rows, silent):
                     self._unreachable[silent.address] = trio.current_time()

@@ -8,6 +8,7 @@ from collections.abc import Callable
 import attrs
 
 from raftkv.base.host import Address, Tls
+from raftkv.base.starvation import stretched
 
 __all__ = ["ServerConfig"]
 
@@ -120,3 +121,17 @@ class ServerConfig:
     @property
     def election_seconds(self) -> float:
         return self.election_ticks * self.tick_seconds
+
+    def stall_seconds(self) -> float:
+        """After how long a sync counts as hanging."""
+        return stretched(self.election_seconds)
+
+    def next_tick_seconds(self, *, leads: bool) -> float:
+        """The time until the next tick.
+
+        A starved member ticks slowly, and so waits longer for others. But a leader still sends two
+        heartbeats in the usual election timeout, since its followers may not be starved.
+        """
+        seconds = stretched(self.tick_seconds)
+        longest = max(self.tick_seconds, self.election_seconds / self.heartbeat_ticks / 2)
+        return min(seconds, longest) if leads else seconds

@@ -266,7 +266,7 @@ class Server:
         config, replica = self.config, self.replica
         progress_at = trio.current_time() + config.progress_seconds
         while True:
-            await trio.sleep(config.tick_seconds)
+            await trio.sleep(config.next_tick_seconds(leads=replica.is_leader))
             replica.tick()
             self.snapshots.tick(replica.node, replica.applied, replica.machine.size)
             release_memory()
@@ -365,7 +365,7 @@ class Server:
     def refusal(self) -> KvError | None:
         if self.integrity.data_lost:
             return Unavailable(DataLost.text)
-        if self.replica.sync_stall > self.config.election_seconds:
+        if self.replica.sync_stall > self.config.stall_seconds():
             return Unavailable("etcdserver: the disk does not answer")
         return self.replica.refusal()
 

@@ -31,6 +31,7 @@ import trio
 
 from raftkv.base.host import Address, Host, Listener, Tls, parse_address
 from raftkv.base.polling import Poller
+from raftkv.base.starvation import stretched
 from raftkv.base.streams import GONE, Wakeup, secured
 from raftkv.errors import WrongCluster
 from raftkv.mvcc.members import generation_of
@@ -205,7 +206,7 @@ class Peers:
 
     def check(self) -> None:
         """Close connections on which the peer is silent although we keep sending."""
-        now, limit = trio.current_time(), self._silence_seconds
+        now, limit = trio.current_time(), stretched(self._silence_seconds)
         for peer in self.peers.values():
             since = peer.unanswered_since
             if not peer.connected or since is None or peer.sending is None:
@@ -265,7 +266,7 @@ class Peers:
 
         Raises OSError, trio.BrokenResourceError, trio.TooSlowError, WrongCluster, ProtocolError.
         """
-        with trio.fail_after(self._connect_seconds):
+        with trio.fail_after(stretched(self._connect_seconds)):
             plain = await self._host.net.open_stream(peer.address)
             context = self._tls.client if self._tls else None
             stream = secured(plain, context, peer.address.host)

@@ -30,6 +30,7 @@ from k8slite.apiserver.objects import encode, storage_key
 from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.store.base import Changed, Write
 from k8slite.recovery import recover
+from raftkv.base.starvation import stretched
 from raftkv.errors import KvError
 
 __all__ = ["Membership"]
@@ -141,7 +142,7 @@ class Membership:
             before = self._seen.get(entry.name)
             at = before[1] if before and before[0] == entry.revision else now
             seen[entry.name] = (entry.revision, at)
-            if now - at < self._core.config.endpoint_seconds:
+            if now - at < stretched(self._core.config.endpoint_seconds):
                 host, _, port = (
                     (metadata.get("annotations") or {}).get(ADVERTISED, "").rpartition(":")
                 )

@@ -23,6 +23,7 @@ from k8slite.apiserver.store.base import Batch, Store, Watch, prefix_end, store_
 from k8slite.apiserver.watching.cache import KindCache
 from k8slite.apiserver.watching.dispatcher import Dispatcher
 from k8slite.apiserver.watching.events import Written
+from raftkv.base.starvation import stretched
 from raftkv.errors import Compacted, KvError
 
 __all__ = ["WatchCache"]
@@ -193,7 +194,7 @@ class WatchCache:
         """Wait until the watch cache has everything up to `revision`."""
         while self.revision < revision:
             advanced = self._advanced
-            with trio.move_on_after(PROGRESS_SECONDS):
+            with trio.move_on_after(stretched(PROGRESS_SECONDS)):
                 await advanced.wait()
             if self.revision < revision and self._watch is not None:
                 await self._watch.request_progress()
@@ -235,7 +236,7 @@ class WatchCache:
         """Ask the store for its revision, for all reads that have joined until then."""
         before = self._asked
         if before is not None and not before.answered.is_set():
-            with trio.move_on_after(PATIENCE_SECONDS):
+            with trio.move_on_after(stretched(PATIENCE_SECONDS)):
                 await before.answered.wait()
         else:
             await trio.lowlevel.checkpoint()
@@ -248,7 +249,7 @@ class WatchCache:
                 finally:
                     fresh.answered.set()
                 if self.revision < revision:
-                    with trio.move_on_after(LAG_SECONDS):
+                    with trio.move_on_after(stretched(LAG_SECONDS)):
                         await self.wait_revision(revision)
                 if self.revision < revision:
                     # The store answers, but the watch lags: it may be connected to a member that is

@@ -40,6 +40,7 @@ from k8slite.network import namespaces
 from k8slite.network.netns_thread import NetnsThread
 from raftkv.base.linux.host import OsHost
 from raftkv.base.memory import release_memory
+from raftkv.base.starvation import Meter, stretching
 
 __all__ = ["run"]
 
@@ -82,7 +83,8 @@ def run(message: Json, fds: list[int], equip: Equip, more_jobs: Jobs) -> int:
         context = Context(component, spawn.spec, spawn.place, layout, host, abroad, passed)
         if spawn.job:
             return _do_job(context, spawn.job, {**JOBS, **more_jobs}, channel)
-        return trio.run(_live, context, spawn, equip, channel)
+        with stretching(Meter()):
+            return trio.run(_live, context, spawn, equip, channel)
     except components.EXPECTED as error:
         log.error("%s", _told(error))
         return REFUSED

@@ -16,6 +16,7 @@ from k8slite.api.status import ApiError
 from k8slite.apiserver.server import Apiserver
 from k8slite.cluster.nodes.machines import node_names
 from k8slite.cluster.spec import ClusterSpec
+from raftkv.base.starvation import stretched
 
 __all__ = ["node_problem", "probe"]
 
@@ -50,7 +51,7 @@ async def probe(server: Apiserver, spec: ClusterSpec) -> dict[str, Any]:
 
 
 async def _reads(server: Apiserver) -> bool:
-    with trio.move_on_after(GIVE_UP_SECONDS):
+    with trio.move_on_after(stretched(GIVE_UP_SECONDS)):
         while True:
             try:
                 await server.core.watch_cache.wait_fresh()

@@ -80,7 +80,8 @@ def of_role(rows: Mapping[str, Row], role: str) -> dict[str, Row]:
 def _api_outage(servers: Mapping[str, Row], spec: Mapping[str, Any]) -> str:
     answering = [row for row in servers.values() if not process_problem(row)]
     if not answering:
-        return "no API server is running"
+        runs = any(row["state"] == "running" for row in servers.values())
+        return "no API server answers" if runs else "no API server is running"
     if all(map(_server_problem, answering)):
         store = f"etcd at {spec['etcd_servers']}" if spec["store"] == "etcd" else "the store"
         return f"no API server gets an answer from {store}"

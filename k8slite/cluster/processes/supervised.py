@@ -22,6 +22,7 @@ from k8slite.cluster.messages import Json, Request
 from k8slite.cluster.processes.link import Spawned
 from k8slite.cluster.processes.protocol import GetStatus, Spawn
 from k8slite.cluster.spec import NODE_ROLES, ClusterSpec, Component, Place
+from raftkv.base.starvation import stretched
 
 __all__ = ["StartFailed", "SupervisedProcess", "how_ended", "next_pause", "request_of", "too_few"]
 
@@ -197,7 +198,7 @@ class SupervisedProcess:
         """Its answer to a request; None if it does not answer in time."""
         if self.process is None or not self.ready or self.paused:
             return None
-        with trio.move_on_after(STATUS_SECONDS):
+        with trio.move_on_after(stretched(STATUS_SECONDS)):
             return await self.process.ask(request)
         return None
 

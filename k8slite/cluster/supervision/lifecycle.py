@@ -26,6 +26,7 @@ from k8slite.cluster.supervision.rotation import balance_apiservers
 from k8slite.cluster.supervision.starting_store import prepare_members, watch_for_loss
 from k8slite.cluster.supervision.supervisor import StartFailed, Supervisor, open_supervisor
 from k8slite.cluster.supervision.waiting import Waiting
+from raftkv.base.starvation import Meter, stretching
 
 __all__ = ["live"]
 
@@ -74,7 +75,8 @@ def live(
         return 1 if started.failure else 0
 
     api.setblocking(False)
-    return trio.run(run)
+    with stretching(Meter()):
+        return trio.run(run)
 
 
 class Start:

@@ -16,6 +16,7 @@ from k8slite.cluster.processes.memory import pss_bytes
 from k8slite.cluster.processes.protocol import Probe
 from k8slite.cluster.processes.supervised import STATUS_SECONDS, SupervisedProcess, how_ended
 from k8slite.cluster.supervision.supervisor import Supervisor
+from raftkv.base.starvation import stretched
 
 __all__ = ["observe", "rows_of"]
 
@@ -82,9 +83,11 @@ async def _probe(
     async def ask(name: str, process: Spawned) -> None:
         found[name] = await process.ask(Probe()) or {}
         if found[name].get("reads"):
-            patience.deadline = min(patience.deadline, trio.current_time() + STATUS_SECONDS)
+            soon = trio.current_time() + stretched(STATUS_SECONDS)
+            patience.deadline = min(patience.deadline, soon)
 
-    with trio.move_on_after(HOPELESS_SECONDS if is_hopeless else PROBE_SECONDS) as patience:
+    seconds = HOPELESS_SECONDS if is_hopeless else PROBE_SECONDS
+    with trio.move_on_after(stretched(seconds)) as patience:
         async with trio.open_nursery() as nursery:
             for each in kept:
                 if each.component.role == "apiserver" and each.state == "running" and each.process:

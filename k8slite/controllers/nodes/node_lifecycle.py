@@ -40,6 +40,7 @@ from k8slite.controllers.nodes.node_health import (
 )
 from k8slite.controllers.nodes.node_zones import Zones
 from k8slite.controllers.workloads.pods import node_index
+from raftkv.base.starvation import stretched
 
 __all__ = ["plan_pod_not_ready", "run_node_lifecycle_controller"]
 
@@ -120,7 +121,7 @@ class _Controller:
     async def monitor(self) -> None:
         while True:
             await self._look_at_all()
-            due = trio.current_time() + self._timings.node_monitor_period
+            due = trio.current_time() + stretched(self._timings.node_monitor_period)
             await trio.sleep_until(due)
             if trio.current_time() > due + self._timings.node_monitor_period:
                 # The machine was suspended, or a test has moved the clock. Nodes were held up too.
@@ -168,7 +169,7 @@ class _Controller:
         heard, timings = self._note(node), self._timings
         never = get_condition(node, "Ready") is None
         grace = timings.node_startup_grace if never else timings.node_monitor_grace
-        return trio.current_time() - heard.at > grace
+        return trio.current_time() - heard.at > stretched(grace)
 
     def _judge_zones(self, nodes: Sequence[Obj], silent: Container[str]) -> None:
         """Update the zones before anything is written, since they limit evictions."""

@@ -20,6 +20,7 @@ from k8slite.kubelet.probes.prober import probe
 from k8slite.kubelet.problem import describe
 from k8slite.kubelet.runtime.interface import ContainerStatus, Runtime
 from raftkv.base.host import Host
+from raftkv.base.starvation import stretched
 
 log = logging.getLogger(__name__)
 
@@ -185,7 +186,7 @@ class ProbeManager:
             watched.status.id,
             spec.handler,
             pod_ip=pod_ip,
-            timeout=spec.timeout,
+            timeout=stretched(spec.timeout),
         )
 
 

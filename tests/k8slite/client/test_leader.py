@@ -14,6 +14,7 @@ from k8slite.api.kinds import CONFIG_MAPS, LEASES, Kind
 from k8slite.api.status import ApiError, service_unavailable
 from k8slite.client.api import Api
 from k8slite.client.leader import LeaderElectionConfig, LeaderState, run_leader_elected
+from raftkv.base.starvation import stretching
 from tests.k8slite.client.fake_api import Claimed, FakeApi
 from tests.k8slite.client.world import MemoryHost
 
@@ -292,3 +293,50 @@ async def test_only_one_leads_at_any_time(autojump_clock: trio.testing.MockClock
 def test_times_that_cannot_work_are_refused() -> None:
     with pytest.raises(ValueError, match="must be more than"):
         LeaderElectionConfig(name="x", identity="a", lease_seconds=5, renew_seconds=10)
+
+
+def short(identity: str, api: FakeApi) -> Candidate:
+    candidate = Candidate(identity, api)
+    candidate.config = evolve(candidate.config, lease_seconds=5, renew_seconds=4, retry_seconds=0.5)
+    return candidate
+
+
+async def test_a_starved_leader_outlasts_slow_renewals_until_it_has_recovered(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    api, factor = FakeApi(), [8.0]
+    one, two = short("a", api), short("b", api)
+    async with trio.open_nursery() as nursery:
+        with stretching(lambda: factor[0]):
+            nursery.start_soon(one.main)
+        await trio.sleep(1)
+        nursery.start_soon(two.main)
+        assert api.read(LEASES, KEY)["spec"]["leaseDurationSeconds"] == 15
+        one.link.cut = True
+        await trio.sleep(6)
+        one.link.cut = False
+        await trio.sleep(20)
+        assert (one.running, two.running, one.terms) == (True, False, [])
+        # From now on it may have written the usual duration, so it must stop within that.
+        factor[0], one.link.cut = 1.0, True
+        await trio.sleep(6)
+        assert not one.running
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_restarted_leader_leaves_a_lengthened_lease_to_the_standby(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    api = FakeApi()
+    one, two, restarted = short("a", api), short("b", api), short("a", api)
+    async with trio.open_nursery() as nursery:
+        with stretching(lambda: 8.0):
+            nursery.start_soon(one.main)
+        await trio.sleep(1)
+        nursery.start_soon(two.main)
+        one.link.cut = True
+        await trio.sleep(8)
+        nursery.start_soon(restarted.main)
+        await trio.sleep(20)
+        assert (two.running, restarted.running, restarted.terms) == (True, False, [])
+        nursery.cancel_scope.cancel()

@@ -159,6 +159,8 @@ def test_api_servers_are_judged_by_their_probes():
     ]
     found = judge(halt(status, "paused", "apiserver-1", "apiserver-2"))
     assert (found.health, found.reasons[0]) == ("unavailable", "no API server is running")
+    status["components"]["apiserver-1"].update(state="running", status={})
+    assert judge(status).reasons[0] == "no API server answers"
 
 
 def test_missing_leaders_and_bad_nodes_degrade_the_cluster():

@@ -9,13 +9,13 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Iterable, Mapping
-from pathlib import Path
-from typing import Final, Literal, NamedTuple
+from collections.abc import Mapping
+from typing import Final, Literal
 
 import trio
 
 from k8slite.lab.journal import JournalWriter, Note, ProcessorTime
+from raftkv.base.starvation import Times, times_of
 
 __all__ = ["observe_starvation"]
 
@@ -24,18 +24,12 @@ NOTE_SAMPLES: Final = 3
 """The user is told when so many samples in a row were starved."""
 
 
-class Times(NamedTuple):
-    """The seconds for which a process has run, and has waited for a processor, since its start."""
-
-    ran: float = 0.0
-    waited: float = 0.0
-
-
 async def observe_starvation(journal: JournalWriter, supervisor: int) -> None:
     """Write a sample each second, until cancelled. `supervisor` is the pid of the cluster's."""
 
     def read() -> dict[Literal["cluster", "runner"], dict[int, Times]]:
-        return {"cluster": _times(_session(supervisor)), "runner": _times([os.getpid()])}
+        cluster = {pid: times_of(pid) for pid in _session(supervisor)}
+        return {"cluster": cluster, "runner": {0: times_of()}}
 
     t, before, in_a_row, noted = journal.now(), read(), 0, False
     while True:
@@ -74,14 +68,4 @@ def _session(leader: int) -> list[int]:
         with contextlib.suppress(OSError):  # it has ended
             if os.getsid(pid) == leader:
                 found.append(pid)
-    return found
-
-
-def _times(pids: Iterable[int]) -> dict[int, Times]:
-    """The times of the main threads, which run the event loops. Some kernels do not count them."""
-    found = {}
-    for pid in pids:
-        with contextlib.suppress(OSError):
-            ran, waited, _ = Path(f"/proc/{pid}/schedstat").read_bytes().split()
-            found[pid] = Times(int(ran) / 1e9, int(waited) / 1e9)
     return found

@@ -11,7 +11,8 @@ import trio
 
 from k8slite.lab.journal import JournalWriter, Note, ProcessorTime
 from k8slite.lab.runner.observers import starvation
-from k8slite.lab.runner.observers.starvation import Times, observe_starvation, sample
+from k8slite.lab.runner.observers.starvation import observe_starvation, sample
+from raftkv.base.starvation import Times
 
 
 def test_a_sample_sums_up_what_has_changed():

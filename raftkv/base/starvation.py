@@ -1,0 +1,95 @@
+"""Stretches the timeouts of a process that has to wait for a processor.
+
+A starved process hears everything late, and so probably do the others on its machine. If it took
+that for their failure, then elections, new connections and repeated requests would use up what is
+left of the processor. So it gives them more time, as in Lifeguard (arXiv 1707.00788), and asks less
+often. No safety depends on that: a failure is only detected later.
+
+Nothing is stretched outside of `stretching`, so a simulation never depends on the real machine.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import time
+from collections.abc import Callable, Iterator
+from contextvars import ContextVar
+from typing import Final, NamedTuple
+
+__all__ = ["Meter", "Times", "is_starved", "stretched", "stretching", "times_of"]
+
+FACTOR_MAX: Final = 8.0
+STRETCHED_SECONDS_MAX: Final = 20.0
+"""Nothing is stretched beyond this. Such a timeout outlasts any wait for a processor."""
+READ_SECONDS: Final = 0.25
+"""The least time between two readings."""
+MEMORY_SECONDS: Final = 5.0
+"""After this time, a wait has lost two thirds of its weight."""
+USUAL_WAIT_PER_RUN: Final = 2.0
+USUAL_WAIT_PER_SECOND: Final = 0.05
+"""With `USUAL_WAIT_PER_RUN`, more than the processes of a cluster make each other wait."""
+USUAL_WAIT_AT_START: Final = 0.5
+"""The processes of a cluster all start at once."""
+
+_factor: Final[ContextVar[Callable[[], float]]] = ContextVar("factor", default=lambda: 1.0)
+
+
+class Times(NamedTuple):
+    """The seconds for which a process has run, and has waited for a processor, since its start."""
+
+    ran: float = 0.0
+    waited: float = 0.0
+
+
+def times_of(pid: int | str = "self") -> Times:
+    """The times of a process's main thread. Zero if it has ended, or the system does not count."""
+    try:
+        with open(f"/proc/{pid}/schedstat", "rb", buffering=0) as file:
+            ran, waited, _ = file.read(256).split()
+    except OSError:
+        return Times()
+    return Times(int(ran) / 1e9, int(waited) / 1e9)
+
+
+class Meter:
+    """Computes by which factor timeouts are stretched: the recent waits, divided by usual ones."""
+
+    def __init__(
+        self, times: Callable[[], Times] = times_of, now: Callable[[], float] = time.monotonic
+    ) -> None:
+        self._times, self._now = times, now
+        self._read_at, self._last = now(), times()
+        self._waited, self._usual = 0.0, USUAL_WAIT_AT_START
+
+    def __call__(self) -> float:
+        seconds = self._now() - self._read_at
+        if seconds >= READ_SECONDS:
+            new = self._times()
+            ran, waited = (max(0.0, a - b) for a, b in zip(new, self._last, strict=True))
+            usual = USUAL_WAIT_PER_RUN * ran + USUAL_WAIT_PER_SECOND * seconds
+            weight = math.exp(-seconds / MEMORY_SECONDS)
+            self._waited = weight * self._waited + waited
+            self._usual = weight * self._usual + usual
+            self._read_at, self._last = self._read_at + seconds, new
+        return min(max(1.0, self._waited / self._usual), FACTOR_MAX)
+
+
+@contextlib.contextmanager
+def stretching(factor: Callable[[], float]) -> Iterator[None]:
+    """Stretch by this factor within the block, and in the tasks that are started from it."""
+    token = _factor.set(factor)
+    try:
+        yield
+    finally:
+        _factor.reset(token)
+
+
+def is_starved() -> bool:
+    """Whether this process now waits longer for a processor than usual."""
+    return _factor.get()() > 1
+
+
+def stretched(seconds: float) -> float:
+    """A timeout or the period of a check, made longer while this process is starved."""
+    return max(seconds, min(seconds * _factor.get()(), STRETCHED_SECONDS_MAX))

@@ -1,0 +1,69 @@
+"""A busy machine makes a cluster slow, not broken.
+
+Computing takes no simulated time, so each component is instead stopped for most of the time.
+"""
+
+import pytest
+import trio
+
+from k8slite.api.kinds import LEASES, NODES
+from k8slite.cluster.timings import FAST
+from k8slite.lab.clusters.simulated.cluster import ClusterConfig, run_cluster
+from raftkv.base.starvation import stretching
+
+ROLES = ("raft", "apiserver", "scheduler", "controller-manager")
+CONFIG = ClusterConfig(apiservers=3, schedulers=2, controller_managers=2, timings=FAST)
+
+
+def changes_in_starvation(factor):
+    """The terms, holders of Leases and conditions of nodes that differ afterwards."""
+    now = [1.0]
+
+    async def starve(world, name):
+        rng, host = world.rng(name), world.hosts[name]
+        while True:
+            world.pause(host)
+            try:
+                await trio.sleep(rng.uniform(0.1, 0.8))
+            finally:
+                world.resume(host)
+            await trio.sleep(0.02)
+
+    async def state(cluster):
+        client = cluster.client()
+        found = {"raft": cluster.running[await cluster.wait_leader("raft")].term}
+        for role in ROLES[2:]:
+            await cluster.wait_leader(role)
+            found[role] = (await client.get(LEASES, f"kube-{role}", "kube-system"))["spec"][
+                "leaseTransitions"
+            ]
+        for node in (await client.list(NODES)).items:
+            conditions = node["status"]["conditions"]
+            found[node["metadata"]["name"]] = [each["lastTransitionTime"] for each in conditions]
+        return found
+
+    async def scenario(cluster):
+        before = await state(cluster)
+        now[0] = factor
+        await trio.sleep(1)  # a real meter also rises before the delays are at their longest
+        async with trio.open_nursery() as nursery:
+            for role in (*ROLES, "node"):
+                for name in cluster.config.hosts_of(role):
+                    nursery.start_soon(starve, cluster.world, name)
+            await trio.sleep(40)
+            nursery.cancel_scope.cancel()
+        after = await state(cluster)
+        return {name for name in before if before[name] != after[name]}
+
+    with stretching(lambda: now[0]):
+        return run_cluster(0, scenario, CONFIG).result
+
+
+@pytest.mark.slow
+def test_starved_components_keep_their_leaders_and_nodes():
+    assert changes_in_starvation(8.0) == set()
+
+
+@pytest.mark.slow
+def test_they_would_not_with_their_usual_timeouts():
+    assert changes_in_starvation(1.0) >= {"scheduler", "controller-manager"}
