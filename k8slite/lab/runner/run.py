@@ -14,11 +14,11 @@ from typing import Any, Final
 
 import trio
 
-from k8slite.lab.base.objects import Objects, Refused
 from k8slite.lab.base.user_code import first_error, user_error
 from k8slite.lab.checkers.table import EXPECTATION, always_applied
 from k8slite.lab.faults.world import FaultWorld
 from k8slite.lab.journal import End, JournalWriter, Phase, Run, Step
+from k8slite.lab.objects.client import Objects, Refused
 from k8slite.lab.runner.nemesis import open_nemesis
 from k8slite.lab.runner.observers import Observers, open_observers
 from k8slite.lab.runner.setup import set_up

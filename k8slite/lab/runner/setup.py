@@ -9,8 +9,8 @@ import trio
 
 from k8slite.api.meta import Obj
 from k8slite.lab.base.fields import Invalid, duration_text
-from k8slite.lab.base.objects import Objects, Refused
 from k8slite.lab.journal import JournalWriter, Note
+from k8slite.lab.objects.client import Objects, Refused
 from k8slite.lab.runner.steps import describe_step, run_command
 from k8slite.lab.scenario.steps import Run
 from k8slite.lab.scenario.values import Scenario

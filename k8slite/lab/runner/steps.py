@@ -11,10 +11,11 @@ import trio
 
 from k8slite.lab.base.command_field import command_text
 from k8slite.lab.base.fields import duration_text
-from k8slite.lab.base.objects import Objects, Refused, label_of
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.table import CONDITIONS
 from k8slite.lab.journal import JournalWriter, LogLine, Step
+from k8slite.lab.objects.client import Objects, Refused
+from k8slite.lab.objects.requests import label_of
 from k8slite.lab.runner.nemesis import Nemesis
 from k8slite.lab.runner.observers import look
 from k8slite.lab.scenario import steps as s

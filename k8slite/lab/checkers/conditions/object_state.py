@@ -29,6 +29,7 @@ from k8slite.lab.base.fields import (
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.journal import Journal
 from k8slite.lab.journal.verdict import Check, Subject
+from k8slite.lab.objects.states import condition_state
 
 
 def _read_scalar(value: Any) -> str:
@@ -134,26 +135,11 @@ def state_of(wanted: ObjectState, objects: Sequence[Obj]) -> tuple[bool, str]:
 def _state(wanted: ObjectState, obj: Obj) -> tuple[bool, str]:
     parts = []
     if wanted.condition:
-        parts.append(_condition(wanted.condition, obj))
+        parts.append(condition_state(obj, wanted.condition))
     if wanted.path:
         parts.append(_field(wanted, find(obj, wanted.path)))
     wrong = [seen for ok, seen in parts if not ok]
     return not wrong, ", ".join(wrong or [seen for _, seen in parts]) or "it exists"
-
-
-def _condition(text: str, obj: Obj) -> tuple[bool, str]:
-    """As `kubectl wait --for=condition=...`: without regard to case, and only if it is current."""
-    name, _, status = text.partition("=")
-    for each in find(obj, ".status.conditions[*]"):
-        if isinstance(each, dict) and str(each.get("type")).lower() == name.lower():
-            observed = each.get("observedGeneration", obj["status"].get("observedGeneration"))
-            if isinstance(observed, int) and observed < meta.generation(obj):
-                return False, f"{each['type']} is from an earlier generation"
-            ok, message = _text(each.get("status")).lower() == (status or "true").lower(), ""
-            if not ok and each.get("message"):
-                message = f" ({each['message']})"
-            return ok, f"{each['type']} is {each.get('status')}{message}"
-    return False, f"it has no condition {name}"
 
 
 def _field(wanted: ObjectState, values: list[Any]) -> tuple[bool, str]:

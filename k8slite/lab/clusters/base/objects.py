@@ -15,9 +15,10 @@ import attrs
 from k8slite.api.encoding import yaml_codec
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
-from k8slite.lab.clusters.base.expectations import NOT_YET, Expectation
 from k8slite.lab.clusters.base.manifests import Manifests, read_manifests
-from k8slite.lab.clusters.base.rest import Resource, Rest, UnknownResource
+from k8slite.lab.clusters.base.rest import Rest
+from k8slite.lab.objects.requests import Resource, UnknownResource, is_transient, label_of
+from k8slite.lab.objects.states import NOT_YET, Expectation
 from raftkv.base.duration import Duration, seconds_of
 
 __all__ = ["Objects", "Target", "WaitFailed"]
@@ -32,14 +33,12 @@ LOOK_AGAIN_SECONDS: Final = (0.005, 0.1)
 """The first and the longest pause between two looks."""
 ANSWER_SECONDS: Final = 5.0
 """How long a wait lets the API server take, even after its own timeout."""
-APPLY: Final = {"fieldManager": "k8slite-test", "fieldValidation": "Strict"}
 PATCH_TYPES: Final = {
     "merge": "application/merge-patch+json",
     "strategic": "application/strategic-merge-patch+json",
     "json": "application/json-patch+json",
 }
 NOT_FOUND: Final = 404
-TRANSIENT: Final = (429, 500, 503, 504)
 
 
 class WaitFailed(AssertionError, TimeoutError):
@@ -76,18 +75,8 @@ class Objects:
         return [self._apply(obj, namespace) for obj in objects]
 
     def _apply(self, obj: Obj, namespace: str) -> Obj:
-        resource, space, name = self._locate(obj, namespace)
-        # An object that was read from the cluster can be applied again.
-        metadata = {k: v for k, v in obj["metadata"].items() if k != "managedFields"}
-        metadata.pop("resourceVersion", None)
-        obj = {**obj, "metadata": metadata}
-        path = f"{resource.path(space, name)}?{urlencode(APPLY)}"
-        stored: Obj
-        if name:
-            apply = "application/apply-patch+yaml"
-            stored = self._rest.request("PATCH", f"{path}&force=true", obj, apply)
-        else:
-            stored = self._rest.request("POST", path, obj)
+        resource, space, _ = self._locate(obj, namespace)
+        stored: Obj = self._rest.request(*resource.apply(obj, space, "k8slite-test"))
         if resource.kind == "CustomResourceDefinition":
             return self.wait_for(stored, "Established")
         return stored
@@ -138,8 +127,7 @@ class Objects:
             for each in objects:
                 resource, space, name = self._locate_one(each, namespace)
                 try:
-                    options = {"propagationPolicy": "Background"}
-                    self._rest.request("DELETE", resource.path(space, name), options)
+                    self._rest.request(*resource.delete(space, name))
                 except ApiError as error:
                     if error.code != NOT_FOUND:
                         raise
@@ -177,7 +165,7 @@ class Objects:
                 f", with finalizers {finalizers}" if finalizers else ""
             ), obj
 
-        return self._wait(_name_of(target), look, timeout)
+        return self._wait(target if isinstance(target, str) else label_of(target), look, timeout)
 
     def wait_for_all(
         self,
@@ -236,7 +224,7 @@ class Objects:
             except UnknownResource as error:  # an operator may be about to install it
                 problem = str(error)
             except (ApiError, OSError) as error:
-                if isinstance(error, ApiError) and error.code not in TRANSIENT:
+                if isinstance(error, ApiError) and not is_transient(error):
                     raise
                 problem = f"the API server does not answer ({error})"
             if hopeless or time.monotonic() >= deadline:
@@ -263,12 +251,6 @@ class Objects:
         if not name:
             raise ValueError(f"which {resource.kind}? Name it as {resource.kind.lower()}/NAME")
         return resource, space, name
-
-
-def _name_of(target: Target) -> str:
-    if isinstance(target, str):
-        return target
-    return f"{target['kind'].lower()}/{target['metadata'].get('name')}"
 
 
 def _is_name(text: str) -> bool:

@@ -9,50 +9,23 @@ import ssl
 import threading
 from collections.abc import Iterator
 from typing import Any, Final
-from urllib.parse import quote
-
-import attrs
 
 from k8slite.api.status import ApiError, from_status
 from k8slite.cluster.layout import Layout
+from k8slite.lab.objects.requests import (
+    DISCOVERY,
+    JSON,
+    Resource,
+    UnknownResource,
+    find_resource,
+    resources_in,
+)
 
 __all__ = ["Resource", "Rest", "UnknownResource"]
 __tracebackhide__ = True  # pytest then shows the line of the test that has failed
 
 REQUEST_SECONDS: Final = 70.0
 """A little longer than the API server's own limit."""
-JSON: Final = "application/json"
-DISCOVERY: Final = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
-
-
-class UnknownResource(LookupError):
-    """The cluster serves no such kind."""
-
-
-@attrs.frozen
-class Resource:
-    """A kind in one version, as discovery describes it."""
-
-    group: str
-    version: str
-    kind: str
-    plural: str
-    namespaced: bool
-    verbs: tuple[str, ...]
-    aliases: tuple[str, ...]
-    """All names that kubectl accepts for it, in lower case."""
-
-    @property
-    def api_version(self) -> str:
-        return f"{self.group}/{self.version}" if self.group else self.version
-
-    def path(self, namespace: str | None = None, name: str = "") -> str:
-        """The path of an object or a list. Without a namespace: of all namespaces."""
-        parts = ["apis" if self.group else "api", self.api_version]
-        if self.namespaced and namespace:
-            parts += "namespaces", quote(namespace, safe="")
-        parts += self.plural, quote(name, safe=":")
-        return "/" + "/".join(filter(None, parts))
 
 
 class Rest:
@@ -128,7 +101,7 @@ class Rest:
     def resources(self) -> list[Resource]:
         """Ask the server for all kinds, each group with its preferred version first."""
         documents = [self.request("GET", path, accept=DISCOVERY) for path in ("/api", "/apis")]
-        self._resources = [each for document in documents for each in _resources_in(document)]
+        self._resources = [each for document in documents for each in resources_in(document)]
         return self._resources
 
     def resource(self, name: str, api_version: str = "") -> Resource:
@@ -136,15 +109,10 @@ class Rest:
 
         Raises UnknownResource.
         """
-        for is_cached in (True, False):
-            for each in self._resources if is_cached else self.resources():
-                if name.lower() in each.aliases and api_version in ("", each.api_version):
-                    return each
-        version = f" in version {api_version}" if api_version else ""
-        raise UnknownResource(
-            f"the cluster has no kind {name!r}{version}: check the spelling, or apply its "
-            "CustomResourceDefinition first"
-        )
+        try:
+            return find_resource(self._resources, name, api_version)
+        except UnknownResource:
+            return find_resource(self.resources(), name, api_version)
 
 
 def _is_open(connection: http.client.HTTPSConnection) -> bool:
@@ -159,26 +127,3 @@ def _is_open(connection: http.client.HTTPSConnection) -> bool:
     except OSError:
         pass
     return False
-
-
-def _resources_in(document: dict[str, Any]) -> Iterator[Resource]:
-    for item in document.get("items") or ():
-        group = item["metadata"].get("name", "")
-        for version in item.get("versions") or ():
-            for each in version.get("resources") or ():
-                kind = (each.get("responseKind") or {}).get("kind", "")
-                names = each["resource"], each.get("singularResource") or kind, kind
-                suffixes = "", f".{group}", f".{version['version']}.{group}"
-                yield Resource(
-                    group,
-                    version["version"],
-                    kind,
-                    each["resource"],
-                    each["scope"] == "Namespaced",
-                    tuple(each["verbs"]),
-                    tuple(
-                        (name + suffix).lower()
-                        for name in (*names, *each.get("shortNames", ()))
-                        for suffix in suffixes
-                    ),
-                )

@@ -17,13 +17,14 @@ from k8slite.api.meta import Obj
 from k8slite.api.selectors import from_object, parse_labels
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.lab.base.objects import label_of, why_not_ready
 from k8slite.lab.checkers import Checker
 from k8slite.lab.checkers.application.serving import streak_of
 from k8slite.lab.checkers.conditions.object_state import ObjectState, state_of
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.journal import FaultEnded, JournalWriter, LoadStarted, Op, Record, WorkloadState
-from k8slite.lab.runner.observers.looking import kind_named
+from k8slite.lab.objects.client import kind_named
+from k8slite.lab.objects.requests import label_of
+from k8slite.lab.objects.states import why_not_ready
 from k8slite.lab.runner.observers.pods import PodObserver, containers_of
 
 __all__ = ["ApplicationObserver"]

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 import trio
 
 from k8slite.api import meta
-from k8slite.api.kinds import KIND, NAMESPACES, Kind, by_name
+from k8slite.api.kinds import KIND, NAMESPACES
 from k8slite.api.status import ApiError
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
@@ -19,11 +19,13 @@ from k8slite.lab.checkers.conditions.command import CommandProbe
 from k8slite.lab.checkers.conditions.condition import NO_ANSWER, Condition
 from k8slite.lab.checkers.conditions.http import HttpProbe
 from k8slite.lab.checkers.conditions.object_state import ObjectState, state_of
+from k8slite.lab.objects.client import kind_named
+from k8slite.lab.objects.requests import is_transient
 from k8slite.lab.world import World, WorldError
 from raftkv.base.host import Address
 from raftkv.base.http.client import Connection, ConnectionLost, encode_request
 
-__all__ = ["Look", "kind_named", "look", "look_with", "why_impossible"]
+__all__ = ["Look", "look", "look_with", "why_impossible"]
 
 BODY_BYTES_MAX: Final = 4 * 1024 * 1024
 OUTPUT_LINES: Final = 10
@@ -79,7 +81,7 @@ async def _objects(client: Client, wanted: ObjectState) -> Look:
             )
             return Look(*state_of(wanted, found.items))
         except REQUEST_ERRORS as error:
-            if isinstance(error, ApiError) and error.code < 500 and error.code != 429:
+            if isinstance(error, ApiError) and not is_transient(error):
                 return Look(False, error.message)
         await trio.sleep(RETRY_SECONDS)
 
@@ -93,22 +95,6 @@ async def why_impossible(client: Client, wanted: ObjectState) -> tuple[str, str]
     names = [meta.name(each) for each in (await client.list(NAMESPACES)).items]
     if kind.namespaced and wanted.namespace not in names:
         return "namespace", unknown("namespace", wanted.namespace, names)
-    return None
-
-
-async def kind_named(client: Client, word: str) -> Kind | None:
-    """The built-in or custom kind that kubectl would take this word for."""
-    if kind := by_name(word):
-        return kind
-    word = word.lower()
-    definitions = await client.list(KIND["customresourcedefinitions.apiextensions.k8s.io"])
-    for spec in (each["spec"] for each in definitions.items):
-        names, group = spec["names"], spec["group"]
-        words = (names["plural"], names["kind"].lower(), *names.get("shortNames", ()))
-        served = [each["name"] for each in spec["versions"] if each["served"]]
-        if served and word.removesuffix(f".{group}") in (*words, names.get("singular")):
-            namespaced = spec["scope"] == "Namespaced"
-            return Kind(group, served[0], names["kind"], names["plural"], namespaced=namespaced)
     return None
 
 

@@ -1,0 +1,134 @@
+"""Applies, reads and deletes the objects of a scenario, through an API that may be away."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterable
+from typing import Final
+
+import attrs
+import orjson
+import trio
+
+from k8slite.api.kinds import PODS, Kind, by_gvk, by_name
+from k8slite.api.meta import Obj
+from k8slite.api.status import ApiError
+from k8slite.client.client import Client, error_of
+from k8slite.client.errors import REQUEST_ERRORS, ClientError
+from k8slite.lab.objects import requests as r
+from k8slite.lab.objects.requests import label_of
+from k8slite.lab.objects.states import why_not_ready, why_not_started
+
+__all__ = ["Objects", "Refused", "kind_named"]
+
+MANAGER: Final = "k8slite-chaos"
+RETRY_SECONDS: Final = 0.25
+ATTEMPT_SECONDS: Final = 10.0
+SETTLE_SECONDS: Final = 5.0
+"""For so long 403 and 404 are retried: a new kind, or the account of a new namespace, may come."""
+FIRST: Final = ("Namespace", "CustomResourceDefinition")
+
+
+class Refused(Exception):
+    """The API refuses a manifest. The message is for the user."""
+
+
+@attrs.define
+class Objects:
+    """Changes objects. It retries while the API is away, so the caller limits the time."""
+
+    _client: Client
+    created: list[Obj] = attrs.field(factory=list)
+    """The objects that did not exist before they were applied."""
+
+    async def apply(self, objects: Iterable[Obj]) -> list[Obj]:
+        """Apply on the server, and return the objects as they are stored. Raises Refused."""
+        applied = []
+        for obj in sorted(objects, key=lambda each: each["kind"] not in FIRST):
+            status, stored = await self._send(obj, _apply)
+            applied.append(stored)
+            if status == 201:
+                self.created.append(stored)
+        return applied
+
+    async def delete(self, objects: Iterable[Obj]) -> None:
+        """Delete those that exist, without waiting until they are gone. Raises Refused."""
+        for obj in reversed(list(objects)):
+            if obj["metadata"].get("name"):
+                await self._send(obj, _delete)
+
+    async def problem_of(self, obj: Obj) -> str:
+        """Why an object is not ready, or "" if it is. Raises Refused."""
+        _, stored = await self._send(obj, _get)
+        problem = why_not_ready(stored)
+        return problem and f"{label_of(obj)}: {problem}"
+
+    async def pod_problem(self, namespace: str | None) -> str:
+        """Why a pod of the namespace does not start, if one says so."""
+        with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(ATTEMPT_SECONDS):
+            for pod in (await self._client.list(PODS, namespace)).items:
+                if problem := why_not_started(pod):
+                    return f"{label_of(pod)}: {problem}"
+        return ""
+
+    async def _send(
+        self, obj: Obj, make: Callable[[r.Resource, str, Obj], r.Request]
+    ) -> tuple[int, Obj]:
+        """The status and the answer of the request that `make` makes for an object."""
+        settled_at = trio.current_time() + SETTLE_SECONDS
+        namespace = obj["metadata"].get("namespace") or "default"
+        while True:
+            try:
+                with trio.fail_after(ATTEMPT_SECONDS):
+                    resource = await _resource(self._client, obj["kind"], obj["apiVersion"])
+                    return await _exchange(self._client, make(resource, namespace, obj))
+            except (ApiError, r.UnknownResource) as raised:
+                error = raised if isinstance(raised, ApiError) else ApiError(404, "", str(raised))
+                if make is _delete and error.code == 404:
+                    return error.code, obj
+                may_settle = error.code in (403, 404, 409) and trio.current_time() < settled_at
+                if not r.is_transient(error) and not may_settle:
+                    raise Refused(f"{label_of(obj)}: {error.message}") from None
+            except (ClientError, trio.TooSlowError):
+                pass
+            await trio.sleep(RETRY_SECONDS)
+
+
+def _apply(resource: r.Resource, namespace: str, obj: Obj) -> r.Request:
+    return resource.apply(obj, namespace, MANAGER)
+
+
+def _delete(resource: r.Resource, namespace: str, obj: Obj) -> r.Request:
+    return resource.delete(namespace, obj["metadata"]["name"])
+
+
+def _get(resource: r.Resource, namespace: str, obj: Obj) -> r.Request:
+    return r.Request("GET", resource.path(namespace, obj["metadata"]["name"]))
+
+
+async def _exchange(client: Client, request: r.Request, accept: str = r.JSON) -> tuple[int, Obj]:
+    method, path, body, content_type = request
+    data = None if body is None else orjson.dumps(body, str)
+    response = await client.raw(method, path, data, content_type=content_type, accept=accept)
+    if response.status >= 300:
+        raise error_of(response)
+    return response.status, orjson.loads(response.body)
+
+
+async def _resource(client: Client, name: str, api_version: str = "") -> r.Resource:
+    """Built-in kinds need no discovery. Raises UnknownResource."""
+    if kind := by_gvk(api_version, name):
+        return r.Resource(kind.group, kind.version, kind.kind, kind.plural, kind.namespaced)
+    _, document = await _exchange(client, r.Request("GET", "/apis"), r.DISCOVERY)
+    return r.find_resource(r.resources_in(document), name, api_version)
+
+
+async def kind_named(client: Client, word: str) -> Kind | None:
+    """The built-in or custom kind that kubectl would take this word for."""
+    if kind := by_name(word):
+        return kind
+    try:
+        found = await _resource(client, word)
+    except r.UnknownResource:
+        return None
+    return Kind(found.group, found.version, found.kind, found.plural, namespaced=found.namespaced)
