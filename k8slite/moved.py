@@ -588,6 +588,8 @@ NAMES: Final[dict[str, dict[str, str]]] = {
     "k8slite.kubelet.node.agents": {"look": "check"},
     "k8slite.kubelet.node.heartbeat": {"Heartbeat.hurry": "trigger_now"},
     "k8slite.kubelet.plugins.registry": {"PluginRegistry.look": "check"},
+    "k8slite.lab.objects.client": {"Objects": "ObjectClient", "Refused": "ManifestRefused"},
+    "k8slite.lab.scenario.values": {"Cluster": "WantedCluster"},
     "k8slite.lab.workloads.table": {
         "Load": "k8slite.lab.workloads.workload:Workload",
         "NAME": "k8slite.lab.base.fields:NAME",

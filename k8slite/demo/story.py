@@ -20,7 +20,7 @@ from k8slite.lab.base.fields import Invalid
 from k8slite.lab.experiments.batch import run_and_show
 from k8slite.lab.experiments.experiment import Experiment, plan
 from k8slite.lab.scenario.files import read_scenario, shipped
-from k8slite.lab.scenario.values import Cluster
+from k8slite.lab.scenario.values import WantedCluster
 from k8slite.lab.world import WorldError
 
 __all__ = ["tell"]
@@ -53,8 +53,10 @@ def tell(up: list[str]) -> int:
 
 def _plan(up: list[str]) -> Experiment:
     flags = vars(parse_flags(up))
-    given = {name: flags[name] for name in attrs.fields_dict(Cluster) if flags[name] is not None}
-    cluster = Cluster(**{"fast": False, **given})
+    given = {
+        name: flags[name] for name in attrs.fields_dict(WantedCluster) if flags[name] is not None
+    }
+    cluster = WantedCluster(**{"fast": False, **given})
     try:
         experiment = plan(attrs.evolve(read_scenario(shipped()[NAME]), cluster=cluster))
     except Invalid as error:

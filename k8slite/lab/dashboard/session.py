@@ -19,7 +19,7 @@ from k8slite.lab.faults.world import FaultWorld
 from k8slite.lab.journal import JournalWriter, Note
 from k8slite.lab.runner.nemesis import Nemesis, open_nemesis
 from k8slite.lab.runner.observers import open_observers
-from k8slite.lab.scenario.values import Cluster, Scenario
+from k8slite.lab.scenario.values import Scenario, WantedCluster
 from k8slite.lab.workloads import NotReady, open_loads
 from k8slite.lab.workloads.loads import open_clients
 from k8slite.lab.workloads.workload import Workload
@@ -85,7 +85,7 @@ async def open_dashboard(
 
 
 def _template(spec: ClusterSpec, loads: Sequence[Workload]) -> Scenario:
-    cluster = Cluster(
+    cluster = WantedCluster(
         control_planes=spec.control_planes,
         nodes=spec.nodes,
         zones=spec.zones,

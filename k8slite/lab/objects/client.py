@@ -19,7 +19,7 @@ from k8slite.lab.objects import requests as r
 from k8slite.lab.objects.requests import label_of
 from k8slite.lab.objects.states import why_not_ready, why_not_started
 
-__all__ = ["Objects", "Refused", "kind_named"]
+__all__ = ["ObjectClient", "ManifestRefused", "kind_named"]
 
 MANAGER: Final = "k8slite-chaos"
 RETRY_SECONDS: Final = 0.25
@@ -29,12 +29,12 @@ SETTLE_SECONDS: Final = 5.0
 FIRST: Final = ("Namespace", "CustomResourceDefinition")
 
 
-class Refused(Exception):
+class ManifestRefused(Exception):
     """The API refuses a manifest. The message is for the user."""
 
 
 @attrs.define
-class Objects:
+class ObjectClient:
     """Changes objects. It retries while the API is away, so the caller limits the time."""
 
     _client: Client
@@ -42,7 +42,7 @@ class Objects:
     """The objects that did not exist before they were applied."""
 
     async def apply(self, objects: Iterable[Obj]) -> list[Obj]:
-        """Apply on the server, and return the objects as they are stored. Raises Refused."""
+        """Apply on the server, and return the stored objects. Raises ManifestRefused."""
         applied = []
         for obj in sorted(objects, key=lambda each: each["kind"] not in FIRST):
             status, stored = await self._send(obj, _apply)
@@ -52,13 +52,13 @@ class Objects:
         return applied
 
     async def delete(self, objects: Iterable[Obj]) -> None:
-        """Delete those that exist, without waiting until they are gone. Raises Refused."""
+        """Delete those that exist, without waiting until they are gone. Raises ManifestRefused."""
         for obj in reversed(list(objects)):
             if obj["metadata"].get("name"):
                 await self._send(obj, _delete)
 
     async def problem_of(self, obj: Obj) -> str:
-        """Why an object is not ready, or "" if it is. Raises Refused."""
+        """Why an object is not ready, or "" if it is. Raises ManifestRefused."""
         _, stored = await self._send(obj, _get)
         problem = why_not_ready(stored)
         return problem and f"{label_of(obj)}: {problem}"
@@ -88,7 +88,7 @@ class Objects:
                     return error.code, obj
                 may_settle = error.code in (403, 404, 409) and trio.current_time() < settled_at
                 if not r.is_transient(error) and not may_settle:
-                    raise Refused(f"{label_of(obj)}: {error.message}") from None
+                    raise ManifestRefused(f"{label_of(obj)}: {error.message}") from None
             except (ClientError, trio.TooSlowError):
                 pass
             await trio.sleep(RETRY_SECONDS)

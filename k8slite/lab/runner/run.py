@@ -18,7 +18,7 @@ from k8slite.lab.base.user_code import first_error, user_error
 from k8slite.lab.checkers.table import EXPECTATION, always_applied
 from k8slite.lab.faults.world import FaultWorld
 from k8slite.lab.journal import End, JournalWriter, Phase, Run, Step
-from k8slite.lab.objects.client import Objects, Refused
+from k8slite.lab.objects.client import ManifestRefused, ObjectClient
 from k8slite.lab.runner.nemesis import open_nemesis
 from k8slite.lab.runner.observers import Observers, open_observers
 from k8slite.lab.runner.setup import set_up
@@ -135,11 +135,14 @@ async def _wait_healthy(world: FaultWorld, observers: Observers) -> None:
 
 
 @contextlib.asynccontextmanager
-async def _open_objects(world: FaultWorld, keep: bool) -> AsyncIterator[Objects]:
+async def _open_objects(world: FaultWorld, keep: bool) -> AsyncIterator[ObjectClient]:
     async with world.open_api() as client:
-        objects = Objects(client)
+        objects = ObjectClient(client)
         try:
             yield objects
         finally:
-            with trio.move_on_after(CLEAN_SECONDS, shield=True), contextlib.suppress(Refused):
+            with (
+                trio.move_on_after(CLEAN_SECONDS, shield=True),
+                contextlib.suppress(ManifestRefused),
+            ):
                 await objects.delete([] if keep else objects.created)

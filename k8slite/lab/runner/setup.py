@@ -10,7 +10,7 @@ import trio
 from k8slite.api.meta import Obj
 from k8slite.lab.base.fields import Invalid, duration_text
 from k8slite.lab.journal import JournalWriter, Note
-from k8slite.lab.objects.client import Objects, Refused
+from k8slite.lab.objects.client import ManifestRefused, ObjectClient
 from k8slite.lab.runner.steps import describe_step, run_command
 from k8slite.lab.scenario.steps import Run
 from k8slite.lab.scenario.values import Scenario
@@ -19,13 +19,13 @@ from k8slite.lab.world import World
 
 __all__ = ["set_up"]
 
-LOOK_SECONDS: Final = 0.2
+POLL_SECONDS: Final = 0.2
 NOTE_SECONDS: Final = 10.0
 
 
 @attrs.define
 class _Waiting:
-    objects: Objects
+    objects: ObjectClient
     journal: JournalWriter
     applied: list[Obj] = attrs.field(factory=list)
     problem: str = "the API does not answer"
@@ -38,7 +38,7 @@ class _Waiting:
                 if trio.current_time() > note_at:
                     note_at += NOTE_SECONDS
                     self.journal.write(Note(self.journal.now(), f"waiting for {await self.why()}"))
-                await trio.sleep(LOOK_SECONDS)
+                await trio.sleep(POLL_SECONDS)
 
     async def why(self) -> str:
         namespaces = (obj["metadata"].get("namespace") for obj in self.applied)
@@ -49,7 +49,7 @@ class _Waiting:
 
 
 async def set_up(
-    scenario: Scenario, world: World, objects: Objects, journal: JournalWriter
+    scenario: Scenario, world: World, objects: ObjectClient, journal: JournalWriter
 ) -> None:
     """Raises NotReady, and Invalid if the API refuses a manifest.
 
@@ -70,7 +70,7 @@ async def set_up(
                     waiting.applied += await objects.apply(entry.objects)
             await waiting.until_ready()
             return
-    except Refused as error:
+    except ManifestRefused as error:
         raise Invalid(f"the API refuses {error}", "spec", "setup", index) from None
     limit = duration_text(scenario.setup_timeout)
     raise NotReady(f"{await waiting.why()}, after {limit} (setupTimeout)")

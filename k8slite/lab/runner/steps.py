@@ -14,7 +14,7 @@ from k8slite.lab.base.fields import duration_text
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.table import CONDITIONS
 from k8slite.lab.journal import JournalWriter, LogLine, Step
-from k8slite.lab.objects.client import Objects, Refused
+from k8slite.lab.objects.client import ManifestRefused, ObjectClient
 from k8slite.lab.objects.requests import label_of
 from k8slite.lab.runner.nemesis import Nemesis
 from k8slite.lab.runner.observers import look
@@ -68,7 +68,7 @@ class _Steps:
     world: World
     journal: JournalWriter
     nemesis: Nemesis
-    objects: Objects
+    objects: ObjectClient
     directory: str
     nursery: trio.Nursery
     """Has the commands in the background. Cancelling it ends all steps."""
@@ -148,7 +148,7 @@ class _Steps:
         try:
             with trio.fail_after(step.timeout):
                 await change(step.manifests.objects)
-        except Refused as error:
+        except ManifestRefused as error:
             return str(error)
         except trio.TooSlowError:
             return f"the API did not accept it within {duration_text(step.timeout)}"
@@ -160,7 +160,7 @@ async def run_steps(
     world: World,
     journal: JournalWriter,
     nemesis: Nemesis,
-    objects: Objects,
+    objects: ObjectClient,
     directory: str,
 ) -> None:
     """Run expanded steps, and let their faults run out. A step that fails ends all others."""

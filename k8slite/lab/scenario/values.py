@@ -25,13 +25,13 @@ from k8slite.lab.workloads.api import ApiLoad
 from k8slite.lab.workloads.table import LOAD
 from k8slite.lab.workloads.workload import Abilities, Workload
 
-__all__ = ["SEED", "Cluster", "Scenario"]
+__all__ = ["SEED", "WantedCluster", "Scenario"]
 
 SEED: Final = integer(0, 2**63 - 1)
 
 
 @attrs.frozen(kw_only=True)
-class Cluster:
+class WantedCluster:
     """The cluster that is made for the run. The fields are the flags of `k8slite up`."""
 
     control_planes: int = option(integer(1, 9), "the number of control planes (default: 3)", 3)
@@ -58,7 +58,7 @@ class Scenario:
     plugins: tuple[str, ...] = option(
         list_of(TEXT), "Python files with your own faults, workloads and checkers", ()
     )
-    cluster: Cluster = option(record(Cluster), "not used with --name", Cluster())
+    cluster: WantedCluster = option(record(WantedCluster), "not used with --name", WantedCluster())
     setup: tuple[Manifests | Run, ...] = option(
         None, "files of manifests, or `run: COMMAND`; the steps wait until all is ready", ()
     )

@@ -29,8 +29,8 @@ Target = str | Mapping[str, Any]
 """An object as kubectl names it ("deployment/web"), or the object itself."""
 
 WAIT_SECONDS: Final = 30.0
-LOOK_AGAIN_SECONDS: Final = (0.005, 0.1)
-"""The first and the longest pause between two looks."""
+POLL_SECONDS: Final = (0.005, 0.1)
+"""The first and the longest pause between two polls."""
 ANSWER_SECONDS: Final = 5.0
 """How long a wait lets the API server take, even after its own timeout."""
 PATCH_TYPES: Final = {
@@ -151,7 +151,7 @@ class Objects:
         """
         expectation = Expectation(condition, fields or {}, check)
 
-        def look() -> tuple[str, Obj]:
+        def poll() -> tuple[str, Obj]:
             try:
                 obj = self.get(target, namespace=namespace)
             except ApiError as error:
@@ -165,7 +165,7 @@ class Objects:
                 f", with finalizers {finalizers}" if finalizers else ""
             ), obj
 
-        return self._wait(target if isinstance(target, str) else label_of(target), look, timeout)
+        return self._wait(target if isinstance(target, str) else label_of(target), poll, timeout)
 
     def wait_for_all(
         self,
@@ -182,7 +182,7 @@ class Objects:
         """Wait until `count` objects (None: one or more) match, each as in `wait_for`."""
         expectation = Expectation(condition, fields or {}, check)
 
-        def look() -> tuple[str, builtins.list[Obj]]:
+        def poll() -> tuple[str, builtins.list[Obj]]:
             found = self.list(kind, namespace=namespace, selector=selector)
             names = [obj["metadata"]["name"] for obj in found]
             if not found if count is None else len(found) != count:
@@ -191,7 +191,7 @@ class Objects:
             return "; ".join(f"{name}: {problem}" for name, problem in problems if problem), found
 
         what = " ".join(str(word) for word in (count, kind, selector) if word not in (None, ""))
-        return self._wait(what, look, timeout)
+        return self._wait(what, poll, timeout)
 
     def eventually(self, check: Callable[[], T], *, timeout: Duration = WAIT_SECONDS) -> T:
         """Call `check` until it returns something true, and return that. Raises WaitFailed.
@@ -199,26 +199,26 @@ class Objects:
         Missing objects, missing fields and failed assertions count as false.
         """
 
-        def look() -> tuple[str, Any]:
+        def poll() -> tuple[str, Any]:
             try:
                 found = check()
             except (*NOT_YET, ApiError) as error:
                 return f"it raises {error!r}", None
             return "" if found else f"it returns {found!r}", found
 
-        result: T = self._wait(getattr(check, "__name__", "the check"), look, timeout)
+        result: T = self._wait(getattr(check, "__name__", "the check"), poll, timeout)
         return result
 
-    def _wait(self, what: str, look: Callable[[], tuple[str, T]], timeout: Duration) -> T:
-        """Call `look` until it returns no problem. Outages of the API are waited out."""
+    def _wait(self, what: str, poll: Callable[[], tuple[str, T]], timeout: Duration) -> T:
+        """Call `poll` until it returns no problem. Outages of the API are waited out."""
         seconds = seconds_of(timeout)
         deadline = time.monotonic() + seconds
-        pause, pause_max = LOOK_AGAIN_SECONDS
+        pause, pause_max = POLL_SECONDS
         while True:
             hopeless, found = self._why_hopeless(), None
             try:
                 with self._rest.limited(max(deadline - time.monotonic(), ANSWER_SECONDS)):
-                    problem, found = look()
+                    problem, found = poll()
                 if not problem:
                     return found
             except UnknownResource as error:  # an operator may be about to install it

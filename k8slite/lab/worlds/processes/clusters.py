@@ -20,7 +20,7 @@ from k8slite.lab.checkers.conditions.http import HttpProbe
 from k8slite.lab.injection.processes.targets import why_not
 from k8slite.lab.scenario.references import check_targets
 from k8slite.lab.scenario.steps import Inject, walk
-from k8slite.lab.scenario.values import Cluster, Scenario
+from k8slite.lab.scenario.values import Scenario, WantedCluster
 from k8slite.lab.targets.resolution import Process, Snapshot
 from k8slite.lab.workloads.workload import Abilities
 from k8slite.lab.world import NO_SERVICES, WorldError
@@ -28,7 +28,7 @@ from k8slite.lab.world import NO_SERVICES, WorldError
 __all__ = ["check", "find_running", "open_new_cluster", "plan_cluster"]
 
 
-def plan_cluster(wanted: Cluster) -> ClusterSpec:
+def plan_cluster(wanted: WantedCluster) -> ClusterSpec:
     """The cluster that this machine can give, under a new name. Raises Invalid."""
     name = f"chaos-{secrets.token_hex(3)}"
     directory = find(name).root

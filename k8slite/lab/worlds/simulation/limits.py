@@ -16,7 +16,7 @@ from k8slite.lab.faults.values import Fault, Platform
 from k8slite.lab.faults.vocabulary import targets_of
 from k8slite.lab.scenario.references import check_targets
 from k8slite.lab.scenario.steps import Inject, Run, WaitUntil, walk
-from k8slite.lab.scenario.values import Cluster, Scenario
+from k8slite.lab.scenario.values import Scenario, WantedCluster
 from k8slite.lab.targets.notation import (
     CONTROL_ROLES,
     LeaseHolder,
@@ -42,7 +42,7 @@ NO_POD_TRAFFIC: Final = (
 COMPONENT_LEASES: Final = ("kube-scheduler", "kube-controller-manager")
 
 
-def config_of(cluster: Cluster) -> ClusterConfig:
+def config_of(cluster: WantedCluster) -> ClusterConfig:
     """The simulated counterpart of a cluster. Its runtime and its kind of proxy do not matter."""
     return ClusterConfig.like_up(
         control_planes=cluster.control_planes,
@@ -73,7 +73,7 @@ def _parts(scenario: Scenario) -> Iterator[tuple[tuple[Key, ...], object]]:
         yield path, step.until if isinstance(step, WaitUntil) else step
 
 
-def _why_not(part: object, cluster: Cluster) -> str:
+def _why_not(part: object, cluster: WantedCluster) -> str:
     if isinstance(part, Run | CommandProbe):
         return NOT_SIMULATED
     if isinstance(part, HttpProbe) and part.url:

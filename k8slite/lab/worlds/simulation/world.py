@@ -47,7 +47,7 @@ __all__ = ["SimWorld", "run_on", "simulate", "warm_up"]
 TARGET_SECONDS: Final = 5.0
 """How long a fault waits for its target, such as a leader that is being elected."""
 FINISH_SECONDS: Final = 30.0
-LOOK_SECONDS: Final = 0.1
+POLL_SECONDS: Final = 0.1
 FRAMES_SHOWN: Final = 8
 
 
@@ -97,13 +97,13 @@ class SimWorld:
             except NoTarget as error:
                 if not isinstance(error, NotNow) or trio.current_time() >= deadline:
                     raise CannotInject(str(error)) from None
-            await trio.sleep(LOOK_SECONDS)
+            await trio.sleep(POLL_SECONDS)
 
     async def heal(self, injection: Injection) -> Injection:
         ended = self.cluster.end_fault(injection.id)
         with trio.move_on_after(FINISH_SECONDS):
             while not ended.evidence.took_effect and self.cluster.components.unfinished:
-                await trio.sleep(LOOK_SECONDS)
+                await trio.sleep(POLL_SECONDS)
                 ended = self.cluster.inspect_fault(injection.id)
         return ended
 
