@@ -2,7 +2,9 @@
 
 PACKAGES := raftkv netsim k8slite bench
 WITH_VENV := PATH="$(CURDIR)/.venv/bin:$$PATH:/usr/sbin:/sbin"
-PYTEST := $(WITH_VENV) python -m pytest -q -n auto
+# One more than there are processors, since the worker of the serial lane mostly waits.
+WORKERS := $(shell echo $$(($$(nproc) + 1)))
+PYTEST := $(WITH_VENV) python -m pytest -q -n $(WORKERS)
 
 .PHONY: setup test test-long quick lint docs demo soak lock clean
 

@@ -107,14 +107,14 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Any:
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Leave out what `--quick` does not run, and start the slowest tests first in workers."""
+    """Leave out what `--quick` does not run, and assign the others to lanes."""
     if config.getoption("--quick"):
-        heavy = {"slow", "root", "tool"}
+        heavy = {"slow", "root", "tool", "machine", "long"}
         items[:] = [item for item in items if heavy.isdisjoint(m.name for m in item.iter_markers())]
     if hasattr(config, "workerinput"):
-        from tests.sharing import turn_of
+        from tests.sharing import assign_lanes
 
-        items.sort(key=lambda item: turn_of(item.nodeid))
+        assign_lanes(items)
 
 
 def pytest_keyboard_interrupt() -> None:

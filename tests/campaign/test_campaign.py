@@ -17,6 +17,8 @@ import pytest
 
 from tests.campaign.faults import FAULTS
 
+pytestmark = pytest.mark.machine
+
 ROUNDS = ({1: 3, 3: 5},)
 """Those at the same time: seeds, and how many members each has."""
 LEAVE_SECONDS = 60.0

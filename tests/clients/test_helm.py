@@ -10,7 +10,7 @@ import pytest
 from tests.clients.transcript import check
 from tests.k8slite.cluster.real import Cluster, eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.tool("helm")]
+pytestmark = [pytest.mark.machine, pytest.mark.slow, pytest.mark.tool("helm")]
 
 FILES = Path(__file__).parent / "helm"
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"

@@ -19,6 +19,7 @@ from tests.k8slite.cluster.real import Cluster, eventually
 kubernetes = pytest.importorskip("kubernetes")
 pytest.importorskip("kopf")
 pytestmark = [
+    pytest.mark.machine,
     pytest.mark.slow,
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
 ]

@@ -10,6 +10,7 @@ import pytest
 from tests.k8slite.cluster.real import Cluster, eventually
 
 pytestmark = [
+    pytest.mark.machine,
     pytest.mark.slow,
     pytest.mark.filterwarnings("ignore:Kubernetes version .* is not supported:UserWarning"),
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),

@@ -18,7 +18,7 @@ import yaml
 from tests.clients.transcript import check, parse
 from tests.k8slite.cluster.real import Cluster, eventually
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.machine, pytest.mark.slow]
 
 STORIES = Path(__file__).parent / "kubectl"
 

@@ -12,6 +12,7 @@ from tests.k8slite.cluster.real import Cluster, eventually
 
 kubernetes = pytest.importorskip("kubernetes")
 pytestmark = [
+    pytest.mark.machine,
     pytest.mark.slow,
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
 ]

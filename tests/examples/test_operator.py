@@ -7,6 +7,8 @@ import pytest
 
 from tests.k8slite.testing.test_plugin import run
 
+pytestmark = pytest.mark.machine
+
 EXAMPLE = Path(__file__).parents[2] / "examples" / "operator"
 CLEAN = """
 import pytest

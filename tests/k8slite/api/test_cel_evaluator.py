@@ -14,6 +14,8 @@ from k8slite.api.cel import CompileError, EvaluationError, compile_expression
 from k8slite.api.cel.rule_checks import validate_rules
 from k8slite.api.cel.rules import check_rules
 
+pytestmark = pytest.mark.slow
+
 VARIABLES = {"x": {"a": [1, 2]}}
 """Maps have one key, since the reference iterates in an order that changes from run to run."""
 ATOMS = (

@@ -22,6 +22,8 @@ from k8slite.api.status import ApiError, bad_request, invalid
 from k8slite.api.validation.statuses import validate_status_update
 from tests.k8slite.api.random_objects import make
 
+pytestmark = pytest.mark.slow
+
 STORED = [kind for kind in KINDS if "create" in kind.verbs and type_of(kind) is not None]
 NOW = "2026-01-01T00:00:00Z"
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import orjson
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -18,6 +19,8 @@ from k8slite.api.meta import copy
 from k8slite.api.openapi import v3 as openapi
 from k8slite.api.status import ApiError
 from tests.k8slite.api import replay
+
+pytestmark = pytest.mark.slow
 
 PATH = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 NAMES = st.sampled_from(["a", "b", "metadata", "spec", "x-y", "", "namespace"])

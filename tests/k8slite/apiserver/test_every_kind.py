@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import pytest
 import trio.testing
 import yaml
 
@@ -15,6 +16,8 @@ from k8slite.api.meta import Obj, copy
 from k8slite.api.patch.merge_patch import merge_patch
 from tests.k8slite.apiserver.support import Session
 from tests.k8slite.apiserver.test_certificates import request
+
+pytestmark = pytest.mark.slow
 
 HERE = Path(__file__).parent
 TABLE: dict[str, Obj] = yaml.safe_load((HERE / "data" / "every_kind.yaml").read_text())

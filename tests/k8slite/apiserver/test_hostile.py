@@ -34,6 +34,8 @@ from k8slite.apiserver.request.options import decode_continue
 from k8slite.apiserver.store.encryption import Undecipherable, read_encryption
 from tests.k8slite.apiserver.support import Session
 
+pytestmark = pytest.mark.slow
+
 PATIENCE_SECONDS = 60
 NAMESPACE = "/api/v1/namespaces/default"
 MAPS, PATCHED = f"{NAMESPACE}/configmaps", f"{NAMESPACE}/configmaps/m"

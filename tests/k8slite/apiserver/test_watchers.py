@@ -20,6 +20,8 @@ from k8slite.apiserver.watching.events import Interest, Pair, Written
 from k8slite.apiserver.watching.subscription import Connection, Subscription
 from k8slite.apiserver.watching.watcher_groups import WatcherGroup
 
+pytestmark = pytest.mark.slow
+
 OBJECT = b'{"metadata":{"name":"x"}}'
 
 

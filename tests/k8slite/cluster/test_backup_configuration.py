@@ -16,6 +16,8 @@ from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec, Component, Place
 from tests.k8slite.cluster.real import cluster
 
+pytestmark = pytest.mark.machine
+
 KEY, OBJECT = b"/registry/secrets/default/db", b'{"metadata":{"name":"db"}}'
 SECRETS = "/api/v1/namespaces/default/secrets"
 

@@ -14,7 +14,12 @@ import pytest
 from k8slite.cluster.launcher.cleanup import leftovers
 from tests.k8slite.cluster.real import Cluster, cluster, eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.root, pytest.mark.tool("iptables-restore")]
+pytestmark = [
+    pytest.mark.machine,
+    pytest.mark.slow,
+    pytest.mark.root,
+    pytest.mark.tool("iptables-restore"),
+]
 containerd = pytest.mark.tool("containerd")
 PLUGINS = f"/usr/lib/cni:{sys.prefix}/lib/cni"
 NETWORK = Path(__file__).parents[3] / "examples/bridge.conflist"

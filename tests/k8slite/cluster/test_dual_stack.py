@@ -12,7 +12,7 @@ import pytest
 
 from tests.k8slite.cluster.real import Cluster, cluster, eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.root, pytest.mark.tool("runc")]
+pytestmark = [pytest.mark.machine, pytest.mark.slow, pytest.mark.root, pytest.mark.tool("runc")]
 
 DEFAULT = "/api/v1/namespaces/default"
 SERVER = ["sh", "-c", "echo $IPS > /index.html; httpd -f -p [::]:8080 -h /"]

@@ -14,7 +14,12 @@ from tests.certificates import Authority
 from tests.k8slite.cluster.real import Cluster, cluster, eventually
 from tests.raftkv.etcd.processes import etcd_members, etcdctl
 
-pytestmark = [pytest.mark.slow, pytest.mark.tool("etcd"), pytest.mark.tool("etcdctl")]
+pytestmark = [
+    pytest.mark.machine,
+    pytest.mark.slow,
+    pytest.mark.tool("etcd"),
+    pytest.mark.tool("etcdctl"),
+]
 
 SMALL = ("--fast", "--runtime", "process", "--control-planes", "2", "--nodes", "1", "--detach")
 SECRET = "/registry/secrets/default/s"

@@ -4,9 +4,12 @@ import tarfile
 from pathlib import Path
 
 import attrs
+import pytest
 
 from tests.k8slite.cluster.real import cluster
 from tests.ports import free_port
+
+pytestmark = pytest.mark.machine
 
 
 def test_a_directory_of_format_1_opens_and_scales(tmp_path):

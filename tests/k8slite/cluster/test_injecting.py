@@ -12,7 +12,7 @@ from k8slite.lab.injection.processes.remote import RemoteFaults
 from k8slite.testing import ProcessCluster
 from tests.k8slite.cluster.real import cluster, eventually
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.machine, pytest.mark.slow]
 
 
 @pytest.fixture(scope="module")

@@ -20,8 +20,13 @@ import pytest
 from k8slite.cluster.control import NotRunning
 from tests.k8slite.cluster.real import Cluster, cluster, eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.root, pytest.mark.tool("runc"),
-              pytest.mark.tool("iptables-restore")]  # fmt: skip
+pytestmark = [
+    pytest.mark.machine,
+    pytest.mark.slow,
+    pytest.mark.root,
+    pytest.mark.tool("runc"),
+    pytest.mark.tool("iptables-restore"),
+]
 
 MOMENTS: Final = 10
 OCI: Final = ("--fast", "--runtime", "oci", "--control-planes", "1", "--nodes", "1")

@@ -10,6 +10,8 @@ from k8slite.cluster.host import capabilities, user_namespace
 from k8slite.cluster.host.capabilities import UnsupportedOption, choose
 from k8slite.cluster.host.user_namespace import subordinate_ids
 
+pytestmark = pytest.mark.machine
+
 
 @pytest.fixture
 def user(monkeypatch: pytest.MonkeyPatch) -> pytest.MonkeyPatch:

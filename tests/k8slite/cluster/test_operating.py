@@ -13,6 +13,8 @@ import pytest
 
 from tests.k8slite.cluster.real import cluster, eventually
 
+pytestmark = pytest.mark.machine
+
 MAPS = "/api/v1/namespaces/default/configmaps"
 
 

@@ -14,8 +14,13 @@ import pytest
 from k8slite.cluster.launcher.cleanup import leftovers
 from tests.k8slite.cluster.real import Cluster, cluster, eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.root, pytest.mark.tool("runc"),
-              pytest.mark.tool("iptables-restore")]  # fmt: skip
+pytestmark = [
+    pytest.mark.machine,
+    pytest.mark.slow,
+    pytest.mark.root,
+    pytest.mark.tool("runc"),
+    pytest.mark.tool("iptables-restore"),
+]
 
 NAMESPACES = Path("/run/netns")
 OCI = ("--fast", "--runtime", "oci", "--control-planes", "1", "--nodes", "1")

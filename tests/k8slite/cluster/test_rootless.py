@@ -11,7 +11,7 @@ import pytest
 
 from tests.k8slite.cluster.real import Cluster, cluster, eventually
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.machine, pytest.mark.slow]
 
 
 @pytest.fixture(scope="module")

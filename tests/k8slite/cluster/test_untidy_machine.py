@@ -21,6 +21,8 @@ from k8slite.cluster.spec import ClusterSpec, Component, InvalidSpec
 from k8slite.cluster.supervision.waiting import Waiting
 from k8slite.kubelet.runtime.local.oci.delegated import delegated_group
 
+pytestmark = pytest.mark.machine
+
 PRELUDE = f"""
 k8slite() {{ {sys.executable} -m k8slite.cli.main "$@"; }}
 trap 'k8slite down >/dev/null 2>&1' EXIT

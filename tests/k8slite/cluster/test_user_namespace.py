@@ -19,7 +19,12 @@ from k8slite.cluster.launcher.cleanup import leftovers
 from tests.k8slite.cluster.real import Cluster, cluster, eventually
 from tests.ordinary import PROJECT, as_user, make_home
 
-pytestmark = [pytest.mark.slow, pytest.mark.tool("runc"), pytest.mark.tool("iptables-restore")]
+pytestmark = [
+    pytest.mark.machine,
+    pytest.mark.slow,
+    pytest.mark.tool("runc"),
+    pytest.mark.tool("iptables-restore"),
+]
 
 ASK = (
     "import pathlib as p, k8slite.cluster.host.user_namespace as u; print(u.missing(p.Path({!r})))"

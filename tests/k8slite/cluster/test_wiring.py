@@ -19,7 +19,7 @@ from cryptography.x509.oid import NameOID
 
 from tests.k8slite.cluster.real import Cluster, cluster, eventually
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.machine, pytest.mark.slow]
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "volume.yaml"
 CLAIMS = "/api/v1/namespaces/default/persistentvolumeclaims"

@@ -15,8 +15,13 @@ import pytest
 
 from tests.k8slite.cluster.real import Cluster, cluster, eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.root, pytest.mark.tool("runc"),
-              pytest.mark.tool("iptables-restore")]  # fmt: skip
+pytestmark = [
+    pytest.mark.machine,
+    pytest.mark.slow,
+    pytest.mark.root,
+    pytest.mark.tool("runc"),
+    pytest.mark.tool("iptables-restore"),
+]
 
 Obj = dict[str, Any]
 CORE = "/api/v1/namespaces/default"

@@ -25,6 +25,8 @@ from tests.k8slite.controllers.objects import deployment
 from tests.k8slite.controllers.world import Cluster
 from tests.k8slite.scheduler.objects import node
 
+pytestmark = pytest.mark.slow
+
 DEFAULTS = sum(entry.default for entry in CONTROLLERS.values())
 CLIENT = ClientConfig(endpoints=(Address("unused", 1),))
 

@@ -57,6 +57,8 @@ from tests.k8slite.controllers.test_roles_slices_tokens_claims import SUBSET, en
 from tests.k8slite.controllers.test_stateful import stateful_set, with_claims
 from tests.k8slite.controllers.test_volumes import scenario as volumes_scenario
 
+pytestmark = pytest.mark.slow
+
 
 def _counts(obj: Obj) -> dict[str, Any]:
     status = obj.get("status") or {}

@@ -9,6 +9,8 @@ import pytest
 
 from k8slite.kubelet.runtime.local.oci.delegated import delegated_group, find_groups, settle
 
+pytestmark = pytest.mark.machine
+
 SCOPE = "user.slice/user-1000.slice/user@1000.service/app.slice/run-1.scope"
 OWN = f"0::/{SCOPE}\n"
 

@@ -25,6 +25,8 @@ from raftkv.base.linux.host import OsHost
 from tests.k8slite.kubelet.runtimes import ALL, OPENERS
 from tests.k8slite.kubelet.world import KubeletApi, Node, container, open_node, pod
 
+pytestmark = pytest.mark.machine
+
 ROOT = "${K8SLITE_ROOT:-}"  # where volumes are mounted, with each kind of runtime
 FAST = KubeletTimings(backoff_initial=0.2, backoff_max=1.0, retry=0.1, relist=0.5)
 

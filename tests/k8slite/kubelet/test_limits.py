@@ -14,7 +14,7 @@ from k8slite.kubelet.runtime.interface import Resources, RuntimeFailure
 from k8slite.kubelet.runtime.local.oci.cgroups import can_make, is_one_tree, place_of
 from tests.k8slite.kubelet.runtime_bench import OCI, Bench, open_bench
 
-pytestmark = pytest.mark.parametrize("kind", OCI)
+pytestmark = [pytest.mark.machine, pytest.mark.parametrize("kind", OCI)]
 
 MIB = 1 << 20
 USE_48_MIB = ("dd", "if=/dev/zero", "of=/dev/null", "bs=48M", "count=1")

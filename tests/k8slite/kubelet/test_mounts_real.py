@@ -14,6 +14,8 @@ from tests.k8slite.kubelet.runtimes import KINDS
 from tests.k8slite.kubelet.test_kubelet_real import ROOT, config_map, log_of, open_real, root
 from tests.k8slite.kubelet.world import KubeletApi, container, pod
 
+pytestmark = pytest.mark.machine
+
 __all__ = ["root"]  # the fixture
 
 MOUNTING = pytest.mark.parametrize("kind", KINDS[1:])

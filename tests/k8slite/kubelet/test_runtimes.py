@@ -26,6 +26,8 @@ from k8slite.kubelet.volumes.volume_files import mounts_below
 from raftkv.base.linux.host import OsHost
 from tests.k8slite.kubelet.runtime_bench import KINDS, OCI, REAL, Bench, open_bench, opener
 
+pytestmark = pytest.mark.machine
+
 
 @pytest.mark.parametrize("kind", KINDS)
 async def test_a_container_lives_and_ends(kind: str, tmp_path: Path) -> None:

@@ -35,6 +35,8 @@ from k8slite.kubelet.stats.traffic import Traffic, parse_counters, traffic_of
 from tests.k8slite.client.world import MemoryHost
 from tests.k8slite.kubelet.world import container, open_fake_node, pod
 
+pytestmark = pytest.mark.machine
+
 GROUP = "k8slite-1/pod-u/c1"
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
+import pytest
 import trio
 
 from k8slite.api.kinds import PODS
@@ -36,6 +37,8 @@ from tests.k8slite.streaming.clients import (
     spdy_headers,
     websocket_headers,
 )
+
+pytestmark = pytest.mark.machine
 
 V5 = websocket_headers("v5.channel.k8s.io")
 HOLD = "sleep 1000 & wait"

@@ -11,6 +11,8 @@ from k8slite.kubelet.runtime.interface import ConfigFailure, ContainerConfig, Id
 from k8slite.kubelet.runtime.local.oci.bundle import make_bundle
 from k8slite.kubelet.runtime.local.oci.rootless import adapt, check_identity
 
+pytestmark = pytest.mark.machine
+
 MACHINE = parse_ids("         0          0 4294967295\n", "         0          0 4294967295\n")
 ALONE = parse_ids("0 1000 1\n", "0 1000 1\n")
 MANY = parse_ids("0 1000 1\n1 100000 65536\n", "0 1000 1\n1 100000 65536\n")

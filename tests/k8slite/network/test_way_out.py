@@ -21,7 +21,7 @@ from k8slite.network.topology import (
 )
 from tests.k8slite.cluster.real import eventually
 
-pytestmark = [pytest.mark.root, pytest.mark.tool("iptables-restore")]
+pytestmark = [pytest.mark.machine, pytest.mark.root, pytest.mark.tool("iptables-restore")]
 
 CLUSTER, WORLD = "nettest-out", "nettest-world"
 MACHINE, OTHER, LIKE_A_POD = "192.0.2.1", "192.0.2.2", "10.244.7.7"

@@ -8,6 +8,7 @@ from __future__ import annotations
 import random
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -22,6 +23,8 @@ from k8slite.scheduler.framework import Handle
 from k8slite.scheduler.plugins.pod_affinity import PodAffinity
 from tests.k8slite.scheduler.objects import node, pod
 from tests.k8slite.scheduler.twin import HOST, MIB, SOFT, SPACES, SPREAD, ZONE, Twin
+
+pytestmark = pytest.mark.slow
 
 APPS = ("x", "y")
 

@@ -22,6 +22,8 @@ from k8slite.scheduler.hints import Action, assigned_change
 from k8slite.scheduler.results import Decision
 from tests.k8slite.scheduler.objects import node, pod
 
+pytestmark = pytest.mark.slow
+
 
 def cluster(nodes: list[Obj], pods: list[Obj] = []) -> Snapshot:  # noqa: B006 - never changed
     snapshot = Snapshot()

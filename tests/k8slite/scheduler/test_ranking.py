@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -15,6 +16,8 @@ from k8slite.scheduler.cycle.decide import decide
 from k8slite.scheduler.framework import Handle
 from tests.k8slite.scheduler.objects import node, pod
 from tests.k8slite.scheduler.twin import ZONE, Twin
+
+pytestmark = pytest.mark.slow
 
 SIZE = 8
 

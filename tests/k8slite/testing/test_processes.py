@@ -23,6 +23,8 @@ from k8slite.lab.clusters.processes import open_processes
 from tests.k8slite.cluster.real import eventually
 from tests.k8slite.kubelet.archives import docker_archive, member, tar
 
+pytestmark = pytest.mark.machine
+
 
 @pytest.fixture(autouse=True)
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:

@@ -11,6 +11,8 @@ from raftkv.client import Address, open_client
 from raftkv.client.priority import claim_leadership
 from raftkv.server import ServerConfig, open_server
 
+pytestmark = pytest.mark.slow
+
 PRIORITIES = {1: 0, 2: 1, 3: 5}
 
 

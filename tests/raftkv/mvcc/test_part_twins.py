@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 from typing import Any
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -19,6 +20,8 @@ from raftkv.mvcc.leases import CHECKPOINT_SECONDS, Lease, LeaseTable, Lessor
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.txn import holds
 from tests.raftkv.mvcc.twin import inside
+
+pytestmark = pytest.mark.slow
 
 keys = st.sampled_from([b"a", b"aa", b"b", b"b\xff", b"\xff"])
 ends = st.sampled_from([None, b"aa", b"b", b"c", FROM_KEY])

@@ -15,6 +15,8 @@ from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.watchers import WatchHub
 from tests.raftkv.mvcc.twin import Refused, Twin, inside
 
+pytestmark = pytest.mark.slow
+
 keys = st.sampled_from([b"a", b"aa", b"ab", b"b", b"b\xff", b"c", b"\xff"])
 ends = st.sampled_from([None, None, None, b"\0", b"ab", b"b", b"c", b"a"])
 values = st.sampled_from([b"", b"1", b"2"])

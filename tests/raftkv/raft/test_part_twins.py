@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import random
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -16,6 +17,8 @@ from raftkv.raft.membership import History, encode
 from raftkv.raft.messages import MEMBERSHIP, NORMAL
 from raftkv.raft.progress import Inflights, Progress, State
 from raftkv.raft.reads import Reads
+
+pytestmark = pytest.mark.slow
 
 TERMS = st.lists(st.integers(1, 4), max_size=8).map(sorted)
 

@@ -19,6 +19,8 @@ from tests.raftkv.raft.planted import PLANTED, found_by
 from tests.raftkv.raft.swarm import World, run_seed
 from tests.seeds import batches
 
+pytestmark = pytest.mark.slow
+
 SEEDS = int(os.environ.get("RAFT_SWARM_SEEDS", "400"))
 
 # Events that must have occurred somewhere in the fixed seeds; otherwise they test too little.

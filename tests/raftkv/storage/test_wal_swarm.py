@@ -17,6 +17,8 @@ from raftkv.raft.messages import Entry, HardState, Snapshot, SnapshotMeta
 from raftkv.storage.replay import Identity, Recovered
 from raftkv.storage.wal import Wal
 
+pytestmark = pytest.mark.slow
+
 ME = Identity(5, 1, 77)
 SEGMENT_BYTES = 2000
 

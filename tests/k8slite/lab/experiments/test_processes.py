@@ -18,7 +18,7 @@ from k8slite.testing import open_processes
 from raftkv.base.python import module_command
 from tests.ordinary import as_user
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.machine, pytest.mark.slow]
 
 ENDLESS = """\
 apiVersion: k8slite.io/v1

@@ -13,7 +13,7 @@ from k8slite.cluster.control import Refused
 from k8slite.testing import open_light, open_processes
 from tests.campaign.operators.cases import HERE, PLANTED
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.machine, pytest.mark.slow]
 
 K8SLITE = Path(sys.executable).with_name("k8slite")
 ROBOT = "default/robot"
