@@ -13,7 +13,7 @@ from k8slite.cli.common import add_command
 from k8slite.cli.output import UsageError, print_json
 
 if TYPE_CHECKING:
-    from k8slite.lab.explorer.subject import Subject
+    from k8slite.lab.explorer.subject import OperatorSpec
 
 __all__ = ["add_commands", "is_plan", "repeat"]
 
@@ -65,19 +65,19 @@ def add_commands(actions: Any) -> None:
 
 def _run(arguments: argparse.Namespace) -> int:
     from k8slite.lab.base.fields import Invalid, record
-    from k8slite.lab.explorer.subject import Subject
+    from k8slite.lab.explorer.subject import OperatorSpec
     from k8slite.lab.faults.options import loosely, options_of
 
     values = {**vars(arguments), "run": arguments.operator}
-    given = [(each, values[each.attribute]) for each in options_of(Subject)]
+    given = [(each, values[each.attribute]) for each in options_of(OperatorSpec)]
     flags = {each.key: each.attribute.replace("_", "-") for each, _ in given}
     try:
-        subject = record(Subject).read({e.key: loosely(e, v) for e, v in given if v is not None})
+        spec = record(OperatorSpec).read({e.key: loosely(e, v) for e, v in given if v is not None})
     except Invalid as error:
         raise UsageError(f"--{flags[str(error.path[0])]}: {error.message}") from None
     only = [name for names in arguments.only or () for name in names.split(",")]
     jobs = {} if arguments.jobs is None else {"jobs": arguments.jobs}
-    return _explore(subject, arguments.output, only=only, report=arguments.report, **jobs)
+    return _explore(spec, arguments.output, only=only, report=arguments.report, **jobs)
 
 
 def is_plan(file: str) -> bool:
@@ -109,10 +109,10 @@ def repeat(arguments: argparse.Namespace) -> int:
     except (BadFile, OSError) as error:
         raise UsageError(str(error)) from None
     codes = [0]
-    for file, subject, plan in () if arguments.dry_run else plans:
+    for file, spec, plan in () if arguments.dry_run else plans:
         report = arguments.report and arguments.report / (file.stem if len(files) > 1 else "")
         options = {"plans": [plan], "report": report, "file": file}
-        codes.append(_explore(subject, arguments.output, **options))
+        codes.append(_explore(spec, arguments.output, **options))
     return min(codes, key=(1, TOOL_ERROR, 3, 0).index)
 
 
@@ -121,20 +121,21 @@ def _say(line: str) -> None:
         print("".join(each if each.isprintable() else " " for each in line), file=sys.stderr)
 
 
-def _explore(subject: Subject, output: str, **options: Any) -> int:
+def _explore(spec: OperatorSpec, output: str, **options: Any) -> int:
     from k8slite.api.status import ApiError
     from k8slite.cluster.launcher.start import CannotStart
     from k8slite.lab.base.fields import Invalid
     from k8slite.lab.explorer.exploring import Options, explore
+    from k8slite.lab.world import WorldError
 
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        exploration = explore(subject, Options(say=_say, **options))
+        exploration = explore(spec, Options(say=_say, **options))
     except Invalid as error:
         raise UsageError(f"--{error}") from None
     except ValueError as error:
         raise UsageError(str(error)) from None
-    except (CannotStart, ApiError, OSError) as error:
+    except (CannotStart, WorldError, ApiError, OSError) as error:
         _say(f"error: {error}")
         return TOOL_ERROR
     if output == "json":

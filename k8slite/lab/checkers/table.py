@@ -27,6 +27,7 @@ from k8slite.lab.checkers.limits.latency import Latency
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.limits.recovery import Recovery
 from k8slite.lab.checkers.limits.write_gap import WriteGap
+from k8slite.lab.checkers.operators.oracles import Oracles
 from k8slite.lab.checkers.run.baseline import Baseline
 from k8slite.lab.checkers.run.completion import Completion
 from k8slite.lab.checkers.run.faults import FaultsTookEffect
@@ -54,6 +55,7 @@ CHECKERS: Final[Table[Checker]] = Table(
         ApplicationReady,
         Serving,
         Findings,
+        Oracles,
         WriteGap,
         Recovery,
         FailoverTime,

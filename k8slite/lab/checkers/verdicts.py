@@ -14,6 +14,7 @@ from k8slite.lab.base.table import extended
 from k8slite.lab.base.user_code import error_text, place_of
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.findings import Findings
+from k8slite.lab.checkers.operators.oracles import Oracles
 from k8slite.lab.checkers.run.baseline import Baseline
 from k8slite.lab.checkers.run.completion import Completion
 from k8slite.lab.checkers.starvation import unless_starved
@@ -78,7 +79,7 @@ def _checkers(journal: Journal) -> tuple[list[Checker], list[Check]]:
     """The checkers of a run, and an inconclusive check for each that the table lacks."""
     run, entry = journal.run, expect_entry()
     always = [CHECKERS[kind]() for kind in always_applied()]
-    checkers = always if run.always else [Completion(), Findings()]
+    checkers = always if run.always else [Completion(), Findings(), Oracles()]
     missing = [
         _unjudged(kind, f"the run had the checker {kind}, which is not loaded; {PLUGIN_HINT}")
         for kind in run.checkers

@@ -1,10 +1,8 @@
 """Finds the bugs of an operator, in any language, by disturbing what the API tells it.
 
-    def test_faults():
-        explore_operator("kopf run op.py -A", setup=["crd.yaml"], workload=["a.yaml"]).check()
-
-Undisturbed runs give a reference (`reference.py`), from which plans are derived (`plans.py`). Each
-plan runs on a cluster of its own (`perturbations.py`), and is judged by oracles (`judged.py`).
+Undisturbed runs (`learning`) give a `reference`, from which `plans` are derived. Each plan becomes
+a scenario (`scenarios`), which the runner runs on a light cluster. The oracles in
+`checkers.operators` judge its journal.
 """
 
 from k8slite.lab.explorer.exploring import explore_operator

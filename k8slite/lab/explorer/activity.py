@@ -1,4 +1,4 @@
-"""Tells work from the ticking of timers, and so when a run has come to rest. Pure."""
+"""Tells whether the objects have come to rest. Timestamps and counters may go on changing. Pure."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from itertools import pairwise
 from typing import Final
 
-from k8slite.lab.explorer.history import Change, Ref
-from k8slite.lab.explorer.views import plain_fields
+from k8slite.lab.checkers.operators.history import Change, Ref
+from k8slite.lab.checkers.operators.views import plain_fields
 
 __all__ = ["Activity"]
 
@@ -28,11 +28,13 @@ class Activity:
 
     def add(self, changes: Iterable[Change], now: float) -> None:
         for change in changes:
+            if change.old is None or change.new is None:
+                self.last = now
+                self._moments.append((now, {(change.ref, "")}))
+                continue
             old, new = plain_fields(change.old), plain_fields(change.new)
             paths = {path for path in old.keys() | new.keys() if old.get(path) != new.get(path)}
-            if change.old is None or change.new is None:
-                paths, self.last = {""}, now
-            for path in paths - {""}:
+            for path in paths:
                 values = self._values[change.ref, path]
                 if len(values) < TICKS_MIN or new.get(path) in values:
                     self.last = now

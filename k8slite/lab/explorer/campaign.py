@@ -1,37 +1,40 @@
-"""Makes the learning runs and the plans of one exploration, in parallel."""
+"""Runs the undisturbed runs, the plans and their control runs of one exploration side by side."""
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
-import threading
-import time
-from collections.abc import Callable, Generator, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor, as_completed
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from math import inf
 from typing import Final
 
 import attrs
+import trio
 
-from k8slite.lab.explorer.controls import Controls
-from k8slite.lab.explorer.findings import Outcome
-from k8slite.lab.explorer.judged import JudgedRun, Slot
-from k8slite.lab.explorer.learning import NoBaseline, learn
-from k8slite.lab.explorer.oracles import Violated
-from k8slite.lab.explorer.perturbations import NoEffect, NotTriggered, carry_out
-from k8slite.lab.explorer.reference import Reference
-from k8slite.lab.explorer.subject import Plan
-from k8slite.lab.explorer.trial import Cancelled, Setting, open_trial
+from k8slite.api.status import ApiError
+from k8slite.cluster.launcher.start import CannotStart
+from k8slite.lab.checkers.operators.differences import EFFECTS
+from k8slite.lab.explorer.comparing import Comparer
+from k8slite.lab.explorer.findings import PlanResult, result_of
+from k8slite.lab.explorer.learning import FailsWithoutFault, NoBaseline, learn
+from k8slite.lab.explorer.reference import Reference, Trace
+from k8slite.lab.explorer.scenarios import PlanSteps
+from k8slite.lab.explorer.subject import OperatorPlan, OperatorSpec
+from k8slite.lab.explorer.trial import Manifests, open_trial, slowness
+from k8slite.lab.scenario.steps import Action, Step, StopSteps
+from k8slite.lab.world import WorldError
+from raftkv.base.nursery import open_background
 
 __all__ = ["Campaign", "default_jobs"]
 
 LEARNING_RUNS: Final = 3
 ATTEMPTS: Final = 3
-"""How often a plan is tried whose trigger does not fire."""
-WAITING_PER_JOB: Final = 8
+"""How often a plan is tried whose fault does not fire."""
+OPEN_RUNS_PER_JOB: Final = 8
 RUN_BYTES: Final = 250 * 2**20
 """A generous guess of the memory of one cluster with its operator."""
-REQUESTS_SHOWN: Final = 6
 _PORT_IS_TAKEN: Final = re.compile("address already in use|EADDRINUSE", re.IGNORECASE)
 
 
@@ -41,114 +44,164 @@ def default_jobs() -> int:
 
 
 def _runs_that_fit() -> int:
-    """Into half of the available memory."""
+    """How many runs fit into half of the available memory."""
     with open("/proc/meminfo") as file:
         available = re.search(r"MemAvailable:\s*(\d+)", file.read())
     return int(available[1]) * 1024 // 2 // RUN_BYTES if available else LEARNING_RUNS
 
 
+async def _for_each(count: int, at_once: int, work: Callable[[int], Awaitable[None]]) -> None:
+    """Await `work(n)` for each n below `count`. The first error ends all, and is raised."""
+    numbers = iter(range(count))
+
+    async def worker() -> None:
+        for number in numbers:
+            await work(number)
+
+    try:
+        async with trio.open_nursery() as nursery:
+            for _ in range(at_once):
+                nursery.start_soon(worker)
+    except ExceptionGroup as group:
+        raise group.exceptions[0] from None
+
+
 @attrs.define
 class Campaign:
-    """See the module. `say` is told what a user should know."""
+    """Schedules the runs of one exploration, of which `jobs` work at a time."""
 
-    setting: Setting
+    spec: OperatorSpec
+    files: Manifests
     jobs: int
     say: Callable[[str], None]
+    """Tells the user about the progress."""
     exclusive: bool = False
-    """Whether two processes of the operator cannot run side by side."""
+    """Whether two processes of the operator must not run side by side."""
 
-    @contextmanager
-    def _pool(self, threads: int) -> Iterator[tuple[ThreadPoolExecutor, Setting]]:
-        """Whatever ends the block also ends all its runs."""
-        setting = attrs.evolve(self.setting, cancelled=threading.Event())
-        pool = ThreadPoolExecutor(1 if self.exclusive else max(1, threads))
-        try:
-            yield pool, setting
-        finally:
-            setting.cancelled.set()
-            pool.shutdown(cancel_futures=True)
-
-    def learn(self) -> Reference:
-        """Raises NoBaseline, Violated, Refused."""
-        quiet = self.setting.subject.settle
-        reference = self._learn(quiet)
+    async def learn(self) -> Reference:
+        """Raises NoBaseline, FailsWithoutFault, ValueError."""
+        quiet = self.spec.settle
+        reference = await self._learn(quiet)
         if reference.is_consistent and reference.longest_pause < 0.9 * quiet:
             return reference
         quiet = max(2 * quiet, 1.5 * reference.longest_pause)
         self.say(
             f"the operator pauses, or its runs differ: learning again with {quiet:.1f}s to settle"
         )
-        return self._learn(quiet)
+        return await self._learn(quiet)
 
-    def _learn(self, quiet: float) -> Reference:
+    async def _learn(self, quiet: float) -> Reference:
+        traces: dict[int, Trace] = {}
+
+        async def run(number: int) -> None:
+            async with open_trial(self.spec, self.files) as trial:
+                traces[number] = await learn(trial, number, quiet)
+
         try:
-            with self._pool(min(self.jobs, LEARNING_RUNS)) as (pool, setting):
-                runs = [pool.submit(learn, setting, n, quiet) for n in range(LEARNING_RUNS)]
-                for run in as_completed(runs):
-                    run.result()
-                return Reference(setting.subject, [run.result() for run in runs], quiet)
-        except (NoBaseline, Violated) as error:
+            await _for_each(LEARNING_RUNS, 1 if self.exclusive else self.jobs, run)
+            return Reference(self.spec, [traces[n] for n in range(LEARNING_RUNS)], quiet)
+        except (NoBaseline, FailsWithoutFault) as error:
             if self.exclusive or not _PORT_IS_TAKEN.search(str(error)):
                 raise
         self.exclusive = True
         self.say("the operator needs a fixed port, so one plan runs at a time: try port 0")
-        return self._learn(quiet)
+        return await self._learn(quiet)
 
-    def run(self, reference: Reference, plans: Sequence[Plan]) -> Generator[Outcome, None, None]:
-        """The outcomes, as they come."""
-        self.exclusive |= self.jobs == 1
-        free = threading.Semaphore(self.jobs)
-        threads = max(self.jobs, min(self.jobs * WAITING_PER_JOB, _runs_that_fit()))
-        controls = None
-        try:
-            with self._pool(threads) as (pool, setting):
-                controls = Controls(setting, reference)
-                futures = [
-                    pool.submit(self._attempts, setting, reference, controls, free, plan)
-                    for plan in plans
-                ]
-                yield from (future.result() for future in as_completed(futures))
-        finally:
-            if controls is not None:
-                controls.join()
-
-    def _attempts(
+    async def run(
         self,
-        setting: Setting,
         reference: Reference,
-        controls: Controls,
-        free: threading.Semaphore,
-        plan: Plan,
-    ) -> Outcome:
-        slot = Slot(free, exclusive=self.exclusive)
-        try:
-            for _ in range(ATTEMPTS):
-                slot.take()
-                if setting.cancelled.is_set():
-                    raise Cancelled
-                begun = time.monotonic()
-                with open_trial(setting) as trial:
-                    outcome = _outcome(JudgedRun(trial, reference, controls, slot), plan)
-                outcome = attrs.evolve(outcome, seconds=time.monotonic() - begun)
-                if outcome.result != "untriggered":
-                    break
-            return outcome
-        finally:
-            slot.release()
+        plans: Sequence[OperatorPlan],
+        take: Callable[[PlanResult], None],
+    ) -> None:
+        """Run the plans, and pass each result to `take` when it is known."""
+        self.exclusive |= self.jobs == 1
+        free = trio.Semaphore(self.jobs)
+        open_runs = max(self.jobs, min(self.jobs * OPEN_RUNS_PER_JOB, _runs_that_fit()))
+
+        async def run(number: int) -> None:
+            results: list[PlanResult] = []
+            while len(results) < ATTEMPTS and all(r.result == "untriggered" for r in results):
+                await free.acquire()
+                with contextlib.ExitStack() as job:
+                    job.callback(free.release)
+                    results.append(await self._attempt(plans[number], controls, job.close))
+            notes = dict.fromkeys(each.note for each in results if each.note)
+            take(attrs.evolve(results[-1], note="\n".join(notes)))
+
+        async with open_background() as nursery:
+            controls = _Controls(self, reference, nursery)
+            await _for_each(len(plans), 1 if self.exclusive else open_runs, run)
+
+    async def _attempt(
+        self, plan: OperatorPlan, controls: _Controls, free_job: Callable[[], None]
+    ) -> PlanResult:
+        if self.exclusive and plan.perturbation == "zombie-leader":
+            return PlanResult(plan, "skipped", 0.0, "two replicas cannot run at a time")
+        async with open_trial(self.spec, self.files) as trial:
+            comparer = Comparer(trial, controls.reference)
+            if not self.exclusive:
+                comparer.has_control_waited, comparer.on_idle = controls.has_waited, free_job
+            await trial.run(plan.text, PlanSteps(comparer, plan))
+        return result_of(plan, trial.content.getvalue())
 
 
-def _outcome(run: JudgedRun, plan: Plan) -> Outcome:
-    try:
-        carry_out(run, plan)
-    except NotTriggered:
-        return Outcome(plan, "untriggered", 0.0)
-    except NoEffect as error:
-        return Outcome(plan, "skipped", 0.0, str(error))
-    except Violated as violated:
-        if not run.is_disturbed:  # so it is no finding of this plan
-            return Outcome(plan, "untriggered", 0.0, f"before the fault, {violated.text}")
-        history = run.trial.history
-        telling = (r for r in history.requests if r.faults or r.effect or r.status >= 400)
-        requests = [str(each) for each in telling if history.is_work(each)][-REQUESTS_SHOWN:]
-        return Outcome(plan, "fail", 0.0, violated.text, violated, requests, run.trial.output())
-    return Outcome(plan, "pass", 0.0, note=run.note)
+@attrs.define
+class _Controls:
+    """The control runs: at most one for each step, started when a plan needs it."""
+
+    campaign: Campaign
+    reference: Reference
+    nursery: trio.Nursery
+    _waited: dict[int, float] = attrs.field(factory=dict)
+
+    def has_waited(self, step: int, seconds: float) -> bool:
+        if step not in self._waited:
+            self._waited[step] = -inf
+            self.nursery.start_soon(self._run, step)
+        return self._waited[step] >= seconds
+
+    async def _run(self, last: int) -> None:
+        with contextlib.suppress(CannotStart, WorldError, ApiError, OSError):
+            await self._run_until(last)
+        self._waited[last] = inf  # also if it has failed: then the plans are judged without it
+
+    async def _run_until(self, last: int) -> None:
+        async with open_trial(self.campaign.spec, self.campaign.files) as trial:
+            comparer = Comparer(trial, self.reference)
+            steps: list[Step] = []
+            for step in range(last + 1):
+                steps += trial.act(step), Action("settle", partial(self._settle, comparer, step))
+            steps.append(Action("wait", partial(self._wait, comparer, last)))
+            await trial.run("a control run", steps)
+
+    async def _settle(self, comparer: Comparer, step: int) -> None:
+        """A difference only counts as noise after the operator has made all writes of the step.
+
+        Otherwise a control run that is slow or stuck would excuse the same fault in all plans.
+        """
+        trial, reference = comparer.trial, self.reference
+        writes = min(sum(bool(r.effect) for r in run) for run in reference.requests(step))
+
+        def is_settled() -> bool:
+            is_done = len(trial.history.writes(trial.activity.begun)) >= writes
+            is_quiet = trial.quiet_for > 3 * reference.quiet * slowness()
+            return not any(comparer.compare(step)) or (is_done and is_quiet)
+
+        await trial.poll()
+        is_at_work = await comparer.wait_until_at_work()
+        if not (is_at_work and await trial.wait_until(is_settled, trial.spec.patience)):
+            raise StopSteps
+        self._add_noise(comparer, step)
+
+    async def _wait(self, comparer: Comparer, step: int) -> None:
+        trial, began = comparer.trial, comparer.trial.now()
+        while trial.now() - began < trial.spec.patience:
+            self._add_noise(comparer, step)
+            self._waited[step] = trial.now() - began
+            await trial.poll()
+
+    def _add_noise(self, comparer: Comparer, step: int) -> None:
+        state, effects, _ = comparer.compare(step)
+        self.reference.noise |= {
+            (d.key, EFFECTS if d.is_effect else d.path) for d in state + effects
+        }

@@ -1,37 +1,41 @@
-"""An exploration from its arguments to its verdict and report."""
+"""Carries out an exploration: reads its files, runs its campaign, and writes its report."""
 
 from __future__ import annotations
 
-import contextlib
 import datetime
 import io
 import os
 import shlex
 import tempfile
+import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import attrs
+import trio
 
 from k8slite.lab import journal as j
 from k8slite.lab.base.fields import Invalid, duration_text, unknown
 from k8slite.lab.checkers import judge
 from k8slite.lab.clusters.base.manifests import read_manifests
 from k8slite.lab.explorer.campaign import Campaign, default_jobs
-from k8slite.lab.explorer.findings import Bug, Exploration, Outcome, bugs_of, findings_of
-from k8slite.lab.explorer.learning import NoBaseline
-from k8slite.lab.explorer.oracles import Violated
+from k8slite.lab.explorer.findings import Bug, Exploration, PlanResult, bugs_of, findings_of
+from k8slite.lab.explorer.learning import FailsWithoutFault, NoBaseline
 from k8slite.lab.explorer.plan_files import write_plan
-from k8slite.lab.explorer.plans import derive_plans
-from k8slite.lab.explorer.subject import ACCOUNT, KINDS_OF_PLANS, Plan, Subject
-from k8slite.lab.explorer.trial import Refused, Setting
+from k8slite.lab.explorer.plans import select_plans
+from k8slite.lab.explorer.subject import ACCOUNT, KINDS_OF_PLANS, OperatorPlan, OperatorSpec
+from k8slite.lab.explorer.trial import Manifests
 from k8slite.lab.report.results import write_results
 from raftkv.base.duration import Duration, seconds_of
+from raftkv.base.nursery import open_background
 
 __all__ = ["Options", "explore", "explore_operator"]
 
+T = TypeVar("T")
 Files = Sequence[str | os.PathLike[str]] | str | os.PathLike[str]
 
 
@@ -41,7 +45,7 @@ class Options:
 
     only: Sequence[str] = ()
     """The perturbations to try; empty: all."""
-    plans: Sequence[Plan] | None = None
+    plans: Sequence[OperatorPlan] | None = None
     """The plans to run, instead of derived ones."""
     jobs: int = attrs.field(factory=default_jobs)
     report: Path | None = None
@@ -77,7 +81,7 @@ def explore_operator(
 
     Call `check` on the result. Raises ValueError for a mistake in the arguments or manifests.
     """
-    subject = Subject(
+    spec = OperatorSpec(
         run=run if isinstance(run, str) else shlex.join(_texts(run)),
         workload=_texts(workload),
         setup=_texts(setup),
@@ -90,127 +94,168 @@ def explore_operator(
     )
     folder = None if report is None else Path(report)
     jobs = default_jobs() if jobs is None else jobs
-    return explore(subject, Options(only=_texts(only), jobs=jobs, report=folder))
+    return explore(spec, Options(only=_texts(only), jobs=jobs, report=folder))
 
 
 def _texts(given: Any) -> tuple[str, ...]:
     return tuple(map(os.fspath, [given] if isinstance(given, str | os.PathLike) else given))
 
 
-def _setting(subject: Subject) -> Setting:
+def _read_files(spec: OperatorSpec) -> Manifests:
     """Read all manifests before anything starts. Raises ValueError."""
-    subject = attrs.evolve(subject, directory=os.path.abspath(subject.directory))
-    if not subject.workload:
+    if not spec.workload:
         raise Invalid("needs at least one manifest", "workload")
-    manifests = {}
-    for name in (*subject.setup, *subject.workload):
+    files = {}
+    for name in (*spec.setup, *spec.workload):
         try:
-            manifests[name] = read_manifests(Path(subject.directory, name))
+            files[name] = read_manifests(Path(spec.directory, name))
         except OSError as error:
             raise ValueError(f"{name} cannot be read: {error.strerror}") from None
-        if not manifests[name]:
+        if not files[name]:
             raise ValueError(f"{name} has no object")
-    return Setting(subject, manifests)
+    return files
 
 
-def explore(subject: Subject, options: Options) -> Exploration:
-    """Raises ValueError for the user's mistakes, OSError, and CannotStart."""
-    setting, content, report = _setting(subject), io.BytesIO(), None
-    if options.report is not None:
-        try:
-            options.report.mkdir(parents=True, exist_ok=True)
-            (options.report / "journal.jsonl").write_bytes(b"")
-        except OSError as error:
-            raise ValueError(f"{options.report} cannot be written: {error.strerror}") from None
+def explore(subject: OperatorSpec, options: Options) -> Exploration:
+    """Raises ValueError for the user's mistakes, and OSError, CannotStart or WorldError."""
+    spec = attrs.evolve(subject, directory=os.path.abspath(subject.directory))
+    campaign = Campaign(spec, _read_files(spec), options.jobs, options.say)
+    content, folder = io.BytesIO(), options.report
+    if folder is not None:
+        _clear(folder, options.file)
     journal = j.JournalWriter(content, time.monotonic)
     started = datetime.datetime.now(datetime.UTC).isoformat(timespec="milliseconds")
-    command = _command(setting.subject, options)
+    command = _command(spec, options)
     journal.write(j.Run(name="operator", command=command, started=started, always=False))
     try:
-        bugs, outcomes = _find_bugs(setting, options, journal)
-    except (Refused, FileNotFoundError, PermissionError) as error:  # a manifest, or the command
+        bugs, outcomes = _run_in_thread(partial(_find_bugs, campaign, options, journal))
+    except Invalid as error:  # a definition in the setup
+        raise ValueError(error.message) from None
+    except (FileNotFoundError, PermissionError) as error:  # the command
         raise ValueError(str(error)) from None
-    if options.file is None:
-        bugs = _with_files(setting.subject, bugs, options.report)
-    else:
-        bugs = [attrs.evolve(bug, file=options.file) for bug in bugs]
+    bugs = _with_files(spec, bugs, options)
     for finding in findings_of(journal.now(), bugs, outcomes):
         journal.write(finding)
     journal.write(j.End(journal.now()))
-    whole = j.Journal(j.read_records(content.getvalue().splitlines(keepends=True)))
-    verdict = judge(whole)
-    if options.report is not None:
-        (options.report / "journal.jsonl").write_bytes(content.getvalue())
-        report = write_results(whole, verdict, options.report)
+    whole = j.read_journal(io.BytesIO(content.getvalue()))
+    verdict, report = judge(whole), None
+    if folder is not None:
+        for number, outcome in enumerate(outcomes, 1):
+            _write_journal(folder, f"plan-{number}", outcome.journal)
+        (folder / "journal.jsonl").write_bytes(content.getvalue())
+        report = write_results(whole, verdict, folder)
     return Exploration(verdict, bugs, outcomes, [each.text for each in whole.of(j.Note)], report)
 
 
-def _find_bugs(
-    setting: Setting, options: Options, journal: j.JournalWriter
-) -> tuple[list[Bug], list[Outcome]]:
-    campaign = Campaign(setting, options.jobs, options.say)
+def _write_journal(folder: Path, name: str, content: bytes) -> None:
+    """The subfolder keeps `k8slite chaos report` from overwriting the exploration's report."""
+    if content:
+        (folder / "journals").mkdir(exist_ok=True)
+        (folder / "journals" / f"{name}.jsonl").write_bytes(content)
+
+
+def _clear(folder: Path, plan_file: Path | None) -> None:
+    """Remove an earlier report, which would seem to be the result of this exploration."""
+    patterns = ["report.html", "junit.xml", "trace.json", "journals/plan-[0-9]*.jsonl"]
+    patterns += [] if plan_file else ["bug-[0-9]*.yaml", "journals/bug-[0-9]*.jsonl"]
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+        (folder / "journal.jsonl").write_bytes(b"")
+        for path in (path for pattern in patterns for path in folder.glob(pattern)):
+            path.unlink()
+    except OSError as error:
+        raise ValueError(f"{folder} cannot be written: {error.strerror}") from None
+
+
+def _run_in_thread(main: Callable[[], Awaitable[T]]) -> T:
+    """Run trio beside any event loop of the caller. Ctrl-C cancels it, and waits for its end."""
+    interrupted = threading.Event()
+
+    async def run() -> T:
+        async def cancel() -> None:
+            await trio.to_thread.run_sync(interrupted.wait, abandon_on_cancel=True)
+            nursery.cancel_scope.cancel()
+
+        async with open_background() as nursery:
+            nursery.start_soon(cancel)
+            return await main()
+
+    with ThreadPoolExecutor(1) as pool:
+        try:
+            return pool.submit(trio.run, run).result()
+        finally:
+            interrupted.set()
+
+
+async def _find_bugs(
+    campaign: Campaign, options: Options, journal: j.JournalWriter
+) -> tuple[list[Bug], list[PlanResult]]:
+    def doubt(check: str, why: str, *details: str) -> None:
+        journal.write(j.Finding(journal.now(), check, "inconclusive", why, details, subject="run"))
+
     options.say("learning from undisturbed runs")
     try:
-        reference = campaign.learn()
+        reference = await campaign.learn()
     except NoBaseline as error:
         first, *lines = str(error).splitlines()
-        journal.write(j.Finding(journal.now(), "baseline", "inconclusive", first, lines))
+        doubt("baseline", first, *lines)
         if lines:
             journal.write(
-                j.Note(journal.now(), "\n  ".join(["the operator's last words:", *lines]))
+                j.Note(journal.now(), "\n  ".join(["the operator's last output:", *lines]))
             )
         return [], []
-    except Violated as violated:
-        return [Bug(violated.oracle, f"Without any fault, {violated.text}.", violated.diff)], []
+    except FailsWithoutFault as error:
+        return [error.bug], []
     journal.write(j.Step(0.0, journal.now(), "learn from undisturbed runs"))
-    plans = options.plans
-    if plans is None:
-        only = options.only or KINDS_OF_PLANS
-        plans = [plan for plan in derive_plans(reference) if plan.perturbation in only]
+    plans, notes = select_plans(reference, options.only or KINDS_OF_PLANS)
+    if options.plans is not None:
+        plans, notes = list(options.plans), []
     options.say(f"running {len(plans)} {'plan' if len(plans) == 1 else 'plans'}")
-    outcomes: list[Outcome] = []
-    with contextlib.closing(campaign.run(reference, plans)) as results:
-        for outcome in results:
-            outcomes.append(outcome)
-            _record(journal, outcome)
-            word = "FAIL" if outcome.result == "fail" else outcome.result
-            reason = f": {outcome.reason}" if outcome.reason else ""
-            count, seconds = f"[{len(outcomes)}/{len(plans)}]", outcome.seconds
-            options.say(f"{count:>9} {word:<7} {seconds:5.1f}s  {outcome.plan.text}{reason}")
+    outcomes: list[PlanResult] = []
+
+    def take(outcome: PlanResult) -> None:
+        outcomes.append(outcome)
+        now, seconds, text = journal.now(), outcome.seconds, outcome.plan.text
+        journal.write(j.Step(now - seconds, now, f"{outcome.result}: {text}"))
+        word = "FAIL" if outcome.result == "fail" else outcome.result
+        count, reason = f"[{len(outcomes)}/{len(plans)}]", outcome.reason and f": {outcome.reason}"
+        options.say(f"{count:>9} {word:<7} {seconds:5.1f}s  {text}{reason}")
+
+    await campaign.run(reference, plans, take)
     if not plans:
-        why = "none of these perturbations can reach this operator"
-        journal.write(j.Finding(journal.now(), "triggered", "inconclusive", why))
-    for note in dict.fromkeys(each.note for each in outcomes if each.note):
+        doubt("triggered", "none of these perturbations can reach this operator")
+    if reference.compares_nothing:
+        doubt("compared", "all that the operator writes is ignored, or varies without any fault")
+    notes += (line for each in outcomes for line in each.note.splitlines())
+    for note in dict.fromkeys([*notes, *reference.describe_noise()]):
         journal.write(j.Note(journal.now(), note))
     outcomes.sort(key=lambda each: plans.index(each.plan))
     return bugs_of(outcomes), outcomes
 
 
-def _record(journal: j.JournalWriter, outcome: Outcome) -> None:
-    """Put a plan on the time axis of the report."""
-    now, plan = journal.now(), outcome.plan
-    journal.write(j.Step(now - outcome.seconds, now, f"{outcome.result}: {plan.text}"))
-
-
-def _with_files(subject: Subject, bugs: Sequence[Bug], report: Path | None) -> list[Bug]:
-    """Write the file that repeats each bug: into the report, or else into a new directory."""
-    if not any(bug.outcomes for bug in bugs):
+def _with_files(spec: OperatorSpec, bugs: Sequence[Bug], options: Options) -> list[Bug]:
+    """Write each bug's journal and the file that repeats it, without a report to a new folder."""
+    if options.file is not None:
+        return [attrs.evolve(bug, file=options.file) for bug in bugs]
+    if not (bugs and (options.report or bugs[0].outcomes)):
         return list(bugs)
-    folder = report or Path(tempfile.mkdtemp(prefix="k8slite-operator-"))
-    filed = [attrs.evolve(bug, file=folder / f"bug-{n}.yaml") for n, bug in enumerate(bugs, 1)]
-    for bug in filed:
-        assert bug.file is not None
-        write_plan(bug.file, subject, bug.outcomes[0].plan, bug.sentence)
+    folder, filed = options.report or Path(tempfile.mkdtemp(prefix="k8slite-operator-")), []
+    for number, bug in enumerate(bugs, 1):
+        file = folder / f"bug-{number}.yaml"
+        _write_journal(folder, file.stem, bug.journal)
+        if bug.outcomes:
+            write_plan(file, spec, bug.outcomes[0].plan, bug.sentence)
+        filed.append(attrs.evolve(bug, file=file if bug.outcomes else None))
     return filed
 
 
-def _command(subject: Subject, options: Options) -> str:
+def _command(spec: OperatorSpec, options: Options) -> str:
     """The command that repeats an exploration."""
     if options.file is not None:
         return shlex.join(["k8slite", "chaos", "run", str(options.file)])
     words = ["k8slite", "chaos", "operator"]
-    for field in attrs.fields(Subject):
-        value, flag = getattr(subject, field.name), f"--{field.name.replace('_', '-')}"
+    for field in attrs.fields(OperatorSpec):
+        value, flag = getattr(spec, field.name), f"--{field.name.replace('_', '-')}"
         if value == field.default or (field.name == "directory" and value == os.getcwd()):
             continue
         if isinstance(value, bool):

@@ -1,7 +1,8 @@
-"""Turns the outcomes of plans into bugs, and those into the records of a journal."""
+"""Turns the journals of plans into results, those into bugs, and bugs into findings. Pure."""
 
 from __future__ import annotations
 
+import io
 import shlex
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
@@ -10,32 +11,42 @@ from typing import Any, Final, Literal
 
 import attrs
 
-from k8slite.lab.explorer.oracles import ORACLES, Violated
-from k8slite.lab.explorer.subject import KINDS_OF_PLANS, Plan
-from k8slite.lab.journal import Finding
+from k8slite.lab import journal as j
+from k8slite.lab.checkers.operators.oracles import NOT_REACHED, ORACLES, Oracles, Violated, audit
+from k8slite.lab.explorer.subject import KINDS_OF_PLANS, OperatorPlan
+from k8slite.lab.faults.api_requests import ApiRequest
 from k8slite.lab.journal.verdict import Result, Verdict
 from k8slite.lab.report.results import show_verdict
 
-__all__ = ["Bug", "Exploration", "Outcome", "bugs_of", "findings_of"]
+__all__ = [
+    "NOT_FIRED", "Bug", "Exploration", "PlanResult", "bugs_of", "findings_of",
+    "result_of",
+]  # fmt: skip
 
 TRIGGERED_SHARE_MIN: Final = 0.9
 OTHERS_SHOWN: Final = 3
+REQUESTS_SHOWN: Final = 6
+NOT_FIRED: Final = "the request that fires its fault was not made"
+HAS_EXITED: Final = "the operator has exited in some plans, where it may, and was started again"
 
 
 @attrs.frozen
-class Outcome:
+class PlanResult:
     """How one plan has ended. `skipped`: its perturbation cannot reach this operator."""
 
-    plan: Plan
+    plan: OperatorPlan
     result: Literal["pass", "fail", "untriggered", "skipped"]
     seconds: float
-    """How long it took, without the waits for a free processor before it began."""
     reason: str = ""
     violated: Violated | None = None
     requests: Sequence[str] = ()
     output: Sequence[str] = ()
     """The last requests and lines of output of the operator, if it has failed."""
     note: str = ""
+    """Lines on what the user should know, though it is no bug."""
+    checked: frozenset[str] = frozenset()
+    """The oracles that were applied after the fault."""
+    journal: bytes = attrs.field(default=b"", repr=False)
 
 
 @attrs.frozen
@@ -45,10 +56,12 @@ class Bug:
     oracle: str
     sentence: str
     diff: Sequence[str]
-    outcomes: Sequence[Outcome] = ()
+    outcomes: Sequence[PlanResult] = ()
     """The first one is described. There is none if the undisturbed operator fails."""
     file: Path | None = None
     """The file that repeats it."""
+    journal: bytes = attrs.field(default=b"", repr=False)
+    """The journal of the run that is described."""
 
     @property
     def repeat(self) -> str:
@@ -78,7 +91,7 @@ class Exploration:
 
     verdict: Verdict
     bugs: Sequence[Bug]
-    outcomes: Sequence[Outcome]
+    outcomes: Sequence[PlanResult]
     notes: Sequence[str] = ()
     report: Path | None = None
 
@@ -119,46 +132,94 @@ class Exploration:
         checks = [
             attrs.evolve(each, text=numbers.get(each.text, each.text), violation=None)
             for each in self.verdict.checks
+            if each.group != "run" or each.result is not Result.PASS
         ]
         parts.append(show_verdict(attrs.evolve(self.verdict, checks=checks, command=""), color))
         return "\n".join(parts + ([f"Report: {self.report}"] if self.report else []))
 
 
-def bugs_of(outcomes: Sequence[Outcome]) -> list[Bug]:
+def result_of(plan: OperatorPlan, content: bytes) -> PlanResult:
+    """Judge the journal of a plan. Raises ValueError if a manifest was refused before the fault."""
+    journal = j.read_journal(io.BytesIO(content))
+    found = audit(journal)
+    history, violated = found.history, found.violated
+    notes = [each.text for each in journal.of(j.Note)]
+    if plan.perturbation != "zombie-leader" and any(each.allowed for each in history.processes):
+        notes.append(HAS_EXITED)
+    result = PlanResult(plan, "pass", journal.duration, note="\n".join(notes), journal=content)
+    if violated and not history.faults:
+        reason = f"before the fault, {violated.text}"
+        return attrs.evolve(
+            result, result="untriggered", reason=reason, note=f"in one run, {reason}"
+        )
+    if violated:
+        numbers = {r.number for r in history.work() if r.faults or r.effect or r.status >= 400}
+        recorded = (ApiRequest(**each.request) for each in journal.of(j.OperatorRequest))
+        requests = [str(each) for each in recorded if each.number in numbers][-REQUESTS_SHOWN:]
+        output = [each.text for each in journal.of(j.LogLine)]
+        result = attrs.evolve(result, requests=requests, output=output, checked=found.checked)
+        return attrs.evolve(result, result="fail", reason=violated.text, violated=violated)
+    for step in (each for each in journal.of(j.Step) if each.error):
+        if not history.faults:
+            raise ValueError(f"{step.text}: {step.error}")
+        return attrs.evolve(result, result="skipped", reason=f"{step.text} failed: {step.error}")
+    for doubt in journal.of(j.Finding):
+        doubted = attrs.evolve(result, result="untriggered", reason=doubt.text)
+        return attrs.evolve(doubted, result="skipped") if doubt.check == "skipped" else doubted
+    return attrs.evolve(result, checked=found.checked)
+
+
+def bugs_of(outcomes: Sequence[PlanResult]) -> list[Bug]:
     """One bug for each kind of damage. Of its plans, the simplest describes it."""
-    groups: dict[object, list[Outcome]] = defaultdict(list)
-    for outcome in sorted(outcomes, key=lambda each: _simplicity(each.plan)):
+    groups: dict[object, list[PlanResult]] = defaultdict(list)
+    for outcome in sorted(outcomes, key=lambda each: _complexity(each.plan)):
         if (violated := outcome.violated) is not None:
             groups[violated.signature].append(outcome)
     bugs = []
-    for first, *others in groups.values():
-        assert first.violated is not None
-        text = first.plan.text
-        sentence = f"{text[0].upper()}{text[1:]}; then {first.violated.text}."
-        bugs.append(Bug(first.violated.oracle, sentence, first.violated.diff, (first, *others)))
+    for group in groups.values():
+        violated, text = group[0].violated, group[0].plan.text
+        assert violated is not None
+        sentence = f"{text[:1].upper()}{text[1:]}; then {violated.text}."
+        bugs.append(Bug(violated.oracle, sentence, violated.diff, group, journal=group[0].journal))
     return bugs
 
 
-def _simplicity(plan: Plan) -> tuple[int, ...]:
+def _complexity(plan: OperatorPlan) -> tuple[int, ...]:
     return plan.more_steps, len(plan.faults) > 1, KINDS_OF_PLANS.index(plan.perturbation), plan.step
 
 
-def findings_of(t: float, bugs: Sequence[Bug], outcomes: Sequence[Outcome]) -> Iterator[Finding]:
-    """A finding for each bug, for each oracle without one, and for the triggers."""
+def findings_of(
+    t: float, bugs: Sequence[Bug], outcomes: Sequence[PlanResult]
+) -> Iterator[j.Finding]:
+    """A finding for each bug, for each oracle without one, and on how many plans took effect."""
     for bug in bugs:
-        yield Finding(t, bug.oracle, "fail", bug.sentence, bug.evidence, bug.repeat)
+        checks = Oracles().check(j.read_journal(io.BytesIO(bug.journal)))
+        timeline = next(each.violation.timeline for each in checks if each.violation)
+        yield j.Finding(t, bug.oracle, "fail", bug.sentence, bug.evidence, bug.repeat, timeline)
     if not outcomes:
         return
-    ran = [each for each in outcomes if each.result in ("pass", "fail")]
-    violated = {each.violated.oracle for each in ran if each.violated} | {b.oracle for b in bugs}
-    has_restarts = any(each.plan.perturbation == "restart" for each in ran)
-    for oracle, text in ORACLES.items():
-        if ran and oracle not in violated and (has_restarts or oracle != "idempotent"):
-            yield Finding(t, oracle, "pass", text)
-    missed = [each.plan.text for each in outcomes if each.result == "untriggered"]
+    for oracle, claim in ORACLES.items():
+        if any(each.violated and each.violated.oracle == oracle for each in outcomes):
+            if all(bug.oracle != oracle for bug in bugs):
+                yield j.Finding(t, oracle, "skipped", "its violations are those of another bug")
+        elif any(oracle in each.checked for each in outcomes):
+            yield j.Finding(t, oracle, "pass", claim)
+        else:
+            yield j.Finding(t, oracle, "skipped", NOT_REACHED)
+    yield _triggered(t, outcomes)
+
+
+def _triggered(t: float, outcomes: Sequence[PlanResult]) -> j.Finding:
+    """A few faults may fail to fire. Any other reason for an untriggered plan is suspicious."""
+    ran = sum(each.result in ("pass", "fail") for each in outcomes)
+    missed = [each for each in outcomes if each.result == "untriggered"]
     skipped = Counter(each.reason for each in outcomes if each.result == "skipped")
-    text = f"{len(ran)} of {len(outcomes)} plans took effect"
-    text += "".join(f"; {count} skipped, as {reason}" for reason, count in skipped.items())
-    is_enough = ran and len(ran) >= TRIGGERED_SHARE_MIN * (len(ran) + len(missed))
-    text += f"; not triggered: {'; '.join(missed[:OTHERS_SHOWN])}" if missed else ""
-    yield Finding(t, "triggered", "pass" if is_enough else "inconclusive", text)
+    suspicious = [each for each in missed if each.reason != NOT_FIRED]
+    parts = [f"{ran} of {len(outcomes)} plans took effect"]
+    parts += (f"{count} skipped, as {reason}" for reason, count in skipped.items())
+    if missed:
+        named = [f"{each.plan.text} ({each.reason})" for each in (suspicious or missed)]
+        parts.append(f"{len(missed)} not triggered: {'; '.join(named[:OTHERS_SHOWN])}")
+    is_enough = ran and ran >= TRIGGERED_SHARE_MIN * (ran + len(missed)) and not suspicious
+    finding = j.Finding(t, "triggered", "pass", "; ".join(parts), subject="run")
+    return finding if is_enough else finding._replace(result="inconclusive")

@@ -2,99 +2,103 @@
 
 from __future__ import annotations
 
-import time
+from functools import partial
 from typing import Final
 
-from k8slite.lab.explorer.activity import Activity
-from k8slite.lab.explorer.history import LOCKS
-from k8slite.lab.explorer.oracles import Violated, is_hot, leftovers, violated_by
+from k8slite.lab.checkers.operators.history import LOCKS
+from k8slite.lab.checkers.operators.oracles import audit, is_looping, leftovers
+from k8slite.lab.explorer.findings import Bug
 from k8slite.lab.explorer.reference import StepTrace, Trace
-from k8slite.lab.explorer.subject import START_SECONDS
-from k8slite.lab.explorer.trial import Setting, Trial, open_trial, slowness
+from k8slite.lab.explorer.trial import START_SECONDS, Trial, slowness
+from k8slite.lab.journal import Step
+from k8slite.lab.scenario import steps as s
 
-__all__ = ["NoBaseline", "learn"]
+__all__ = ["FailsWithoutFault", "NoBaseline", "learn"]
 
 PATIENT_FACTOR: Final = 6
 """One run waits so much longer after the first manifest, to notice what happens late."""
-HOT_LOOP_SECONDS: Final = 10.0
+LOOP_PATIENCE: Final = 10.0
+"""For how many seconds the operator may write in a loop."""
 REVISIONS_APART: Final = 7
 
 
 class NoBaseline(Exception):
-    """The operator does not work even without faults. The message is for the user."""
+    """The operator does nothing that a plan could disturb. The message is for the user."""
 
 
-def learn(setting: Setting, number: int, quiet: float) -> Trace:
-    """Make the undisturbed run with this number. Raises NoBaseline, Violated, Refused."""
-    subject = setting.subject
-    steps: list[StepTrace] = []
-    with open_trial(setting) as trial:
-        history = trial.history
-        trial.shift_revisions(number * REVISIONS_APART)
-        for step in range(len(subject.steps)):
-            first_request = len(history.requests)
-            trial.act(step)
-            factor = PATIENT_FACTOR if (number, step) == (0, 1) else 1
-            activity = _settle(trial, step, first_request, quiet * factor, quiet)
-            if step == subject.deletion:
-                _check_deletion(trial, steps)
-            requests = [each for each in history.requests[first_request:] if history.is_work(each)]
-            ticking = frozenset(activity.ticking())
-            steps.append(StepTrace(history.snapshot(), requests, ticking, activity.longest_pause()))
-        if not history.writes():
-            why = "the operator has changed no object: does the workload have its kind?"
-            raise NoBaseline(_explained(trial, why))
-        locks = (r for r in history.requests if r.effect and not history.is_work(r))
-        elects = any(r.resource in LOCKS for r in locks)
-        return Trace(steps, frozenset(history.workload), elects)
+class FailsWithoutFault(Exception):
+    """An oracle is violated in an undisturbed run."""
+
+    def __init__(self, bug: Bug) -> None:
+        super().__init__(str(bug))
+        self.bug = bug
 
 
-def _explained(trial: Trial, why: str) -> str:
+async def learn(trial: Trial, number: int, quiet: float) -> Trace:
+    """Make the undisturbed run with this number.
+
+    Raises NoBaseline, FailsWithoutFault, and ValueError if a manifest is refused.
+    """
+    spec, history = trial.spec, trial.history
+    traces: list[StepTrace] = []
+
+    async def settle(step: int) -> None:
+        factor = PATIENT_FACTOR if (number, step) == (0, 1) else 1
+        at_rest = await _comes_to_rest(trial, step, quiet * factor, quiet)
+        if at_rest and step == spec.deletion:
+            await trial.wait_until(lambda: not leftovers(history, spec.ignore), spec.patience)
+        trial.record(trial.checkpoint(step)._replace(at_rest=at_rest))
+        activity, snapshot = trial.activity, history.checkpoints[-1][1]
+        requests = history.work(activity.begun)
+        traces.append(StepTrace(snapshot, requests, activity.ticking(), activity.longest_pause()))
+
+    # Runs must not share resource versions, or a copy of one would look like a fixed value.
+    for each in range(number * REVISIONS_APART):
+        await trial.world.call(trial.world.cluster.record_requests, f"nobody-{each}")
+    steps: list[s.Step] = []
+    for step, (_, text, _) in enumerate(spec.steps):
+        steps += trial.act(step), s.Action(f"settle after {text}", partial(settle, step))
+    journal = await trial.run("an undisturbed run", steps)
+    for failed in (each for each in journal.of(Step) if each.error):
+        raise ValueError(f"{failed.text}: {failed.error}")
+    if violated := audit(journal).violated:
+        during = f" during {spec.steps[len(traces)].text}" if violated.oracle == "alive" else ""
+        if during and not traces:
+            raise _no_baseline(trial, violated.text + during)
+        sentence, lines = f"Without any fault, {violated.text}{during}.", violated.diff
+        content = trial.content.getvalue()
+        raise FailsWithoutFault(
+            Bug(violated.oracle, sentence, lines or trial.output(), journal=content)
+        )
+    if not any(request.effect for trace in traces[1:-1] for request in trace.requests):
+        why = "the operator has changed no object for the workload: does that have its kind?"
+        raise _no_baseline(trial, why)
+    locking = (r for r in history.requests if r.effect and not history.is_work(r))
+    return Trace(traces, frozenset(history.workload), any(r.resource in LOCKS for r in locking))
+
+
+def _no_baseline(trial: Trial, why: str) -> NoBaseline:
     refused = [str(each) for each in trial.history.requests if each.status in (401, 403)]
-    return "\n".join([why, *refused[-3:], *trial.output()])
+    return NoBaseline("\n".join([why, *refused[-3:], *trial.output()]))
 
 
-def _settle(trial: Trial, step: int, first_request: int, quiet: float, reaction: float) -> Activity:
-    """Wait until the operator has been quiet. Without any write yet, it gets `reaction` more."""
-    history, subject = trial.history, trial.subject
-    action, text, _ = subject.steps[step]
-    is_start = action in ("start", "restart")
-    activity = trial.activity
-    kinds_of_requests, busy_at = 0, time.monotonic()
+async def _comes_to_rest(trial: Trial, step: int, quiet: float, reaction: float) -> bool:
+    """Wait until nothing has happened for `quiet` seconds, and `reaction` more before any write.
+
+    A new kind of request counts as something happening, since a start may consist only of reads.
+    """
+    history, spec, began = trial.history, trial.spec, trial.activity.begun
+    is_start = spec.steps[step].action in ("start", "restart")
+    patience = max(spec.patience, START_SECONDS)
+    if is_start and not await trial.wait_until(lambda: history.work(began), patience):
+        raise _no_baseline(trial, "the operator asks the API for no object")
     while True:
-        trial.pause()
-        trial.look()
-        now = time.monotonic()
-        if (code := trial.exit_code()) is not None:
-            why = f"the operator ended with exit code {code} during {text}"
-            if step == 0:
-                raise NoBaseline(_explained(trial, why))
-            raise Violated("alive", why, trial.output())
-        waited = now - activity.begun
-        work = (each for each in history.requests[first_request:] if history.is_work(each))
-        kinds = len({(each.verb, each.resource) for each in work})
-        if kinds > kinds_of_requests:
-            kinds_of_requests, busy_at = kinds, now
-        if is_start and not kinds:
-            if waited > max(subject.patience, START_SECONDS):
-                raise NoBaseline(_explained(trial, "the operator asks the API for no object"))
-            continue
-        is_looping = is_hot(history, time.time())
-        needed = quiet + (0 if is_start or history.writes(first_request) else reaction)
-        if not is_looping and now - max(activity.last, busy_at) >= needed * slowness():
-            return activity
-        limit = HOT_LOOP_SECONDS if is_looping else max(subject.patience, 5 * needed)
-        if now - busy_at > limit:
-            why = f"it is still writing {waited:.0f} s after {text}"
-            raise Violated("settles", why, history.repeated_writes(first_request))
-
-
-def _check_deletion(trial: Trial, steps: list[StepTrace]) -> None:
-    """Give the deletion all patience before its leftovers count. Raises Violated."""
-    history, subject = trial.history, trial.subject
-    deadline = time.monotonic() + subject.patience
-    start, before, workload = steps[0].snapshot, steps[-1].snapshot, list(history.workload)
-    while left := leftovers(start, before, history.snapshot(), workload, subject.ignore):
-        if time.monotonic() > deadline:
-            raise violated_by("clean-deletion", left, ())
-        trial.watch_for(1.0)
+        await trial.poll()
+        first_times = {(r.verb, r.resource): r.time for r in reversed(history.work(began))}
+        since_new_kind = trial.now() - max(first_times.values(), default=began)
+        needed = quiet + (0 if is_start or history.writes(began) else reaction)
+        loops = is_looping(history, trial.now())
+        if not loops and min(trial.quiet_for, since_new_kind) >= needed * slowness():
+            return True
+        if since_new_kind > (LOOP_PATIENCE if loops else max(spec.patience, 5 * needed)):
+            return False

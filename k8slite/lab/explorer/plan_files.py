@@ -11,7 +11,7 @@ import yaml
 
 from k8slite.lab.base.documents import BadFile, read_documents
 from k8slite.lab.base.fields import TEXT, Invalid, choice, option, record
-from k8slite.lab.explorer.subject import Plan, Subject
+from k8slite.lab.explorer.subject import OperatorPlan, OperatorSpec
 
 __all__ = ["read_plan", "write_plan"]
 
@@ -26,8 +26,8 @@ class _Metadata:
 
 @attrs.frozen(kw_only=True)
 class _Spec:
-    operator: Subject = option(record(Subject), "the operator and its workload")
-    plan: Plan = option(record(Plan), "the perturbation")
+    operator: OperatorSpec = option(record(OperatorSpec), "the operator and its workload")
+    plan: OperatorPlan = option(record(OperatorPlan), "the perturbation")
 
     def __attrs_post_init__(self) -> None:
         plan, last = self.plan, self.operator.deletion + 1
@@ -49,17 +49,17 @@ class _File:
 _WITHOUT_FAULTS: Final = ("restart", "absence", "time-travel", "zombie-leader")
 
 
-def write_plan(path: Path, subject: Subject, plan: Plan, comment: str) -> None:
+def write_plan(path: Path, operator: OperatorSpec, plan: OperatorPlan, comment: str) -> None:
     """Raises OSError."""
-    spec = _Spec(operator=subject, plan=plan)
+    spec = _Spec(operator=operator, plan=plan)
     file = _File(api_version=API_VERSION, kind=KIND, metadata=_Metadata(name=path.stem), spec=spec)
     text = yaml.safe_dump(record(_File).write(file), sort_keys=False, allow_unicode=True, width=100)
     heading = "".join(each if each.isprintable() else " " for each in comment)
     path.write_text(f"# {heading}\n{text}", encoding="utf-8")
 
 
-def read_plan(path: Path) -> tuple[Subject, Plan]:
-    """The subject's directory may be relative to the file. Raises BadFile, OSError."""
+def read_plan(path: Path) -> tuple[OperatorSpec, OperatorPlan]:
+    """The directory in it may be relative to the file. Raises BadFile, OSError."""
     documents = read_documents(path)
     if len(documents) != 1:
         raise BadFile(f"{path}: must have exactly one {KIND}")

@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 import attrs
 
-from k8slite.lab.explorer.history import Ref, ref_of
+from k8slite.lab.checkers.operators.history import Ref, ref_of
 from k8slite.lab.explorer.reference import Reference
-from k8slite.lab.explorer.subject import Plan
+from k8slite.lab.explorer.subject import OperatorPlan
 from k8slite.lab.faults.api_faults import ApiFault
 from k8slite.lab.faults.api_requests import ApiRequest
 
-__all__ = ["derive_plans"]
+__all__ = ["derive_plans", "select_plans"]
 
 LAG_SECONDS: Final = 1.5
 OUTAGE_SECONDS: Final = 1.0
@@ -29,29 +29,45 @@ class _Write:
     text: str
 
 
-def derive_plans(reference: Reference) -> list[Plan]:
+def derive_plans(reference: Reference) -> list[OperatorPlan]:
     """All plans, those that most often find a bug first."""
     planner = _Planner(reference)
-    steps = range(reference.subject.deletion + 1)
+    steps = range(reference.spec.deletion + 1)
     plans = [plan for step in steps for plan in planner.of_step(step)]
     return [*plans, *planner.of_watches(), *planner.of_stale_reads(), *planner.of_leaders()]
+
+
+def select_plans(reference: Reference, only: Sequence[str]) -> tuple[list[OperatorPlan], list[str]]:
+    """The plans of these perturbations, and notes on what they leave out."""
+    plans, notes = derive_plans(reference), []
+    counts = Counter(plan.perturbation for plan in plans)
+    if unplanned := [name for name in only if not counts[name]]:
+        notes.append(f"not tried, as no plan fits this operator: {', '.join(unplanned)}")
+    steps = reference.traces[0].steps[: reference.spec.deletion + 1]
+    writes = sum(bool(request.effect) for step in steps for request in step.requests)
+    if (planned := counts["crash-after-write"]) < writes:
+        why = "the others are like one of these, or are not made in every run"
+        notes.append(f"{planned} of the operator's {writes} writes have plans; {why}")
+    return [plan for plan in plans if plan.perturbation in only], notes
 
 
 class _Planner:
     def __init__(self, reference: Reference) -> None:
         self._reference = reference
-        self._subject = reference.subject
-        self._watched = reference.reads("watch", range(len(self._subject.steps)))
+        self._spec = reference.spec
+        self._watched = reference.reads("watch", range(len(self._spec.steps)))
         self._ours = {ref.resource for ref in reference.workload}
         self._refused_reads: set[tuple[str, str]] = set()
 
     def _fault(self, perturbation: str, **options: Any) -> ApiFault:
-        identity = self._subject.service_account
+        identity = self._spec.service_account
         return ApiFault(perturbation=perturbation, identity=identity, **options)
 
-    def _plan(self, step: int, text: str, *faults: ApiFault, kind: str = "", more: int = 0) -> Plan:
-        during = " and ".join(each.text for each in self._subject.steps[step : step + more + 1])
-        return Plan(
+    def _plan(
+        self, step: int, text: str, *faults: ApiFault, kind: str = "", more: int = 0
+    ) -> OperatorPlan:
+        during = " and ".join(each.text for each in self._spec.steps[step : step + more + 1])
+        return OperatorPlan(
             perturbation=kind or faults[-1].perturbation,
             text=text.replace("{during}", during),
             step=step,
@@ -59,7 +75,7 @@ class _Planner:
             faults=faults,
         )
 
-    def of_step(self, step: int) -> Iterator[Plan]:
+    def of_step(self, step: int) -> Iterator[OperatorPlan]:
         writes = self._writes(step)
         for write in writes:
             yield from self._of_write(step, write)
@@ -71,13 +87,13 @@ class _Planner:
             yield self._plan(step, "all writes got 503 for a second during {during}", outage)
         yield from self._of_reads(step)
         yield from self._of_missed_events(step)
-        if step < self._subject.deletion:
+        if step < self._spec.deletion:
             yield self._plan(step, "the operator was restarted after {during}", kind="restart")
 
     # --- writes ---------------------------------------------------------------------------------
 
     def _writes(self, step: int) -> list[_Write]:
-        """The stable writes of a step. Of many alike, the first and the last stand for all."""
+        """The writes that all runs make in a step. Of many alike, only the first and the last."""
         runs = self._reference.requests(step)
         alike: dict[object, list[_Write]] = defaultdict(list)
         for index, request in enumerate(runs[0]):
@@ -98,7 +114,7 @@ class _Planner:
         common = {
             "verb": request.verb,
             "resource": request.resource,
-            "object": "/".join(filter(None, (key.namespace, key.name))) if key.name else "",
+            "object": key.path if key.name else "",
             "subresource": request.subresource,
             "effective": True,
         }
@@ -111,7 +127,7 @@ class _Planner:
                 return _Write(request, {**common, "fields": changes, "nth": nth}, text)
         return None
 
-    def _of_write(self, step: int, write: _Write) -> Iterator[Plan]:
+    def _of_write(self, step: int, write: _Write) -> Iterator[OperatorPlan]:
         where = f"{write.text} during {{during}}"
         crash = self._fault("crash-after-write", **write.trigger)
         yield self._plan(step, f"the operator crashed just after {where}", crash)
@@ -119,27 +135,25 @@ class _Planner:
         yield self._plan(step, f"the reply to {where} was lost", lost)
         refusal = self._fault("refusal", status=500, **write.trigger)
         yield self._plan(step, f"{where} was refused once with 500", refusal)
-        if conflict := self._conflict(write):
+        if conflict := self._conflict(step, write):
             yield self._plan(step, f"somebody added a {conflict.change} before {where}", conflict)
 
-    def _conflict(self, write: _Write) -> ApiFault | None:
-        """A new label is a new desired state for some operators; a finalizer is for none."""
+    def _conflict(self, step: int, write: _Write) -> ApiFault | None:
+        """Another party's change just before an update or patch.
+
+        The user's objects get a finalizer, since some operators take a label for a new wish.
+        """
         request = write.request
         if request.verb not in ("update", "patch") or request.effect != "changed":
             return None
-        step = self._step_of(request)
         is_theirs = ref_of(request) in self._reference.workload
-        can_add = step != self._subject.deletion
+        can_add = step != self._spec.deletion
         is_finalizer = can_add and (is_theirs or "metadata.finalizers" in request.changes)
         change = "finalizer" if is_finalizer else "label"
         return self._fault("conflict", change=change, **write.trigger)
 
-    def _step_of(self, request: ApiRequest) -> int:
-        steps = self._reference.traces[0].steps
-        return next(number for number, step in enumerate(steps) if request in step.requests)
-
-    def _of_lags(self, step: int, writes: Sequence[_Write]) -> Iterator[Plan]:
-        """The operator does not see its own write, but perhaps another's just before it."""
+    def _of_lags(self, step: int, writes: Sequence[_Write]) -> Iterator[OperatorPlan]:
+        """Plans in which a watch lags from one of the operator's own writes on."""
         seen: set[tuple[str, bool]] = set()
         has_created = False
         for write in writes:
@@ -151,16 +165,17 @@ class _Planner:
                 )
                 text = f"its watch of {_plural(resource)} lagged from {write.text} on"
                 yield self._plan(step, f"{text}, during {{during}}", lag)
-                if has_created and resource in self._ours and (conflict := self._conflict(write)):
+                conflict = self._conflict(step, write)
+                if has_created and resource in self._ours and conflict:
                     text += f", which followed somebody's new {conflict.change}"
                     yield self._plan(step, f"{text}, during {{during}}", conflict, lag)
             has_created = has_created or write.request.effect == "created"
 
     # --- reads and events -----------------------------------------------------------------------
 
-    def _of_reads(self, step: int) -> Iterator[Plan]:
-        """A failed read must not count as "not found". Each kind of read fails once."""
-        if step == 1 and len(self._subject.workload) > 1:  # later there is more to lose
+    def _of_reads(self, step: int) -> Iterator[OperatorPlan]:
+        """Plans that refuse each kind of read once: an error must not count as "not found"."""
+        if step == 1 and len(self._spec.workload) > 1:  # a later step can lose more
             return
         for verb in ("get", "list"):
             for resource in sorted(self._reference.reads(verb, [step])):
@@ -170,11 +185,11 @@ class _Planner:
                     text = f"a {verb} of {_plural(resource)} got 500 during {{during}}"
                     yield self._plan(step, text, refusal)
 
-    def _of_missed_events(self, step: int) -> Iterator[Plan]:
-        """The operator misses one step, or two of which the second may undo the first."""
+    def _of_missed_events(self, step: int) -> Iterator[OperatorPlan]:
+        """Plans in which the operator misses a step, or two of which the second may undo it."""
         spans = [0, 1] if step > 1 and self._needs_no_operator(step) else [0]
         for more in spans:
-            if not more or step == self._subject.deletion or not self._watched:
+            if not more or step == self._spec.deletion or not self._watched:
                 text = "the operator was down during {during}"
                 yield self._plan(step, text, kind="absence", more=more)
             if self._watched & self._ours:
@@ -183,16 +198,16 @@ class _Planner:
 
     def _needs_no_operator(self, step: int) -> bool:
         """Whether the next step can follow at once: no finalizer holds a deletion up."""
-        if step != self._subject.deletion:
+        if step != self._spec.deletion:
             return True
         objects = self._reference.traces[0].steps[step - 1].snapshot.objects
         ours = (objects[ref] for ref in self._reference.workload if ref in objects)
         return not any(obj["metadata"].get("finalizers") for obj in ours)
 
-    def of_watches(self) -> Iterator[Plan]:
+    def of_watches(self) -> Iterator[OperatorPlan]:
         if not self._watched:
             return
-        step = min(2, self._subject.deletion - 1)
+        step = min(2, self._spec.deletion - 1)
         closed, reset = self._fault("broken-watch"), self._fault("broken-watch", reset=True)
         yield self._plan(step, "its watches were closed before {during}", closed)
         yield self._plan(step, "its watches were reset before {during}", reset)
@@ -207,34 +222,34 @@ class _Planner:
                     step, f"{text}, before {{during}}", refusal, broken, kind="refusal"
                 )
 
-    def of_stale_reads(self) -> Iterator[Plan]:
-        """The operator sees an old reason to delete an object whose name has a new bearer."""
+    def of_stale_reads(self) -> Iterator[OperatorPlan]:
+        """Plans that show the operator an old reason to delete a name that is in use again."""
         reference = self._reference
         steps = reference.traces[0].steps
         takes_any = any(r.any_version for run in reference.requests(-1) for r in run)
-        for step in range(1, self._subject.deletion + 1):
+        for step in range(1, self._spec.deletion + 1):
             deleted = {ref_of(r) for r in steps[step].requests if r.effect == "deleted"}
             for later in range(step + 1, len(steps) - 1):
                 if not (again := deleted & steps[later].snapshot.objects.keys()):
                     continue
-                then, now = (self._subject.steps[each].text for each in (step, later))
+                then, now = (self._spec.steps[each].text for each in (step, later))
                 if takes_any:
                     text = f"following {now}, it restarted and read old data from {then}"
                     yield self._plan(step, text, kind="time-travel", more=later - step)
-                if takes_any and step == self._subject.deletion and self._needs_no_operator(step):
+                if takes_any and step == self._spec.deletion and self._needs_no_operator(step):
                     text = f"following {now}, it restarted and heard of {then} once more"
                     plan = self._plan(step, text, kind="time-travel", more=later - step)
                     yield attrs.evolve(plan, before_step=True)
-                if again & reference.workload and self._needs_no_operator(self._subject.deletion):
+                if again & reference.workload and self._needs_no_operator(self._spec.deletion):
                     text = f"its watches lagged from {then} until after {now}"
                     yield self._plan(step, text, self._fault("lagging-watch"), more=later - step)
                 break
 
-    def of_leaders(self) -> Iterator[Plan]:
+    def of_leaders(self) -> Iterator[OperatorPlan]:
         if self._reference.elects_leader:
             text = "the leader was frozen during {during}, and woke up after another took over"
             # The step after it must need writes: they show whether the zombie has stepped down.
-            steps = range(1, self._subject.deletion + 1)
+            steps = range(1, self._spec.deletion + 1)
             step = next((each for each in steps if self._writes(each + 1)), 1)
             yield self._plan(step, text, kind="zombie-leader")
 

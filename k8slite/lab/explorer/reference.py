@@ -2,34 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final, NamedTuple
 
-import attrs
-
-from k8slite.lab.explorer.history import LOCKS, Ref, Snapshot
-from k8slite.lab.explorer.subject import Subject
-from k8slite.lab.explorer.views import Names, View, view_of
+from k8slite.lab.checkers.operators.differences import EFFECTS, Expected, is_ignored, is_report
+from k8slite.lab.checkers.operators.history import LOCKS, Ref, Snapshot, ref_of
+from k8slite.lab.checkers.operators.views import Names, View, view_of
+from k8slite.lab.explorer.subject import OperatorSpec
 from k8slite.lab.faults.api_requests import ApiRequest
 
-__all__ = ["EFFECTS", "Reference", "StepTrace", "Trace", "is_incidental"]
+__all__ = ["Reference", "StepTrace", "Trace"]
 
-EFFECTS = "<effects>"
-"""Stands in place of a path for the creations and deletions of an object."""
+NOISE_SHOWN: Final = 5
 
 
-@attrs.frozen
-class StepTrace:
+class StepTrace(NamedTuple):
     """One step of an undisturbed run."""
 
     snapshot: Snapshot
     requests: Sequence[ApiRequest]
-    """Those of the operator's work: none for Events, locks or discovery."""
-    ticking: frozenset[tuple[Ref, str]]
+    """The operator's requests, without those for Events, locks and discovery."""
+    ticking: set[tuple[Ref, str]]
     longest_pause: float
 
 
-@attrs.frozen
-class Trace:
+class Trace(NamedTuple):
     """An undisturbed run."""
 
     steps: Sequence[StepTrace]
@@ -37,48 +34,66 @@ class Trace:
     elects_leader: bool
 
 
-def is_incidental(path: str) -> bool:
-    """Whether a field is an operator's report on its work, and not the work itself."""
-    return path.startswith(("status.", "metadata.annotations."))
-
-
 class Reference:
-    """See the module. Only `noise` changes: control runs add to it."""
+    """What the operator does without faults. Only `noise` changes: control runs add to it."""
 
-    def __init__(self, subject: Subject, traces: Sequence[Trace], quiet: float) -> None:
+    def __init__(self, spec: OperatorSpec, traces: Sequence[Trace], quiet: float) -> None:
         self.quiet = quiet
         """After so many seconds without a change, the operator has settled."""
-        self.subject = subject
+        self.spec = spec
         self.traces = traces
         self.names = Names.learn([trace.steps[-1].snapshot for trace in traces])
         self.views: list[list[View]] = [
             [view_of(trace.steps[step].snapshot, self.names) for trace in traces]
-            for step in range(len(subject.steps))
+            for step in range(len(spec.steps))
         ]
         """For each step, the state of each run after it."""
         self.touched = frozenset().union(*(view.touched for view in self.views[-1]))
         self.workload = frozenset().union(*(trace.workload for trace in traces))
-        self.noise: frozenset[tuple[Ref, str]] = frozenset(self._learn_noise())
-        """The values that say nothing, by object and path. The path "" is the number of objects."""
+        self.noise = set(self._learn_noise())
+        """The objects and fields that vary without any fault, and so are not compared."""
         self.longest_pause = max(s.longest_pause for trace in traces for s in trace.steps[1:-1])
-        self._signs_of_life = self._learn_signs_of_life()
+        self._first_reads = self._learn_first_reads()
 
     def _learn_noise(self) -> Iterable[tuple[Ref, str]]:
         for key in self.touched:
             for views in self.views:
-                if len({len(view.objects.get(key, ())) for view in views}) == 1:
-                    yield from ((key, path) for path in _varying(key, views))
+                yield from ((key, path) for path in _varying(key, views))
             before_and_after_restart = self.views[-2][0], self.views[-1][0]
-            if len({len(view.objects.get(key, ())) for view in before_and_after_restart}) == 1:
-                paths = _varying(key, before_and_after_restart)
-                yield from ((key, path) for path in paths if is_incidental(path))
+            paths = _varying(key, before_and_after_restart)
+            yield from ((key, path) for path in paths if is_report(path))
         for run, trace in enumerate(self.traces):
             for step, views in zip(trace.steps, self.views, strict=True):
                 for ref, path in step.ticking:
                     yield from ((key, path) for key in _keys_of(ref, views[run]))
 
-    def add_noise(self, more: Iterable[tuple[Ref, str]]) -> None:
-        self.noise = self.noise.union(more)
+    def expected(self, step: int, touched: Iterable[Ref] = ()) -> Iterator[Expected]:
+        """What a run must have after a step, in which also the `touched` objects were written."""
+        views = self.views[step]
+        for key in sorted(self.touched.union(touched)):
+            if not is_ignored(self.spec.ignore, key):
+                yield Expected(
+                    key,
+                    [view.objects.get(key, ()) for view in views],
+                    max(view.creations.get(key, 0) for view in views),
+                    max(view.deletions.get(key, 0) for view in views),
+                    [path for noisy, path in self.noise if noisy == key],
+                )
+
+    @property
+    def compares_nothing(self) -> bool:
+        """Whether no object that the operator writes for the workload is compared."""
+        writes = (r for step in self.traces[0].steps[1:-1] for r in step.requests if r.effect)
+        compared = {each.key[:3] for each in self.expected(1) if "" not in each.masked}
+        return not any(r.name == "" or self.key_of(ref_of(r))[:3] in compared for r in writes)
+
+    def describe_noise(self) -> list[str]:
+        """A note on what is not compared, if there is any such thing."""
+        words = {"": "the number", EFFECTS: "the creations and deletions"}
+        names = sorted(f"{words.get(path, path)} of {key}" for key, path in self.noise)
+        more = f", and {len(names) - NOISE_SHOWN} more" if names[NOISE_SHOWN:] else ""
+        listed = ", ".join(names[:NOISE_SHOWN]) + more
+        return [f"not compared, as it varies without any fault: {listed}"] if names else []
 
     def requests(self, step: int) -> list[Sequence[ApiRequest]]:
         """The requests of each run during a step."""
@@ -86,7 +101,7 @@ class Reference:
 
     def key_of(self, ref: Ref) -> Ref:
         """The comparable name of an object of the first run, without its owner."""
-        for known, obj in self.traces[0].steps[-1].snapshot.lives.values():
+        for known, obj in self.traces[0].steps[-1].snapshot.by_uid.values():
             if known == ref:
                 return ref._replace(name=self.names.pattern(ref, obj))
         return ref
@@ -106,13 +121,13 @@ class Reference:
         answered = [each for each in requests if 0 < each.status < 500 and each.resource]
         leads = not self.elects_leader or any(r.effect and r.resource in LOCKS for r in answered)
         reads = {(each.verb, each.resource) for each in answered}
-        return leads and bool(reads) and self._signs_of_life <= reads
+        return leads and bool(reads) and self._first_reads <= reads
 
     @property
     def elects_leader(self) -> bool:
         return all(trace.elects_leader for trace in self.traces)
 
-    def _learn_signs_of_life(self) -> set[tuple[str, str]]:
+    def _learn_first_reads(self) -> set[tuple[str, str]]:
         """The verbs and resources by which a starting operator shows that it is at work."""
         ours = {ref.resource for ref in self.workload}
         for verb in ("watch", "list", "get"):
@@ -134,8 +149,10 @@ class Reference:
 
 
 def _varying(key: Ref, views: Sequence[View]) -> set[str]:
-    """The paths whose values differ between views that have equally many objects of this key."""
+    """The paths whose values differ between the views, if each has equally many such objects."""
     groups = [view.objects.get(key, ()) for view in views]
+    if len(set(map(len, groups))) > 1:
+        return set()
     paths = {path for group in groups for fields in group for path in fields}
     return {
         path

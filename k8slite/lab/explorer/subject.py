@@ -20,17 +20,15 @@ from k8slite.lab.base.fields import (
 from k8slite.lab.faults.api_faults import PERTURBATIONS, ApiFault, user_name
 from k8slite.lab.faults.vocabulary import type_of
 
-__all__ = ["ACCOUNT", "KINDS_OF_PLANS", "START_SECONDS", "Plan", "Step", "Subject"]
+__all__ = ["ACCOUNT", "KINDS_OF_PLANS", "OperatorPlan", "WorkloadStep", "OperatorSpec"]
 
 ACCOUNT: Final = "default/k8slite-operator"
 """The service account of an operator that has none of its own. It is a cluster-admin."""
-START_SECONDS: Final = 120.0
-"""How long an operator may take until its first request: it may have to be compiled."""
 KINDS_OF_PLANS: Final = (*PERTURBATIONS, "restart")
 
 
-class Step(NamedTuple):
-    """One thing that every run does, after which the operator must settle."""
+class WorkloadStep(NamedTuple):
+    """One thing that every run does, such as applying a file. Then the operator must settle."""
 
     action: Literal["start", "apply", "delete", "restart"]
     text: str
@@ -38,7 +36,7 @@ class Step(NamedTuple):
 
 
 @attrs.frozen(kw_only=True)
-class Subject:
+class OperatorSpec:
     """An operator, and the workload that exercises it."""
 
     run: str = option(TEXT, "the command that runs the operator; it gets KUBECONFIG")
@@ -62,16 +60,16 @@ class Subject:
             raise Invalid("must be NAMESPACE/NAME", "serviceAccount")
 
     @property
-    def steps(self) -> tuple[Step, ...]:
+    def steps(self) -> tuple[WorkloadStep, ...]:
         """The steps of an undisturbed run. The first manifest is applied again after the deletion,
         so that plans can confuse two objects of one name."""
         first = self.workload[0]
         return (
-            Step("start", "the operator's start"),
-            *(Step("apply", PurePath(file).name, file) for file in self.workload),
-            Step("delete", "the deletion"),
-            Step("apply", f"the second {PurePath(first).name}", first),
-            Step("restart", "a restart at rest"),
+            WorkloadStep("start", "the operator's start"),
+            *(WorkloadStep("apply", PurePath(file).name, file) for file in self.workload),
+            WorkloadStep("delete", "the deletion"),
+            WorkloadStep("apply", f"the second {PurePath(first).name}", first),
+            WorkloadStep("restart", "a restart at rest"),
         )
 
     @property
@@ -81,11 +79,11 @@ class Subject:
 
 
 @attrs.frozen(kw_only=True)
-class Plan:
+class OperatorPlan:
     """One run with one perturbation."""
 
     perturbation: str = option(choice(*KINDS_OF_PLANS), "what happens to the operator")
-    text: str = option(TEXT, "the same for people")
+    text: str = option(TEXT, "the plan in words")
     step: int = option(integer(0, 1000), "when: 0 is the start, 1 the first manifest, and so on")
     more_steps: int = option(integer(0, 1000), "how many further steps the perturbation spans", 0)
     before_step: bool = option(BOOLEAN, "a time travel leads to just before the step", False)

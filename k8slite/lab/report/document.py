@@ -76,7 +76,7 @@ def _banner(journal: Journal, verdict: Verdict) -> Html:
     known = {
         "Ran on": "virtual time" if verdict.world == "simulation" else "real processes",
         "Duration": seconds(journal.duration),
-        "Faults": f"{len(journal.faults):,}",
+        "Faults": f"{len(journal.faults):,}" if journal.faults or journal.run.always else None,
         "Requests": f"{sum(op.error != NOT_SENT for op in ops):,}" if ops else None,
         "Failed or unknown": f"{unanswered:,}" if ops else None,
         "Not sent by the runner": f"{unsent:,}" if (unsent := len(journal.of(Unsent))) else None,

@@ -21,17 +21,19 @@ from k8slite.lab.faults.methods import ActiveFault, BasicFaultMethods
 
 __all__ = ["OF_PROCESSES", "OperatorFault", "recorded_requests"]
 
-OF_PROCESSES: Final = ("crash-after-write", "absence", "time-travel", "zombie-leader")
-LOOK_AGAIN_SECONDS: Final = 0.02
+OF_PROCESSES: Final = {
+    "crash-after-write": (("kill",), "start"),
+    "absence": (("kill",), "start"),
+    "time-travel": (("kill", "start"), ""),
+    "zombie-leader": (("pause",), "resume"),
+}
+"""The methods of an `Operator` that a fault calls when it fires, and the one when it ends."""
+POLL_SECONDS: Final = 0.02
 ANSWER_SECONDS: Final = 3.0
 
 
 class OperatorFault(ActiveFault):
-    """A fault of the API, together with what it does to the operator's process.
-
-    When it fires, a crash kills and restarts the process, and so does a time travel. An absence
-    kills it until the fault ends, and a zombie leader is stopped for as long.
-    """
+    """A fault of the API that also signals the operator's process, as `OF_PROCESSES` says."""
 
     def __init__(
         self, cluster: BasicFaultMethods, injection: Injection, operator: Operator
@@ -40,7 +42,7 @@ class OperatorFault(ActiveFault):
         self._operator = operator
         self._healed = threading.Event()
         self._has_fired = False
-        self._look()  # one without a trigger is in effect on return
+        self._signal_if_due()  # one without a trigger is in effect on return
         self._thread = threading.Thread(target=self._follow, daemon=True)
         self._thread.start()
 
@@ -49,29 +51,25 @@ class OperatorFault(ActiveFault):
         self._healed.set()
         self._thread.join()
         super().heal()
-        self._look()
+        self._signal_if_due()
 
     def _follow(self) -> None:
         with contextlib.suppress(ApiError, OSError, Refused, NoSuchCluster):  # the cluster is gone
-            while self.injection.active and not self._healed.wait(LOOK_AGAIN_SECONDS):
-                self._look()
+            while self.injection.active and not self._healed.wait(POLL_SECONDS):
+                self._signal_if_due()
 
-    def _look(self) -> None:
+    def _signal_if_due(self) -> None:
         fault, operator = self.injection.fault, self._operator
         assert isinstance(fault, ApiFault)
+        at_firing, at_end = OF_PROCESSES[fault.perturbation]
         if self.evidence.counters.get("fired") and not self._has_fired:
             self._has_fired = True
-            if fault.perturbation == "zombie-leader":
-                operator.pause()
-            else:
-                operator.kill()
+            for method in at_firing:
+                getattr(operator, method)()
             if fault.perturbation == "crash-after-write":
                 super().heal()
-            elif fault.perturbation == "time-travel":
-                operator.start()
-        if self._has_fired and not self.injection.active:
-            operator.resume()
-            operator.start()
+        if self._has_fired and at_end and not self.injection.active:
+            getattr(operator, at_end)()
 
 
 def recorded_requests(layout: Layout, identity: str) -> list[ApiRequest]:

@@ -1,86 +1,21 @@
 """What counts as a difference between runs, on made-up histories."""
 
-from __future__ import annotations
-
-import random
-import uuid
-
 import pytest
 
+from k8slite.lab import journal as j
+from k8slite.lab.checkers.operators.differences import compare
+from k8slite.lab.checkers.operators.oracles import at_any_time, is_looping, leftovers
+from k8slite.lab.checkers.operators.views import EARLIER, view_of
 from k8slite.lab.explorer.activity import Activity
-from k8slite.lab.explorer.differences import differences, extra_effects
-from k8slite.lab.explorer.history import History
-from k8slite.lab.explorer.oracles import is_hot, leftovers, lost_update
-from k8slite.lab.explorer.reference import Reference, StepTrace, Trace
-from k8slite.lab.explorer.subject import Subject
-from k8slite.lab.explorer.views import EARLIER, view_of
 from k8slite.lab.faults.api_faults import FOREIGN
-from k8slite.lab.faults.api_requests import ApiRequest
-
-WIDGETS, MAPS = "widgets.example.com", "configmaps"
-
-
-class Run:
-    """An operator that makes children with random names and contents, and reports on them."""
-
-    def __init__(self, seed):
-        self.rng, self.history = random.Random(seed), History()
-        self.widget = self.write(WIDGETS, {"metadata": {"name": "web"}, "spec": {"color": "red"}})
-        self.child = self.make_child()
-        secret = {"metadata": {"name": f"key-{self.word(8)}"}, "data": {"key": self.word(20)}}
-        self.write("secrets", secret)
-        self.report()
-
-    def word(self, length):
-        return "".join(self.rng.choices("bcdfghjklmnpqrstvwxz2456789", k=length))
-
-    def make_child(self):
-        uid = self.widget["metadata"]["uid"]
-        owners = [{"name": "web", "uid": uid}]
-        name = {"generateName": "web-", "name": f"web-{self.word(5)}"}
-        metadata = {**name, "ownerReferences": owners, "labels": {"owner": uid}}
-        return self.write(MAPS, {"metadata": metadata, "data": {"color": "red"}})
-
-    def report(self, **changes):
-        status = {
-            "child": self.child["metadata"]["name"],
-            "phase": "Ready",
-            "result": "created",
-            "message": "fine",
-            "since": f"2026-01-01T00:00:{self.rng.randrange(60):02}Z",
-            **changes,
-        }
-        self.write(WIDGETS, {**self.widget, "status": status})
-
-    def write(self, resource, obj, event="", *, ours=True, faults=()):
-        history, is_new = self.history, "uid" not in obj["metadata"]
-        uid = str(uuid.UUID(int=self.rng.getrandbits(128)))
-        obj = {**obj, "metadata": {"uid": uid, "namespace": "default", **obj["metadata"]}}
-        revision, event = history.revision + 1, event or ("ADDED" if is_new else "MODIFIED")
-        change = {"type": event, "revision": revision, "resource": resource, "object": obj}
-        history.add_changes([change], revision)
-        if ours:
-            where = {"resource": resource, "namespace": "default", "name": obj["metadata"]["name"]}
-            history.requests.append(
-                ApiRequest(
-                    verb="update", effect="changed", revision=revision, faults=faults, **where
-                )
-            )
-        return obj
-
-    def with_labels(self, *keys):
-        return {**self.child, "metadata": {**self.child["metadata"], "labels": dict.fromkeys(keys)}}
+from tests.k8slite.lab.explorer.runs import MAPS, WIDGETS, Run, reference_of
 
 
 def judge(run, ignore=()):
-    subject = Subject(run="operator", workload=("a.yaml",), ignore=ignore)
-    steps = [StepTrace(Run(seed).history.snapshot(), (), frozenset(), 0) for seed in (-1, -2, -3)]
-    traces = [Trace([step] * len(subject.steps), frozenset(), False) for step in steps]
-    reference = Reference(subject, traces, 1.0)
+    reference = reference_of(ignore)
     view = view_of(run.history.snapshot(), reference.names)
-    return [
-        str(each) for each in (*differences(reference, 1, view), *extra_effects(reference, 1, view))
-    ]
+    found = compare(run.history, view, reference.expected(1, view.touched), ignore, False)
+    return [str(each) for each in (*found.state, *found.effects)]
 
 
 @pytest.mark.parametrize("seed", range(10, 30))
@@ -88,7 +23,7 @@ def test_chance_makes_no_difference(seed):
     assert judge(Run(seed)) == []
 
 
-def test_the_story_of_a_detour_makes_no_difference():
+def test_a_report_on_how_the_state_was_reached_makes_no_difference():
     run = Run(4)
     run.report(result="exists", message="after 2 tries", lastError="504", resumed={"ok": True})
     assert judge(run) == []
@@ -132,15 +67,15 @@ def test_a_label_is_lost_only_if_the_operator_has_not_seen_it(kept, faults, is_l
     run = Run(4)
     run.write(MAPS, run.with_labels(EARLIER, FOREIGN), ours=False)
     run.write(MAPS, run.with_labels(*kept), faults=faults)
-    assert (lost_update(run.history) is not None) == is_lost
+    assert (at_any_time(run.history) is not None) == is_lost
 
 
 def test_only_children_of_the_workload_are_leftovers():
     run = Run(4)
-    workload, before = [next(iter(run.history.objects))], run.history.snapshot()
+    run.add(j.Checkpoint, 0.0, "apply", "a.yaml")
     run.write(WIDGETS, run.widget, "DELETED")
     run.write(MAPS, {"metadata": {"name": "web-was-deleted"}})
-    left = leftovers(History().snapshot(), before, run.history.snapshot(), workload, ())
+    left = leftovers(run.history, ())
     assert [each.key.name for each in left] == [run.child["metadata"]["name"]]
 
 
@@ -155,10 +90,30 @@ def test_a_counter_is_no_activity_but_flapping_is(values, rests_at):
     assert {path for _, path in activity.ticking()} == ({"status.n"} if rests_at == 2 else set())
 
 
-def test_a_loop_of_writes_is_hot():
+def test_a_loop_of_writes_is_looping():
     run = Run(4)
-    assert not is_hot(run.history, 1.0)
+    assert not is_looping(run.history, 0.5)
     for _ in range(40):
         run.report()
-    assert is_hot(run.history, 1.0)
-    assert not is_hot(run.history, 60.0)
+    assert is_looping(run.history, 0.5)
+    assert not is_looping(run.history, 60.0)
+
+
+@pytest.mark.parametrize("path", ["metadata.annotations.kopf.zalando.org/create", "spec.color"])
+def test_a_status_may_be_lost_only_by_a_crash_after_the_record_of_kopf(path):
+    run = Run(4)
+    run.write(WIDGETS, run.widget, faults=["crash-after-write"], changes=[path])
+    assert bool(judge(run)) == (path == "spec.color")
+
+
+def test_after_a_time_travel_only_the_deletion_of_a_present_object_counts():
+    run = Run(4)
+    run.fault("time-travel")
+    old = run.write(MAPS, {"metadata": {"name": "old"}})
+    run.write(MAPS, old, "DELETED")
+    assert judge(run) == []
+    run = Run(4)
+    kept = run.write(MAPS, {"metadata": {"name": "old"}})
+    run.fault("time-travel")
+    run.write(MAPS, kept, "DELETED")
+    assert judge(run) == ["configmaps default/old was deleted once instead of never"]

@@ -11,14 +11,13 @@ from pathlib import Path
 
 import pytest
 
+from k8slite.experiments import judge, read_journal
 from tests.campaign.operators.cases import HERE, PLANTED, PYTHON, explore, is_found
 
 pytestmark = pytest.mark.slow
 
 K8SLITE = Path(sys.executable).with_name("k8slite")
 FILES = "--setup", "crd.yaml", "--workload", "create.yaml", "change.yaml"
-TWINS = "generated-name", "edges"
-"""The campaign has the others."""
 
 
 @pytest.fixture(scope="module")
@@ -30,11 +29,13 @@ def explorations():
         command, patience = (case.mistaken, 4) if is_mistaken else (case.corrected, 60)
         return explore(command, only=case.perturbation, settle=0.3, patience=patience)
 
-    with ThreadPoolExecutor(4) as pool:
-        runs = [*((name, True) for name in PLANTED), *((name, False) for name in TWINS)]
+    with ThreadPoolExecutor(3) as pool:
+        runs = [(name, is_mistaken) for is_mistaken in (True, False) for name in PLANTED]
         yield {each: pool.submit(run, *each) for each in runs}
+        pool.shutdown(cancel_futures=True)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", PLANTED)
 def test_a_mistake_is_found(explorations, name):
     found = explorations[name, True].result()
@@ -45,7 +46,8 @@ def test_a_mistake_is_found(explorations, name):
         found.check()
 
 
-@pytest.mark.parametrize("name", TWINS)
+@pytest.mark.long
+@pytest.mark.parametrize("name", PLANTED)
 def test_a_corrected_twin_passes(explorations, name):
     explorations[name, False].result().check()
 
@@ -56,12 +58,16 @@ def chaos(*arguments, cwd=HERE):
 
 def test_the_command_reports_a_bug_and_its_file_repeats_it(tmp_path):
     operator = "--run", PLANTED["blind-overwrite"].mistaken, "--only", "conflict"
+    (tmp_path / "bug-2.yaml").write_text("of an earlier exploration")
     done = chaos("operator", *operator, *FILES, "--settle", "300ms", "--report", tmp_path)
     assert done.returncode == 1, done.stderr
     assert "+   metadata.labels: lost" in done.stdout
     assert {path.name for path in tmp_path.iterdir()} == {
-        "bug-1.yaml", "journal.jsonl", "junit.xml", "report.html", "trace.json",
+        "bug-1.yaml", "journal.jsonl", "journals", "junit.xml", "report.html", "trace.json",
     }  # fmt: skip
+    assert "somebody else has changed the object" in (tmp_path / "report.html").read_text()
+    judged = judge(read_journal(tmp_path / "journals" / "bug-1.jsonl"))
+    assert judged.decisive.text in done.stdout
     again = chaos("run", "bug-1.yaml", "-o", "json", cwd=tmp_path)
     assert again.returncode == 1, again.stderr
     (bug,) = json.loads(again.stdout)["bugs"]
@@ -72,6 +78,19 @@ def test_an_operator_that_does_not_start_is_inconclusive():
     exploration = explore(f"{PYTHON} -c 'import no_such_module'")
     assert exploration.verdict.exit_code == 3
     assert "No module named 'no_such_module'" in exploration.summary(color=False)
+
+
+def test_the_released_plan_of_a_crash_finds_its_bug():
+    done = chaos("run", Path(__file__).with_name("released-plan.yaml"))
+    assert done.returncode == 1, done.stderr
+    assert "web-* was created twice" in done.stdout
+
+
+def test_an_operator_that_only_writes_at_its_start_is_inconclusive():
+    script = "from api import *; call('POST', CONFIGMAPS, {'metadata': {'generateName': 'a'}})"
+    exploration = explore([sys.executable, "-S", "-c", f"{script}; work(print)"], settle=0.2)
+    assert exploration.verdict.exit_code == 3
+    assert "has changed no object for the workload" in exploration.verdict.reason
 
 
 @pytest.mark.parametrize(

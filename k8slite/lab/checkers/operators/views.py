@@ -10,14 +10,12 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final, TypeAlias
-
-import attrs
+from collections.abc import Container, Iterator, Mapping, Sequence
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from k8slite.api.kinds import KIND
 from k8slite.api.meta import Obj
-from k8slite.lab.explorer.history import Ref, Snapshot
+from k8slite.lab.checkers.operators.history import Ref, Snapshot
 from k8slite.lab.faults.api_faults import FOREIGN
 
 __all__ = ["EARLIER", "Fields", "Names", "View", "plain_fields", "view_of"]
@@ -26,7 +24,7 @@ Fields: TypeAlias = Mapping[str, str]
 """The values of an object as JSON, by paths such as `spec.containers[web].image`."""
 
 EARLIER: Final = "chaos.k8slite.io/earlier"
-"""A label that another party has set long before a conflict."""
+"""A label that is set well before a conflict, to tell whether an update keeps known labels."""
 _MARKS: Final = (FOREIGN, EARLIER)
 _COMPARED_METADATA: Final = (
     "labels", "annotations", "finalizers", "ownerReferences", "deletionTimestamp",
@@ -42,19 +40,19 @@ _TIME: Final = re.compile(
 _TOKEN_VOLUME: Final = re.compile(r"(?<=kube-api-access-)\w{5}")
 
 
-@attrs.frozen
-class Names:
+class Names(NamedTuple):
     """Tells which names an operator draws at random without `generateName`."""
 
-    stable: frozenset[Ref] = frozenset()
-    prefixes: tuple[tuple[str, str], ...] = ()
+    stable: Sequence[Ref] = ()
+    """The objects that had the same name in all runs."""
+    prefixes: Sequence[tuple[str, str]] = ()
     """Resources with the fixed beginnings of their random names, longest first."""
 
     @classmethod
     def learn(cls, ends: Sequence[Snapshot]) -> Names:
         """Compare the names that several runs have used until their end."""
         used = [
-            {ref for ref, obj in end.lives.values() if "generateName" not in obj["metadata"]}
+            {ref for ref, obj in end.by_uid.values() if "generateName" not in obj["metadata"]}
             for end in ends
         ]
         stable = frozenset.intersection(*map(frozenset, used))
@@ -68,17 +66,16 @@ class Names:
                 if all(any(_begins(each, ref.resource, prefix) for each in run) for run in random):
                     prefixes.add((ref.resource, prefix))
                     break
-        return cls(stable, tuple(sorted(prefixes, key=lambda each: (-len(each[1]), each))))
+        return cls(sorted(stable), sorted(prefixes, key=lambda each: (-len(each[1]), each)))
 
     def pattern(self, ref: Ref, obj: Obj) -> str:
         """The name of an object, with a `*` for its random part."""
         prefix = obj["metadata"].get("generateName", "")
         if prefix and ref.name.startswith(prefix[:58]) and len(ref.name) == len(prefix[:58]) + 5:
             return f"{prefix}*"
-        if ref not in self.stable:
-            for resource, prefix in self.prefixes:
-                if _begins(ref, resource, prefix):
-                    return f"{prefix}*"
+        for resource, prefix in self.prefixes:
+            if _begins(ref, resource, prefix) and ref not in self.stable:
+                return f"{prefix}*"
         return _TIME.sub("*", ref.name)
 
 
@@ -86,9 +83,8 @@ def _begins(ref: Ref, resource: str, prefix: str) -> bool:
     return ref.resource == resource and ref.name.startswith(prefix)
 
 
-@attrs.frozen
-class View:
-    """A snapshot in comparable form."""
+class View(NamedTuple):
+    """A snapshot in comparable form. Its keys have a `*` in place of the random part of a name."""
 
     objects: Mapping[Ref, Sequence[Fields]]
     creations: Mapping[Ref, int]
@@ -97,14 +93,17 @@ class View:
     real_names: Mapping[Ref, Sequence[str]]
 
 
-def view_of(snapshot: Snapshot, names: Names) -> View:
-    """The comparable form of all objects, also of those that the operator has not written."""
+def view_of(snapshot: Snapshot, names: Names, wanted: Container[Ref] | None = None) -> View:
+    """The comparable form of the touched objects, and of the `wanted` ones or else of all."""
     keys, aliases = _keys(snapshot, names)
     rewrite = _Rewriter(aliases)
     objects: dict[Ref, list[Fields]] = defaultdict(list)
     real_names: dict[Ref, list[str]] = defaultdict(list)
+    touched = {keys[uid] for uid, (ref, _) in snapshot.by_uid.items() if ref in snapshot.touched}
     for ref, obj in snapshot.objects.items():
         key = keys[obj["metadata"]["uid"]]
+        if not (wanted is None or key in wanted or key in touched):
+            continue
         has_status = ref.resource not in KIND or ref in snapshot.with_status
         objects[key].append(dict(rewrite.fields(_essence(obj, has_status=has_status))))
         real_names[key].append(ref.name)
@@ -112,7 +111,7 @@ def view_of(snapshot: Snapshot, names: Names) -> View:
         dict(objects),
         Counter(keys[uid] for uid in snapshot.created),
         Counter(keys[uid] for uid in snapshot.deleted),
-        frozenset(keys[uid] for uid, (ref, _) in snapshot.lives.items() if ref in snapshot.touched),
+        frozenset(touched),
         dict(real_names),
     )
 
@@ -127,7 +126,7 @@ def _keys(snapshot: Snapshot, names: Names) -> tuple[dict[str, Ref], dict[str, s
     keys: dict[str, Ref] = {}
     aliases: dict[str, str] = {}
     random_names: dict[str, str] = {}
-    for uid, (ref, obj) in snapshot.lives.items():
+    for uid, (ref, obj) in snapshot.by_uid.items():
         name = names.pattern(ref, obj)
         if name != ref.name:
             name = _Rewriter(random_names).text(name)
@@ -144,10 +143,10 @@ def _keys(snapshot: Snapshot, names: Names) -> tuple[dict[str, Ref], dict[str, s
 
 
 def _essence(obj: Obj, *, has_status: bool) -> Obj:
-    """What is compared of an object."""
+    """The parts of an object that are compared."""
     metadata = {key: obj["metadata"][key] for key in _COMPARED_METADATA if key in obj["metadata"]}
     metadata["annotations"] = {
-        key: _handled(value) if key.endswith("/last-handled-configuration") else value
+        key: _handled_spec(value) if key.endswith("/last-handled-configuration") else value
         for key, value in metadata.get("annotations", {}).items()
         if not key.endswith(_LAST_STATES)
     }
@@ -160,8 +159,8 @@ def _essence(obj: Obj, *, has_status: bool) -> Obj:
     return essence
 
 
-def _handled(annotation: str) -> Any:
-    """The spec in kopf's record of what it has handled."""
+def _handled_spec(annotation: str) -> Any:
+    """The spec in the annotation in which kopf notes what it has handled."""
     try:
         return json.dumps(json.loads(annotation).get("spec"), sort_keys=True)
     except (ValueError, AttributeError):

@@ -1,0 +1,1 @@
+"""Judges the journal of one run of an operator. `oracles` has the checker. Pure."""
