@@ -13,6 +13,7 @@ from attrs import evolve
 from k8slite.lab.base.table import extended
 from k8slite.lab.base.user_code import error_text, place_of
 from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.findings import Findings
 from k8slite.lab.checkers.operators.oracles import Oracles
 from k8slite.lab.checkers.run.baseline import Baseline
@@ -48,7 +49,7 @@ def _judge(journal: Journal) -> Verdict:
     if run.always and Baseline().check(journal).result is not Result.PASS:
         doubt = "the system was unhealthy before"
     began = not run.always or journal.phase("steps") is not None
-    saw_data = False
+    saw_data, caveats = False, []
     for checker in checkers:
         made = [unless_starved(check, journal) for check in _checks_of(checker, journal)]
         if doubt and not checker.safety:
@@ -57,12 +58,13 @@ def _judge(journal: Journal) -> Verdict:
             # Nothing was tried, and a list of all that is missing would hide why.
             made = [check for check in made if check.result is Result.FAIL]
         saw_data |= checker.sees_data and any(map(_judges_application, made))
+        if isinstance(checker, Condition) and checker.sees_data and not checker.sometimes:
+            caveats += [f"{check.name} failed before it held" for check in made if check.remark]
         checks += made
     answers = [check for check in checks if check.result is not Result.SKIPPED]
     if all(c.result is Result.PASS and c.subject is Subject.RUN for c in answers):
         checks.append(_unjudged("checks", "nothing was checked"))
     checks = [_in_context(journal, check) for check in _named_apart(checks)]
-    caveats = []
     if run.always and journal.hit_pods and not saw_data:
         caveats.append("faults hit your pods, and nothing checks their data")
     if run.always and began and not journal.faults:
@@ -162,7 +164,9 @@ def _in_context(journal: Journal, check: Check) -> Check:
 
 def _log_excerpt(journal: Journal, t: float, subject: Subject) -> list[LogLine]:
     """The lines nearest to a time. For the application, they are those of its pods if any."""
-    events = [LogLine(e.t, e.pod, f"{e.reason}: {e.text}") for e in journal.of(PodEvent)]
+    events = [
+        LogLine(e.t, e.pod, f"{e.reason}: {e.text}") for e in journal.of(PodEvent) if e.warning
+    ]
     # Only the source of a container's line has a slash.
     lines = [*events, *(line for line in journal.of(LogLine) if "/" in line.source)]
     if subject is not Subject.APPLICATION or not lines:
@@ -173,5 +177,6 @@ def _log_excerpt(journal: Journal, t: float, subject: Subject) -> list[LogLine]:
     # A component that retries would otherwise fill the excerpt with one message.
     nearest: dict[tuple[str, str], LogLine] = {}
     for line in sorted(lines, key=lambda line: abs(line.t - t)):
-        nearest.setdefault((line.source, line.text.partition("=")[0]), line)
+        message = line.text if "/" in line.source else line.text.partition("=")[0]
+        nearest.setdefault((line.source, message), line)
     return sorted(list(nearest.values())[:LOG_LINES], key=itemgetter(0))

@@ -163,6 +163,7 @@ class Journal:
     @cached_property
     def hit_pods(self) -> list[str]:
         """The pods outside of kube-system that a fault was aimed at, directly or by their node."""
-        places = {(each.name, each.place) for each in self.of(Readiness) if each.kind == "pod"}
-        hit = {pod for pod, node in places if any(f.fault.hits(pod, node) for f in self.faults)}
+        aims = {name for span in self.faults for name in span.fault.aims}
+        pods = (each for each in self.of(Readiness) if each.kind == "pod")
+        hit = {each.name for each in pods if each.name in aims or each.place in aims}
         return sorted(pod for pod in hit if not pod.startswith("kube-system/"))

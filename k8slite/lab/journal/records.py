@@ -97,10 +97,11 @@ class FaultStarted(NamedTuple):
     links: Sequence[tuple[str, str]] = ()
     """The source and destination of each link that it affects."""
 
-    def hits(self, pod: str, node: str) -> bool:
-        """Whether it is aimed at a pod (NAMESPACE/NAME) or its node, or at a link of either."""
-        named = {*self.targets, *(end for link in self.links for end in link)}
-        return not named.isdisjoint((pod, f"pod/{pod}", node))
+    @property
+    def aims(self) -> set[str]:
+        """The components, nodes and pods (NAMESPACE/NAME) that it hits, or whose links it does."""
+        named = (*self.targets, *(end for link in self.links for end in link))
+        return {name.removeprefix("pod/") for name in named}
 
 
 class FaultEvidence(NamedTuple):

@@ -47,7 +47,7 @@ def _card(anchor: str, title: str, beside: Child, *children: Child, hidden: bool
 
 
 def timeline(reset: str) -> Html:
-    """`reset` is the text of the button that undoes zooming."""
+    """The card of the timeline. `reset` is the text of the button that undoes zooming."""
     tools = tag(
         "div",
         tag("button", "−", id="zoom-out", aria_label="Zoom out"),

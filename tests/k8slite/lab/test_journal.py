@@ -20,7 +20,7 @@ from k8slite.lab.journal import (
     read_records,
 )
 from k8slite.lab.journal.codec import TYPES, decode, encode
-from tests.k8slite.lab.journals import RECORDS
+from tests.k8slite.lab.journals import RECORDS, troubles
 
 LINES = [encode(record) for record in RECORDS]
 
@@ -98,6 +98,13 @@ def test_a_good_run_that_is_cut_or_damaged_anywhere_is_inconclusive():
 def test_a_violation_before_the_cut_still_fails():
     twin = b'{"type":"roleChanged","t":3,"member":"raft-3","role":"leader","term":2}\n'
     assert judge(read_journal([*in_order_of_writing()[:500], twin, b'{"ty'])).result == "fail"
+
+
+def test_a_journal_of_the_first_release_keeps_its_verdict():
+    verdict = judge(read_journal(Path(__file__).parent / "data/journal-version-1.jsonl.gz"))
+    assert troubles(verdict) == {"errors": "fail", "http": "fail"}
+    kept = "writes checksums healthy writeGap failover recovery/http recovery/api latency object"
+    assert {verdict.check(name).result for name in kept.split()} == {"pass"}
 
 
 def test_the_manual_names_every_record_and_field():

@@ -62,7 +62,7 @@ class Condition(Expectation):
         what = f"{self.description}{window_text(self.window)}"
         if not probes:
             why = "".join(f": {each.seen}" for each in all_[-1:] if each.blind)
-            return self.conclude("", doubt=f"there was no look at {what}{why}")
+            return self.conclude("", doubt=f"there was no probe of {what}{why}")
         bad = [each for each in probes if not each.ok]
         measured = [Measurement("looks", len(probes))]
         if self.sometimes:
@@ -79,7 +79,7 @@ class Condition(Expectation):
             return self._failure(journal, what, wrong, measured)
         doubt, remark = "", ""
         if self._missed_faults(journal, probes):
-            doubt = f"{what} held, but there was no look after a fault had begun"
+            doubt = f"{what} held, but there was no probe after a fault had begun"
         if bad:
             first = " ".join(bad[0].seen.replace("\n", ": ", 1).split())[:200]
             remark = f"{len(bad)} failed, the first at {bad[0].t:.2f}s ({first})"
@@ -96,7 +96,7 @@ class Condition(Expectation):
         if not could_change and journal.faults and wrong[0].t < journal.faults[0].start:
             return self.conclude("", (), measured, f"wrong before the first fault: {what}: {first}")
         if wrong[-1].seen != wrong[0].seen:
-            details += f"The last look, at {wrong[-1].t:.3f}s: {wrong[-1].seen}".splitlines()
+            details += f"The last probe, at {wrong[-1].t:.3f}s: {wrong[-1].seen}".splitlines()
         check = self.conclude("", [Violation(wrong[0].t, f"{what}: {first}", details)], measured)
         return evolve(check, timed=all(each.seen.startswith(NO_ANSWER) for each in wrong))
 

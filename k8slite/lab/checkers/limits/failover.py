@@ -67,7 +67,7 @@ class FailoverTime(Expectation):
         for span in faults:
             start, stop = span.in_force or (span.start, span.end)
             leader = next((name for t, name in reversed(terms) if t <= span.start), "")
-            stopped = span.fault.kind in STOPS and span.fault.hits(leader, leader)
+            stopped = span.fault.kind in STOPS and leader in span.fault.aims
             replaced = any(name and span.start < t <= span.end for t, name in terms)
             if stopped and not replaced and stop - start > self.longest:
                 text = f"nobody took over from {leader} within {seconds(stop - start)}"

@@ -31,12 +31,12 @@ MEMBER_SECONDS: Final = 0.9
 
 
 class Components:
-    """Writes what has changed. It does no I/O besides the journal's."""
+    """Remembers the state of each component, and records only what has changed."""
 
     def __init__(self, journal: JournalWriter) -> None:
         self._journal = journal
         self.problems: tuple[str, ...] | None = None
-        """What was wrong at the last look, or None before the first."""
+        """The problems in the latest status, or None before the first."""
         self.committed = 0
         """The highest index of the store's log that was seen to be committed."""
         self._names: dict[int, str] = {}

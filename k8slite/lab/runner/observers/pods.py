@@ -56,23 +56,23 @@ class PodObserver:
             self.pods.pop(key, None)
             return
         self.pods[key] = pod
-        restarts = list(_restarts(old, pod)) if old and meta.uid(old) == meta.uid(pod) else []
+        if old is None or meta.uid(old) != meta.uid(pod):
+            self.changed[key] = self._journal.now()
+            return
+        restarts = list(_restarts(old, pod))
         for text in restarts:
             self._journal.write(PodEvent(self._journal.now(), key, "Restarted", text, True))
-        is_new = old is None or meta.uid(old) != meta.uid(pod)
-        if is_new or restarts or _is_ready(old or pod) != _is_ready(pod):
+        if restarts or _is_ready(old) != _is_ready(pod):
             self.changed[key] = self._journal.now()
-        if restarts or (_has_failed(pod) and old is not None and not _has_failed(old)):
+        if restarts or (_is_broken(old, pod) and not meta.deleting(pod)):
             self._note(key)
 
     def saw_record(self, record: Record) -> None:
         if type(record) is FaultStarted:
-            for key, pod in self.pods.items():
-                if record.hits(key, pod["spec"].get("nodeName", key)):
-                    self.hit[key] = None
-            # A pod that the fault has deleted may be gone already.
-            self.hit.update((target, None) for target in record.targets if "/" in target)
-            for key in self.hit:
+            aims = record.aims
+            on_nodes = [k for k, pod in self.pods.items() if pod["spec"].get("nodeName") in aims]
+            for key in [*sorted(name for name in aims if "/" in name), *on_nodes]:
+                self.hit[key] = None
                 self._note(key)
 
     def _note(self, key: str) -> None:
@@ -151,9 +151,12 @@ def _is_ready(pod: Obj) -> bool:
     return meta.condition_is(pod, "Ready")
 
 
-def _has_failed(pod: Obj) -> bool:
+def _is_broken(old: Obj, pod: Obj) -> bool:
+    """Whether a container has failed, or the pod runs and has lost its readiness."""
     ended = (each.get("state", {}).get("terminated", {}) for each in containers_of(pod))
-    return not meta.deleting(pod) and any(each.get("exitCode") for each in ended)
+    is_running = (pod.get("status") or {}).get("phase") == "Running"
+    lost_readiness = is_running and _is_ready(old) and not _is_ready(pod)
+    return lost_readiness or any(each.get("exitCode") for each in ended)
 
 
 def _restarts(old: Obj, pod: Obj) -> Iterator[str]:

@@ -211,6 +211,9 @@ def test_no_pass_if_a_condition_held_at_first_and_broke_later():
 def test_no_pass_hides_the_attempts_that_failed():
     check = probed((20.0, 20.1, False), (20.2, 20.3, True), kind="command")
     assert (check.result, "seen at 20.1" in check.remark) == ("pass", True)
+    probes = Probe(20.1, 0, False, "5 writes lost"), Probe(20.3, 0, True)
+    verdict = judged(*probes, expect=[{"command": {"run": "./lost.sh", "name": "kept"}}])
+    assert verdict.headline.startswith("kept failed before it held; ")
 
 
 def test_no_blame_for_a_probe_that_began_in_an_expected_outage():

@@ -9,7 +9,7 @@ import pytest
 
 from k8slite.cli.main import main
 from k8slite.lab.checkers import judge
-from k8slite.lab.journal import Finding, LogLine, Run, read_journal
+from k8slite.lab.journal import Finding, LogLine, PodEvent, Probe, Run, read_journal
 from k8slite.lab.journal.codec import encode
 from k8slite.lab.report.results import show_verdict, write_results
 from tests.k8slite.lab.journals import RECORDS
@@ -39,6 +39,34 @@ def test_a_journal_is_judged_and_drawn_again(report, tmp_path):
     suites = ElementTree.parse(tmp_path / "junit.xml").getroot()
     assert (suites.get("failures"), suites.get("errors")) == ("0", "0")
     assert int(suites.get("tests")) == len(json.loads(report(LINES, "-o", "json")[1])["checks"])
+
+
+def test_each_output_groups_the_checks_by_their_subject(report, tmp_path):
+    out = report(LINES)[1]
+    order = ["-- the application", "serving/http", "-- k8slite's control", "writes", "-- the run"]
+    assert sorted(order, key=out.index) == order
+    assert "PASS sample: faults hit your pods, and nothing checks their data; for the app" in out
+    cases = ElementTree.parse(tmp_path / "junit.xml").iter("testcase")
+    classes = {case.get("name"): case.get("classname") for case in cases}
+    checks = json.loads(report(LINES, "-o", "json")[1])["checks"]
+    assert classes == {check["name"]: f"sample.{check['subject']}" for check in checks}
+    assert [classes[name] for name in ("errors/http", "errors/api", "faults")] == [
+        f"sample.{subject}" for subject in ("application", "controlPlane", "run")
+    ]
+    assert "<h3>The application</h3>" in (tmp_path / "report.html").read_text()
+
+
+def test_a_violation_of_the_application_shows_the_lines_of_its_pods(report, tmp_path):
+    added = [
+        LogLine(1.0, "default/web-1/web", "level=info msg=started"),
+        LogLine(11.0, "default/web-1/web", "level=fatal msg=<lock>"),
+        PodEvent(11.5, "default/web-1", "Restarted", "restart 1", True),
+        Probe(20.4, 3, False, "it is down"),
+    ]
+    code, out, _ = report([*LINES, *map(encode, added)])
+    assert (code, out.count("default/web-1"), "raft-2: election" in out) == (1, 4, False)
+    pods = (tmp_path / "report.html").read_text().partition('id="pods"')[2]
+    assert all(words in pods for words in ("restarts: 1", "msg=&lt;lock&gt;"))
 
 
 def test_a_failure_is_explained_and_its_text_stays_text(report, tmp_path):

@@ -10,9 +10,10 @@ import trio
 from k8slite.cluster.processes import reports
 from k8slite.cluster.processes.logs import JsonLines
 from k8slite.lab.checkers.table import EXPECTATION
-from k8slite.lab.journal import Finding, JournalWriter, LeaseWrite, LogLine
+from k8slite.lab.journal import FaultStarted, Finding, JournalWriter, LeaseWrite, LogLine, PodEvent
 from k8slite.lab.runner.observers import look
 from k8slite.lab.runner.observers.components import Components
+from k8slite.lab.runner.observers.pods import PodObserver
 from k8slite.lab.runner.observers.sources import Report, file_reports
 from k8slite.lab.world import CommandResult
 
@@ -69,6 +70,43 @@ def test_floods_of_lines_and_writes_are_thinned():
     writes = [Report(1.5, "a", "leaseWrite", {**write, "revision": n}) for n in (5, 9, 7)]
     Components(journal).heard([line] * 80 + writes)
     assert written[50:] == [LeaseWrite(1.5, "a/b", "x", 9, 1), LogLine(2.0, "a", "(30 more lines)")]
+
+
+async def test_the_logs_of_a_crashed_pod_are_recorded_once_with_those_of_its_last_container(
+    autojump_clock,
+):
+    journal, written = JournalWriter(None, trio.current_time), []
+    journal.listeners.append(written.append)
+
+    async def raw(method, path):
+        text = b"before" if "previous=true" in path else b"after \xff"
+        body = b"1970-01-01T00:00:01Z earlier run\n1970-01-01T00:01:41.5Z %s\nno time\n" % text
+        return types.SimpleNamespace(status=200, body=body)
+
+    async def no_events(kind, namespace):
+        return types.SimpleNamespace(items=[])
+
+    def pod(name, restarts):
+        status = {"containerStatuses": [{"name": "c", "restartCount": restarts}]}
+        return {"metadata": {"name": name, "namespace": "n", "uid": name}, "status": status}
+
+    world = types.SimpleNamespace(kind="processes", host=types.SimpleNamespace(now=lambda: 100.0))
+    observer = PodObserver(world, types.SimpleNamespace(raw=raw, list=no_events), journal)
+    await trio.sleep(5)
+    observer.saw_pod(None, pod("quiet", 3), False)
+    observer.saw_pod(pod("a", 0), pod("a", 1), False)
+    with trio.move_on_after(3):
+        await observer.run(in_advance=True)
+    await observer.finish()
+    assert written == [
+        PodEvent(5.0, "n/a", "Restarted", "restart 1 of the container c", True),
+        LogLine(1.5, "n/a/c", "before"),
+        LogLine(1.5, "n/a/c", "after \ufffd"),
+    ]
+    observer.saw_pod(None, pod("quiet", 3), True)
+    observer.saw_pod(None, pod("a", 1), True)
+    observer.saw_record(FaultStarted(9.0, 1, "chaos-mesh", "pod-kill", ("n/quiet",)))
+    assert [line.source for line in written[3:]] == ["n/quiet/c"]
 
 
 def world_with(answer):
