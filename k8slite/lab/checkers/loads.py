@@ -94,6 +94,8 @@ def errors_text(ops: Sequence[Op]) -> str:
     """Such as "265 of 304 failed (250 Connection refused; 15 timeout)". Empty without errors."""
     errors = Counter(op.error or op.outcome for op in ops if op.outcome != "ok")
     common = [f"{count:,} {error[:60]}" for error, count in errors.most_common(3)]
+    if len(errors) == 1:
+        common = [error[:60] for error in errors]
     listed = "; ".join(common + ["..."] * (len(errors) > len(common)))
     return f"{errors.total():,} of {len(ops):,} failed ({listed})" if errors else ""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from operator import itemgetter
 from typing import Final
 
@@ -15,6 +15,7 @@ from k8slite.lab.base.user_code import error_text, place_of
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.findings import Findings
+from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.operators.oracles import Oracles
 from k8slite.lab.checkers.run.baseline import Baseline
 from k8slite.lab.checkers.run.completion import Completion
@@ -65,12 +66,19 @@ def _judge(journal: Journal) -> Verdict:
     if all(c.result is Result.PASS and c.subject is Subject.RUN for c in answers):
         checks.append(_unjudged("checks", "nothing was checked"))
     checks = [_in_context(journal, check) for check in _named_apart(checks)]
-    if run.always and journal.hit_pods and not saw_data:
-        caveats.append("faults hit your pods, and nothing checks their data")
-    if run.always and began and not journal.faults:
-        caveats.append("no fault was injected")
+    caveats += _unchecked(journal, saw_data) if run.always and began else ()
     facts = (journal.duration, run.world, run.seed, run.command)
     return Verdict(run.name, checks, journal.derived(failovers), *facts, caveats)
+
+
+def _unchecked(journal: Journal, saw_data: bool) -> Iterator[str]:
+    """What a run has left unchecked although a reader would expect it."""
+    if journal.hit_pods and not saw_data:
+        yield "faults hit your pods, and nothing checks their data"
+    if any(outage.is_permanent for outage in Outage.entries(journal)):
+        yield "the scenario expects an outage until the end"
+    if not journal.faults:
+        yield "no fault was injected"
 
 
 def _judges_application(check: Check) -> bool:

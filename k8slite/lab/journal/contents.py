@@ -164,6 +164,7 @@ class Journal:
     def hit_pods(self) -> list[str]:
         """The pods outside of kube-system that a fault was aimed at, directly or by their node."""
         aims = {name for span in self.faults for name in span.fault.aims}
+        aims.update(pod for each in self.of(FaultEvidence) for pod in (*each.pods, *each.peers))
         pods = (each for each in self.of(Readiness) if each.kind == "pod")
         hit = {each.name for each in pods if each.name in aims or each.place in aims}
         return sorted(pod for pod in hit if not pod.startswith("kube-system/"))

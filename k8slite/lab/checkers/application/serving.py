@@ -22,10 +22,9 @@ def streak_of(rate: float) -> int:
     return max(1, min(STREAK_MAX, int(rate * STREAK_SECONDS)))
 
 
-def works(succeeded: Sequence[bool], streak: int) -> bool:
+def _works(succeeded: Sequence[bool], streak: int) -> bool:
     """Whether enough requests succeeded in a row, and the last ones did not all fail."""
-    text = bytes(succeeded)
-    return b"\1" * streak in text and any(text[-streak:])
+    return bytes([True] * streak) in bytes(succeeded) and any(succeeded[-streak:])
 
 
 class Serving(Checker):
@@ -59,11 +58,17 @@ class Serving(Checker):
                 "", (), measured, "no request was due after healing; raise the rate"
             )
         good = [op.outcome == "ok" for op in after]
-        if works(good, streak_of(load.rate)) or (good[-1] and good == sorted(good)):
+        # Journals of earlier releases end soon after the first success.
+        if _works(good, streak_of(load.rate)) or (good[-1] and good == sorted(good)):
             return self.conclude(f"{load.load} succeeds again after healing", (), measured)
         failed = [op for op in after if op.outcome != "ok"]
-        text = f"{load.load} does not recover: after healing, {errors_text(after)}"
-        check = self.conclude("", [Violation(failed[0].end, text, [op_text(failed[-1])])], measured)
+        first = ops.index(failed[0])
+        while first and ops[first - 1].outcome != "ok":  # the outage may be older than the healing
+            first -= 1
+        count = f"{len(failed):,} of {len(after):,} requests"
+        text = f"{count} failed after healing: {failed[-1].error or failed[-1].outcome}"
+        violation = Violation(ops[first].end, text, [op_text(ops[first])])
+        check = self.conclude("", [violation], measured)
         if not journal.completed or any(each.problems for each in journal.of(Health)[-1:]):
             why = f"{text}; but the cluster itself had not recovered"
             return evolve(check, result=Result.INCONCLUSIVE, text=why, violation=None)

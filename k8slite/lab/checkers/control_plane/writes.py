@@ -35,7 +35,7 @@ class Writes(Checker):
             ),
             [Measurement("acknowledged", acknowledged), Measurement("lost", len(lost), limit=0)],
             doubt,
-            "of k8slite's own store",
+            "on k8slite's own store",
         )
 
 

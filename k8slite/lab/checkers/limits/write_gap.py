@@ -63,7 +63,7 @@ class WriteGap(Limit):
             doubt = f"{without}, but too few were due to show a gap; raise the rate"
         measured = [Measurement("longest gap", longest, "seconds", self.longest)]
         return self.conclude(
-            f"writes of {where} went on", found, measured, doubt, f"of {scope.load}"
+            f"writes of {where} went on", found, measured, doubt, f"on the load {scope.load}"
         )
 
 

@@ -21,7 +21,15 @@ from k8slite.lab.checkers import Checker
 from k8slite.lab.checkers.application.serving import streak_of
 from k8slite.lab.checkers.conditions.object_state import ObjectState, state_of
 from k8slite.lab.checkers.limits.limit import Outage
-from k8slite.lab.journal import FaultEnded, JournalWriter, LoadStarted, Op, Record, WorkloadState
+from k8slite.lab.journal import (
+    FaultEnded,
+    JournalWriter,
+    LoadStarted,
+    Note,
+    Op,
+    Record,
+    WorkloadState,
+)
 from k8slite.lab.objects.client import kind_named
 from k8slite.lab.objects.requests import label_of
 from k8slite.lab.objects.states import why_not_ready
@@ -34,9 +42,11 @@ KINDS: Final = (
         KIND[f"{name}.apps"]
         for name in ("deployments", "statefulsets", "daemonsets", "replicasets")
     ),
+    KIND["jobs.batch"],
     PODS,
 )
 POLL_SECONDS: Final = 0.5
+NOTE_SECONDS: Final = 15.0
 LIST_SECONDS: Final = 10.0
 STEADY_SECONDS: Final = 5.0
 """For so long a workload that was disturbed must stay ready."""
@@ -121,7 +131,7 @@ class ApplicationObserver:
     def _pods_of(self, obj: Obj) -> list[Obj]:
         if obj["kind"] == "Pod":
             return [pod for pod in [self._pods.pods.get(meta.key(obj))] if pod]
-        is_built_in = obj["apiVersion"] == "apps/v1"
+        is_built_in = obj["apiVersion"] in ("apps/v1", "batch/v1")
         selector = from_object(obj["spec"]["selector"] if is_built_in else None)
         near = (p for p in self._pods.pods.values() if meta.namespace(p) == meta.namespace(obj))
         return [pod for pod in near if selector.matches(meta.labels(pod))]
@@ -149,6 +159,7 @@ class ApplicationObserver:
     async def wait_for_workloads(self, seconds: float) -> None:
         """Wait until all workloads are ready, and have stayed so for a while."""
         deadline, recorded = trio.current_time() + seconds, dict[str, tuple[str, str]]()
+        note_at = trio.current_time() + NOTE_SECONDS
         # One that gets ready just in time may still show that it stays so.
         with trio.move_on_at(deadline + STEADY_SECONDS_MAX + LIST_SECONDS):
             while self._workloads:
@@ -157,6 +168,10 @@ class ApplicationObserver:
                         if recorded.get(state.name) != state[2:]:
                             recorded[state.name] = state[2:]
                             self._journal.write(state)
+                        if state.state == "unready" and trio.current_time() > note_at:
+                            note_at += NOTE_SECONDS
+                            text = f"waiting for {state.name}: {state.problem}"
+                            self._journal.write(Note(state.t, text))
                     states = {state for state, _ in recorded.values()}
                     if states == {"ready"} or (
                         trio.current_time() > deadline and "unready" in states
@@ -196,9 +211,12 @@ class ApplicationObserver:
 
 def _is_workload(obj: Obj) -> bool:
     """Whether an object has a readiness of its own, and is meant to keep it."""
-    if meta.deleting(obj) or (obj.get("status") or {}).get("phase") == "Failed":
+    phase = (obj.get("status") or {}).get("phase")
+    if meta.deleting(obj) or phase == "Failed" or meta.condition_is(obj, "Failed"):
         return False
-    if obj["kind"] in ("Pod", "ReplicaSet"):
+    if obj["kind"] == "Pod" and meta.namespace(obj) == "kube-system":
+        return False
+    if obj["kind"] in ("Pod", "ReplicaSet", "Job"):
         return not any(e.get("controller") for e in obj["metadata"].get("ownerReferences", ()))
     return obj["apiVersion"] == "apps/v1" or meta.condition_is(obj, "Ready")
 

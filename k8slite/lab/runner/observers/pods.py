@@ -13,7 +13,14 @@ from k8slite.api.kinds import KIND, PODS
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client, with_query
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.lab.journal import FaultStarted, JournalWriter, LogLine, PodEvent, Record
+from k8slite.lab.journal import (
+    FaultEvidence,
+    FaultStarted,
+    JournalWriter,
+    LogLine,
+    PodEvent,
+    Record,
+)
 from k8slite.lab.world import World
 
 __all__ = ["PodObserver", "containers_of"]
@@ -68,8 +75,10 @@ class PodObserver:
             self._note(key)
 
     def saw_record(self, record: Record) -> None:
-        if type(record) is FaultStarted:
-            aims = record.aims
+        if isinstance(record, FaultStarted | FaultEvidence):
+            aims = (
+                record.aims if isinstance(record, FaultStarted) else {*record.pods, *record.peers}
+            )
             on_nodes = [k for k, pod in self.pods.items() if pod["spec"].get("nodeName") in aims]
             for key in [*sorted(name for name in aims if "/" in name), *on_nodes]:
                 self.hit[key] = None

@@ -89,6 +89,8 @@ def test_no_pass_if_a_load_does_not_succeed_again(fails):
     verdict = judged(*load(fails, until=30))
     assert troubles(verdict) == {"serving/app": "fail"}
     assert " of 300 failed (" in verdict.check("serving/app").remark
+    assert fails(round(verdict.decisive.violation.t - 0.01, 1))
+    assert not fails(round(verdict.decisive.violation.t - 0.11, 1))
 
 
 def test_no_pass_if_no_request_of_a_load_came_after_healing():
@@ -307,6 +309,10 @@ def test_no_pass_hides_that_nothing_checked_the_data_of_pods_that_were_hit():
 
     assert judged(change=on_node).caveats == [caveat]
     assert judged(drop=of(FaultStarted, id=1)).caveats == []
+
+
+def test_no_pass_hides_that_no_recovery_was_expected():
+    assert "an outage until the end" in judged(expect=[{"outage": {"window": "always"}}]).headline
 
 
 def test_no_pass_hides_that_there_was_no_fault():

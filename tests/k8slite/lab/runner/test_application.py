@@ -28,9 +28,15 @@ def pod(restart="Always", **notes):
     }
 
 
-def run(*steps, setup=(), expect=(), **more):
-    spec = {"cluster": {"controlPlanes": 1, "nodes": 1}, "load": [{"api": {"rate": 8}}]}
-    spec |= {"setup": list(setup), "expect": list(expect), "recoveryTimeout": "20s", **more}
+def job():
+    template = {"metadata": {"labels": {"app": "a"}}, "spec": pod("Never")["spec"]}
+    spec = {"backoffLimit": 0, "template": template}
+    return {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "a"}, "spec": spec}
+
+
+def run(*steps, setup=(), expect=()):
+    spec = {"cluster": {"controlPlanes": 1, "nodes": 1}, "load": [{"api": {"rate": 6}}]}
+    spec |= {"setup": list(setup), "expect": list(expect), "recoveryTimeout": "15s"}
     return run_scenario({**spec, "steps": [*steps, {"wait": "2s"}]}, simulate=True)
 
 
@@ -52,8 +58,9 @@ def test_a_pod_that_comes_back_passes_and_its_restart_and_events_are_recorded():
         (MESH, pod(), "it is gone"),
         ({"wait": "22s"}, pod(run_seconds="4", exit_code="1"), "pod/a"),
         ({"wait": "27s"}, pod(run_seconds="8", exit_code="1"), "pod/a"),
+        ({"kill": PODS}, job(), "job/a is not ready"),
     ],
-    ids=["is dead", "is gone", "crashes soon", "crashes after a while"],
+    ids=["is dead", "is gone", "crashes soon", "crashes after a while", "fails its Job"],
 )
 def test_no_pass_if_a_pod_of_the_setup(step, setup, words):
     verdict = run(step, setup=[setup]).verdict
