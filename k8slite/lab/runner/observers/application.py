@@ -202,11 +202,22 @@ class ApplicationObserver:
             return "unready", problem + "".join(f" ({cause})" for cause in causes[:1])
         changes = [self._pods.changed.get(meta.key(pod), 0.0) for pod in pods]
         disturbed = max([0.0, *changes, self._healed * self._was_hit(workload)])
-        needed = max([STEADY_SECONDS, *(2 * life for life in _crash_lives(pods))])
+        needed = max([STEADY_SECONDS, *(2 * life for life in self._crash_lives(pods))])
         is_recent = self._journal.now() - disturbed < min(needed, STEADY_SECONDS_MAX)
         if disturbed > self._begun and is_recent:
             return "settling", "its pods restart or change their readiness again and again"
         return "ready", ""
+
+    def _crash_lives(self, pods: Iterable[Obj]) -> Iterator[float]:
+        """For how long each container ran that ended without a fault's doing."""
+        for each in (status for pod in pods for status in containers_of(pod)):
+            ended = each.get("lastState", {}).get("terminated", {})
+            by_itself = ended.get("exitCode") != KILLED or ended.get("reason") == "OOMKilled"
+            with contextlib.suppress(KeyError, TypeError, ValueError):
+                start, end = (self._pods.time_of(ended[key]) for key in ("startedAt", "finishedAt"))
+                # A liveness probe kills like a fault, but also after healing.
+                if end > self._healed + 1 or (by_itself and each["restartCount"] > 1):
+                    yield end - start
 
 
 def _is_workload(obj: Obj) -> bool:
@@ -253,13 +264,3 @@ def _causes(pod: Obj) -> Iterator[str]:
     for each in containers_of(pod):
         if reason := each.get("state", {}).get("waiting", {}).get("reason"):
             yield f"{meta.name(pod)}: {reason}, restarts: {each.get('restartCount', 0)}"
-
-
-def _crash_lives(pods: Iterable[Obj]) -> Iterator[float]:
-    """For how long each container ran that was restarted and then ended by itself."""
-    for each in (status for pod in pods for status in containers_of(pod)):
-        ended = each.get("lastState", {}).get("terminated", {})
-        by_itself = ended.get("exitCode") != KILLED or ended.get("reason") == "OOMKilled"
-        if each.get("restartCount", 0) > 1 and by_itself:
-            with contextlib.suppress(KeyError, TypeError, ValueError):
-                yield meta.parse_time(ended["finishedAt"]) - meta.parse_time(ended["startedAt"])

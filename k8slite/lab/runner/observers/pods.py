@@ -57,6 +57,10 @@ class PodObserver:
         self._lines: dict[str, dict[tuple[str, str], LogLine | None]] = {}
         """By pod, the lines that were read. Those that are in the journal are None."""
 
+    def time_of(self, timestamp: str) -> float:
+        """The time in the journal for a timestamp of the cluster. Raises ValueError."""
+        return meta.parse_time(timestamp) - self._wall_origin
+
     def saw_pod(self, old: Obj | None, pod: Obj, deleted: bool) -> None:
         key = meta.key(pod)
         if deleted:
@@ -114,7 +118,7 @@ class PodObserver:
     def _record_event(self, event: Obj) -> None:
         about, time = event["involvedObject"], event.get("lastTimestamp") or event.get("eventTime")
         key = meta.make_key(about.get("namespace", ""), about.get("name", ""))
-        t = meta.parse_time(time) - self._wall_origin if time else -1.0
+        t = self.time_of(time) if time else -1.0
         if about.get("kind") == "Pod" and key in self._noted and t >= 0:
             count = event.get("count", 1)
             text = event.get("message", "")[:TEXT_MAX] + f" ({count} times)" * (count > 1)
@@ -142,7 +146,7 @@ class PodObserver:
             stamp, _, text = line.partition(" ")
             with contextlib.suppress(ValueError):
                 # A node's clock may be skewed, and no record may lie in the future.
-                t = min(meta.parse_time(stamp) - self._wall_origin, self._journal.now())
+                t = min(self.time_of(stamp), self._journal.now())
                 entry = LogLine(t, f"{key}/{container}", text[:TEXT_MAX])
                 lines.setdefault((container, line[:TEXT_MAX]), entry if t >= 0 else None)
         for old in list(lines)[: -10 * TAIL_LINES]:

@@ -57,10 +57,10 @@ def test_a_pod_that_comes_back_passes_and_its_restart_and_events_are_recorded():
         ({"kill": PODS}, pod("Never"), "is not ready"),
         (MESH, pod(), "it is gone"),
         ({"wait": "22s"}, pod(run_seconds="4", exit_code="1"), "pod/a"),
-        ({"wait": "27s"}, pod(run_seconds="8", exit_code="1"), "pod/a"),
+        ({"wait": "27s"}, pod(run_seconds="8", exit_code="137"), "pod/a"),
         ({"kill": PODS}, job(), "job/a is not ready"),
     ],
-    ids=["is dead", "is gone", "crashes soon", "crashes after a while", "fails its Job"],
+    ids=["is dead", "is gone", "crashes soon", "is killed after a while", "fails its Job"],
 )
 def test_no_pass_if_a_pod_of_the_setup(step, setup, words):
     verdict = run(step, setup=[setup]).verdict
