@@ -75,7 +75,7 @@ class LightWorld(ProcessWorld):
         tls = self._tls("ca", "admin").client
         return open_client(ClientConfig(endpoints=(self.place.api,), tls=tls), self.host)
 
-    async def faults(self, since: float) -> list[Injection]:
+    async def faults(self, since: float, evidence: bool = False) -> list[Injection]:
         return []  # nobody else knows this cluster
 
     async def call(self, function: Callable[..., T], *arguments: Any, **options: Any) -> T:
@@ -184,7 +184,7 @@ class LightWorld(ProcessWorld):
         name = fault.perturbation if isinstance(fault, ApiFault) else ""
         injection = Injection(id=0, fault=fault, evidence=Evidence(True, "it was signalled"))
         if name not in ONLY_SIGNALS:
-            injection = await self.call(self.cluster.begin_fault, fault)
+            injection = await super().inject(fault, seed)
         if name in OF_PROCESSES:
             self._struck[name] = len(self.replicas)
             self._crash_is_due = name == "crash-after-write"
@@ -199,7 +199,7 @@ class LightWorld(ProcessWorld):
     async def heal(self, injection: Injection) -> Injection:
         name = injection.fault.perturbation if isinstance(injection.fault, ApiFault) else ""
         if name not in ONLY_SIGNALS:
-            injection = await self.call(self.cluster.end_fault, injection.id)
+            injection = await super().heal(injection)
         if name in OF_PROCESSES and OF_PROCESSES[name][1] and not self._crash_is_due:
             await self.signal(OF_PROCESSES[name][1], self._struck[name])
         return injection
