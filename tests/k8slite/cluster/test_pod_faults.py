@@ -262,6 +262,7 @@ def test_a_fault_stays_with_its_pod_when_the_label_moves(lab):
         lab.label("old", "role=replica")
         lab.label("web", "role=primary")
         lab.create("born", "exec sleep 600", "node-1", role="primary")
+        assert eventually(lambda: "default/born" in str(lab.cluster.status()["faults"]))
         assert eventually(lambda: paused.evidence.counters.get("starts held back"))
         assert lab.from_machine()
         assert paused.evidence.counters["containers stopped"] == 1

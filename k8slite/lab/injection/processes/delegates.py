@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 import trio
 
 from k8slite.lab.faults.injection import Evidence
@@ -10,10 +12,13 @@ from k8slite.lab.injection.processes.pods.delegate import PodFaults
 
 __all__ = ["OnPods"]
 
+REFRESH_SECONDS: Final = 1.0
+
 
 class OnPods(Mechanism):
     def __init__(self, cluster: Cluster, nursery: trio.Nursery) -> None:
         self._pods = PodFaults(cluster, nursery)
+        self._nursery = nursery
         self._begun: set[int] = set()
 
     async def prepare(self) -> None:
@@ -23,9 +28,17 @@ class OnPods(Mechanism):
     async def begin(self, active: Active) -> None:
         result = await self._pods.begin(active.id, active.resolved.fault, active.seed)
         self._begun.add(active.id)
-        active.update(targets=tuple(result["pods"]))
+        active.update(targets=result.pods)
         active.last_for(active.injection.seconds)  # from now on, as it is wholly in effect
-        active.note(*result["notes"])
+        active.note(*result.notes)
+        self._nursery.start_soon(self._list_later_pods, active)
+
+    async def _list_later_pods(self, active: Active) -> None:
+        """Keep the targets of a fault up to date for `status`, which asks for no evidence."""
+        while active.id in self._begun:
+            later = (await self.evidence(active)).pods
+            active.update(targets=(*active.injection.targets, *later))
+            await trio.sleep(REFRESH_SECONDS)
 
     async def end(self, active: Active) -> None:
         if active.id in self._begun:

@@ -5,8 +5,7 @@ from __future__ import annotations
 import ipaddress
 import logging
 import socket
-from collections.abc import Mapping
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 import trio
 
@@ -22,7 +21,7 @@ from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import targets_of, write_step
 from k8slite.lab.injection.processes.active import Cluster
 from k8slite.lab.injection.processes.pods import channel
-from k8slite.lab.injection.processes.pods.requests import Begin, End, Prepare, ReadEvidence
+from k8slite.lab.injection.processes.pods.requests import Begin, Begun, End, Prepare, ReadEvidence
 from k8slite.lab.targets.notation import Named
 
 __all__ = ["PodFaults"]
@@ -58,8 +57,8 @@ class PodFaults:
         with trio.move_on_after(BEGIN_SECONDS):
             await self._request(Prepare())
 
-    async def begin(self, fault_id: int, fault: Fault, seed: int, /) -> Mapping[str, Any]:
-        """Inject a fault. Returns its `pods` and `notes`. Raises control.Refused."""
+    async def begin(self, fault_id: int, fault: Fault, seed: int, /) -> Begun:
+        """Inject a fault. Raises control.Refused."""
         spec = self._cluster.spec
         if reason := why_not(fault, spec.runtime, spec.control_planes):
             raise control.Refused(reason)
@@ -71,7 +70,7 @@ class PodFaults:
             if fault.effect == Killed() and not fault.seconds and not answer.pods:
                 await self.end(fault_id)
                 raise control.Refused(f"no running pod matches {fault.ends()['target']}")
-            return {"pods": answer.pods, "notes": [*answer.notes, *self._limits(fault)]}
+            return Begun(answer.pods, (*answer.notes, *self._limits(fault)))
         self._nursery.start_soon(self._request, End(fault_id))
         path = self._cluster.layout.log("supervisor")
         raise control.Refused(f"the injector for pods does not answer (see {path})")
