@@ -87,6 +87,8 @@ class CounterClient(lab.LoadClient):
         try:
             await self.api.update(CONFIG_MAPS, counter)
         except REQUEST_ERRORS as error:
+            if isinstance(error, ApiError) and error.reason == "Conflict":
+                return await self.invoke(op)  # another has written meanwhile
             refused = isinstance(error, ApiError) and error.code < 500
             raise lab.Failed(str(error), certain=refused) from None
         return op
