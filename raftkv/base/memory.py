@@ -12,6 +12,8 @@ import time
 from collections.abc import Callable
 from typing import Final
 
+from raftkv.base.starvation import is_starved
+
 __all__ = ["Releaser", "release_memory"]
 
 PERIOD_SECONDS: Final = 25.0
@@ -42,7 +44,8 @@ class Releaser:
             if seconds < self._rest_seconds:
                 return
             before, self._rest_seconds = self._used(), PERIOD_SECONDS
-            if before - self._looked[1] < QUIET_SHARE * seconds:
+            # A starved process uses little, but a release would stop it for seconds.
+            if before - self._looked[1] < QUIET_SHARE * seconds and not is_starved():
                 self._release()
                 self._rest_seconds = max(PERIOD_SECONDS, REST_FACTOR * (self._used() - before))
         self._looked = self._now(), self._used()

@@ -27,7 +27,7 @@ READ_SECONDS: Final = 0.25
 MEMORY_SECONDS: Final = 5.0
 """After this time, a wait has lost two thirds of its weight."""
 USUAL_WAIT_PER_RUN: Final = 2.0
-USUAL_WAIT_PER_SECOND: Final = 0.05
+USUAL_WAIT_PER_SECOND: Final = 0.025
 """With `USUAL_WAIT_PER_RUN`, more than the processes of a cluster make each other wait."""
 USUAL_WAIT_AT_START: Final = 0.5
 """The processes of a cluster all start at once."""

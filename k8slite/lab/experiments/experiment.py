@@ -42,6 +42,7 @@ from k8slite.lab.workloads.workload import Workload
 from k8slite.lab.worlds.processes import clusters
 from k8slite.lab.worlds.processes.world import ProcessWorld, open_process_world
 from raftkv.base.nursery import open_background
+from raftkv.base.starvation import Meter, stretching, times_of
 
 __all__ = ["Experiment", "Outcome", "plan", "run_scenario"]
 
@@ -125,7 +126,7 @@ class Experiment:
             async with open_background() as nursery:
                 if threading.current_thread() is threading.main_thread():
                     await nursery.start(_cancel_at_signal, nursery.cancel_scope)
-                nursery.start_soon(observe_starvation, journal, holder(world.layout.lock))
+                nursery.start_soon(observe_starvation, journal, supervisor)
                 options: dict[str, Any] = {"command": self.command, "about": _about(spec)}
                 await run(self.scenario, world, journal, seed=self.seed, keep=keep, **options)
 
@@ -137,6 +138,9 @@ class Experiment:
                 layout = clusters.find_running(spec.name)
             steps = (step for _, step in walk(self.scenario.steps) if isinstance(step, Inject))
             pods = any(hits_pods(step.fault) for step in steps)
+            # Our clients must be as patient as the cluster is starved, which its supervisor shows.
+            supervisor = holder(layout.lock)
+            stack.enter_context(stretching(Meter(lambda: times_of(supervisor))))
             trio.run(main, stack.enter_context(open_process_world(layout, pods=pods)))
 
 

@@ -21,7 +21,7 @@ class Process:
         return factor
 
 
-@pytest.mark.parametrize(("ran", "waited"), [(0, 0), (0.002, 0.02), (1, 0), (0.35, 0.65)])
+@pytest.mark.parametrize(("ran", "waited"), [(0, 0), (0.002, 0.01), (1, 0), (0.35, 0.65)])
 def test_sleeping_and_working_hard_stretch_nothing(ran, waited):
     assert Process().live(60, ran, waited) == 1
 

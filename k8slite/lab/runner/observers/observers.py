@@ -29,6 +29,7 @@ from k8slite.lab.scenario.steps import Action, Apply, Inject, Manifests, Run, Wa
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.world import Report, World, WorldError
 from raftkv.base.nursery import open_background
+from raftkv.base.starvation import stretched
 
 __all__ = ["Observers", "open_observers"]
 
@@ -75,7 +76,7 @@ class Observers:
             await self._sample()
             if not self._components.problems:
                 return
-            await trio.sleep(STATUS_SECONDS / 2)
+            await trio.sleep(stretched(STATUS_SECONDS / 2))
 
     async def begin(self, scenario: Scenario | None = None) -> None:
         """Record the state before the first step, and go on probing the conditions.
@@ -106,7 +107,7 @@ class Observers:
                     may_delete = any(isinstance(step.fault, ChaosMesh) for step in steps)
                     self._nursery.start_soon(partial(self._pods.run, in_advance=may_delete))
                     return
-                await trio.sleep(STATUS_SECONDS)
+                await trio.sleep(stretched(STATUS_SECONDS))
         raise WorldError("the API does not list the workloads before the first step")
 
     async def recover(self, seconds: float = 120.0) -> None:
@@ -165,7 +166,7 @@ class Observers:
 
     async def _keep_sampling(self) -> None:
         while True:
-            await trio.sleep(STATUS_SECONDS)
+            await trio.sleep(stretched(STATUS_SECONDS))
             await self._sample()
 
     async def _keep_hearing(self, collect: Callable[[], list[Report]]) -> None:

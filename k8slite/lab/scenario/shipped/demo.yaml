@@ -6,7 +6,7 @@ spec:
   cluster: {controlPlanes: 3, nodes: 2, fast: true}
   setup: [shipped:web]
   load:
-  - api: {rate: 50}
+  - api: {rate: 25}
   - http: {service: default/web, rate: 30}
   steps:
   - wait: 2s

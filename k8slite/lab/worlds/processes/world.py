@@ -109,7 +109,7 @@ class ProcessWorld:
             raise WorldError(f"cluster {self.spec.name!r} does not answer: {error}") from error
 
     async def status(self) -> Mapping[str, Any]:
-        request = functools.partial(control.ask, self.layout.socket, Status())
+        request = functools.partial(control.ask, self.layout.socket, Status(memory=False))
         return await self._ask(request, abandon=True)
 
     async def inject(self, fault: Fault, seed: int) -> Injection:
