@@ -88,8 +88,9 @@ def _cause_of_excess(missed: Measurement, t: float, journal: Journal) -> Starvat
     """The starvation that explains by how much a limit was missed, first at `t`."""
     value, limit = missed.value, missed.limit or 0.0
     if missed.unit == "share":  # at most the requests of the starved time can have suffered
-        found = _starvation(journal, journal.phase("steps") or 0.0, journal.duration)
-        return found if found.share >= abs(value - limit) else None
+        found = _starvation(journal, t - BEFORE_SECONDS, journal.duration)
+        lasted = journal.duration - (journal.phase("steps") or 0.0)
+        return found if found.seconds >= abs(value - limit) * lasted else None
     spans = [_starvation(journal, t - limit, t - limit + value)]
     if re.fullmatch(r"p\d+", missed.name):  # a percentile allows some slow requests before
         spans += filter(None, [_notable(journal, t, journal.duration)])

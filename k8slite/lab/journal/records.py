@@ -384,8 +384,8 @@ class ProcessorTime(NamedTuple):
 
     @property
     def starved(self) -> bool:
-        """Whether they waited for twice as long as they ran, and one for a quarter of the time."""
-        return self.waited > 2 * self.ran and 4 * self.longest > self.end - self.t
+        """Whether they waited three times as long as they ran, and one a quarter of the time."""
+        return self.waited > 3 * self.ran and 4 * self.longest > self.end - self.t
 
 
 class LogLine(NamedTuple):

@@ -31,14 +31,14 @@ def test_processes_that_sleep_or_get_their_turn_are_not_starved(times):
 SPINNERS = """
 import os
 os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])
-os.fork(), os.fork()
+os.fork(), os.fork(), os.fork()
 while True: pass
 """
 
 
 @pytest.mark.slow
 @pytest.mark.skipif(not Path("/proc/self/schedstat").exists(), reason="the kernel does not count")
-def test_four_processes_on_one_processor_are_starved(monkeypatch):
+def test_eight_processes_on_one_processor_are_starved(monkeypatch):
     monkeypatch.setattr(starvation, "SAMPLE_SECONDS", 0.1)
     records = []
 
