@@ -472,6 +472,20 @@ MODULES: Final[dict[str, str]] = {
 """The present module for each former one."""
 
 NAMES: Final[dict[str, dict[str, str]]] = {
+    "k8slite.lab.explorer.scenarios": {"LOSES_STATUS": "KOPF_LOSES_STATUS"},
+    "k8slite.lab.explorer.reference": {
+        "is_incidental": "k8slite.lab.checkers.operators.differences:is_report"
+    },
+    "k8slite.lab.checkers.operators.oracles": {
+        "is_hot": "is_looping",
+        "lost_update": "_lost_update",
+        "violated_by": "_violated_by",
+    },
+    "k8slite.lab.checkers.limits": {
+        "LEASES": "k8slite.lab.checkers.limits.failover:LEASES",
+        "Scope": "k8slite.lab.checkers.loads:Scope",
+        "loads_named": "k8slite.lab.checkers.loads:loads_named",
+    },
     "k8slite.apiserver.audit.files": {
         "MEGABYTE": "k8slite.apiserver.config:MEGABYTE",
         "NO_LIMITS": "k8slite.apiserver.config:NO_LIMITS",
@@ -569,12 +583,13 @@ NAMES: Final[dict[str, dict[str, str]]] = {
     "k8slite.lab.injection.api.gate": {"Keeper": "GatePolicy"},
     "k8slite.lab.injection.api.injector": {"Injector": "ApiInjector"},
     "k8slite.lab.injection.api.server_access": {"Parts": "ServerAccess"},
-    "k8slite.lab.injection.processes.pods.aiming": {"Aimed": "AimedFault"},
+    "k8slite.lab.injection.processes.pods.aiming": {"Aimed": "AimedFault", "matching": "_matching"},
     "k8slite.lab.injection.processes.pods.shaping": {"Shaper": "PacketShaper"},
     "k8slite.lab.injection.processes.pods.traffic": {"Verdict": "PacketVerdict"},
     "k8slite.lab.explorer.findings": {"Outcome": "PlanResult"},
     "k8slite.lab.explorer.subject": {
         "Plan": "OperatorPlan",
+        "START_SECONDS": "k8slite.lab.explorer.trial:START_SECONDS",
         "Step": "WorkloadStep",
         "Subject": "OperatorSpec",
     },

@@ -59,6 +59,12 @@ def test_a_former_module_runs_as_a_program(module, tmp_path):
     assert (ran.returncode, ran.stdout[:6]) == (0, "usage:"), ran.stderr
 
 
+def test_a_former_benchmark_is_the_present_one_without_another_import_first(tmp_path):
+    program = "import bench.cluster.api as a, k8slite.bench.api as b; assert a is b"
+    ran = run(sys.executable, "-c", program, cwd=tmp_path)
+    assert ran.returncode == 0, ran.stderr
+
+
 @pytest.mark.parametrize("file", ["bench/mine.py", "bench/load.py"])
 def test_a_users_own_bench_folder_is_not_hidden(file, tmp_path):
     (tmp_path / "bench").mkdir()

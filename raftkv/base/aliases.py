@@ -1,7 +1,8 @@
 """Keeps the former names of modules, classes and functions importable.
 
-Each package lists its former names in its module `moved`. A table and an import hook keep the tree
-free of files that only forward, and cost nothing until a former name is used.
+Each package lists its former names in its module `moved`. A table and an import hook cost nothing
+until a former name is used. Only bench/ has files that `forward`: it has no `__init__.py` that
+could install a hook, because that would hide a user's own folder of that name.
 """
 
 from __future__ import annotations

@@ -1,0 +1,5 @@
+"""The former name of a module."""
+
+from raftkv.base.aliases import forward
+
+forward(__name__, "raftkv.base.cli.progress")
