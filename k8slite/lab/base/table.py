@@ -61,6 +61,8 @@ class Table(Mapping[str, type[T]]):
         self.group = group
         self._built_in = tuple(built_in)
         self._reserved = reserved
+        self.left_out: list[str] = []
+        """The entry points that are broken, once the table has been consulted."""
 
     def __getitem__(self, kind: str) -> type[T]:
         return self._classes()[kind]
@@ -91,6 +93,7 @@ class Table(Mapping[str, type[T]]):
                 why = error if isinstance(error, Invalid) else error_text(error, module=module)
                 where = f"{point.dist.name if point.dist else ''} ({self.group})"
                 what = f"the entry point `{point.name} = {point.value}` of {where}"
+                self.left_out.append(f"{point.value} (a broken entry point)")
                 print(f"warning: {what} is left out: {why}", file=sys.stderr)
         return found
 

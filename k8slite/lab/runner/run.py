@@ -15,7 +15,7 @@ from typing import Any, Final
 import trio
 
 from k8slite.lab.base.user_code import first_error, user_error
-from k8slite.lab.checkers.table import EXPECTATION, always_applied
+from k8slite.lab.checkers.table import CHECKERS, EXPECTATION, always_applied
 from k8slite.lab.faults.world import FaultWorld
 from k8slite.lab.journal import End, JournalWriter, Phase, Run, Step
 from k8slite.lab.objects.client import ManifestRefused, ObjectClient
@@ -57,7 +57,9 @@ async def run(
     header = Run(name=scenario.name, world=world.kind, seed=seed, command=command, started=started)
     expect = [EXPECTATION.write(each) for each in scenario.checkers]
     written = _without_secrets(mapping_of(scenario))
-    header = header._replace(checkers=always_applied(), always=scenario.checks_cluster)
+    # A checker that cannot be loaded may be one that always applies, so the run cannot pass.
+    checkers = [*always_applied(), *CHECKERS.left_out]
+    header = header._replace(checkers=checkers, always=scenario.checks_cluster)
     journal.write(header._replace(scenario=written, expect=expect, about=about or {}))
     try:
         phases = _experiment if scenario.checks_cluster else _steps_only

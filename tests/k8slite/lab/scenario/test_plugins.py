@@ -9,7 +9,7 @@ import trio
 from k8slite.experiments import BadFile, Invalid, Workload, run_scenario
 from k8slite.lab.base.table import Table
 from k8slite.lab.base.user_code import UserCodeError, first_error
-from k8slite.lab.checkers import judge
+from k8slite.lab.checkers import CHECKERS, judge
 from k8slite.lab.experiments.experiment import plan
 from k8slite.lab.journal import End, Journal, JournalWriter, Run
 from k8slite.lab.scenario.files import read_scenario
@@ -119,6 +119,14 @@ def test_a_checker_that_exits_is_an_error(read):
     assert (check.result, check.text[-8:]) == ("error", "my.py:4)")
 
 
+@pytest.mark.slow
+def test_no_pass_while_the_entry_point_of_a_checker_is_broken(monkeypatch):
+    monkeypatch.setattr(CHECKERS, "left_out", ["mine:Mine"])
+    spec = {"cluster": {"controlPlanes": 1, "nodes": 0}, "steps": []}
+    verdict = run_scenario(spec, simulate=True).verdict
+    assert verdict.result == verdict.check("mine:Mine").result == "inconclusive"
+
+
 def test_broken_entry_points_are_left_out_with_a_warning(tmp_path, monkeypatch, capsys):
     (tmp_path / "good_points.py").write_text(
         f"{HEAD}{MINE}{OPEN}\nclass Taken(Mine): kind = 'http'\nnumber = 7"
@@ -130,7 +138,8 @@ def test_broken_entry_points_are_left_out_with_a_warning(tmp_path, monkeypatch, 
     lines = "".join(f"p{index} = {value}\n" for index, value in enumerate(values))
     (info / "entry_points.txt").write_text(f"[k8slite.test]\n{lines}")
     monkeypatch.syspath_prepend(tmp_path)
-    assert list(Table(Workload, "k8slite.test", [HttpLoad])) == ["http", "mine"]
+    table = Table(Workload, "k8slite.test", [HttpLoad])
+    assert (list(table), len(table.left_out)) == (["http", "mine"], 4)
     reasons = ["taken by HttpLoad", "7 is not a subclass", "bad_points.py:2", "No module named"]
     for line, reason in zip(capsys.readouterr().err.splitlines(), reasons, strict=True):
         assert re.match(f"warning: the entry point .* of points .*{reason}", line)
