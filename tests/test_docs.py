@@ -1,37 +1,49 @@
-"""What the documentation refers to exists: files, links, headings, tests, commands and flags."""
+"""What the documentation refers to exists: files, links, tests, commands and scenarios."""
 
 from __future__ import annotations
 
+import argparse
+import io
 import re
 import shlex
+import shutil
 import subprocess
+from collections.abc import Iterator
+from contextlib import redirect_stderr, redirect_stdout, suppress
 from functools import lru_cache
+from itertools import takewhile
 from pathlib import Path
 
 import pytest
+import yaml
 
 from k8slite.cli.command import parser as k8slite_parser
 from k8slite.codegen.pages import generated
+from k8slite.experiments import Invalid
+from k8slite.lab.scenario.files import scenario_in
 from raftkv.cli.command import build_parser as raftkv_parser
 
 ROOT = Path(__file__).parents[1]
-PAGES = (
-    "README.md",
-    "ARCHITECTURE.md",
-    "CHANGELOG.md",
-    "CONTRIBUTING.md",
-    "bench/README.md",
-    "docs/*.md",
-)
 CODE = re.compile(r"`([^`\n]+)`")
 FILE = re.compile(r"[\w./*-]+\.(?:py|yaml|txt|gz|md)")
 TEST = re.compile(r"\btest_\w+(?!\*|\.\w|\w)")
 LINK = re.compile(r"\]\(([^)\s]+)\)")
-COMMAND = re.compile(r"^    ((?:k8slite|raftkv) (?:.*\\\n)*.*)", re.MULTILINE)
+FENCED = re.compile(r"^```(\w*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
+SPAN = re.compile(r"`([^`]+)`")
+COMMAND = re.compile(r"(?:^\s*(?:\$ )?|\$\((?!which)|\| |&& )((?:k8slite|raftkv) (?:[a-z]|--).*)")
+PLACEHOLDER = re.compile(r"[A-Z]{2,}|\.\.\.")
+DEVELOPERS_PAGES = ("testing.md", "reliability.md", "queues.md")
+EXAMPLES = ROOT / "examples"
 
 
 def pages() -> list[Path]:
-    return sorted(path for pattern in PAGES for path in ROOT.glob(pattern))
+    """All Markdown files of the project."""
+    folders = ("bench", "docs", "examples", "k8slite", "netsim", "raftkv", "tests")
+    return sorted([*ROOT.glob("*.md"), *(p for f in folders for p in (ROOT / f).rglob("*.md"))])
+
+
+def name_of(page: Path) -> str:
+    return str(page.relative_to(ROOT))
 
 
 @lru_cache
@@ -56,7 +68,7 @@ def anchors(page: Path) -> set[str]:
     return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
-@pytest.mark.parametrize("page", pages(), ids=lambda page: str(page.relative_to(ROOT)))
+@pytest.mark.parametrize("page", pages(), ids=name_of)
 def test_what_a_page_names_exists(page: Path) -> None:
     text = re.sub(r"```python.*?```", "", page.read_text(), flags=re.DOTALL)
     missing = [
@@ -75,18 +87,126 @@ def test_what_a_page_names_exists(page: Path) -> None:
     assert missing == []
 
 
-def commands() -> dict[str, None]:
-    """Every command in an indented example, once."""
-    found = [text for page in pages() for text in COMMAND.findall(page.read_text())]
-    found = [text.replace("\\\n", " ").partition(" > ")[0] for text in found]
-    return dict.fromkeys(shlex.join(shlex.split(text, comments=True)) for text in found)
+def words_of(line: str) -> list[str]:
+    """The words of the first command in a line of the shell."""
+    lexer = shlex.shlex(line, posix=True, punctuation_chars=True)
+    lexer.whitespace_split = True
+    return list(takewhile(lambda word: word not in ("|", ">", "&", "&&", ";", ")"), lexer))
 
 
-@pytest.mark.parametrize("command", commands())
-def test_commands_have_such_flags(command: str) -> None:
-    program, *words = shlex.split(command)
-    parser = k8slite_parser(words[0]) if program == "k8slite" else raftkv_parser()
-    assert hasattr(parser.parse_args(words), "run")
+def commands_in(text: str) -> Iterator[tuple[list[str], bool]]:
+    """The words of each command, and whether it is within a sentence instead of a block."""
+    text = text.replace("\\\n", " ")
+    prose = FENCED.sub("", text)
+    lines = [line for line in prose.splitlines() if line.startswith("    ")]
+    for language, block in FENCED.findall(text):
+        has_output = language in ("console", "text")
+        lines += [line for line in block.splitlines() if not has_output or line.startswith("$ ")]
+    spans = [" ".join(span.split()) for span in SPAN.findall(prose)]
+    for inline, texts in ((False, lines), (True, spans)):
+        for each in texts:
+            # In CI, the program is called by its path.
+            if found := COMMAND.search(each.replace('sudo "$(which k8slite)"', "&& k8slite")):
+                yield words_of(found[1]), inline
+
+
+@lru_cache
+def parser_of(program: str) -> argparse.ArgumentParser:
+    return k8slite_parser() if program == "k8slite" else raftkv_parser()
+
+
+def mistake_in(words: list[str], inline: bool) -> str | None:
+    """What the real parser says against a command.
+
+    A sentence may name a command or a flag without its arguments, or with a placeholder.
+    """
+    if inline:
+        words = list(takewhile(lambda word: not PLACEHOLDER.fullmatch(word), words))
+    said = io.StringIO()
+    with redirect_stderr(said), redirect_stdout(io.StringIO()), suppress(SystemExit):
+        parsed = parser_of(words[0]).parse_args(words[1:])
+        if not inline and not hasattr(parsed, "run"):
+            return "it names no command"
+        if not re.fullmatch(r"[\w-]*", getattr(parsed, "name", None) or ""):
+            return "--name takes the name of a cluster or member"
+    if inline and re.search("are required|expected one argument", said.getvalue()):
+        return unknown_flag_in(words)
+    return said.getvalue() or None
+
+
+def unknown_flag_in(words: list[str]) -> str | None:
+    """Compare flags with `--help`, since a parser that misses an argument does not get to them."""
+    said = io.StringIO()
+    command = takewhile(lambda word: not word.startswith("-"), words[1:])
+    with redirect_stdout(said), suppress(SystemExit):
+        parser_of(words[0]).parse_args([*command, "--help"])
+    known = re.findall(r"--[\w-]+", said.getvalue())
+    return next((word for word in words if word.startswith("--") and word not in known), None)
+
+
+@pytest.mark.parametrize("page", pages(), ids=name_of)
+def test_commands_are_accepted_by_their_parsers(page: Path) -> None:
+    found = commands_in(page.read_text())
+    mistakes = {shlex.join(words): mistake_in(words, inline) for words, inline in found}
+    assert {command: mistake for command, mistake in mistakes.items() if mistake} == {}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Run `k8slite chaos\nkil`.",
+        "Run `k8slite chaos kill --fro`.",
+        "| `raftkv plan --size-s 3` |",
+        "    k8slite chaos kill",
+        "    k8slite up \\\n      --nodes many  # a comment",
+        "    k8slite chaos fail-dns pod:default/a --name '*.example.com'",
+        "    docker save a | k8slite image lode -",
+        "```console\n$ k8slite stauts\n```",
+        "```sh\nexport A=$(k8slite envtest --no-such-flag b)\n```",
+    ],
+)
+def test_a_wrong_command_is_found(text: str) -> None:
+    ((words, inline),) = commands_in(text)
+    assert mistake_in(words, inline)
+
+
+def scenarios_in(page: Path) -> Iterator[dict]:
+    """The scenarios in the YAML blocks of a page. Those that show only a part are completed."""
+    for language, block in FENCED.findall(page.read_text()):
+        for data in yaml.safe_load_all(block) if language == "yaml" else ():
+            if data.get("kind") == "Scenario":
+                yield data
+            elif "kind" not in data and {"spec", "steps", "expect", "load"} & data.keys():
+                spec = {"steps": [{"partition": {"target": "node-1"}}], **data.get("spec", data)}
+                if "expect" in spec:
+                    spec.setdefault("load", [{"api": {}}, {"http": {"service": "default/web"}}])
+                yield {"apiVersion": "k8slite.io/v1", "kind": "Scenario", "spec": spec}
+
+
+def test_scenarios_are_accepted_by_their_reader(tmp_path: Path) -> None:
+    for name in ("web.yaml", "web-v2.yaml"):
+        shutil.copy(EXAMPLES / "web.yaml", tmp_path / name)
+    shutil.copy(EXAMPLES / "plugin/counter_plugin.py", tmp_path)
+    read = set()
+    for page in pages():
+        for data in scenarios_in(page):
+            try:
+                scenario_in(tmp_path, data)
+            except Invalid as error:
+                pytest.fail(f"{name_of(page)}: {error}")
+            read.add(page.name)
+    assert read >= {"first-experiment.md", "experiments.md", "checks.md", "extending.md"}
+
+
+def test_the_index_links_to_every_page() -> None:
+    linked = set(LINK.findall((ROOT / "docs/README.md").read_text()))
+    assert {page.name for page in ROOT.glob("docs/*.md")} - linked == {"README.md"}
+
+
+def test_users_pages_name_no_source_files_and_no_tests() -> None:
+    internal = re.compile(r"\b(?:tests[/.]\w|(?:k8slite|raftkv|netsim)/[\w/]+\.py).*")
+    users = [page for page in ROOT.glob("docs/*.md") if page.name not in DEVELOPERS_PAGES]
+    assert [found for page in users for found in internal.findall(page.read_text())] == []
 
 
 def test_generated_parts_are_up_to_date():

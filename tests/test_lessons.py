@@ -1,0 +1,127 @@
+"""Follows the lessons of the manual as a reader would, and compares what their commands print.
+
+A YAML block that begins with `# NAME` is saved under that name, and one with `# append to NAME` is
+added to it. In a console block, `$ ` begins a command, and `...` stands for any text.
+"""
+
+import os
+import re
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import pytest
+
+DOCS = Path(__file__).parents[1] / "docs"
+BLOCK = re.compile(r"^```(yaml|console)\n(.*?)^```", re.MULTILINE | re.DOTALL)
+NUMBER = re.compile(r"\d+(?:[.,]\d+)*")
+
+
+class Terminal:
+    """Runs commands in a home of their own, and keeps what a shell would keep between them."""
+
+    def __init__(self, home):
+        self.home, self.exports, self.code = home, [], 0
+        elsewhere = ("K8SLITE_HOME", "XDG_DATA_HOME", "KUBECONFIG")
+        self.environment = {
+            name: text for name, text in os.environ.items() if name not in elsewhere
+        }
+        path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+        self.environment |= {"HOME": str(home), "PATH": path}
+
+    def run(self, command):
+        script = "; ".join([*self.exports, f"(exit {self.code})", command])
+        ran = subprocess.run(
+            ["bash", "-c", script],
+            cwd=self.home,
+            env=self.environment,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            timeout=600,
+        )
+        self.code = ran.returncode
+        if command.startswith("export "):
+            self.exports.append(command)
+        return ran.stdout
+
+
+@pytest.fixture
+def terminal():
+    # The paths of pytest's directories are too long for the sockets of a cluster.
+    with tempfile.TemporaryDirectory() as home:
+        terminal = Terminal(Path(home))
+        yield terminal
+        if (terminal.home / ".local/share/k8slite/local").exists():
+            terminal.run("k8slite down")
+
+
+def commands_of(lesson, home):
+    """Yield each command with the output that the lesson shows, and save the files before it."""
+    for language, block in BLOCK.findall((DOCS / lesson).read_text()):
+        if language == "yaml":
+            append, name = re.match(r"# (append to )?(\S+)\n", block).groups()
+            with open(home / name, "a" if append else "w") as file:
+                file.write(block)
+        else:
+            for part in re.split(r"^\$ ", block, flags=re.MULTILINE)[1:]:
+                command, _, shown = part.partition("\n")
+                yield command, shown
+
+
+def shows(shown, printed, *, same_numbers):
+    """Whether the output is as shown. The widths of columns may differ."""
+    if not same_numbers:
+        shown, printed = NUMBER.sub("0", shown), NUMBER.sub("0", printed)
+    parts = (re.escape(" ".join(part.split())) for part in shown.split("..."))
+    return re.fullmatch(".*".join(parts), " ".join(printed.split())) is not None
+
+
+def follow(lesson, terminal, *, same_numbers=False):
+    for command, shown in commands_of(lesson, terminal.home):
+        printed = terminal.run(command)
+        exact = same_numbers or command == "echo $?"
+        assert shows(shown, printed, same_numbers=exact), f"$ {command}\n{printed}"
+
+
+def test_output_is_compared_by_its_words_and_their_order():
+    shown = "...\nerrors  fail  29.3%\n...\nFAIL ...\n"
+    assert shows(shown, "a\nerrors fail 31%\nFAIL x\n", same_numbers=False)
+    assert not shows(shown, "a\nerrors fail 31%\nFAIL x\n", same_numbers=True)
+    assert not shows(shown, "a\nerrors pass 31%\nFAIL x\n", same_numbers=False)
+    assert not shows(shown, "FAIL x\nerrors fail 31%\n", same_numbers=False)
+    assert not shows("", "error: no such cluster\n", same_numbers=False)
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.machine
+@pytest.mark.tool("kubectl")
+def test_first_cluster(terminal):
+    follow("first-cluster.md", terminal)
+
+
+@pytest.mark.slow
+def test_first_experiment(terminal):
+    follow("first-experiment.md", terminal)
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.machine
+@pytest.mark.root
+@pytest.mark.tool("runc")
+def test_first_experiment_has_the_same_verdicts_in_containers(terminal):
+    verdicts = []
+    for command, _ in commands_of("first-experiment.md", terminal.home):
+        if "--simulate" in command:
+            printed = terminal.run(command.replace("--simulate", ""))
+            verdicts.append((terminal.code, re.findall(r"^errors +(\w+)", printed, re.MULTILINE)))
+            print(printed)
+    assert verdicts == [(1, ["fail"]), (0, ["pass"])]
+
+
+@pytest.mark.slow
+def test_first_quorum(terminal):
+    follow("first-quorum.md", terminal, same_numbers=True)
