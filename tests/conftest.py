@@ -9,7 +9,6 @@ import signal
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -96,16 +95,13 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 @pytest.hookimpl(optionalhook=True)
-def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Any:
-    """Called only with `-n`; otherwise all tests run one after the other."""
+def pytest_xdist_setupnodes() -> None:
     from xdist.workermanage import NodeManager
 
-    from tests.sharing import Lanes
-
     NodeManager.EXIT_TIMEOUT = 20  # seconds for an interrupted worker to clean up
-    return Lanes(config, log)
 
 
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Leave out what `--quick` does not run, and assign the others to lanes."""
     if config.getoption("--quick"):

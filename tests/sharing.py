@@ -7,15 +7,13 @@ order. They mostly wait. The other tests run beside them, file by file.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 import pytest
-from xdist.scheduler import LoadScopeScheduling
 
-__all__ = ["Lanes", "assign_lanes", "is_quick"]
+__all__ = ["assign_lanes", "is_quick"]
 
-SERIAL: Final = "@machine"
-"""Ends the id of a test in the serial lane. The scheduler knows nothing of a test but its id."""
+SERIAL: Final = "machine"
 
 QUICK: Final = (
     "tests/netsim/",
@@ -50,20 +48,13 @@ def is_quick(file: str) -> bool:
     return file.startswith(QUICK)
 
 
+def _lane_of(item: pytest.Item) -> str:
+    is_serial = item.get_closest_marker("machine") or item.get_closest_marker("root")
+    return SERIAL if is_serial else item.nodeid.partition("::")[0]
+
+
 def assign_lanes(items: list[pytest.Item]) -> None:
-    """Label the tests of the serial lane and put them first, since that lane takes longest."""
+    """Give each test its group for `--dist loadgroup`. The long serial lane starts first."""
     for item in items:
-        if item.get_closest_marker("machine") or item.get_closest_marker("root"):
-            item._nodeid += SERIAL
-    items.sort(key=lambda item: not item.nodeid.endswith(SERIAL))
-
-
-class Lanes(LoadScopeScheduling):  # type: ignore[misc]  # xdist has no types
-    """Distributes lanes in the order in which their tests were collected."""
-
-    def __init__(self, config: Any, log: Any) -> None:
-        config.option.loadscopereorder = False
-        super().__init__(config, log)
-
-    def _split_scope(self, nodeid: str) -> str:
-        return SERIAL if nodeid.endswith(SERIAL) else nodeid.partition("::")[0]
+        item.add_marker(pytest.mark.xdist_group(_lane_of(item)))
+    items.sort(key=lambda item: _lane_of(item) != SERIAL)
