@@ -79,7 +79,8 @@ def _cause(check: Check, t: float, journal: Journal) -> Starvation | None:
     # Nothing was measured: something has not happened by the end of a wait.
     recovery = journal.phase("recovery")
     was_long = t - wait.t >= PATIENCE_SECONDS if wait else recovery is not None and t >= recovery
-    if was_long and check.subject is not Subject.CONTROL_PLANE and _was_healthy(journal, t):
+    was_healthy = _was_healthy(journal, t if wait else journal.duration)
+    if was_long and was_healthy and check.subject is not Subject.CONTROL_PLANE:
         return None
     return _notable(journal, t - BEFORE_SECONDS, t)
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from k8slite.lab.journal import End, Health, Listing, Op, ProcessorTime, Step
+from k8slite.lab.journal import End, Health, Listing, Op, ProcessorTime, Step, WorkloadState
 from tests.k8slite.lab.journals import judged, troubles
 
 LIMITS = {
@@ -106,3 +106,9 @@ def test_load_that_was_not_sent_names_the_cause():
     check = judged(*starved(stop=20, group="runner"), drop=unsent).check("load")
     assert check.result == "inconclusive"
     assert "the machine was too busy" in check.text
+
+
+def test_a_workload_that_a_healthy_cluster_does_not_bring_back_fails():
+    unready = WorkloadState(20.0, "deployment/web", "unready", "0 of 1 pods are ready")
+    slow_to_heal = Health(19.9, ("apiserver-1 is not answering",))
+    assert troubles(judged(*starved(stop=21), slow_to_heal, unready))["appReady"] == "fail"
