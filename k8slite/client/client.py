@@ -390,7 +390,7 @@ class Client:
         A request to a hanging server usually ends with the caller's own timeout. If the caller was
         cancelled shortly after the start, the endpoint is not to blame.
         """
-        return connection.lost or trio.current_time() - started >= stretched(SLOW_SECONDS)
+        return connection.lost or trio.current_time() - started >= SLOW_SECONDS
 
     def _headers(
         self, body: bytes | None, content_type: str, accept: str
