@@ -118,4 +118,6 @@ def label_of(obj: Mapping[str, Any]) -> str:
 
 def is_transient(error: ApiError) -> bool:
     """Whether the answer is about the server's state, so that the request is worth repeating."""
-    return error.code >= 500 or error.code == 429
+    # Like Kubernetes, the server answers an unknown field in a server-side apply with 500.
+    is_mistake = "failed to create typed patch object" in error.message
+    return (error.code >= 500 and not is_mistake) or error.code == 429

@@ -93,6 +93,14 @@ def test_an_operator_that_only_writes_at_its_start_is_inconclusive():
     assert "has changed no object for the workload" in exploration.verdict.reason
 
 
+def test_an_unknown_field_in_the_workload_is_named(tmp_path):
+    (tmp_path / "a.yaml").write_text((HERE / "create.yaml").read_text().replace("color", "hue"))
+    operator = "--run", PLANTED["edges"].corrected, "--settle", "200ms", "-j", "1"
+    done = chaos("operator", *operator, "--setup", "crd.yaml", "--workload", tmp_path / "a.yaml")
+    assert done.returncode == 2
+    assert ".spec.hue" in done.stderr
+
+
 @pytest.mark.parametrize(
     ("arguments", "words"),
     [
