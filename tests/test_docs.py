@@ -58,8 +58,14 @@ def files() -> tuple[str, ...]:
 
 def exists(name: str) -> bool:
     """Whether a file's path ends with these parts; a star matches anything."""
-    wanted = re.compile(".*/" + re.escape(name).replace(r"\*", "[^/]*"))
-    return any(wanted.fullmatch(path) for path in files())
+    wanted = re.compile("/" + re.escape(name).replace(r"\*", "[^/\n]*") + "$", re.MULTILINE)
+    return wanted.search("\n".join(files())) is not None
+
+
+@lru_cache
+def names_of_tests() -> set[str]:
+    sources = "".join(path.read_text() for path in (ROOT / "tests").rglob("test_*.py"))
+    return set(re.findall(r"def (test_\w+)", sources)) | {Path(name).stem for name in files()}
 
 
 def anchors(page: Path) -> set[str]:
@@ -74,9 +80,7 @@ def test_what_a_page_names_exists(page: Path) -> None:
     missing = [
         name for name in CODE.findall(text) if FILE.fullmatch(name) and not exists(name.lstrip("/"))
     ]
-    sources = "".join(path.read_text() for path in (ROOT / "tests").rglob("test_*.py"))
-    tests = set(re.findall(r"def (test_\w+)", sources)) | {Path(name).stem for name in files()}
-    missing += [name for name in TEST.findall(text) if name not in tests]
+    missing += [name for name in TEST.findall(text) if name not in names_of_tests()]
     for link in LINK.findall(text):
         if link.startswith(("http:", "https:")):
             continue
@@ -115,6 +119,16 @@ def parser_of(program: str) -> argparse.ArgumentParser:
     return k8slite_parser() if program == "k8slite" else raftkv_parser()
 
 
+def parse(words: list[str]) -> argparse.Namespace:
+    parsed = parser_of(words[0]).parse_args(words[1:])
+    if hasattr(parsed, "full_parser"):  # These commands parse their flags only when they run.
+        rest = parsed.words
+        if words[1] == "bench" and (not rest or rest[0].startswith("-")):
+            rest = ["quorum", *rest]
+        parsed.full_parser().parse_args(rest)
+    return parsed
+
+
 def mistake_in(words: list[str], inline: bool) -> str | None:
     """What the real parser says against a command.
 
@@ -124,7 +138,7 @@ def mistake_in(words: list[str], inline: bool) -> str | None:
         words = list(takewhile(lambda word: not PLACEHOLDER.fullmatch(word), words))
     said = io.StringIO()
     with redirect_stderr(said), redirect_stdout(io.StringIO()), suppress(SystemExit):
-        parsed = parser_of(words[0]).parse_args(words[1:])
+        parsed = parse(words)
         if not inline and not hasattr(parsed, "run"):
             return "it names no command"
         if not re.fullmatch(r"[\w-]*", getattr(parsed, "name", None) or ""):
@@ -139,7 +153,7 @@ def unknown_flag_in(words: list[str]) -> str | None:
     said = io.StringIO()
     command = takewhile(lambda word: not word.startswith("-"), words[1:])
     with redirect_stdout(said), suppress(SystemExit):
-        parser_of(words[0]).parse_args([*command, "--help"])
+        parse([words[0], *command, "--help"])
     known = re.findall(r"--[\w-]+", said.getvalue())
     return next((word for word in words if word.startswith("--") and word not in known), None)
 
@@ -187,6 +201,9 @@ def test_scenarios_are_accepted_by_their_reader(tmp_path: Path) -> None:
     for name in ("web.yaml", "web-v2.yaml"):
         shutil.copy(EXAMPLES / "web.yaml", tmp_path / name)
     shutil.copy(EXAMPLES / "plugin/counter_plugin.py", tmp_path)
+    spec = {"action": "delay", "mode": "all", "selector": {}, "delay": {"latency": "1s"}}
+    slow = {"apiVersion": "chaos-mesh.org/v1alpha1", "kind": "NetworkChaos", "spec": spec}
+    (tmp_path / "slow-web.yaml").write_text(yaml.safe_dump(slow | {"metadata": {"name": "slow"}}))
     read = set()
     for page in pages():
         for data in scenarios_in(page):
