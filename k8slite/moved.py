@@ -552,10 +552,12 @@ NAMES: Final[dict[str, dict[str, str]]] = {
     "k8slite.lab.faults.effects": {
         "clock_offset": "k8slite.lab.faults.states:clock_offset",
         "disk_state": "k8slite.lab.faults.states:disk_state",
+        "duration_of": "k8slite.lab.faults.values:duration_of",
         "link_state": "k8slite.lab.faults.states:link_state",
     },
     "k8slite.lab.faults.options": {"PERCENTAGE": "k8slite.lab.targets.pods:PERCENTAGE"},
     "k8slite.lab.faults.values": {
+        "ALL": "k8slite.lab.faults.vocabulary:TARGETED",
         "Bandwidth": "k8slite.lab.faults.kinds.network:Bandwidth",
         "Delay": "k8slite.lab.faults.kinds.network:Delay",
         "DiskFault": "k8slite.lab.faults.kinds.disks:DiskFault",
@@ -593,6 +595,7 @@ NAMES: Final[dict[str, dict[str, str]]] = {
         "Step": "WorkloadStep",
         "Subject": "OperatorSpec",
     },
+    "k8slite.lab.injection.processes.active": {"Cluster": "SupervisorView"},
     "k8slite.lab.injection.processes.addresses": {
         "Fault": "k8slite.lab.injection.entries:FaultEntry",
         "Link": "k8slite.lab.faults.effects:LinkState",

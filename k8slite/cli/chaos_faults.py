@@ -165,7 +165,7 @@ def _inject(arguments: argparse.Namespace) -> int:
         if arguments.hold:
             _ask(arguments, r.ListFaults())  # for its messages if the cluster cannot
         owner = faults.connect() if arguments.hold else None
-        answer = _ask(arguments, r.Inject(write_step(fault), owner=owner, replace=True))
+        answer = _ask(arguments, r.InjectFault(write_step(fault), owner=owner, replace=True))
         if is_text:
             _print_injected(arguments, fault, answer)
         later = _follow(arguments, answer.injection) if answer.injection else {}
@@ -193,7 +193,7 @@ def _follow(arguments: argparse.Namespace, injection: Injection) -> dict[str, An
     except KeyboardInterrupt:
         if not arguments.hold:
             raise
-    healed = _ask(arguments, r.Heal(injection.id))
+    healed = _ask(arguments, r.HealFaults(injection.id))
     if is_text:
         print(f"{'Healed' if arguments.hold else 'Done'}: {healed.injections[0].evidence.text}")
     return {**later, "injection": healed.injections[0], "faults": healed.faults}
@@ -347,7 +347,7 @@ def _heal(arguments: argparse.Namespace) -> int:
     target = arguments.target and _target(arguments)
     if arguments.id is not None:
         _ask(arguments, r.Inspect(arguments.id))  # an earlier release would heal everything
-    answer = _ask(arguments, r.Heal(arguments.id, (target,) if target else ()))
+    answer = _ask(arguments, r.HealFaults(arguments.id, (target,) if target else ()))
     if arguments.output == "json":
         print_json(to_json(answer))
         return 0

@@ -4,7 +4,6 @@ Python need them. `fields.py` declares, reads and writes options in general.
 
 from __future__ import annotations
 
-import functools
 import math
 import re
 from collections.abc import Sequence
@@ -58,7 +57,6 @@ class Option:
         return "items" in self.type.schema
 
 
-@functools.cache
 def options_of(cls: type) -> Sequence[Option]:
     """The options of a class, with `target` first and `for` last."""
     flags, positional, found = getattr(cls, "flags", {}), getattr(cls, "positional", ()), []

@@ -1,6 +1,6 @@
 """Faults of pods in the form in which they are injected. Pure.
 
-The faults of `faults.py` and the manifests of Chaos Mesh are both translated into these values.
+Faults with pods as their target and manifests of Chaos Mesh are both translated into these values.
 """
 
 from __future__ import annotations

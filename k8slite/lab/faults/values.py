@@ -21,7 +21,15 @@ from k8slite.lab.targets.notation import TARGET, Pods, Target, parts_of
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import Flow, Hit, NoTarget, Resolver, Snapshot
 
-__all__ = ["EvidenceWords", "Fault", "Platform", "Resolved", "TargetedFault", "resolve"]
+__all__ = [
+    "EvidenceWords",
+    "Fault",
+    "Platform",
+    "Resolved",
+    "TargetedFault",
+    "duration_of",
+    "resolve",
+]
 
 
 class Platform(NamedTuple):
@@ -186,6 +194,11 @@ class Resolved:
     def carries(self, source: str, destination: str) -> bool:
         """Whether it affects the packets from one host to another."""
         return any(flow.carries(source, destination) for flow in self.flows)
+
+
+def duration_of(fault: Fault, takeover_seconds: float) -> float:
+    """The released form of `Fault.duration`."""
+    return fault.duration(takeover_seconds)
 
 
 def resolve(fault: Fault, snapshot: Snapshot, rng: random.Random) -> Resolved:

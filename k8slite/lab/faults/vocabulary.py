@@ -28,15 +28,14 @@ __all__ = [
     "parse_step", "schema_of", "spellings_of", "targets_of", "type_of", "write_step",
 ]  # fmt: skip
 
-BUILT_IN: Final[tuple[type[Fault], ...]] = (
+TARGETED: Final[tuple[type[Fault], ...]] = (
     processes.Kill, processes.Pause, processes.Restart, processes.PowerLoss,
     network.Partition, network.Drop, network.Delay, network.Bandwidth, network.Reset,
     dns.FailDns,
     disks.SlowDisk, disks.HangDisk, disks.Fill, disks.LoseDisk,
     clocks.Skew,
-    ChaosMesh,
-    ApiFault,
 )  # fmt: skip
+BUILT_IN: Final[tuple[type[Fault], ...]] = (*TARGETED, ChaosMesh, ApiFault)
 _RESERVED: Final = (
     "apply delete heal parallel random repeat run sequence wait scripted "  # other steps
     "check list matrix operator report resume scenarios schema "  # other commands

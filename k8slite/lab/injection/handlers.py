@@ -35,12 +35,12 @@ class Handlers:
     def _routes(self) -> control.Routes:
         return {
             r.Own: self._own,
-            r.Inject: self._inject,
+            r.InjectFault: self._inject,
             r.Inspect: self._inspect,
             r.Hold: self._hold,
             r.WaitForTakeovers: self._takeovers,
             r.ListFaults: self._list,
-            r.Heal: self._heal,
+            r.HealFaults: self._heal,
             r.Resume: self._resume,
         }
 
@@ -59,7 +59,7 @@ class Handlers:
         owner = self._injector.add_owner()
         return control.OpenAnswer(r.Owner(owner), lambda: self._injector.remove_owner(owner))
 
-    async def _inject(self, request: r.Inject) -> r.Injected:
+    async def _inject(self, request: r.InjectFault) -> r.Injected:
         injector, fault = self._injector, parse_step(request.fault)
         active = await injector.begin(
             fault, seed=request.seed, owner=request.owner, replace=request.replace
@@ -75,33 +75,33 @@ class Handlers:
             faults=self._listed(),
         )
 
-    async def _inspect(self, request: r.Inspect) -> r.Record:
+    async def _inspect(self, request: r.Inspect) -> r.FaultRecord:
         active = self._injector.find(request.id)
         if request.evidence:
             await self._injector.inspect(active)
-        return r.Record(injection=active.injection, faults=self._listed())
+        return r.FaultRecord(injection=active.injection, faults=self._listed())
 
-    async def _hold(self, request: r.Hold) -> r.Record:
+    async def _hold(self, request: r.Hold) -> r.FaultRecord:
         active = self._injector.find(request.id)
         if request.forever:
             self._injector.hold(active)
         if request.owner is not None:
             self._injector.adopt(active, request.owner)
-        return r.Record(injection=active.injection, faults=self._listed())
+        return r.FaultRecord(injection=active.injection, faults=self._listed())
 
     async def _takeovers(self, request: r.WaitForTakeovers) -> r.Takeovers:
         """Without standbys, nobody takes over."""
         return r.Takeovers(takeovers=(), faults=self._listed())
 
-    async def _list(self, request: r.ListFaults) -> r.Listing:
+    async def _list(self, request: r.ListFaults) -> r.FaultList:
         found = []
         for active in self._injector.since(request.since):
             if request.evidence:
                 await self._injector.inspect(active)
             found.append(r.Listed(active.injection, max(0.0, active.until - trio.current_time())))
-        return r.Listing(injections=tuple(found), faults=self._listed())
+        return r.FaultList(injections=tuple(found), faults=self._listed())
 
-    async def _heal(self, request: r.Heal) -> r.Healed:
+    async def _heal(self, request: r.HealFaults) -> r.Healed:
         injector, names = self._injector, None
         if request.id is not None:
             concerned = [injector.find(request.id)]

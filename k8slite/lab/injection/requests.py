@@ -13,9 +13,9 @@ from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.injection.former_requests import former_form
 
 __all__ = [
-    "DeleteMachine", "Heal", "Healed", "Hold", "Inject", "Injected", "Inspect", "ListFaults",
-    "Listed", "Listing", "Own", "Owner", "Record", "RestoreMachine", "Resume", "Resumed",
-    "Takeovers", "WaitForTakeovers",
+    "DeleteMachine", "FaultList", "FaultRecord", "HealFaults", "Healed", "Hold", "InjectFault",
+    "Injected", "Inspect", "ListFaults", "Listed", "Own", "Owner", "RestoreMachine", "Resume",
+    "Resumed", "Takeovers", "WaitForTakeovers",
 ]  # fmt: skip
 
 
@@ -51,7 +51,7 @@ class Injected(_Answer):
 
 
 @attrs.frozen
-class Inject(Request[Injected]):
+class InjectFault(Request[Injected]):
     """Begin a fault. With `replace`, it ends those of the same kind, target and owner."""
 
     op = "inject"
@@ -67,12 +67,12 @@ class Inject(Request[Injected]):
 
 
 @attrs.frozen(kw_only=True)
-class Record(_Answer):
+class FaultRecord(_Answer):
     injection: Injection
 
 
 @attrs.frozen
-class Inspect(Request[Record]):
+class Inspect(Request[FaultRecord]):
     """Get the record of a fault, also after its end."""
 
     op = "inspect"
@@ -83,7 +83,7 @@ class Inspect(Request[Record]):
 
 
 @attrs.frozen
-class Hold(Request[Record]):
+class Hold(Request[FaultRecord]):
     """Give a fault an owner, or make it last until it is healed."""
 
     op = "hold"
@@ -126,12 +126,12 @@ class Listed:
 
 
 @attrs.frozen(kw_only=True)
-class Listing(_Answer):
+class FaultList(_Answer):
     injections: tuple[Listed, ...]
 
 
 @attrs.frozen
-class ListFaults(Request[Listing]):
+class ListFaults(Request[FaultList]):
     """List the active faults, and those that have ended `since` this time in seconds from 1970."""
 
     op = "injected"
@@ -148,7 +148,7 @@ class Healed(_Answer):
 
 
 @attrs.frozen
-class Heal(Request[Healed]):
+class HealFaults(Request[Healed]):
     """End one fault, those of some targets, or all."""
 
     op = "heal"
@@ -176,7 +176,7 @@ class Resume(Request[Resumed]):
 
 @attrs.frozen
 class DeleteMachine(Request[None]):
-    """Delete the machine of a node, as in a cloud. That is no fault, so `Heal` leaves it."""
+    """Delete the machine of a node, as in a cloud. That is no fault, so `HealFaults` leaves it."""
 
     op = "delete-machine"
 

@@ -12,12 +12,12 @@ from k8slite.cluster.spec import ClusterSpec, Place
 from k8slite.cluster.timings import Timings
 from k8slite.lab.injection import injector, served
 
-__all__ = ["Active", "Cluster", "Mechanism"]
+__all__ = ["Active", "Mechanism", "SupervisorView"]
 
 T = TypeVar("T")
 
 
-class Cluster(Protocol):
+class SupervisorView(Protocol):
     """The supervisor, as far as faults need it."""
 
     layout: Layout

@@ -7,7 +7,7 @@ from typing import Final
 import trio
 
 from k8slite.lab.faults.injection import Evidence
-from k8slite.lab.injection.processes.active import Active, Cluster, Mechanism
+from k8slite.lab.injection.processes.active import Active, Mechanism, SupervisorView
 from k8slite.lab.injection.processes.pods.delegate import PodFaults
 
 __all__ = ["OnPods"]
@@ -16,7 +16,7 @@ REFRESH_SECONDS: Final = 1.0
 
 
 class OnPods(Mechanism):
-    def __init__(self, cluster: Cluster, nursery: trio.Nursery) -> None:
+    def __init__(self, cluster: SupervisorView, nursery: trio.Nursery) -> None:
         self._pods = PodFaults(cluster, nursery)
         self._nursery = nursery
         self._begun: set[int] = set()

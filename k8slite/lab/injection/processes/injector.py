@@ -14,7 +14,7 @@ from k8slite.lab.faults.pod_faults import PodFault
 from k8slite.lab.faults.pods import hits_pods
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.injection.processes import targets
-from k8slite.lab.injection.processes.active import Active, Cluster, Mechanism
+from k8slite.lab.injection.processes.active import Active, Mechanism, SupervisorView
 from k8slite.lab.injection.processes.addresses import hosts_of
 from k8slite.lab.injection.processes.api import ApiFaults
 from k8slite.lab.injection.processes.delegates import OnPods
@@ -31,7 +31,7 @@ __all__ = ["FaultInjector"]
 class FaultInjector(ServedInjector[SupervisedProcess]):
     """The faults of one real cluster."""
 
-    def __init__(self, cluster: Cluster, nursery: trio.Nursery) -> None:
+    def __init__(self, cluster: SupervisorView, nursery: trio.Nursery) -> None:
         super().__init__(nursery)
         self._cluster = cluster
         self._settings = Settings(cluster, nursery)

@@ -19,7 +19,7 @@ from k8slite.cluster import control
 from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.store import members
 from k8slite.lab.faults.injection import Evidence
-from k8slite.lab.injection.processes.active import Active, Cluster, Mechanism
+from k8slite.lab.injection.processes.active import Active, Mechanism, SupervisorView
 from k8slite.lab.injection.processes.targets import admin_context
 from raftkv.errors import KvError, MemberNotFound
 
@@ -36,7 +36,7 @@ END_SECONDS: Final = 10.0
 class LostDisks(Mechanism):
     """Carries out the loss of disks."""
 
-    def __init__(self, cluster: Cluster, nursery: trio.Nursery) -> None:
+    def __init__(self, cluster: SupervisorView, nursery: trio.Nursery) -> None:
         self._cluster = cluster
         self._nursery = nursery
         self._turn = trio.Lock()

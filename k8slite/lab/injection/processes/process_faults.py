@@ -19,7 +19,7 @@ from k8slite.cluster.processes.link import Spawned
 from k8slite.cluster.processes.supervised import StartFailed, SupervisedProcess, how_ended
 from k8slite.lab.faults.effects import Killed, Paused, ShutDown
 from k8slite.lab.faults.injection import Evidence
-from k8slite.lab.injection.processes.active import Active, Cluster, Mechanism
+from k8slite.lab.injection.processes.active import Active, Mechanism, SupervisorView
 from k8slite.lab.injection.processes.jobs import SignalNodePods
 from k8slite.lab.injection.processes.settings import Settings
 from k8slite.lab.injection.processes.takeover import wait_for_successor
@@ -42,7 +42,7 @@ def summary_of(kept: SupervisedProcess) -> dict[str, Any]:
 class ProcessFaults(Mechanism):
     """Carries out the effects on processes."""
 
-    def __init__(self, cluster: Cluster, settings: Settings, nursery: trio.Nursery) -> None:
+    def __init__(self, cluster: SupervisorView, settings: Settings, nursery: trio.Nursery) -> None:
         self._cluster = cluster
         self._settings = settings
         self._nursery = nursery

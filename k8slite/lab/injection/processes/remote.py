@@ -77,7 +77,7 @@ class RemoteFaults(FaultMethods):
         """Inject a fault. `seed` decides any choice among its targets."""
         owner = self.connect() if self._owned else None
         replace = not self._owned and isinstance(fault.effect, Killed | Paused)
-        answer = self._ask(r.Inject(write_step(fault), seed, owner, replace))
+        answer = self._ask(r.InjectFault(write_step(fault), seed, owner, replace))
         if answer.injection is None:  # an earlier release says only what it has done
             names = tuple(each.get("component") or each["host"] for each in answer.done)
             return Injection(id=0, fault=fault, targets=names, components=names)
@@ -96,7 +96,7 @@ class RemoteFaults(FaultMethods):
 
     def end_fault(self, id: int) -> Injection:  # noqa: A002
         try:
-            return self._ask(r.Heal(id)).injections[0]
+            return self._ask(r.HealFaults(id)).injections[0]
         finally:
             if line := self._blocks.pop(id, None):
                 line.close()
@@ -113,7 +113,9 @@ class RemoteFaults(FaultMethods):
 
     def heal(self, target: TargetLike | None = None) -> None:
         """End the faults of a target, or all faults, whoever injected them."""
-        self._ask(r.Heal(targets=() if target is None else (write_target(parse_target(target)),)))
+        self._ask(
+            r.HealFaults(targets=() if target is None else (write_target(parse_target(target)),))
+        )
 
     def resume(self, target: TargetLike) -> list[str]:
         """Continue what is paused and start what is killed. Returns the components and pods."""

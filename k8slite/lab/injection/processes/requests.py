@@ -10,7 +10,7 @@ from k8slite.cluster.nodes import machines
 from k8slite.lab.faults.effects import ProcessEffect
 from k8slite.lab.injection import requests as r
 from k8slite.lab.injection.handlers import Handlers
-from k8slite.lab.injection.processes.active import Cluster
+from k8slite.lab.injection.processes.active import SupervisorView
 from k8slite.lab.injection.processes.injector import FaultInjector
 from k8slite.lab.injection.processes.process_faults import summary_of
 from k8slite.lab.injection.processes.takeover import takeovers
@@ -26,7 +26,7 @@ class Requests(Handlers):
 
     _injector: FaultInjector
 
-    def __init__(self, cluster: Cluster, injector: FaultInjector) -> None:
+    def __init__(self, cluster: SupervisorView, injector: FaultInjector) -> None:
         super().__init__(injector)
         self._cluster = cluster
 

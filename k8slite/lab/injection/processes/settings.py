@@ -22,7 +22,7 @@ from k8slite.lab.faults.injection import Evidence
 from k8slite.lab.faults.kinds.network import Partition
 from k8slite.lab.faults.states import clock_offset, disk_state
 from k8slite.lab.faults.values import Resolved
-from k8slite.lab.injection.processes.active import Active, Cluster, Mechanism
+from k8slite.lab.injection.processes.active import Active, Mechanism, SupervisorView
 from k8slite.lab.injection.processes.addresses import hosts_of
 from k8slite.lab.injection.processes.faulty_net import UNKNOWN_PEER, can_filter
 from k8slite.lab.injection.processes.hooks import ReadCounters, ResetConnections, SetFaults
@@ -42,7 +42,7 @@ NO_SPACE: Final = "No space left on device"
 class Settings(Mechanism):
     """Carries out the effects on links, connections, disks and clocks."""
 
-    def __init__(self, cluster: Cluster, nursery: trio.Nursery) -> None:
+    def __init__(self, cluster: SupervisorView, nursery: trio.Nursery) -> None:
         self._cluster = cluster
         self._nursery = nursery
         self._turn = trio.Lock()

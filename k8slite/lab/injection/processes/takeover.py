@@ -7,7 +7,7 @@ from typing import Any, Final
 import trio
 
 from k8slite.cluster.spec import LEADERS
-from k8slite.lab.injection.processes.active import Active, Cluster
+from k8slite.lab.injection.processes.active import Active, SupervisorView
 from k8slite.lab.injection.processes.targets import observe_processes
 from k8slite.lab.targets.resolution import Process
 
@@ -18,7 +18,9 @@ STORE_SECONDS: Final = 10.0
 LOOK_AGAIN_SECONDS: Final = 0.02
 
 
-async def wait_for_successor(cluster: Cluster, former: Process, since: float) -> Process | None:
+async def wait_for_successor(
+    cluster: SupervisorView, former: Process, since: float
+) -> Process | None:
     """Wait until a component leads in place of one that led at the time `since`.
 
     Returns None if none does in time, and at once if too few are running.
@@ -39,7 +41,7 @@ async def wait_for_successor(cluster: Cluster, former: Process, since: float) ->
     return None
 
 
-def _why_nobody(cluster: Cluster, role: str) -> str:
+def _why_nobody(cluster: SupervisorView, role: str) -> str:
     """Why no component of a role can become its leader; "" if one may."""
     for needed in dict.fromkeys((role, "raftkv", "apiserver") if role != "raftkv" else (role,)):
         there = [kept for kept in cluster.kept.values() if kept.component.role == needed]
@@ -51,7 +53,7 @@ def _why_nobody(cluster: Cluster, role: str) -> str:
     return ""
 
 
-async def takeovers(cluster: Cluster, active: Active) -> list[dict[str, Any]]:
+async def takeovers(cluster: SupervisorView, active: Active) -> list[dict[str, Any]]:
     """For each leader that a fault has hit: its successor or None, and the seconds until then."""
     names = {role: target for target, role in LEADERS.items()}
     leaders = [p for p in active.resolved.hit.processes if p.leading]

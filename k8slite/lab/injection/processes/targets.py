@@ -16,7 +16,7 @@ from k8slite.cluster.spec import LEADERS, ClusterSpec, Component
 from k8slite.lab.faults import pods
 from k8slite.lab.faults.effects import ClockOffset, DiskState, LinkState, Resets, Scripted
 from k8slite.lab.faults.values import Fault, Platform, Resolved, resolve
-from k8slite.lab.injection.processes.active import Cluster
+from k8slite.lab.injection.processes.active import SupervisorView
 from k8slite.lab.injection.processes.faulty_host import FaultyHost
 from k8slite.lab.targets.notation import LeaseHolder, Pods, Target, parse_target, parts_of
 from k8slite.lab.targets.resolution import (
@@ -51,7 +51,7 @@ def why_not(fault: Fault, spec: ClusterSpec) -> str:
     return reason or pods.why_not(fault, spec.runtime, spec.control_planes)
 
 
-async def aim(cluster: Cluster, fault: Fault, seed: int) -> Resolved:
+async def aim(cluster: SupervisorView, fault: Fault, seed: int) -> Resolved:
     """Decide what a fault hits now. Raises NoTarget."""
 
     if not fault.targets():
@@ -70,14 +70,14 @@ async def aim(cluster: Cluster, fault: Fault, seed: int) -> Resolved:
     return await _patiently(cluster, fault.targets(), decide, with_pods=is_scripted)
 
 
-async def find(cluster: Cluster, target: Target) -> Hit:
+async def find(cluster: SupervisorView, target: Target) -> Hit:
     """What a target stands for now. Raises NoTarget."""
     rng = random.Random()
     return await _patiently(cluster, [*parts_of(target)], lambda s: resolve_target(target, s, rng))
 
 
 async def _patiently(
-    cluster: Cluster,
+    cluster: SupervisorView,
     targets: Collection[Target],
     decide: Callable[[Snapshot], T],
     *,
@@ -99,7 +99,7 @@ async def _patiently(
 
 
 async def observe_processes(
-    cluster: Cluster, components: Iterable[SupervisedProcess]
+    cluster: SupervisorView, components: Iterable[SupervisedProcess]
 ) -> tuple[Process, ...]:
     """Describe components for a snapshot. Those that can lead are asked whether they do."""
     statuses: dict[SupervisedProcess, dict[str, Any]] = {kept: {} for kept in components}
@@ -125,13 +125,13 @@ async def observe_processes(
     )
 
 
-def admin_context(cluster: Cluster) -> Context:
+def admin_context(cluster: SupervisorView) -> Context:
     """The context for clients of the API and the store that no fault affects."""
     host = FaultyHost("k8slite")
     return Context(Component("apiserver", 1), cluster.spec, cluster.place, cluster.layout, host)
 
 
-def api_client(cluster: Cluster) -> Client:
+def api_client(cluster: SupervisorView) -> Client:
     """A new client of the API that no fault affects."""
     from k8slite.client.client import Client
     from k8slite.client.kubeconfig import read_kubeconfig
@@ -140,7 +140,7 @@ def api_client(cluster: Cluster) -> Client:
 
 
 async def _with_leases(
-    cluster: Cluster, snapshot: Snapshot, targets: Collection[Target]
+    cluster: SupervisorView, snapshot: Snapshot, targets: Collection[Target]
 ) -> Snapshot:
     from k8slite.api.kinds import LEASES, PODS
     from k8slite.client.client import open_client
@@ -186,7 +186,7 @@ def _pin(fault: Fault, snapshot: Snapshot, rng: random.Random) -> Resolved:
     return Resolved(fault.retargeted(pinned), choices=tuple(choices.items()))
 
 
-def _check(resolved: Resolved, cluster: Cluster) -> Resolved:
+def _check(resolved: Resolved, cluster: SupervisorView) -> Resolved:
     """Leave out what this cluster cannot break. Raises NoTarget if nothing remains."""
     hit, effect = resolved.hit, resolved.fault.effect
     if isinstance(effect, DiskState) and cluster.spec.runtime == "fake":

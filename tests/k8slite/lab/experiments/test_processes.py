@@ -3,6 +3,7 @@
 import errno
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -10,8 +11,11 @@ import time
 from contextlib import contextmanager
 from pathlib import Path
 
+import attrs
 import pytest
 
+import k8slite.experiments as lab
+from k8slite.api.kinds import CONFIG_MAPS
 from k8slite.cluster.launcher.cleanup import leftovers
 from k8slite.cluster.layout import find
 from k8slite.testing import open_processes
@@ -82,6 +86,38 @@ def test_ctrl_c_heals_tidies_and_still_reports(cluster, tmp_path):
     assert {"store", "command"} == {r["load"] for r in records if r.get("outcome") == "ok"}
     assert (tmp_path / "out/report.html").exists()
     assert "of-the-run" not in [each["metadata"]["name"] for each in cluster.list("configmaps")]
+
+
+@attrs.frozen(kw_only=True)
+class Mark(lab.ScriptedFault):
+    """Keep a ConfigMap while the fault lasts."""
+
+    kind = "mark"
+    target: lab.Target = lab.option(lab.TARGET, "what is paused meanwhile")
+
+    async def act(self, context):
+        mark = {"metadata": {"name": "mark", "namespace": "default"}}
+        await context.api.create(CONFIG_MAPS, mark)
+        await context.inject({"pause": context.targets[0]})
+        context.observe((await context.run("k8slite chaos list --name $K8SLITE_CLUSTER")).output)
+        yield
+        await context.api.delete(CONFIG_MAPS, "mark", "default")
+
+
+def test_faults_of_users_and_of_commands_are_in_the_journal(cluster, tmp_path):
+    steps = [
+        {"mark": {"target": "scheduler-leader"}},
+        {"run": "k8slite chaos delay raftkv-1 --by 1ms --name $K8SLITE_CLUSTER"},
+    ]
+    outcome = lab.run_scenario({"steps": steps}, name=cluster.name, faults=[Mark], report=tmp_path)
+    assert cluster.status()["faults"] == []
+    spans = outcome.journal.faults
+    assert [(span.fault.kind, span.healed) for span in spans] == [
+        ("mark", True), ("pause", True), ("delay", True),
+    ]  # fmt: skip
+    assert all(span.evidence[-1].effective for span in spans)
+    assert re.search(rf"{spans[0].fault.id} +mark scheduler-leader", spans[0].evidence[-1].text)
+    assert "mark" not in [each["metadata"]["name"] for each in cluster.list("configmaps")]
 
 
 def test_sigkill_heals(cluster, tmp_path):

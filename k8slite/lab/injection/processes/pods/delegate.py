@@ -19,7 +19,7 @@ from k8slite.lab.faults.mesh.kinds import split_address
 from k8slite.lab.faults.pods import why_not
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import targets_of, write_step
-from k8slite.lab.injection.processes.active import Cluster
+from k8slite.lab.injection.processes.active import SupervisorView
 from k8slite.lab.injection.processes.pods import channel
 from k8slite.lab.injection.processes.pods.requests import Begin, Begun, End, Prepare, ReadEvidence
 from k8slite.lab.targets.notation import Named
@@ -46,7 +46,7 @@ ONLY_DELETED: Final = "pods of fake nodes have no processes: they are deleted in
 class PodFaults:
     """Passes the faults of pods on to their injector, which it starts when it is first needed."""
 
-    def __init__(self, cluster: Cluster, nursery: trio.Nursery) -> None:
+    def __init__(self, cluster: SupervisorView, nursery: trio.Nursery) -> None:
         self._cluster = cluster
         self._nursery = nursery
         self._is_running = False
