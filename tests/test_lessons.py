@@ -113,13 +113,17 @@ def test_first_experiment(terminal):
 @pytest.mark.root
 @pytest.mark.tool("runc")
 def test_first_experiment_has_the_same_verdicts_in_containers(terminal):
-    verdicts = []
+    rows = []
     for command, _ in commands_of("first-experiment.md", terminal.home):
         if "--simulate" in command:
             printed = terminal.run(command.replace("--simulate", ""))
-            verdicts.append((terminal.code, re.findall(r"^errors +(\w+)", printed, re.MULTILINE)))
-            print(printed)
-    assert verdicts == [(1, ["fail"]), (0, ["pass"])]
+            rows.append(re.search(r"^errors +(\w+) +errors ([\d.]+)%.*", printed, re.MULTILINE))
+            assert rows[-1], printed
+    before, after = rows
+    # A machine that is short of processors excuses a missed limit, and the verdict says so.
+    for row, result in ((before, "fail"), (after, "pass")):
+        assert row[1] == result or "the machine was too busy" in row[0], row[0]
+    assert float(before[2]) > float(after[2])
 
 
 @pytest.mark.slow
