@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.journal import Journal, WorkloadState
 from k8slite.lab.journal.verdict import Check, Measurement, Violation, seconds
 
-HINT = "If that is intended, say so in `expect`: by an `object`, or by `outage: {window: after}`."
+HINT: Final = "If that is intended, expect it: by an `object`, or `outage: {window: after}`."
 
 
 class ApplicationReady(Checker):
@@ -21,9 +22,11 @@ class ApplicationReady(Checker):
         for each in journal.of(WorkloadState):
             histories.setdefault(each.name, []).append(each)
         found, doubt = [], ""
+        is_one_down = any(history[-1].state == "unready" for history in histories.values())
         for name, history in histories.items():
             last, bad = history[-1], [each for each in history if each.state == "unready"]
-            if last.state == "ready":
+            # The wait ends with the first workload that is late, even if another is settling.
+            if last.state == "ready" or (last.state == "settling" and is_one_down):
                 continue
             if last.state == "unknown" or not journal.completed:
                 doubt = f"{name} was not seen to recover" + f": {last.problem}" * bool(last.problem)

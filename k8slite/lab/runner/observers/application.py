@@ -55,12 +55,12 @@ KILLED: Final = 137
 
 
 class _Workload(NamedTuple):
-    """An object that was ready before the first step, with the pods that it had then."""
+    """An object that must be ready after healing, with the pods that it had when it was listed."""
 
     kind: Kind
     obj: Obj
     pods: Sequence[Obj]
-    is_from_setup: bool
+    is_from_setup: bool = False
 
     @property
     def name(self) -> str:
@@ -78,6 +78,8 @@ class ApplicationObserver:
         self._expect = expect
         self._outages = [e for e in expect if isinstance(e, Outage) and e.is_permanent]
         self._workloads: list[_Workload] = []
+        self._known: set[tuple[str, str, str]] = set()
+        """The workloads that existed before the first step."""
         self._begun = self._healed = 0.0
         self._recovering = math.inf
         self._rates: dict[str, float] = {}
@@ -102,31 +104,41 @@ class ApplicationObserver:
         """Note the workloads that are ready. Those of the manifests and those that were created
         `since` this time of the wall clock, perhaps by a command, belong to the setup."""
         self._begun, self._workloads = self._journal.now(), []
-        if any(not each.load for each in self._outages):
-            return
         custom = (each for each in manifests if not by_gvk(each["apiVersion"], each["kind"]))
         words = {f"{e['kind']}.{e['apiVersion'].partition('/')[0]}": None for e in custom}
         named = {_identity(each) for each in manifests}
         kinds = [await kind_named(self._client, word) for word in words]
-        for kind in filter(None, [*KINDS, *kinds]):
-            for obj in filter(_is_workload, (await self._client.list(kind)).items):
-                is_new = meta.parse_time(obj["metadata"]["creationTimestamp"]) >= int(since)
-                workload = _Workload(
-                    kind, obj, self._pods_of(obj), is_new or _identity(obj) in named
-                )
-                if (workload.is_from_setup or not why_not_ready(obj)) and not self._is_excused(
-                    workload
-                ):
-                    self._workloads.append(workload)
+        for each in await self._list([*KINDS, *filter(None, kinds)]):
+            is_new = meta.parse_time(each.obj["metadata"]["creationTimestamp"]) >= int(since)
+            is_from_setup = (is_new and not _has_failed(each.obj)) or _identity(each.obj) in named
+            self._known.add(_identity(each.obj))
+            # An entry that asks for another readiness than the present one replaces this check.
+            is_excused = any(not state_of(*pair)[0] for pair in self._entries_about(each))
+            if (is_from_setup or not why_not_ready(each.obj)) and not is_excused:
+                self._workloads.append(each._replace(is_from_setup=is_from_setup))
 
-    def _is_excused(self, workload: _Workload) -> bool:
-        """Whether an entry of `expect` asks for another readiness in the end than it has now."""
+    async def _add_those_of_steps(self) -> None:
+        """Add the workloads that a step has made, if a fault has hit them."""
+        for each in await self._list(KINDS) if self._pods.hit else ():
+            is_new = _identity(each.obj) not in self._known
+            if is_new and self._was_hit(each) and not any(self._entries_about(each)):
+                self._workloads.append(each)
+
+    async def _list(self, kinds: Sequence[Kind]) -> list[_Workload]:
+        """The workloads of these kinds; none if the scenario expects that nothing recovers."""
+        if any(not each.load for each in self._outages):
+            return []
+        pages = [(kind, (await self._client.list(kind)).items) for kind in kinds]
+        found = ((kind, obj) for kind, items in pages for obj in items if _is_workload(obj))
+        return [_Workload(kind, obj, self._pods_of(obj)) for kind, obj in found]
+
+    def _entries_about(self, workload: _Workload) -> Iterator[tuple[ObjectState, list[Obj]]]:
+        """The entries of `expect` on its readiness in the end, each with what it selects."""
         for entry in self._expect:
             if isinstance(entry, ObjectState) and entry.window == "after":
                 chosen = [e for e in (workload.obj, *workload.pods) if _selects(entry, e)]
-                if chosen and _is_about_readiness(entry) and not state_of(entry, chosen)[0]:
-                    return True
-        return False
+                if chosen and _is_about_readiness(entry):
+                    yield entry, chosen
 
     def _pods_of(self, obj: Obj) -> list[Obj]:
         if obj["kind"] == "Pod":
@@ -158,6 +170,8 @@ class ApplicationObserver:
 
     async def wait_for_workloads(self, seconds: float) -> None:
         """Wait until all workloads are ready, and have stayed so for a while."""
+        with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(LIST_SECONDS):
+            await self._add_those_of_steps()
         deadline, recorded = trio.current_time() + seconds, dict[str, tuple[str, str]]()
         note_at = trio.current_time() + NOTE_SECONDS
         # One that gets ready just in time may still show that it stays so.
@@ -173,9 +187,8 @@ class ApplicationObserver:
                             text = f"waiting for {state.name}: {state.problem}"
                             self._journal.write(Note(state.t, text))
                     states = {state for state, _ in recorded.values()}
-                    if states == {"ready"} or (
-                        trio.current_time() > deadline and "unready" in states
-                    ):
+                    is_late = trio.current_time() > deadline and "unready" in states
+                    if states == {"ready"} or is_late:
                         return
                 await trio.sleep(POLL_SECONDS)
 
@@ -222,14 +235,17 @@ class ApplicationObserver:
 
 def _is_workload(obj: Obj) -> bool:
     """Whether an object has a readiness of its own, and is meant to keep it."""
-    phase = (obj.get("status") or {}).get("phase")
-    if meta.deleting(obj) or phase == "Failed" or meta.condition_is(obj, "Failed"):
+    if meta.deleting(obj):
         return False
     if obj["kind"] == "Pod" and meta.namespace(obj) == "kube-system":
         return False
     if obj["kind"] in ("Pod", "ReplicaSet", "Job"):
         return not any(e.get("controller") for e in obj["metadata"].get("ownerReferences", ()))
     return obj["apiVersion"] == "apps/v1" or meta.condition_is(obj, "Ready")
+
+
+def _has_failed(obj: Obj) -> bool:
+    return (obj.get("status") or {}).get("phase") == "Failed" or meta.condition_is(obj, "Failed")
 
 
 def _identity(obj: Obj) -> tuple[str, str, str]:

@@ -39,6 +39,8 @@ WAIT_SECONDS: Final = 0.1
 STATUS_SECONDS_MAX: Final = 20.0
 SETTLE_SECONDS: Final = 15.0
 """How long to wait for each lesser thing, such as the checksums of one revision."""
+RELAPSE_SECONDS: Final = 30.0
+"""How long to wait for a cluster that was healthy after healing, and is no longer."""
 SURVEY_SECONDS: Final = 60.0
 INSTANT: Final = 0.001
 """On virtual time, this tells a probe before the first step from one after it."""
@@ -98,17 +100,20 @@ class Observers:
         """Check that the objects of conditions can exist, and note the user's workloads."""
         setup = (each for each in scenario.setup if isinstance(each, Manifests))
         manifests = [obj for each in setup for obj in each.objects]
+        cause = "the API does not answer"
         with trio.move_on_after(SURVEY_SECONDS):
             while True:
-                with contextlib.suppress(*REQUEST_ERRORS):
+                try:
                     await _check_subjects(self._client, scenario)
                     await self._application.begin(manifests, self._started)
                     steps = [step for _, step in walk(scenario.steps) if isinstance(step, Inject)]
                     may_delete = any(isinstance(step.fault, ChaosMesh) for step in steps)
                     self._nursery.start_soon(partial(self._pods.run, in_advance=may_delete))
                     return
+                except REQUEST_ERRORS as error:
+                    cause = str(error)
                 await trio.sleep(stretched(STATUS_SECONDS))
-        raise WorldError("the API does not list the workloads before the first step")
+        raise WorldError(f"the workloads cannot be listed before the first step: {cause}")
 
     async def recover(self, seconds: float = 120.0) -> None:
         """After healing: wait so long for the cluster's health, and again for the application."""
@@ -126,7 +131,7 @@ class Observers:
                 nursery.start_soon(self._application.wait_for_loads, seconds, self._load_patience)
                 nursery.start_soon(self._application.wait_for_workloads, seconds)
         await self._prober.after_recovery()
-        with trio.move_on_after(seconds if is_healthy else 0):
+        with trio.move_on_after(min(seconds, RELAPSE_SECONDS) if is_healthy else 0):
             while self._components.problems:  # it has relapsed
                 await self.healthy()
         await self._pods.finish()

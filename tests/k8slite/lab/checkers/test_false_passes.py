@@ -93,6 +93,11 @@ def test_no_pass_if_a_load_does_not_succeed_again(fails):
     assert not fails(round(verdict.decisive.violation.t - 0.11, 1))
 
 
+def test_no_blame_for_a_workload_that_was_settling_when_another_ran_out_of_time():
+    seen = WorkloadState(20.0, "pod/a", "settling"), WorkloadState(20.1, "pod/b", "unready")
+    assert judged(*seen).reason.startswith("appReady: pod/b is not ready")
+
+
 def test_no_pass_if_no_request_of_a_load_came_after_healing():
     assert troubles(judged(*load(until=12))) == {"serving/app": "inconclusive"}
 

@@ -81,6 +81,11 @@ def test_no_blame_for_a_loss_that_the_scenario_expects(step, expect):
     assert troubles(run(step, setup=[pod()], expect=[expect]).verdict) == {}
 
 
+def test_no_pass_if_the_dead_pod_was_made_by_a_step():
+    verdict = run({"apply": pod("Never")}, {"wait": "2s"}, {"kill": PODS}).verdict
+    assert troubles(verdict) == {"appReady": "fail"}
+
+
 def test_no_pass_if_an_entry_about_something_else_names_the_dead_pod():
     failed = {"ref": "pod/a", "jsonPath": ".status.containerStatuses[0].started", "equals": False}
     verdict = run({"kill": PODS}, setup=[pod("Never")], expect=[{"object": failed}]).verdict
