@@ -16,6 +16,7 @@ from k8slite.lab.explorer.comparing import Comparer
 from k8slite.lab.explorer.findings import NOT_FIRED, PlanResult, bugs_of, findings_of, result_of
 from k8slite.lab.explorer.plan_files import read_plan
 from k8slite.lab.explorer.plans import select_plans
+from k8slite.lab.explorer.scenarios import PlanSteps
 from k8slite.lab.explorer.subject import OperatorPlan
 from k8slite.lab.report.sequence import card
 from k8slite.lab.scenario.steps import StopSteps
@@ -187,15 +188,28 @@ async def test_a_violation_before_the_fault_is_neither_a_bug_nor_a_pass(autojump
     assert "was created twice" in result.note
 
 
-def test_a_plan_with_a_doubt_does_not_pass():
-    run = Run(4)
+async def test_a_plan_whose_operator_does_not_come_back_does_not_pass(autojump_clock):
+    run = Played()
     run.fault("absence")
-    run.add(j.Finding, "untriggered", "inconclusive", "it did not come back")
-    assert triggered(result_of(PLAN, run.content.getvalue())).result == "inconclusive"
+    run.add(j.FaultEvidence, 1, "it was killed")
+    run.add(j.OperatorProcess, "started")
+    await PlanSteps(run.comparer, PLAN)._recover()
+    found = triggered(result_of(PLAN, run.content.getvalue()))
+    assert (found.result, "did not read its objects" in found.text) == ("inconclusive", True)
+
+
+async def test_a_plan_whose_fault_hits_nothing_is_skipped(autojump_clock):
+    run = Played()
+    run.fault("time-travel")
+    run.add(j.FaultEvidence, 1, "no hit", False)
+    with pytest.raises(StopSteps):
+        await PlanSteps(run.comparer, PLAN)._recover()
+    assert result_of(PLAN, run.content.getvalue()).result == "skipped"
 
 
 def test_an_exploration_says_what_it_does_not_try_or_compare():
     assert "time-travel" in select_plans(reference_of(), ["time-travel", "restart"])[1][0]
+    assert "writes have plans" in select_plans(reference_of(), ["restart"])[1][0]
     assert not reference_of().compares_nothing
     assert reference_of(ignore=("*",)).compares_nothing
 
