@@ -7,15 +7,15 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from operator import itemgetter
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from k8slite.lab.base.fields import POSITIVE_DURATION, option
 from k8slite.lab.checkers.changes import register_loads
 from k8slite.lab.checkers.limits.limit import Limit
-from k8slite.lab.checkers.loads import HELD_BACK_REMEDY, Scope, loads_named, succeeded
+from k8slite.lab.checkers.loads import HELD_BACK_REMEDY, Scope, load_subject, loads_named, succeeded
 from k8slite.lab.checkers.windows import Interval, due_in, window_text
 from k8slite.lab.journal import Journal, Op
-from k8slite.lab.journal.verdict import Check, Measurement, Violation, seconds
+from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation, seconds
 
 
 @frozen(kw_only=True)
@@ -42,7 +42,7 @@ class WriteGap(Limit):
         if not gaps:
             return self.conclude("", doubt=f"no write of {where} was due")
         longest = max(gap.stop - gap.start for gap in gaps)
-        found, doubt, held_back = [], "", scope.held_back()
+        found, doubt, held_back, is_timed = [], "", scope.held_back(), True
         if not any(a <= op.end < b for a, b in scope.parts for op in writes if succeeded(op)):
             doubt = f"no write of {where} was acknowledged, but that time is within the limit"
         for gap in gaps:
@@ -59,12 +59,20 @@ class WriteGap(Limit):
                 found.append(
                     Violation(gap.start + self.longest, f"{without}, from {gap.start:.2f}s")
                 )
+                is_timed = not self._was_refused(scope, gap)
                 break
             doubt = f"{without}, but too few were due to show a gap; raise the rate"
         measured = [Measurement("longest gap", longest, "seconds", self.longest)]
-        return self.conclude(
-            f"writes of {where} went on", found, measured, doubt, f"on the load {scope.load}"
-        )
+        claim, remark = f"writes of {where} went on", f"on the load {scope.load}"
+        return evolve(self.conclude(claim, found, measured, doubt, remark), timed=is_timed)
+
+    def _was_refused(self, scope: Scope, gap: Interval) -> bool:
+        """Whether the application answered in time, but only with errors, for longer than the
+        limit. Such a gap is not a matter of speed."""
+        ops = due_in(scope.ops, [gap])
+        prompt = [op for op in ops if op.outcome == "fail" and op.end - op.t < self.longest]
+        is_long = 2 * len(prompt) > len(ops) and prompt[-1].t - prompt[0].t > self.longest
+        return is_long and load_subject(scope.journal, scope.load) is Subject.APPLICATION
 
 
 def _waited(writes: Sequence[Op], gap: Interval) -> float:

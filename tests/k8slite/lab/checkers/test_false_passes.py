@@ -120,6 +120,14 @@ def test_no_pass_if_the_write_gap_is_in_the_users_own_load():
     assert troubles(judged(*down, expect=[{"writeGap": "2s"}])) == {"writeGap/app": "fail"}
 
 
+def test_no_pass_as_merely_slow_if_the_application_refused_promptly():
+    def is_timed(took):
+        down = load(lambda t: 10 < t < 16, took=lambda t: took if 10 < t < 16 else 0.01)
+        return judged(*down, expect=[{"writeGap": {"load": "app", "max": "2s"}}]).decisive.timed
+
+    assert (is_timed(0.01), is_timed(3.0)) == (False, True)
+
+
 def test_no_pass_if_a_window_without_any_write_is_shorter_than_the_limit():
     entry = {"writeGap": {"load": "app", "max": "8s", "window": {"fault": "delay"}}}
     verdict = judged(*load(lambda t: 9 < t < 19), expect=[entry])

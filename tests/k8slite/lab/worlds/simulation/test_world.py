@@ -104,7 +104,7 @@ def test_a_crash_of_a_component_fails_the_run(monkeypatch):
 def test_a_failing_seed_is_shrunk_to_a_file_that_fails_again(tmp_path, capsys):
     steps = [
         {"skew": {"target": "scheduler-1", "by": "1s", "for": "100ms"}},
-        {"pause": {"target": "raft-leader", "for": "600ms"}},
+        {"pause": {"target": "raft-leader", "for": "900ms"}},
     ]
     spec = {"cluster": {**SMALL, "nodes": 0}, "load": [{"api": {"rate": 10}}], "steps": steps}
     spec["expect"] = [{"writeGap": {"max": "500ms"}}]
@@ -117,7 +117,7 @@ def test_a_failing_seed_is_shrunk_to_a_file_that_fails_again(tmp_path, capsys):
         (4, "fail"),
         (5, "fail"),
     ]
-    assert printed["shrunk"]["faults"] == ["pause raft-leader for 600ms"]
+    assert printed["shrunk"]["faults"] == ["pause raft-leader for 900ms"]
     assert (tmp_path / "junit.xml").read_text().count("<testsuite ") == 2
     again = run_scenario(read_scenario(printed["shrunk"]["file"]), simulate=True)
     assert (again.verdict.seed, again.verdict.reason) == (4, printed["shrunk"]["reason"])
