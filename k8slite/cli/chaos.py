@@ -19,13 +19,21 @@ def add_commands(commands: Any, *, called: bool = True) -> None:
     )
     if not called:
         return
-    from k8slite.cli import chaos_faults, chaos_operator, chaos_report, chaos_run, fault_matrix
+    from k8slite.cli import (
+        chaos_check,
+        chaos_faults,
+        chaos_operator,
+        chaos_report,
+        chaos_run,
+        fault_matrix,
+    )
     from k8slite.lab.targets.notation import TARGETS_HELP
 
     parser.description = f"Inject faults into a running cluster.\n\n{TARGETS_HELP}"
     actions = parser.add_subparsers(metavar="ACTION", required=True)
     chaos_run.add_commands(actions)
     chaos_report.add_commands(actions)
+    chaos_check.add_commands(actions)
     chaos_faults.add_commands(actions)
     chaos_operator.add_commands(actions)
     fault_matrix.add_command(actions)

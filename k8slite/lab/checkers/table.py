@@ -21,6 +21,7 @@ from k8slite.lab.checkers.control_plane.linearizable import Linearizable
 from k8slite.lab.checkers.control_plane.watches import Watches
 from k8slite.lab.checkers.control_plane.writes import Writes
 from k8slite.lab.checkers.findings import Findings
+from k8slite.lab.checkers.histories import HISTORY_CHECKERS
 from k8slite.lab.checkers.limits.errors import Errors
 from k8slite.lab.checkers.limits.failover import FailoverTime
 from k8slite.lab.checkers.limits.latency import Latency
@@ -54,6 +55,7 @@ CHECKERS: Final[Table[Checker]] = Table(
         Healthy,
         ApplicationReady,
         Serving,
+        *HISTORY_CHECKERS.values(),
         Findings,
         Oracles,
         WriteGap,

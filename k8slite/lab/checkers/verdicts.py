@@ -15,6 +15,7 @@ from k8slite.lab.base.user_code import error_text, place_of
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.findings import Findings
+from k8slite.lab.checkers.histories import HISTORY_CHECKERS
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.operators.oracles import Oracles
 from k8slite.lab.checkers.run.baseline import Baseline
@@ -89,7 +90,8 @@ def _checkers(journal: Journal) -> tuple[list[Checker], list[Check]]:
     """The checkers of a run, and an inconclusive check for each that the table lacks."""
     run, entry = journal.run, expect_entry()
     always = [CHECKERS[kind]() for kind in always_applied()]
-    checkers = always if run.always else [Completion(), Findings(), Oracles()]
+    histories = [cls() for cls in HISTORY_CHECKERS.values()]
+    checkers = always if run.always else [Completion(), Findings(), Oracles(), *histories]
     missing = [
         _unjudged(kind, f"the run had the checker {kind}, which is not loaded; {PLUGIN_HINT}")
         for kind in run.checkers

@@ -9,6 +9,7 @@ from k8slite.lab.journal.contents import Damage, FaultSpan, Journal
 from k8slite.lab.journal.files import JournalError, JournalWriter, read_journal, read_records
 from k8slite.lab.journal.records import (
     VERSION,
+    Call,
     Checkpoint,
     Checksum,
     End,
@@ -48,6 +49,7 @@ from k8slite.lab.journal.records import (
 )
 
 __all__ = [
+    "Call",
     "Checkpoint",
     "Checksum",
     "Damage",

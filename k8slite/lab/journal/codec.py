@@ -51,6 +51,8 @@ def _number(value: Any) -> float:
 
 def _reader(hint: Any) -> Reader:
     origin, arguments = get_origin(hint), get_args(hint)
+    if hint is Any:
+        return lambda value: value
     if origin is Literal:
         return {word: word for word in arguments}.__getitem__
     if origin is UnionType:

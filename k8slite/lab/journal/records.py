@@ -28,7 +28,7 @@ class Run(NamedTuple):
     version: int = VERSION
     name: str = ""
     world: str = "processes"
-    """`processes`, `light` or `simulation`."""
+    """`processes`, `light` or `simulation`; `history` if another tool has recorded it."""
     seed: int | None = None
     command: str = ""
     """The command that repeats the run."""
@@ -193,6 +193,29 @@ class Op(NamedTuple):
     def acknowledged(self) -> bool:
         """Whether it is a write that certainly took effect."""
         return self.outcome == "ok" and not self.rejected and self.is_write
+
+
+class Call(NamedTuple):
+    """One operation of a client of the application, in Jepsen's terms, from `t` to `end`."""
+
+    t: float
+    end: float
+    load: str
+    process: str
+    f: str
+    """The function, such as `add` or `read`."""
+    outcome: Literal["ok", "fail", "info"]
+    """`fail`: it certainly had no effect. `info`: it may take effect at any time, or never."""
+    invoked: int
+    """The line of its invocation in the load's history, from 1. Lines order calls; times do not."""
+    completed: int = 0
+    """The line of its completion, or 0 if it has none."""
+    key: str = ""
+    """As JSON. Empty if the load has only one."""
+    value: Any = None
+    """The value of its invocation."""
+    result: Any = None
+    """The value of its completion."""
 
 
 class Unsent(NamedTuple):
@@ -505,6 +528,7 @@ Record = (
     | LoadStarted
     | LoadEnded
     | Op
+    | Call
     | Unsent
     | Listing
     | WatchStarted

@@ -73,8 +73,9 @@ def _banner(journal: Journal, verdict: Verdict) -> Html:
     ops = journal.of(Op)
     unanswered = sum(op.outcome != "ok" for op in ops)
     slowest = max((failover.total for failover in verdict.failovers), default=None)
+    worlds = {"simulation": "virtual time", "history": None}
     known = {
-        "Ran on": "virtual time" if verdict.world == "simulation" else "real processes",
+        "Ran on": worlds.get(verdict.world, "real processes"),
         "Duration": seconds(journal.duration),
         "Faults": f"{len(journal.faults):,}" if journal.faults or journal.run.always else None,
         "Requests": f"{sum(op.error != NOT_SENT for op in ops):,}" if ops else None,

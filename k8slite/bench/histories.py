@@ -1,0 +1,62 @@
+"""Makes up correct histories of concurrent clients, in Jepsen's format. Pure."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator
+from typing import Any
+
+__all__ = ["register_history", "set_history"]
+
+Line = dict[str, Any]
+
+
+def set_history(operations: int, clients: int = 10) -> Iterator[Line]:
+    """Adds by several clients at once, and a final read."""
+    for first in range(0, operations, clients):
+        for kind in ("invoke", "ok"):
+            for value in range(first, min(first + clients, operations)):
+                yield {"process": value % clients, "type": kind, "f": "add", "value": value}
+    yield {"process": 0, "type": "invoke", "f": "read", "value": None}
+    yield {"process": 0, "type": "ok", "f": "read", "value": list(range(operations))}
+
+
+def register_history(
+    operations: int,
+    chance: random.Random,
+    *,
+    keys: int = 1,
+    clients: int = 10,
+    values: int = 5,
+    unknown: float = 0.01,
+) -> Iterator[Line]:
+    """Reads, writes and compare-and-sets, of which the share `unknown` ends with `info`."""
+    held: dict[int, int] = {}
+    invoked: dict[int, Line] = {}
+    answers: dict[int, Line] = {}
+    while operations or invoked or answers:
+        client = chance.randrange(clients)
+        if client in answers:
+            yield answers.pop(client)
+        elif client in invoked:
+            line, timed_out = invoked.pop(client), chance.random() < unknown
+            answer = line if timed_out and chance.random() < 0.5 else _apply(line, held)
+            answers[client] = {**line, "type": "info"} if timed_out else answer
+        elif operations:
+            operations -= 1
+            f, key = chance.choice(("read", "write", "cas")), chance.randrange(keys)
+            old, new = chance.randrange(values), chance.randrange(values)
+            value = {"read": None, "write": new, "cas": [old, new]}[f]
+            line = {"process": client, "type": "invoke", "f": f, "key": key, "value": value}
+            invoked[client] = line
+            yield line
+
+
+def _apply(line: Line, held: dict[int, int]) -> Line:
+    f, key, value = line["f"], line["key"], line["value"]
+    if f == "read":
+        return {**line, "type": "ok", "value": held.get(key)}
+    if f == "cas" and held.get(key) != value[0]:
+        return {**line, "type": "fail"}
+    held[key] = value[1] if f == "cas" else value
+    return {**line, "type": "ok"}

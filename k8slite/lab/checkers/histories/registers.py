@@ -1,0 +1,89 @@
+"""Checks that reads, writes and compare-and-set on each key are linearizable. Pure."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Hashable, Sequence
+from operator import attrgetter
+from typing import Final
+
+from k8slite.lab.checkers.histories.history import (
+    EXAMPLES,
+    HistoryChecker,
+    by_key,
+    identity,
+    proof,
+    shown,
+)
+from k8slite.lab.checkers.histories.search import ANY, Access, GaveUp, unexplained
+from k8slite.lab.journal import Call
+from k8slite.lab.journal.verdict import Check, Measurement, Violation
+
+STEPS: Final = 20_000_000
+STEPS_PER_CALL: Final = 2_000
+"""The search of a key may take `STEPS`, and so many more for each of its calls."""
+
+
+class RegisterHistory(HistoryChecker):
+    kind = "registerHistory"
+    workload = "register"
+    functions = ("read", "write", "cas")
+
+    def wrong_value(self, call: Call) -> str:
+        if call.f == "cas" and not (isinstance(call.value, list) and len(call.value) == 2):
+            return f"the value of a cas is [expected, new], not {shown(call.value)}"
+        if call.f == "write" and call.value is None and call.result is not None:
+            return "a write needs its value in its invocation"
+        return ""
+
+    def check_calls(self, calls: Sequence[Call]) -> Check:
+        keys = by_key(call for call in calls if call.f != "read" or call.outcome == "ok")
+        violations, undecided = [], list[str]()
+        for same in keys:
+            accesses = [_access(call) for call in same]
+            # Keys that are too hard get ever fewer steps, so that many of them end soon.
+            steps = STEPS // (1 + len(undecided)) ** 2 + STEPS_PER_CALL * len(same)
+            try:
+                if (index := unexplained(accesses, steps)) is not None:
+                    violations.append(_proof(same, same[index]))
+            except GaveUp:
+                undecided.append(same[0].key)
+        doubt = ""
+        if undecided:
+            on = f" on key {undecided[0]}" if undecided[0] else ""
+            doubt = f"the search gave up{on}; use fewer clients for a key, or change keys sooner"
+        elif not any(call.outcome == "ok" and call.f != "write" for call in calls):
+            doubt = "no read or cas succeeded, so nothing shows what the register held"
+        measured = [Measurement("operations", len(calls)), Measurement("keys", len(list(keys)))]
+        return self.conclude("the history is linearizable", violations, measured, doubt)
+
+
+def _access(call: Call) -> Access:
+    before: Hashable
+    if call.f == "cas":
+        before, after = map(identity, call.value)
+    elif call.f == "write":
+        before, after = ANY, identity(call.value)
+    else:
+        before = after = identity(call.result)
+    return Access(call.invoked, call.completed if call.outcome == "ok" else math.inf, before, after)
+
+
+def _proof(calls: Sequence[Call], stuck: Call) -> Violation:
+    """Show where the value that `stuck` found can come from, and what has replaced it."""
+    found = stuck.result if stuck.f == "read" else stuck.value[0]
+    begun = [call for call in calls if call.invoked < stuck.completed and call is not stuck]
+    same = [call for call in begun if _access(call).after == identity(found)]
+    sources = sorted((call for call in same if call.f != "read"), key=attrgetter("completed"))
+    text = f"not linearizable: the {stuck.f} of process {stuck.process} found {shown(found)}"
+    if not sources and found is not None:
+        return proof(f"{text}, which was never written before", stuck, ())
+    others = [c for c in begun if c.outcome == "ok" and _access(c).after != identity(found)]
+    earlier = [call for call in others if call.completed < stuck.invoked]
+    newer = [*earlier[-1:], *[call for call in earlier if call.f != "read"][-1:]]
+    written = max((_access(call).completed for call in sources), default=0)
+    if earlier and written < earlier[-1].invoked:
+        return proof(f"{text}, which had been replaced", stuck, [*sources[-1:], earlier[-1]])
+    during = [call for call in others if call.completed > stuck.invoked and call.f != "read"]
+    nearby = [*sources[-EXAMPLES:], *same[-1:], *newer, *during[:EXAMPLES]]
+    return proof(f"{text}, which no order of the operations explains", stuck, nearby)
