@@ -180,7 +180,7 @@ def test_a_former_leader_that_is_not_fenced_acts_beside_the_new_one(chaos_run, m
 def test_a_candidate_that_does_not_wait_takes_a_valid_lease(chaos_run, monkeypatch):
     decide = leader.decide
 
-    def impatient(state, identity, lease, now):
+    def impatient(state, identity, lease, now, *_):
         return decide(state, identity, lease, now + lease["spec"]["leaseDurationSeconds"] - 0.4)
 
     monkeypatch.setattr(leader, "decide", lambda *a: impatient(*a) if a[2] else decide(*a))
