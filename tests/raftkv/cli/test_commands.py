@@ -119,7 +119,7 @@ TLS_OF_TEXT = [f"--tls-{part}={__file__}" for part in ("ca", "cert", "key")]
         (("serve", "--data-dir", "x", "--peers", "m1"), 2, "NAME=HOST:PORT"),
         (("serve", "--data-dir", "x", "--peers", "m1=h:1"), 2, "--name"),
         (("serve", "--data-dir", "x", "--name", "z", "--peers", "m1=h:1"), 2, "not in --peers"),
-        (("serve", "--data-dir", "x", "--name", "a1", "--peers", "a1=h:1,b1=h:2"), 2, "same id"),
+        (("serve", "--data-dir", "x", "--name", "a1", "--peers", "a1=h:1,a1=h:2"), 2, "twice"),
         (("serve", "--data-dir", "x", "--client-listen", "here"), 2, "--client-listen"),
     ],
 )
