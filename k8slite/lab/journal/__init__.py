@@ -5,41 +5,45 @@ read nothing else, so a run can be judged again.
 """
 
 from k8slite.lab.journal.codec import to_json
+from k8slite.lab.journal.component_records import (
+    Checksum,
+    FirstCommit,
+    LeaseHeld,
+    LeaseSought,
+    LeaseWrite,
+    RoleChanged,
+)
 from k8slite.lab.journal.contents import Damage, FaultSpan, Journal
 from k8slite.lab.journal.files import JournalError, JournalWriter, read_journal, read_records
+from k8slite.lab.journal.operator_records import (
+    Checkpoint,
+    ObjectChanged,
+    OperatorProcess,
+    OperatorRequest,
+)
 from k8slite.lab.journal.records import (
     VERSION,
     Call,
-    Checkpoint,
-    Checksum,
     End,
     FaultEnded,
     FaultEvidence,
     FaultStarted,
     Finding,
-    FirstCommit,
     Health,
-    LeaseHeld,
-    LeaseSought,
-    LeaseWrite,
     Listing,
     LoadEnded,
     LoadStarted,
     LogLine,
     Member,
     Note,
-    ObjectChanged,
     Observation,
     Op,
-    OperatorProcess,
-    OperatorRequest,
     Phase,
     PodEvent,
     Probe,
     ProcessorTime,
     Readiness,
     Record,
-    RoleChanged,
     Run,
     Step,
     Unsent,

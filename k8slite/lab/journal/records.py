@@ -12,6 +12,21 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final, Literal, NamedTuple
 
+from k8slite.lab.journal.component_records import (
+    Checksum,
+    FirstCommit,
+    LeaseHeld,
+    LeaseSought,
+    LeaseWrite,
+    RoleChanged,
+)
+from k8slite.lab.journal.operator_records import (
+    Checkpoint,
+    ObjectChanged,
+    OperatorProcess,
+    OperatorRequest,
+)
+
 VERSION: Final = 1
 NOTHING: Final[Mapping[str, Any]] = MappingProxyType({})
 NOT_SENT: Final = "not sent in time, as earlier requests were still waiting"
@@ -264,77 +279,6 @@ class WatchEvent(NamedTuple):
     value: str | None = None
 
 
-# What components report
-
-
-class RoleChanged(NamedTuple):
-    """A member of the store changed its role, its term, or whom it follows."""
-
-    t: float
-    member: str
-    role: str
-    """`follower`, `pre-candidate`, `candidate` or `leader`."""
-    term: int
-    leader: str = ""
-    reason: str = ""
-
-
-class FirstCommit(NamedTuple):
-    """A new leader committed the first entry of its term, and can answer from now on."""
-
-    t: float
-    member: str
-    term: int
-    entry: int = 0
-
-
-class Checksum(NamedTuple):
-    """The checksum of a member's state after it applied the log up to this index."""
-
-    t: float
-    member: str
-    applied: int
-    revision: int
-    digest: int
-
-
-class LeaseHeld(NamedTuple):
-    """The holder of a Lease changed with the write of `revision`. No holder: it was released."""
-
-    t: float
-    lease: str
-    """NAMESPACE/NAME."""
-    holder: str
-    revision: int
-    component: str = ""
-    """The component or pod that the holder's identity stands for, if that is known."""
-    transitions: int = 0
-    """The Lease's `leaseTransitions`, which numbers the terms of its holders."""
-    silence: float = 0.0
-    """The time since the Lease was last seen to change."""
-    early: float = 0.0
-    """How long before the end of the former holder's time it was taken, by the Lease's fields."""
-
-
-class LeaseSought(NamedTuple):
-    """A candidate found a Lease vacant, and tries to take it."""
-
-    t: float
-    lease: str
-    candidate: str
-    reason: str = ""
-
-
-class LeaseWrite(NamedTuple):
-    """A write that `holder` made as the leader by this Lease was committed at `revision`."""
-
-    t: float
-    lease: str
-    holder: str
-    revision: int
-    transitions: int = 0
-
-
 # What observers see
 
 
@@ -465,56 +409,6 @@ class Note(NamedTuple):
 
     t: float
     text: str
-
-
-# An operator under test
-
-
-class OperatorProcess(NamedTuple):
-    """A process of the operator was started or signalled, or has exited by itself."""
-
-    t: float
-    event: Literal["started", "killed", "paused", "resumed", "exited"]
-    replica: int = 1
-    code: int = 0
-    allowed: bool = False
-    """Of an exit: whether it is no fault of the operator."""
-
-
-class OperatorRequest(NamedTuple):
-    """A request of the operator became known. `request` has the fields of an `ApiRequest`."""
-
-    t: float
-    arrived: float
-    request: Mapping[str, Any]
-
-
-class ObjectChanged(NamedTuple):
-    """An object was changed by anybody, between the times `after` and `t`."""
-
-    t: float
-    after: float
-    revision: int
-    event: Literal["ADDED", "MODIFIED", "DELETED"]
-    resource: str
-    object: Mapping[str, Any]
-    """The values of a Secret are replaced by digests."""
-    workload: bool = False
-    """Whether a manifest of the workload describes it."""
-
-
-class Checkpoint(NamedTuple):
-    """The operator has had its time for the step that began at `since`, and is judged now."""
-
-    t: float
-    since: float
-    action: Literal["start", "apply", "delete", "restart"]
-    text: str
-    at_rest: bool = True
-    """Whether the objects had stopped changing."""
-    ignore: Sequence[str] = ()
-    expected: Mapping[str, Any] = NOTHING
-    """What the undisturbed runs had after this step. Empty in an undisturbed run."""
 
 
 Record = (

@@ -10,6 +10,13 @@ from collections.abc import Iterator
 from typing import Final
 
 from k8slite.lab.journal import records as r
+from k8slite.lab.journal.component_records import (
+    Checksum,
+    FirstCommit,
+    LeaseHeld,
+    LeaseWrite,
+    RoleChanged,
+)
 
 __all__ = ["ROUND_SECONDS", "sample_records"]
 
@@ -47,17 +54,17 @@ def sample_records(
     yield r.Health(end + 0.1)
     yield r.Probe(end + 0.1, 3, True, "deployment/web is Available")
     for member in MEMBERS:
-        yield r.Checksum(end + 0.3, member, int(end * rate), int(end * rate), 0x5EED)
+        yield Checksum(end + 0.3, member, int(end * rate), int(end * rate), 0x5EED)
     yield r.End(end + 0.5)
 
 
 def _start() -> Iterator[r.Record]:
     yield r.Phase(0.0, "setup")
-    yield r.RoleChanged(0.0, MEMBERS[0], "leader", 1, MEMBERS[0])
-    yield r.FirstCommit(0.0, MEMBERS[0], 1, 1)
+    yield RoleChanged(0.0, MEMBERS[0], "leader", 1, MEMBERS[0])
+    yield FirstCommit(0.0, MEMBERS[0], 1, 1)
     for member in MEMBERS[1:]:
-        yield r.RoleChanged(0.0, member, "follower", 1, MEMBERS[0])
-    yield r.LeaseHeld(0.0, LEASE, "scheduler-1", 1, "scheduler-1")
+        yield RoleChanged(0.0, member, "follower", 1, MEMBERS[0])
+    yield LeaseHeld(0.0, LEASE, "scheduler-1", 1, "scheduler-1")
     for number in (1, 2, 3):
         for role in ("raft", "apiserver", "scheduler", "controller-manager"):
             yield r.Readiness(0.0, "component", f"{role}-{number}", "ready", "", f"zone-{number}")
@@ -76,14 +83,14 @@ def _round(number: int) -> Iterator[r.Record]:
     yield r.FaultEvidence(t + 0.002, id_, f"{old} ended by SIGKILL")
     yield r.Readiness(t + 0.05, "component", old, "unready", "killed")
     yield r.Health(t + 0.05, (f"{old} is down",))
-    yield r.RoleChanged(t + 0.21, new, "pre-candidate", term - 1, reason="no heartbeat")
+    yield RoleChanged(t + 0.21, new, "pre-candidate", term - 1, reason="no heartbeat")
     yield r.LogLine(t + 0.21, new, f"election term={term} reason=no heartbeat")
-    yield r.RoleChanged(t + 0.22, new, "candidate", term)
-    yield r.RoleChanged(t + 0.25, new, "leader", term, new)
-    yield r.RoleChanged(t + 0.26, other, "follower", term, new)
-    yield r.FirstCommit(t + 0.27, new, term, 100 * term)
+    yield RoleChanged(t + 0.22, new, "candidate", term)
+    yield RoleChanged(t + 0.25, new, "leader", term, new)
+    yield RoleChanged(t + 0.26, other, "follower", term, new)
+    yield FirstCommit(t + 0.27, new, term, 100 * term)
     yield r.FaultEnded(t + FAULT_SECONDS, id_)
-    yield r.RoleChanged(t + FAULT_SECONDS + 0.6, old, "follower", term, new)
+    yield RoleChanged(t + FAULT_SECONDS + 0.6, old, "follower", term, new)
     yield r.Readiness(t + FAULT_SECONDS + 0.7, "component", old, "ready")
     yield r.Health(t + FAULT_SECONDS + 0.7)
     for second in range(int(ROUND_SECONDS)):
@@ -102,7 +109,7 @@ def _round(number: int) -> Iterator[r.Record]:
     yield r.FaultEvidence(t + FAULT_SECONDS, id_ + 1, "delayed 512 packets")
     yield r.FaultEnded(t + FAULT_SECONDS, id_ + 1)
     yield r.Readiness(t + 6, "pod", pods[1], "ready", place="node-2")
-    yield r.LeaseWrite(t + 6, LEASE, "scheduler-1", 2 + number)
+    yield LeaseWrite(t + 6, LEASE, "scheduler-1", 2 + number)
 
 
 def _api(rng: random.Random, rate: float, end: float) -> Iterator[r.Record]:

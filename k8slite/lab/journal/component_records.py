@@ -1,0 +1,76 @@
+"""The records of what components report: elections, checksums and Leases. Pure.
+
+`records.py` has the rules for all records.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+
+class RoleChanged(NamedTuple):
+    """A member of the store changed its role, its term, or whom it follows."""
+
+    t: float
+    member: str
+    role: str
+    """`follower`, `pre-candidate`, `candidate` or `leader`."""
+    term: int
+    leader: str = ""
+    reason: str = ""
+
+
+class FirstCommit(NamedTuple):
+    """A new leader committed the first entry of its term, and can answer from now on."""
+
+    t: float
+    member: str
+    term: int
+    entry: int = 0
+
+
+class Checksum(NamedTuple):
+    """The checksum of a member's state after it applied the log up to this index."""
+
+    t: float
+    member: str
+    applied: int
+    revision: int
+    digest: int
+
+
+class LeaseHeld(NamedTuple):
+    """The holder of a Lease changed with the write of `revision`. No holder: it was released."""
+
+    t: float
+    lease: str
+    """NAMESPACE/NAME."""
+    holder: str
+    revision: int
+    component: str = ""
+    """The component or pod that the holder's identity stands for, if that is known."""
+    transitions: int = 0
+    """The Lease's `leaseTransitions`, which numbers the terms of its holders."""
+    silence: float = 0.0
+    """The time since the Lease was last seen to change."""
+    early: float = 0.0
+    """How long before the end of the former holder's time it was taken, by the Lease's fields."""
+
+
+class LeaseSought(NamedTuple):
+    """A candidate found a Lease vacant, and tries to take it."""
+
+    t: float
+    lease: str
+    candidate: str
+    reason: str = ""
+
+
+class LeaseWrite(NamedTuple):
+    """A write that `holder` made as the leader by this Lease was committed at `revision`."""
+
+    t: float
+    lease: str
+    holder: str
+    revision: int
+    transitions: int = 0
