@@ -98,7 +98,8 @@ def life_of(sandbox: SandboxConfig, container: ContainerConfig) -> Life:
     ended = re.search(r"\bexit\s+(\d+)", text)
     if ended:
         return Life(start, slept, int(ended.group(1)))
-    if re.fullmatch(r"(\S*/)?(true|echo\b.*)|exit", text):
+    serves = re.search(r"[;&\n]\s*(while|(\S+ )?httpd|exec|nginx|sleep inf\w*|tail -f)\b", text)
+    if re.fullmatch(r"(\S*/)?(true|echo\b.*)|exit", text) and not serves:
         return Life(start, slept, 0)
     if re.fullmatch(r"(\S*/)?false", text):
         return Life(start, slept, 1)
