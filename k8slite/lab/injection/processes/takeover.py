@@ -10,6 +10,7 @@ from k8slite.cluster.spec import LEADERS
 from k8slite.lab.injection.processes.active import Active, SupervisorView
 from k8slite.lab.injection.processes.targets import observe_processes
 from k8slite.lab.targets.resolution import Process
+from raftkv.base.starvation import stretched
 
 __all__ = ["takeovers", "wait_for_successor"]
 
@@ -26,7 +27,8 @@ async def wait_for_successor(
     Returns None if none does in time, and at once if too few are running.
     """
     is_store, former_kept = former.role == "raftkv", cluster.kept.get(former.name)
-    with trio.move_on_after(STORE_SECONDS if is_store else 2 * cluster.timings.election[0]):
+    patience = STORE_SECONDS if is_store else 2 * cluster.timings.election[0]
+    with trio.move_on_after(stretched(patience)):
         while True:
             candidates = [k for k in cluster.kept.values() if k.component.role == former.role]
             for process in await observe_processes(cluster, candidates):
@@ -37,7 +39,7 @@ async def wait_for_successor(
                     return process
             if _why_nobody(cluster, former.role):
                 return None
-            await trio.sleep(LOOK_AGAIN_SECONDS)
+            await trio.sleep(stretched(LOOK_AGAIN_SECONDS))
     return None
 
 
