@@ -37,7 +37,11 @@ TICK_SECONDS = 0.05
 _STATELESS = (
     "k8slite.api.",
     "k8slite.apiserver.admission.",
+    "k8slite.apiserver.admission_plugins",
+    "k8slite.apiserver.identity",
     "k8slite.apiserver.registry.",
+    "k8slite.apiserver.request.custom_versions",
+    "k8slite.apiserver.strategies.",
     "k8slite.apiserver.versions.",
 )
 """Code that works on the request's own objects, and so can be left at any place. Encoding

@@ -90,7 +90,12 @@ def _decimal(number: float) -> str:
 
 
 def _read_lifetime(value: Any) -> float:
-    seconds: float = math.inf if value in ("inf", math.inf) else DURATION.read(value)
+    try:
+        seconds: float = math.inf if value in ("inf", math.inf) else DURATION.read(value)
+    except Invalid as error:
+        if "such as" not in error.message:
+            raise
+        raise Invalid(f"must be a duration such as 20s, 2m or inf, not {shown(value)}") from None
     return seconds
 
 

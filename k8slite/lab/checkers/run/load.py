@@ -37,7 +37,7 @@ class EnoughLoad(Checker):
         if unsent := stalled + len(journal.of(Unsent)):
             measured.append(Measurement("not sent", unsent))
         doubt = next(_gaps_in_load(journal), "")
-        if writes < WRITES_MIN:
+        if writes < WRITES_MIN and not doubt:
             doubt = (
                 f"too little load: {writes} acknowledged writes; raise the rate, or run for longer"
             )
