@@ -37,7 +37,7 @@ k8slite.experiments.load.requests RequestWorkload command_workload http_workload
 k8slite.experiments.load.schedule send_on_schedule take_turn
 k8slite.experiments.load.store open_store_registers
 # Each fault describes itself, and all clusters share one injector.
-k8slite.chaos.effects combine duration_of
+k8slite.chaos.effects combine
 k8slite.chaos.vocabulary POSITIONAL flag_of
 k8slite.cluster.chaos.delegates Delegate Delegated
 k8slite.cluster.chaos.links carries
