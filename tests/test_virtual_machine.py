@@ -6,6 +6,7 @@ important ones. `docs/testing.md` says how to run all.
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -19,7 +20,8 @@ TESTS = "(ipvs and (ipv6 or who_a_pod_sees)) or (iptables and sctp) or runc"
 
 
 @pytest.mark.long
-@pytest.mark.root
+# Not the marker `root`: it changes nothing outside of the guest, so it needs no serial lane.
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 @pytest.mark.tool("qemu-system-x86_64")
 @pytest.mark.tool("apt-get")
 @pytest.mark.tool("runc")

@@ -17,7 +17,7 @@ import pytest
 
 from tests.campaign.faults import FAULTS
 
-pytestmark = pytest.mark.machine
+pytestmark = [pytest.mark.long, pytest.mark.machine]
 
 ROUNDS = ({1: 3, 3: 5},)
 """Those at the same time: seeds, and how many members each has."""

@@ -38,9 +38,10 @@ def kubectls() -> dict[str, str]:
 
 
 KUBECTLS = kubectls()
+*OLDER, NEWEST = sorted(KUBECTLS) or ["kubectl"]
 
 
-@pytest.fixture(params=sorted(KUBECTLS) or ["kubectl"])
+@pytest.fixture(params=[*(pytest.param(each, marks=pytest.mark.long) for each in OLDER), NEWEST])
 def shell(request: pytest.FixtureRequest, running: Cluster, tmp_path: Path) -> dict[str, str]:
     """The environment of a shell: one kubectl, and a context with a namespace of its own."""
     if request.param not in KUBECTLS:

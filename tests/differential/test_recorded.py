@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from contextlib import closing
 
+import pytest
 import trio
 
 from k8slite.bench.servers import open_apiserver
@@ -14,6 +15,8 @@ from tests.differential.recorded import keyed, load
 from tests.differential.requests import Request, by_kind
 from tests.differential.server import Server
 from tests.differential.stories import stories
+
+pytestmark = pytest.mark.long
 
 FRESH = Request("", "GET", "/api/v1/namespaces/default")
 """After a read, our server has seen all earlier writes."""

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import re
 
+import pytest
 import trio
 
 from k8slite.api.kinds import CONFIG_MAPS
 from k8slite.api.meta import name
 from k8slite.testing import SimCluster, run_cluster
 from tests.hostile.assault import cases, simulate
+
+pytestmark = pytest.mark.long
 
 
 def test_a_name_cannot_add_a_request_of_the_garbage_collector() -> None:

@@ -62,6 +62,7 @@ def test_the_campaign_met_what_it_is_for() -> None:
     assert [name for name in SOMETIMES if not REACHED[name]] == []
 
 
+@pytest.mark.long
 def test_two_processes_play_the_seeds_alike() -> None:
     """Neither the hash seed nor the choice of worker matters: nothing depends on set order."""
     runs = [

@@ -16,7 +16,7 @@ from k8slite.cli import main as program
 from k8slite.cluster.backup import archive
 from tests.k8slite.cluster.real import cluster, eventually
 
-pytestmark = pytest.mark.machine
+pytestmark = [pytest.mark.long, pytest.mark.machine]
 
 DEFAULT = "/api/v1/namespaces/default"
 PASSWORD, TOKEN = "correct-horse-battery", "static-token-4711"

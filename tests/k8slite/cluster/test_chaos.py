@@ -13,7 +13,7 @@ import pytest
 
 from tests.k8slite.cluster.real import Cluster, cluster, eventually
 
-pytestmark = [pytest.mark.machine, pytest.mark.slow]
+pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow]
 
 PODS = "/api/v1/namespaces/default/pods"
 

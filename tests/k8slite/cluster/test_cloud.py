@@ -9,7 +9,7 @@ import pytest
 
 from tests.k8slite.cluster.real import cluster, eventually
 
-pytestmark = [pytest.mark.machine, pytest.mark.slow]
+pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow]
 
 ZONE = "topology.kubernetes.io/zone"
 

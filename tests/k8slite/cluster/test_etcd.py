@@ -15,6 +15,7 @@ from tests.k8slite.cluster.real import Cluster, cluster, eventually
 from tests.raftkv.etcd.processes import etcd_members, etcdctl
 
 pytestmark = [
+    pytest.mark.long,
     pytest.mark.machine,
     pytest.mark.slow,
     pytest.mark.tool("etcd"),

@@ -14,7 +14,7 @@ import pytest
 from k8slite.cluster.launcher.cleanup import leftovers
 from tests.k8slite.cluster.real import Cluster, cluster, eventually
 
-pytestmark = [pytest.mark.machine, pytest.mark.slow]
+pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow]
 
 SMALL = ("--fast", "--runtime", "process", "--control-planes", "1", "--nodes", "1")
 SEED = 20

@@ -21,6 +21,7 @@ from k8slite.cluster.control import NotRunning
 from tests.k8slite.cluster.real import Cluster, cluster, eventually
 
 pytestmark = [
+    pytest.mark.long,
     pytest.mark.machine,
     pytest.mark.slow,
     pytest.mark.root,

@@ -13,7 +13,7 @@ import pytest
 
 from tests.k8slite.cluster.real import cluster, eventually
 
-pytestmark = pytest.mark.machine
+pytestmark = [pytest.mark.long, pytest.mark.machine]
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 

@@ -13,7 +13,7 @@ import pytest
 from tests.k8slite.cluster.real import Cluster, cluster, eventually
 from tests.k8slite.testing.acts import ROLES, Act, Acts
 
-pytestmark = [pytest.mark.machine, pytest.mark.slow]
+pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow]
 
 POLICY = """\
 apiVersion: audit.k8s.io/v1

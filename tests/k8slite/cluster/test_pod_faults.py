@@ -23,7 +23,7 @@ from tests.k8slite.cluster.real import cluster, eventually
 from tests.ordinary import as_user, make_home
 from tests.ports import free_port
 
-pytestmark = [pytest.mark.machine, pytest.mark.slow]
+pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow]
 
 PODS = "/api/v1/namespaces/default/pods"
 WEB, CLIENT = "pods:default/app=web", "pod:default/client"

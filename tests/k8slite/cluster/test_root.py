@@ -15,6 +15,7 @@ from k8slite.cluster.launcher.cleanup import leftovers
 from tests.k8slite.cluster.real import Cluster, cluster, eventually
 
 pytestmark = [
+    pytest.mark.long,
     pytest.mark.machine,
     pytest.mark.slow,
     pytest.mark.root,

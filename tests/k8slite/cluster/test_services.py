@@ -27,7 +27,13 @@ from tests.k8slite.cluster.sockets import (
     speaking,
 )
 
-pytestmark = [pytest.mark.machine, pytest.mark.slow, pytest.mark.root, pytest.mark.tool("runc")]
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.machine,
+    pytest.mark.slow,
+    pytest.mark.root,
+    pytest.mark.tool("runc"),
+]
 DNS = "10.96.0.10"
 DOMAIN = "default.svc.cluster.local."
 DEAF = "trap '' TERM; while :; do sleep 1; done"

@@ -143,6 +143,7 @@ def test_a_container_is_alone_and_its_node_is_not_the_machine(whole: Cluster) ->
     assert set(links.split()) == {"eth0", "lo", "/root"}
 
 
+@pytest.mark.long
 def test_whoever_dies_nothing_is_left_and_all_comes_back(whole: Cluster) -> None:
     # Not on node-2, which is cut off later and may lose its pods.
     sleeper = pod("sleeper", "sleep", LONG, nodeName="node-1")

@@ -16,6 +16,7 @@ import pytest
 from tests.k8slite.cluster.real import Cluster, cluster, eventually
 
 pytestmark = [
+    pytest.mark.long,
     pytest.mark.machine,
     pytest.mark.slow,
     pytest.mark.root,

@@ -24,7 +24,12 @@ from tests.k8slite.client.world import MemoryHost
 from tests.k8slite.network.lab import Lab, open_lab
 from tests.k8slite.network.policies import World, match, namespace, of_namespace, pod, policy
 
-pytestmark = [pytest.mark.root, pytest.mark.tool("nft"), pytest.mark.tool("iptables-restore")]
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.root,
+    pytest.mark.tool("nft"),
+    pytest.mark.tool("iptables-restore"),
+]
 
 PORTS = (80, 8080)
 HTTP = [{"name": "http", "containerPort": 8080}]

@@ -28,6 +28,7 @@ def test_it_survives_its_leaders_and_a_node() -> None:
     assert 330 < after["node"] < 400
 
 
+@pytest.mark.long
 def test_one_seed_is_one_run_in_two_processes() -> None:
     hashes = []
     for hash_seed in ("1", "2"):

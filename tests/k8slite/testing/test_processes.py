@@ -171,4 +171,4 @@ def test_the_plugin_costs_others_nothing() -> None:
     )
     ours = {name for name in loaded.stdout.split() if name.startswith(("k8slite.", "raftkv"))}
     aliases = {"k8slite.moved", "raftkv", "raftkv.moved", "raftkv.base", "raftkv.base.aliases"}
-    assert ours - aliases == {"k8slite.testing", "k8slite.testing.plugin"}
+    assert ours - aliases == {"k8slite.testing", "k8slite.testing.plugin", "raftkv.base.exports"}

@@ -25,7 +25,7 @@ STREAMS = 3
 BARRIER = b"~"
 SETTLE_SECONDS = 5.0
 
-pytestmark = [pytest.mark.tool("etcd"), pytest.mark.slow]
+pytestmark = [pytest.mark.long, pytest.mark.tool("etcd"), pytest.mark.slow]
 
 
 class Pair:

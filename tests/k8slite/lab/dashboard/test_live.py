@@ -19,7 +19,7 @@ from k8slite.lab.scenario.format import scenario_from
 from k8slite.lab.scenario.steps import Inject
 from tests.browser import PATIENCE, open_browser
 
-pytestmark = [pytest.mark.machine, pytest.mark.slow]
+pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow]
 
 K8SLITE = [sys.executable, "-m", "k8slite.cli.main"]
 
