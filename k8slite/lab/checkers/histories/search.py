@@ -64,7 +64,7 @@ def unexplained(accesses: Sequence[Access], steps: int) -> int | None:
     events += [(int(a.completed), i) for i, a in enumerate(accesses) if a.completed < math.inf]
     events.sort()
     width = 1
-    modes: tuple[Mode, ...] = ("greedy", "drop", "merge")
+    modes: tuple[Mode, ...] = ("greedy", "merge", "drop")
     while True:
         for mode in modes:
             search = _Pass(width, mode, steps)
@@ -72,7 +72,7 @@ def unexplained(accesses: Sequence[Access], steps: int) -> int | None:
             if not search.inexact or (stuck is not None) == (mode == "merge"):
                 return stuck
             steps = search.steps
-        width, modes = width * 4, ("drop", "merge")
+        width, modes = width * 4, ("merge", "drop")
 
 
 class _Pass:
