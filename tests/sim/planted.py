@@ -146,7 +146,7 @@ FOUND_BY: dict[str, tuple[int, str]] = {
     "the client repeats writes of unknown outcome": (13, "RevisionViolation"),
     "progress is told too early": (0, "WatchViolation"),
     "a wiped member is listened to": (8, "AssertionError"),
-    "damage is cut off as a torn tail is": (7, "AssertionError"),
+    "damage is cut off as a torn tail is": (22, "AssertionError"),
 }
 """The seed to try first, and what notices; an AssertionError is the core's own: entries that were
 acknowledged are gone."""
