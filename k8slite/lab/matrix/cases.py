@@ -8,7 +8,7 @@ until every Lease that it could endanger would have expired.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from attrs import frozen
@@ -28,6 +28,8 @@ _KINDS: Final = {
 FAULTS: Final = (*_KINDS, "partition-store")
 """Each kind of fault that can be simulated, with its defaults. `partition-store` cuts an API server
 off from the store only."""
+_OPTIONS: Final[Mapping[str, Mapping[str, Any]]] = {"bandwidth": {"rate": "1mbit"}}
+"""A leader keeps leading on a link that is narrower than its load, and then nothing is promised."""
 REPLICAS: Final = 2
 CONTROL_PLANE: Final = ("raft", "apiserver", "scheduler", "controller-manager")
 
@@ -74,7 +76,7 @@ class Case(NamedTuple):
             return {"partition": {"target": hit, "peers": "raft-all"}}
         kind = _KINDS[self.fault]
         target = [each for each in hit if not kind.roles or each.startswith("raft")]
-        return {self.fault: {**kind.example, "target": target}}
+        return {self.fault: {**_OPTIONS.get(self.fault, kind.example), "target": target}}
 
     def scenario(self, hit: Sequence[str], delay: float, *, long: bool) -> dict[str, Any]:
         """The `spec` of its scenario, whose fault begins after `delay` seconds."""
