@@ -20,6 +20,7 @@ from tests.k8slite.cluster.real import Cluster, cluster, eventually
 from tests.ordinary import PROJECT, as_user, make_home
 
 pytestmark = [
+    pytest.mark.long,
     pytest.mark.machine,
     pytest.mark.slow,
     pytest.mark.tool("runc"),
@@ -143,10 +144,10 @@ def test_a_container_is_alone_and_its_node_is_not_the_machine(whole: Cluster) ->
     assert set(links.split()) == {"eth0", "lo", "/root"}
 
 
-@pytest.mark.long
 def test_whoever_dies_nothing_is_left_and_all_comes_back(whole: Cluster) -> None:
     # Not on node-2, which is cut off later and may lose its pods.
-    sleeper = pod("sleeper", "sleep", LONG, nodeName="node-1")
+    # Later tests use this pod too. On a slow machine, its node is down for long enough to evict it.
+    sleeper = pod("sleeper", "sleep", LONG, nodeName="node-1", tolerations=[{"operator": "Exists"}])
     whole.get("/api/v1/namespaces/default/pods", sleeper)
     assert eventually(sleepers)
     os.kill(whole.status()["own"]["zygote"]["pid"], signal.SIGKILL)

@@ -38,7 +38,7 @@ from tests.k8slite.streaming.clients import (
     websocket_headers,
 )
 
-pytestmark = pytest.mark.machine
+pytestmark = [pytest.mark.long, pytest.mark.machine]
 
 V5 = websocket_headers("v5.channel.k8s.io")
 HOLD = "sleep 1000 & wait"
