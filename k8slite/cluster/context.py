@@ -29,6 +29,9 @@ if TYPE_CHECKING:
 
 __all__ = ["Context", "Hooks", "InheritingNet", "Jobs", "Running"]
 
+CURVE: Final = "prime256v1"
+"""For the key exchange between components. It is the curve of their certificates, so a larger one,
+as some machines prefer, would make handshakes four times as slow and no safer."""
 CONNECTIONS: Final = 16
 BACKLOG: Final = 1024
 
@@ -106,11 +109,15 @@ class Context:
     def tls(self, authority: str, file: str, *, require_client: bool = True) -> Tls:
         certificate, key = self.pem(file)
         ca = str(self.layout.pki / f"{authority}.crt")
-        return load_tls(ca=ca, certificate=certificate, key=key, require_client=require_client)
+        tls = load_tls(ca=ca, certificate=certificate, key=key, require_client=require_client)
+        tls.client.set_ecdh_curve(CURVE)
+        return tls
 
     def client_tls(self, file: str) -> ssl.SSLContext:
         """Like `tls("ca", file).client`, at half the cost."""
-        return load_client_tls(str(self.layout.pki / "ca.crt"), *self.pem(file))
+        tls = load_client_tls(str(self.layout.pki / "ca.crt"), *self.pem(file))
+        tls.set_ecdh_curve(CURVE)
+        return tls
 
     def client(self, file: str) -> ClientConfig:
         """The client configuration for API servers, with the identity of this file."""
