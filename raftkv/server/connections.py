@@ -420,4 +420,7 @@ class Sessions:
 
 
 def _are_integers(values: list[Any]) -> bool:
-    return all(type(value) is int and value >= 0 for value in values)
+    for value in values:  # noqa: SIM110  # `all` would take a twentieth of the time of a get
+        if type(value) is not int or value < 0:
+            return False
+    return True

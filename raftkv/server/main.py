@@ -375,7 +375,7 @@ class Server:
     def refusal(self) -> KvError | None:
         if self.integrity.data_lost:
             return Unavailable(DataLost.text)
-        if self.replica.sync_stall > self.config.stall_seconds():
+        if (stall := self.replica.sync_stall) and stall > self.config.stall_seconds():
             return Unavailable("etcdserver: the disk does not answer")
         return self.replica.refusal()
 

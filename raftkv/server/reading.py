@@ -38,8 +38,7 @@ def range_result(machine: Machine, arguments: list[Any]) -> list[Any]:
         keys_only=bool(options & KEYS_ONLY),
         count_only=bool(options & COUNT_ONLY),
     )
-    room = fitting(found.kvs)
-    if room < len(found.kvs):
+    if end and (room := fitting(found.kvs)) < len(found.kvs):
         found = found._replace(kvs=found.kvs[:room], more=True)
     return list(found)
 
