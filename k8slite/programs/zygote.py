@@ -9,7 +9,6 @@ import sys
 from typing import Any
 
 from k8slite.cluster.processes.zygote import main
-from raftkv.base.python import collect_less_often
 
 
 def _load(role: str) -> None:
@@ -30,5 +29,6 @@ def _run(message: dict[str, Any], descriptors: list[int]) -> int:
 
 
 if __name__ == "__main__":
-    collect_less_often()
+    # No `collect_less_often`: garbage that is freed late leaves holes among the modules' objects,
+    # and each component would copy the pages in which it fills them.
     main(int(sys.argv[1]), sys.argv[2], sys.argv[3:], _load, _run)
