@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from typing import Final, NamedTuple
 
-__all__ = ["Meter", "Times", "is_starved", "stretched", "stretching", "times_of"]
+__all__ = ["Meter", "Times", "contention", "is_starved", "stretched", "stretching", "times_of"]
 
 FACTOR_MAX: Final = 8.0
 STRETCHED_SECONDS_MAX: Final = 20.0
@@ -61,6 +61,7 @@ class Meter:
         self._times, self._now = times, now
         self._read_at, self._last = now(), times()
         self._waited, self._usual = 0.0, USUAL_WAIT_AT_START
+        self._factor, self._contention = 1.0, 0.0
 
     def __call__(self) -> float:
         seconds = self._now() - self._read_at
@@ -72,7 +73,14 @@ class Meter:
             self._waited = weight * self._waited + waited
             self._usual = weight * self._usual + usual
             self._read_at, self._last = self._read_at + seconds, new
-        return min(max(1.0, self._waited / self._usual), FACTOR_MAX)
+            self._factor = min(max(1.0, self._waited / self._usual), FACTOR_MAX)
+            self._contention = min(waited / seconds, 1.0)
+        return self._factor
+
+    def contention(self) -> float:
+        """The share of the time between the last two readings that was spent waiting."""
+        self()
+        return self._contention
 
 
 @contextlib.contextmanager
@@ -90,6 +98,13 @@ def is_starved() -> bool:
     return _factor.get()() > 1
 
 
+def contention() -> float:
+    """The share of its time for which this process now waits for a processor; 0 if unknown."""
+    meter = _factor.get()
+    return meter.contention() if isinstance(meter, Meter) else 0.0
+
+
 def stretched(seconds: float) -> float:
     """A timeout or the period of a check, made longer while this process is starved."""
-    return max(seconds, min(seconds * _factor.get()(), STRETCHED_SECONDS_MAX))
+    factor = _factor.get()()
+    return seconds if factor == 1 else max(seconds, min(seconds * factor, STRETCHED_SECONDS_MAX))

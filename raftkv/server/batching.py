@@ -9,6 +9,9 @@ because the clients answered first also send their next requests first. Therefor
 - otherwise, if more clients were active recently, wait for most of them, at most `IDLE_SECONDS`.
 
 A single client never waits, as only one request is expected.
+
+While the leader has to wait for a processor, both limits are longer. The clients are then late as
+well, and the time in which it gathers is not lost: they get the processor instead.
 """
 
 from __future__ import annotations
@@ -19,6 +22,8 @@ __all__ = ["Batching", "CommitNotifier"]
 
 FLIGHT_SECONDS = 0.005
 IDLE_SECONDS = 0.002
+CONTENTION_WEIGHT = 6
+"""A leader that waits for a processor half of the time gathers four times as long."""
 SHARE = 0.8
 """Share of the recently active clients to wait for."""
 ENOUGH = 1024
@@ -35,13 +40,14 @@ class Batching:
         self.deadline = 0.0
         """When to propose at the latest. Valid after `enough` has returned False."""
 
-    def enough(self, waiting: int, in_flight: bool, now: float) -> bool:
-        """Whether to propose now."""
+    def enough(self, waiting: int, in_flight: bool, now: float, contention: float = 0.0) -> bool:
+        """Whether to propose now. `contention`: the share of time without a processor."""
         if waiting >= ENOUGH or (not in_flight and waiting >= SHARE * self._expected):
             return True
         if self._since is None:
             self._since = now
-        self.deadline = self._since + (FLIGHT_SECONDS if in_flight else IDLE_SECONDS)
+        seconds = FLIGHT_SECONDS if in_flight else IDLE_SECONDS
+        self.deadline = self._since + seconds * (1 + CONTENTION_WEIGHT * contention)
         return now >= self.deadline
 
     def wanted(self, in_flight: bool) -> int:

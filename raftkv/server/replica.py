@@ -22,6 +22,7 @@ from typing import Any
 import trio
 
 from raftkv.base.prometheus import Series
+from raftkv.base.starvation import contention
 from raftkv.base.streams import Flusher
 from raftkv.errors import (
     KvError,
@@ -203,7 +204,7 @@ class Replica(ReplyTo):
     def _enough(self, waiting: int) -> bool:
         """Whether to propose now. A follower does so at once, so that requests are refused."""
         in_flight, now = self.pending.in_flight, trio.current_time()
-        return not self.is_leader or self._batching.enough(waiting, in_flight, now)
+        return not self.is_leader or self._batching.enough(waiting, in_flight, now, contention())
 
     async def _carry_out(self, effects: Effects) -> None:
         """Carry out one batch of effects. The safety of Raft depends on this order.
