@@ -150,7 +150,6 @@ class NodeController:
         self._routes = routes
         self._nodes = nodes
         self._events = events
-        self._routed: dict[str, NodeAddresses] | None = None
         self._dirty = trio.Event()
         nodes.add_handler(self._changed)
 

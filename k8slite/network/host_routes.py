@@ -25,13 +25,15 @@ RTM_GETROUTE: Final = 26
 DUMP_REQUEST: Final = 0x301
 RTA_DST: Final = 1
 RTA_OIF: Final = 4
+RTA_GATEWAY: Final = 5
 
 
 class Route(NamedTuple):
-    """`interface` is "" for a route without one, such as a blackhole."""
+    """`interface` and `gateway` are "" for a route without one, such as a blackhole."""
 
     network: ipaddress.IPv4Network
     interface: str
+    gateway: str = ""
 
 
 def host_routes() -> list[Route]:
@@ -44,7 +46,8 @@ def host_routes() -> list[Route]:
         if RTA_DST in fields:
             (index,) = struct.unpack("=I", fields.get(RTA_OIF, bytes(4)))
             network = ipaddress.IPv4Network((fields[RTA_DST], prefix), strict=False)
-            found.append(Route(network, names.get(index, "")))
+            gateway = socket.inet_ntoa(fields[RTA_GATEWAY]) if RTA_GATEWAY in fields else ""
+            found.append(Route(network, names.get(index, ""), gateway))
     return found
 
 

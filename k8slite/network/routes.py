@@ -12,6 +12,7 @@ from typing import Protocol
 
 from k8slite.network import namespaces
 from k8slite.network.addresses import namespace_name
+from k8slite.network.host_routes import host_routes
 from k8slite.network.netlink import Rtnl
 from k8slite.network.netns_thread import NetnsThread
 
@@ -50,8 +51,12 @@ class NodeRoutes:
             if namespace not in there:
                 continue
             wanted = {n.pod_cidr: n.address for other, n in nodes.items() if other != name}
-            with Rtnl(namespaces.path_of(namespace)) as rtnl:
-                found = rtnl.gateways()
+            # Nearly always nothing is missing, and pyroute2 takes ten times as long to see that.
+            with namespaces.inside(path := namespaces.path_of(namespace)):
+                found = {str(r.network): r.gateway for r in host_routes() if r.gateway}
+            if found == wanted:
+                continue
+            with Rtnl(path) as rtnl:
                 for destination, gateway in wanted.items():
                     if found.get(destination) != gateway:
                         rtnl.set_route(destination, gateway=gateway)

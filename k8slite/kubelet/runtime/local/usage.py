@@ -7,6 +7,7 @@ exited.
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path
@@ -30,6 +31,7 @@ TICK_NS: Final = 1_000_000_000 // os.sysconf("SC_CLK_TCK")
 PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 MICROSECOND_NS: Final = 1000
 BLOCK_BYTES: Final = 512
+RSS_STEP_BYTES: Final = 256 * 1024
 
 
 def check_fits(usage: Usage | None, resources: Resources) -> None:
@@ -168,8 +170,15 @@ def of_process(pid: int | str = "self") -> Usage | None:
         process = _parse(Path(f"/proc/{pid}/stat").read_bytes())
     except (OSError, IndexError, ValueError):
         return None
-    memory = _proportional(pid) or process.rss_bytes
+    memory = _proportional_at(pid, process.rss_bytes // RSS_STEP_BYTES) or process.rss_bytes
     return Usage(process.cpu_ns, memory, memory, process.rss_bytes, processes=1)
+
+
+@functools.lru_cache(maxsize=1)
+def _proportional_at(pid: int | str, rss_steps: int) -> int:
+    """Read again only when the process has grown or shrunk. The kernel visits all pages for it,
+    which would be a third of the work of an idle kubelet."""
+    return _proportional(pid)
 
 
 def _parse(stat: bytes) -> _Process:
