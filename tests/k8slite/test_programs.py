@@ -1,4 +1,4 @@
-"""The programs of a cluster load the fault injectors only when a fault needs them."""
+"""The programs of a cluster load fault injectors and large libraries only when they are needed."""
 
 import subprocess
 import sys
@@ -14,6 +14,19 @@ for role in ("raftkv", "apiserver", "kubelet", "proxy"):
     _load(role)
 print(*(name for name in sys.modules if name.startswith(("k8slite.lab", "netsim"))))
 """
+LOADED_LATE = """
+import sys
+from k8slite.cluster.forked.components import MODULES, load
+for role in MODULES.keys() - {"etcd"}:
+    load(role)
+print(*(name for name in sys.modules if name.startswith(("cel_expr_python", "google.protobuf"))))
+"""
+
+
+@pytest.mark.slow
+def test_a_cluster_starts_without_the_libraries_for_cel():
+    ran = subprocess.run([sys.executable, "-c", LOADED_LATE], capture_output=True, check=True)
+    assert ran.stdout.split() == []
 
 
 @pytest.mark.slow

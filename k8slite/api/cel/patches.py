@@ -13,11 +13,7 @@ from collections.abc import Iterator
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from google.protobuf import descriptor_pb2, struct_pb2
-
-from k8slite.api.cel.library import new_environment
 from k8slite.api.cel.program import ANY, PROGRAMS_KEPT, CompileError, Program, check, words
-from k8slite.api.cel.syntax import members, nodes, positions, unpack
 
 __all__ = ["APPLY_CONFIGURATION", "JSON_PATCH", "compile_patch", "mismatches", "plain"]
 
@@ -36,6 +32,9 @@ _KEYWORD = re.compile(r"__(\w+)__")
 @lru_cache(maxsize=PROGRAMS_KEPT)
 def compile_patch(source: str, variables: tuple[str, ...], result: str = ANY) -> Program:
     """Compile an expression with these variables and object types. Raises CompileError."""
+    from k8slite.api.cel.library import new_environment
+    from k8slite.api.cel.syntax import members, nodes
+
     bare = _environment(variables)
     made = _made(bare, source)
     env = new_environment(variables, patches=True, messages=_declare(made)) if made else bare
@@ -56,6 +55,8 @@ def compile_patch(source: str, variables: tuple[str, ...], result: str = ANY) ->
 
 @lru_cache(maxsize=16)
 def _environment(variables: tuple[str, ...]) -> Any:
+    from k8slite.api.cel.library import new_environment
+
     return new_environment(variables, patches=True)
 
 
@@ -73,6 +74,8 @@ class _Made(NamedTuple):
 
 def _made(env: Any, source: str) -> list[_Made]:
     """The object creations in an expression. Raises CompileError."""
+    from k8slite.api.cel.syntax import nodes, positions, unpack
+
     try:
         tree = unpack(env.compile(source, disable_check=True).serialize())
     except RuntimeError as error:
@@ -95,6 +98,8 @@ def _declare(made: list[_Made]) -> Any:
 
     Raises CompileError.
     """
+    from google.protobuf import descriptor_pb2, struct_pb2
+
     fields: dict[str, dict[str, int]] = {}
     for at in made:
         odd = next((field for field in at.fields if not field.isidentifier()), None)

@@ -56,7 +56,8 @@ MODULES: Final[Mapping[str, tuple[str, ...]]] = {
     "proxy": (
         "k8slite.proxy.proxy",
         "k8slite.proxy.command",
-        "k8slite.proxy.conntrack_netlink",
+        "k8slite.proxy.conntrack",
+        "k8slite.proxy.healthz",
         "k8slite.proxy.node_port_health",
         "k8slite.proxy.status_server",
         "k8slite.proxy.modes.iptables.writer",

@@ -10,7 +10,6 @@ from collections.abc import Collection
 
 from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS, KIND
 from k8slite.api.meta import Obj, copy, generation
-from k8slite.api.policy_checks import type_warnings, with_custom
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Update
 from k8slite.controllers.context import Context, enqueue_to
@@ -26,6 +25,8 @@ def plan(policy: Obj, definitions: Collection[Obj] = ()) -> list[Action]:
     status = policy.get("status") or {}
     if status.get("observedGeneration") == generation(policy) and "typeChecking" in status:
         return []
+    from k8slite.api.policy_checks import type_warnings, with_custom  # it loads the CEL library
+
     changed = copy(status)
     found = type_warnings(policy, with_custom(definitions))
     changed["observedGeneration"] = generation(policy)
