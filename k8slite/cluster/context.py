@@ -13,6 +13,7 @@ import attrs
 import trio
 
 from k8slite.cluster import tuning
+from k8slite.cluster.identity.key_exchange import use_p256
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.messages import Request
 from k8slite.cluster.spec import CONTROL_PLANES_MAX, ClusterSpec, Component, Place
@@ -29,9 +30,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Context", "Hooks", "InheritingNet", "Jobs", "Running"]
 
-CURVE: Final = "prime256v1"
-"""For the key exchange between components. It is the curve of their certificates, so a larger one,
-as some machines prefer, would make handshakes four times as slow and no safer."""
 CONNECTIONS: Final = 16
 BACKLOG: Final = 1024
 
@@ -110,13 +108,13 @@ class Context:
         certificate, key = self.pem(file)
         ca = str(self.layout.pki / f"{authority}.crt")
         tls = load_tls(ca=ca, certificate=certificate, key=key, require_client=require_client)
-        tls.client.set_ecdh_curve(CURVE)
+        use_p256(tls.client)
         return tls
 
     def client_tls(self, file: str) -> ssl.SSLContext:
         """Like `tls("ca", file).client`, at half the cost."""
         tls = load_client_tls(str(self.layout.pki / "ca.crt"), *self.pem(file))
-        tls.set_ecdh_curve(CURVE)
+        use_p256(tls)
         return tls
 
     def client(self, file: str) -> ClientConfig:

@@ -91,6 +91,7 @@ def apiserver_config(context: Context) -> ApiserverConfig:
         store = StoreConfig(tuple(place.raft_clients()), context.tls("store-ca", "store-client"))
     tls = context.tls("ca", "apiserver", require_client=False).server
     tls.load_verify_locations(context.layout.pki / "front-proxy-ca.crt")  # front proxies
+    tls.num_tickets = 1  # clients keep one, and each costs a sixth of a handshake
     config = ApiserverConfig(
         listen=(*place.apiserver_addresses(number), *place.shared_addresses()),
         store=store,

@@ -16,6 +16,7 @@ from typing import Final
 
 from k8slite.cluster import config_files, control_plane
 from k8slite.cluster.context import Context, Running
+from k8slite.cluster.identity.key_exchange import allowed_groups
 from k8slite.cluster.nodes import kubelet, network
 from raftkv.errors import KvError
 
@@ -91,6 +92,7 @@ def _warm_up() -> None:
     logging.getLogger().setLevel(logging.INFO)
     for protocol in (ssl.PROTOCOL_TLS_CLIENT, ssl.PROTOCOL_TLS_SERVER):
         ssl.SSLContext(protocol)  # OpenSSL builds its tables of algorithms, 3 MB
+    allowed_groups()
 
 
 OPENERS: Final[dict[str, Callable[[Context], AbstractAsyncContextManager[Running]]]] = {

@@ -158,6 +158,8 @@ class Start:
             supervisor.start("raftkv")
         await remove_surplus(supervisor)  # if the supervisor was killed while it scaled down
         if spec.bridged:
+            if spec.raft_members:  # they start while the zygote imports the network's modules
+                await supervisor.wait_first("raftkv")
             step(f"network: {_several(spec.nodes, 'node')}")
             await make_network(supervisor)
         await certificates.wait("all")

@@ -1,0 +1,47 @@
+"""Chooses the curve on which a cluster's components exchange keys with each other.
+
+Their certificates use P-256. OpenSSL's settings on some machines prefer a larger curve, which makes
+each of the 150 handshakes of a start four times as slow. Settings that forbid P-256 are obeyed, and
+connections to and from other programs are left as they are.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import ssl
+import struct
+from typing import Final
+
+from raftkv.base.tls import unverified_context
+
+__all__ = ["allowed_groups", "use_p256"]
+
+P256: Final = 23
+"""Its number in TLS."""
+SUPPORTED_GROUPS: Final = 10
+SESSION_ID_AT: Final = 43
+
+
+def use_p256(client: ssl.SSLContext) -> None:
+    """Make a client offer only P-256, if this machine allows it."""
+    if P256 in allowed_groups():
+        client.set_ecdh_curve("prime256v1")
+
+
+@functools.cache
+def allowed_groups() -> tuple[int, ...]:
+    """Python cannot read OpenSSL's settings, so they are taken from a ClientHello (RFC 8446)."""
+    sent = ssl.MemoryBIO()
+    with contextlib.suppress(ssl.SSLWantReadError):
+        unverified_context().wrap_bio(ssl.MemoryBIO(), sent).do_handshake()
+    hello, at = sent.read(), SESSION_ID_AT
+    for width in (1, 2, 1):  # the lengths of the session id, the ciphers and the compressions
+        at += width + int.from_bytes(hello[at : at + width])
+    at += 2  # the length of all extensions
+    while at < len(hello):
+        kind, length = struct.unpack_from(">HH", hello, at)
+        if kind == SUPPORTED_GROUPS:
+            return struct.unpack_from(f">{length // 2 - 1}H", hello, at + 6)
+        at += 4 + length
+    return ()
