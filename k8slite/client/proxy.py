@@ -91,7 +91,16 @@ def _covers(each: str, host: str, ip: ipaddress.IPv4Address | ipaddress.IPv6Addr
 
 
 async def tunnel(stream: trio.abc.Stream, target: Address, proxy: Proxy) -> None:
-    """Open a tunnel to the target with CONNECT. Raises ProxyRefused, OSError."""
+    """Open a tunnel to the target with CONNECT. Raises ProxyRefused or OSError, after closing the
+    stream."""
+    try:
+        await _connect(stream, target, proxy)
+    except BaseException:
+        await trio.aclose_forcefully(stream)
+        raise
+
+
+async def _connect(stream: trio.abc.Stream, target: Address, proxy: Proxy) -> None:
     where = f"[{target.host}]" if ":" in target.host else target.host
     lines = [f"CONNECT {where}:{target.port} HTTP/1.1", f"Host: {where}:{target.port}"]
     if proxy.authorization:

@@ -342,11 +342,7 @@ class Backends:
         if proxy.tls:
             context, name = _context("", False, None), proxy.address.host
             stream = trio.SSLStream(stream, context, server_hostname=name, https_compatible=True)
-        try:
-            await tunnel(stream, address, proxy)
-        except BaseException:
-            await trio.aclose_forcefully(stream)
-            raise
+        await tunnel(stream, address, proxy)
         return stream
 
     async def aclose(self) -> None:

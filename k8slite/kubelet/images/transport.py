@@ -157,11 +157,7 @@ class Transport:
         if proxy is None:
             return await self.net.open_stream(address)
         stream = await self._open_proxy(proxy)
-        try:
-            await tunnel(stream, address, proxy)
-        except BaseException:
-            await trio.aclose_forcefully(stream)
-            raise
+        await tunnel(stream, address, proxy)
         return stream
 
     async def _open_proxy(self, proxy: Proxy) -> trio.abc.Stream:
