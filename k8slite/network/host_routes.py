@@ -1,4 +1,4 @@
-"""Reads the machine's IPv4 routes from all routing tables, since VPNs often have their own.
+"""Reads the IPv4 routes of this thread's network from all tables, since VPNs often have their own.
 
 Every `up` needs them, and importing pyroute2 would take longer than all else that `up` does itself.
 """

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import mmap
 import subprocess
 import sys
 from pathlib import Path
@@ -74,6 +75,12 @@ blob = bytearray(30_000_000)
 print("ready", flush=True)
 sys.stdin.read()
 """
+
+
+def test_the_memory_of_a_process_follows_its_growth() -> None:
+    before = of_process()
+    with mmap.mmap(-1, 50 << 20, flags=mmap.MAP_PRIVATE | mmap.MAP_POPULATE):
+        assert of_process().memory_bytes > before.memory_bytes + (25 << 20)
 
 
 def test_processes_and_what_they_have_waited_for() -> None:

@@ -13,10 +13,12 @@ from pathlib import Path
 import pytest
 from pyroute2 import IPRoute
 
+from k8slite.cloud.machines import NodeAddresses
 from k8slite.network import namespaces
 from k8slite.network.addresses import namespace_name, pod_interface
 from k8slite.network.netlink import Rtnl
 from k8slite.network.pods import BridgeNetwork
+from k8slite.network.routes import NodeRoutes
 from k8slite.network.topology import (
     create_node,
     create_switch,
@@ -54,6 +56,24 @@ def lab() -> Iterator[Lab]:
     with open_lab(CLUSTER, 2) as lab:
         yield lab
     assert inventory() == before
+
+
+def test_missing_and_wrong_routes_between_nodes_are_mended(lab: Lab) -> None:
+    places = {
+        f"node-{n}": NodeAddresses(node.address, f"10.244.{n}.0/24")
+        for n, node in enumerate(lab.nodes, 1)
+    }
+    wanted = {"10.244.2.0/24": lab.nodes[1].address}
+    with Rtnl(lab.nodes[0].netns) as rtnl:
+        for damage in (
+            lambda: None,
+            lambda: rtnl.delete_route("10.244.2.0/24"),
+            lambda: rtnl.set_route("10.244.2.0/24", gateway=lab.switch.host_address),
+            lambda: rtnl.set_route("10.244.9.0/24", gateway=lab.nodes[1].address),
+        ):
+            damage()
+            NodeRoutes(CLUSTER).ensure(places)
+            assert rtnl.gateways() == wanted
 
 
 def test_pods_reach_pods_nodes_and_the_host(lab: Lab) -> None:

@@ -3,7 +3,15 @@
 import pytest
 import trio
 
-from raftkv.base.starvation import Meter, Times, is_starved, stretched, stretching, times_of
+from raftkv.base.starvation import (
+    Meter,
+    Times,
+    contention,
+    is_starved,
+    stretched,
+    stretching,
+    times_of,
+)
 from raftkv.server import ServerConfig
 
 
@@ -28,6 +36,17 @@ def test_sleeping_and_working_hard_stretch_nothing(ran, waited):
 
 def test_the_crowd_at_the_start_of_a_cluster_stretches_nothing():
     assert Process().live(1, 0.15, 0.7) == 1
+
+
+def test_contention_is_the_latest_share_of_waiting_and_needs_a_meter():
+    process = Process()
+    with stretching(process.meter):
+        process.live(1, 0.25, 0.5)
+        assert contention() == pytest.approx(0.5)
+        process.live(1, 0.9, 0.0)
+        assert contention() == 0
+        process.live(1, 0.25, 0.5)
+    assert contention() == 0
 
 
 def test_the_factor_follows_the_waits_up_to_a_limit_and_back():

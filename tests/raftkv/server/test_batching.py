@@ -25,6 +25,16 @@ def test_a_crowd_is_waited_for_but_not_long(in_flight: bool, limit: float) -> No
     assert batching.enough(16, in_flight, 10.0 + limit)
 
 
+@pytest.mark.parametrize(("in_flight", "limit"), [(False, IDLE_SECONDS), (True, FLIGHT_SECONDS)])
+def test_a_leader_that_waits_for_a_processor_gathers_for_longer(in_flight, limit) -> None:
+    batching = Batching()
+    assert batching.enough(1, False, 10.0, contention=1.0), "but not for a lone client"
+    batching.proposed(64)
+    assert not batching.enough(8, in_flight, 10.0, contention=0.5)
+    assert batching.deadline == pytest.approx(10.0 + 4 * limit)
+    assert batching.enough(8, in_flight, 10.0 + limit), "the processor is free again"
+
+
 def test_most_of_the_crowd_is_enough_unless_something_is_in_flight() -> None:
     batching = Batching()
     batching.proposed(64)
