@@ -51,7 +51,7 @@ from raftkv.server.catch_up import CatchUp
 from raftkv.server.clock import Clock
 from raftkv.server.corruption import CHECK, CorruptionChecker
 from raftkv.server.entries import entries_of
-from raftkv.server.inbox import Inbox, Proposal, Read, ReplyTo
+from raftkv.server.inbox import Inbox, Proposal, Read
 from raftkv.server.leases import LeaseManager
 from raftkv.server.pending import Batch, Pending, fail, refuse_growth, refuse_waiting
 from raftkv.server.reading import answer_reads
@@ -75,7 +75,7 @@ NOTICED = LEASE_COMMANDS | {CHECK}
 """Commands whose result is also used by `leasing` or `comparing`."""
 
 
-class Replica(ReplyTo):
+class Replica:
     """One member's state. `run` is its task; the member's clock calls `tick`."""
 
     def __init__(
@@ -116,7 +116,6 @@ class Replica(ReplyTo):
         self._yield_processor = yield_processor
         self._clock, self._on_ticked = clock, ticked
         self._news = CommitNotifier()
-        self._publishing: dict[int, None] = {}
         self._send = send
         self._leader_address = leader_address
         self._election_seconds = election_seconds
@@ -372,19 +371,6 @@ class Replica(ReplyTo):
             raise refusal_of(error) from error
         self.pending.add(index, Batch(term, [proposal]))
 
-    def reply(self, request_id: int, result: Any) -> None:
-        """A `member_info` command was applied, or failed and will be proposed again."""
-        self._publishing.pop(request_id, None)
-
-    def _manage_membership(self) -> None:
-        """Publish members' addresses and promote learners. Called at each tick of the leader."""
-        table, members = self.machine.members, self.node.configuration.members
-        for command in self._roster.unpublished(members, table):
-            if command[1] not in self._publishing:
-                self._publishing[command[1]] = None
-                self.inbox.propose([Proposal(self, command[1], command)])
-        self._roster.promote(self.node, table)
-
     # --- reads ----------------------------------------------------------------------------------
 
     def _begin_reads(self, reads: list[Read]) -> None:
@@ -462,7 +448,7 @@ class Replica(ReplyTo):
             self.leasing.tick(now)
             self._comparing.tick(self.machine, now)
             self._session_expiry.tick(self.machine, now)
-            self._manage_membership()
+            self._roster.tick(self.node, self.machine.members, self.inbox)
         self._on_ticked()
 
     @property

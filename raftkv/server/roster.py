@@ -35,6 +35,7 @@ from raftkv.raft.membership import Change, ChangeKind, Configuration, decode
 from raftkv.raft.messages import MEMBERSHIP, Entry
 from raftkv.raft.node import RaftNode
 from raftkv.server.config import ServerConfig
+from raftkv.server.inbox import Inbox, Proposal, ReplyTo
 from raftkv.server.peers import Peers
 from raftkv.wire.framing import pack, unpack
 
@@ -45,12 +46,13 @@ log = logging.getLogger(__name__)
 LEARNERS_MAX = 4
 
 
-class Roster:
+class Roster(ReplyTo):
     def __init__(self, config: ServerConfig, peers: Peers) -> None:
         self._config = config
         self._peers = peers
         self._announced: dict[int, MemberInfo] = {}
         self._seen: tuple[Configuration, MemberTable, int] | None = None
+        self._publishing: set[int] = set()
 
     # --- addresses ------------------------------------------------------------------------------
 
@@ -116,6 +118,18 @@ class Roster:
         return MemberInfo(member, peer.name, peer.told_address, client, peer.incarnation)
 
     # --- the leader's part ----------------------------------------------------------------------
+
+    def tick(self, node: RaftNode, table: MemberTable, inbox: Inbox) -> None:
+        """Publish members' addresses and promote learners. Called at each tick of the leader."""
+        for command in self.unpublished(node.configuration.members, table):
+            if command[1] not in self._publishing:
+                self._publishing.add(command[1])
+                inbox.propose([Proposal(self, command[1], command)])
+        self.promote(node, table)
+
+    def reply(self, request_id: int, result: Any) -> None:
+        """A `member_info` command was applied, or failed and will be proposed again."""
+        self._publishing.discard(request_id)
 
     def unpublished(self, members: Sequence[int], table: MemberTable) -> list[list[Any]]:
         """The commands that bring the member table up to date with the announcements."""
