@@ -12,7 +12,7 @@ import struct
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-__all__ = ["Route", "host_routes"]
+__all__ = ["Route", "gateways", "host_routes"]
 
 HEADER: Final = struct.Struct("=IHHII")
 """nlmsghdr: length, type, flags, sequence number, port."""
@@ -29,26 +29,34 @@ RTA_GATEWAY: Final = 5
 
 
 class Route(NamedTuple):
-    """`interface` and `gateway` are "" for a route without one, such as a blackhole."""
+    """`interface` is "" for a route without one, such as a blackhole."""
 
     network: ipaddress.IPv4Network
     interface: str
-    gateway: str = ""
 
 
 def host_routes() -> list[Route]:
     """All routes but default ones, including those to the machine's addresses. Raises OSError."""
     names = dict(socket.if_nameindex())
     found = []
+    for network, fields in _routes():
+        (index,) = struct.unpack("=I", fields.get(RTA_OIF, bytes(4)))
+        found.append(Route(network, names.get(index, "")))
+    return found
+
+
+def gateways() -> dict[str, str]:
+    """The gateways by destination, except for default routes. Raises OSError."""
+    routed = ((network, fields) for network, fields in _routes() if RTA_GATEWAY in fields)
+    return {str(network): socket.inet_ntoa(fields[RTA_GATEWAY]) for network, fields in routed}
+
+
+def _routes() -> Iterator[tuple[ipaddress.IPv4Network, dict[int, bytes]]]:
     for message in _dump():
         _, prefix = ROUTE.unpack_from(message)
         fields = dict(_attributes(message[ROUTE.size :]))
         if RTA_DST in fields:
-            (index,) = struct.unpack("=I", fields.get(RTA_OIF, bytes(4)))
-            network = ipaddress.IPv4Network((fields[RTA_DST], prefix), strict=False)
-            gateway = socket.inet_ntoa(fields[RTA_GATEWAY]) if RTA_GATEWAY in fields else ""
-            found.append(Route(network, names.get(index, ""), gateway))
-    return found
+            yield ipaddress.IPv4Network((fields[RTA_DST], prefix), strict=False), fields
 
 
 def _dump() -> Iterator[bytes]:

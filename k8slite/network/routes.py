@@ -12,7 +12,7 @@ from typing import Protocol
 
 from k8slite.network import namespaces
 from k8slite.network.addresses import namespace_name
-from k8slite.network.host_routes import host_routes
+from k8slite.network.host_routes import gateways
 from k8slite.network.netlink import Rtnl
 from k8slite.network.netns_thread import NetnsThread
 
@@ -51,9 +51,9 @@ class NodeRoutes:
             if namespace not in there:
                 continue
             wanted = {n.pod_cidr: n.address for other, n in nodes.items() if other != name}
-            # Nearly always nothing is missing, and pyroute2 takes ten times as long to see that.
+            # Nearly always nothing is missing, and pyroute2 takes milliseconds to see that.
             with namespaces.inside(path := namespaces.path_of(namespace)):
-                found = {str(r.network): r.gateway for r in host_routes() if r.gateway}
+                found = gateways()
             if found == wanted:
                 continue
             with Rtnl(path) as rtnl:
