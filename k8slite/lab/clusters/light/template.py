@@ -12,6 +12,7 @@ The template ends when that socket is closed. Its clusters do not depend on it.
 from __future__ import annotations
 
 import gc
+import importlib
 import json
 import os
 import signal
@@ -89,6 +90,7 @@ def _key_of(spec: ClusterSpec) -> tuple[object, ...]:
 
 def _warm_up() -> None:
     """Do once what each cluster would do for its first custom resource or `kubectl apply`."""
+    importlib.import_module("k8slite.api.cel.schema_types")  # with the CEL library
     for _ in v3.built_in_documents():
         continue
 
