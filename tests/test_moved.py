@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shutil
 import subprocess
 import sys
 from importlib import import_module
@@ -12,10 +13,11 @@ from types import SimpleNamespace
 
 import pytest
 
+import bench
 import k8slite.moved
 import raftkv.moved
 
-MODULES = raftkv.moved.MODULES | k8slite.moved.MODULES
+MODULES = raftkv.moved.MODULES | k8slite.moved.MODULES | bench.MODULES
 NAMES = raftkv.moved.NAMES | k8slite.moved.NAMES
 SCRIPTS = Path(sys.executable).parent
 
@@ -59,9 +61,17 @@ def test_a_former_module_runs_as_a_program(module, tmp_path):
     assert (ran.returncode, ran.stdout[:6]) == (0, "usage:"), ran.stderr
 
 
-def test_a_former_benchmark_is_the_present_one_without_another_import_first(tmp_path):
-    program = "import bench.cluster.api as a, k8slite.bench.api as b; assert a is b"
-    ran = run(sys.executable, "-c", program, cwd=tmp_path)
+@pytest.mark.parametrize(
+    "imports",
+    [
+        "import bench.cluster.api as a, k8slite.bench.api as b",
+        "from bench.cluster import api as a; import k8slite.bench.api as b",
+        "from bench import promises as a; import raftkv.bench.scenarios.targets as b",
+    ],
+)
+def test_a_former_benchmark_is_the_present_one_without_another_import_first(imports, tmp_path):
+    (tmp_path / "bench/cluster/__pycache__").mkdir(parents=True)  # as git leaves it in a checkout
+    ran = run(sys.executable, "-c", f"{imports}; assert a is b", cwd=tmp_path)
     assert ran.returncode == 0, ran.stderr
 
 
@@ -71,6 +81,22 @@ def test_a_users_own_bench_folder_is_not_hidden(file, tmp_path):
     (tmp_path / file).write_text("print('mine')")
     ran = run(sys.executable, "-m", file.removesuffix(".py").replace("/", "."), cwd=tmp_path)
     assert ran.stdout == "mine\n"
+
+
+@pytest.mark.parametrize("file", ["bench.py", "bench/__init__.py"])
+def test_a_users_own_bench_that_is_installed_after_ours_is_not_hidden(file, tmp_path):
+    (tmp_path / file).parent.mkdir(exist_ok=True)
+    (tmp_path / file).write_text("WHOSE = 'mine'")
+    program = f"import sys; sys.path += [{str(tmp_path)!r}]; import bench; print(bench.WHOSE)"
+    assert run(sys.executable, "-c", program, cwd="/").stdout == "mine\n"
+
+
+def test_the_former_benchmarks_work_with_two_copies_of_bench_on_the_path(tmp_path):
+    """As in a checkout, if the wheel is installed too."""
+    (tmp_path / "bench").mkdir()
+    shutil.copy(bench.__file__, tmp_path / "bench")
+    ran = run(sys.executable, "-m", "bench.promises", "--help", cwd=tmp_path)
+    assert (ran.returncode, ran.stdout[:6]) == (0, "usage:"), ran.stderr
 
 
 def test_a_benchmark_and_its_children_import_nothing_from_the_working_directory(tmp_path):

@@ -1,5 +1,0 @@
-"""The former name of a module."""
-
-from raftkv.base.aliases import forward
-
-forward(__name__, "raftkv.bench.load.protobuf")

@@ -1,5 +1,0 @@
-"""`python -m bench.watch`."""
-
-from raftkv.base.aliases import forward
-
-forward(__name__, "raftkv.bench.scenarios.watch")
