@@ -8,6 +8,7 @@ from typing import Any
 
 from k8slite.cli.common import add_command, add_output
 from k8slite.cli.output import print_json
+from raftkv.base.version import VERSION
 
 __all__ = ["add_commands", "own_version"]
 
@@ -18,18 +19,16 @@ def add_commands(commands: Any) -> None:
 
 
 def own_version() -> str:
-    """The version of the installed package."""
-    import importlib.metadata  # slower than most commands
-
-    return importlib.metadata.version("k8slite")
+    """The version of k8slite."""
+    return VERSION
 
 
 def _run(arguments: argparse.Namespace) -> int:
-    from k8slite.apiserver.version import VERSION
+    from k8slite.apiserver.version import VERSION as KUBERNETES
 
     versions = {
         "k8slite": own_version(),
-        "kubernetes": VERSION["gitVersion"].partition("+")[0],
+        "kubernetes": KUBERNETES["gitVersion"].partition("+")[0],
         "python": platform.python_version(),
     }
     if arguments.output == "json":

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 
 import trio
 
+from raftkv.base.version import VERSION
 from raftkv.cli import (
     bench,
     data,
@@ -71,6 +72,9 @@ def build_parser() -> argparse.ArgumentParser:
         description=DESCRIPTION,
         epilog=EPILOG,
         formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    parser.add_argument(
+        "--version", action="version", version=f"raftkv {VERSION}", help="show the version and exit"
     )
     commands = parser.add_subparsers(title="commands", metavar="COMMAND", required=True)
     serve.add_command(commands)

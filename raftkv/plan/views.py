@@ -11,6 +11,7 @@ import attrs
 
 from raftkv.base import page
 from raftkv.base.cli.table import format_table
+from raftkv.base.version import VERSION
 from raftkv.bench.sites.regions import ESTIMATED
 from raftkv.plan import chart
 from raftkv.plan.assessment import Assessment, Route, recommend
@@ -188,6 +189,7 @@ def as_json(assessments: Sequence[Assessment], conditions: Conditions) -> dict[s
     best = _recommended(assessments)
     return {
         "version": JSON_VERSION,
+        "raftkv": VERSION,
         "conditions": attrs.asdict(conditions),
         "recommended": best and str(best.placement),
         "recommendation": _recommendation(assessments),

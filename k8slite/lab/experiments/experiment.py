@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import importlib.metadata
 import logging
 import os
 import platform
@@ -189,7 +188,6 @@ def _allow_many_sockets() -> None:
 
 def _about(spec: ClusterSpec) -> dict[str, Any]:
     return {
-        "k8slite": importlib.metadata.version("k8slite"),
         "python": platform.python_version(),
         "kernel": platform.release(),
         "user": "root" if os.geteuid() == 0 else "ordinary",

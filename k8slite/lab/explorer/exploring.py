@@ -35,6 +35,7 @@ from k8slite.lab.report.results import write_results
 from raftkv.base.duration import Duration, seconds_of
 from raftkv.base.nursery import open_background
 from raftkv.base.own_files import ForeignFile
+from raftkv.base.version import VERSION
 
 __all__ = ["Options", "explore", "explore_operator"]
 
@@ -130,7 +131,8 @@ def explore(subject: OperatorSpec, options: Options) -> Exploration:
     journal = j.JournalWriter(content, time.monotonic)
     started = datetime.datetime.now(datetime.UTC).isoformat(timespec="milliseconds")
     command = _command(spec, options)
-    journal.write(j.Run(name="operator", command=command, started=started, always=False))
+    run = j.Run(name="operator", command=command, started=started, always=False)
+    journal.write(run._replace(about={"k8slite": VERSION}))
     try:
         bugs, outcomes = _run_in_thread(partial(_find_bugs, campaign, options, journal))
     except Invalid as error:  # a definition in the setup

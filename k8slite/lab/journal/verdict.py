@@ -11,6 +11,7 @@ from attrs import frozen
 
 from k8slite.lab.journal.anomaly import Anomaly
 from k8slite.lab.journal.records import LogLine
+from raftkv.base.version import VERSION
 
 __all__ = [
     "GRAVEST_FIRST", "Cause", "Check", "Failover", "Mark", "Measurement", "Result", "Subject",
@@ -291,6 +292,7 @@ class Verdict:
             "command": self.command,
             "checks": [_check_json(check) for check in self.checks],
             "failovers": [_failover_json(failover) for failover in self.failovers],
+            "k8slite": VERSION,
         }
 
 

@@ -32,6 +32,7 @@ from k8slite.lab.scenario.steps import Wait, expand
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.workloads import NotReady, open_loads
 from k8slite.lab.world import WorldError
+from raftkv.base.version import VERSION
 
 __all__ = ["run"]
 
@@ -57,7 +58,8 @@ async def run(
     Invalid for a mistake in the scenario that only the cluster can see.
     """
     header = _header(scenario, world, journal.passwords)
-    journal.write(header._replace(seed=seed, command=command, about=about or {}))
+    about = {"k8slite": VERSION, **(about or {})}
+    journal.write(header._replace(seed=seed, command=command, about=about))
     try:
         phases = _experiment if scenario.checks_cluster else _steps_only
         await phases(scenario, world, journal, seed, keep)

@@ -12,6 +12,7 @@ from typing import Final
 
 from raftkv.base.own_files import head_of
 from raftkv.base.page.markup import Child, Html, render, tag
+from raftkv.base.version import VERSION
 
 __all__ = ["is_page", "page"]
 
@@ -54,7 +55,7 @@ def page(
     theme = tag("button", "Light / dark", type="button", id="theme", class_="quiet")
     content = tag(
         "body",
-        tag("div", tag("span", product, class_="product"), theme, class_="topbar"),
+        tag("div", tag("span", f"{product} {VERSION}", class_="product"), theme, class_="topbar"),
         tag("main", body),
         None if data is None else tag("script", _json(data), type="application/json", id="data"),
         (tag("script", Html(each), type="module") for each in scripts),

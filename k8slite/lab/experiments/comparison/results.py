@@ -11,6 +11,7 @@ import attrs
 
 from k8slite.lab.experiments.comparison.figures import METRICS, Figure
 from k8slite.lab.journal.verdict import GRAVEST_FIRST, Check, Result, Subject, Verdict
+from raftkv.base.version import VERSION
 
 __all__ = ["Configuration", "Results", "Run", "Spread", "label_of", "without_verdict"]
 
@@ -197,6 +198,7 @@ class Results:
                 }
                 for each in self.configurations
             ],
+            "k8slite": VERSION,
         }
 
 

@@ -8,6 +8,7 @@ from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
 from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict
 from k8slite.lab.report.results.summary import printable, violation_lines
+from raftkv.base.version import VERSION
 
 __all__ = ["junit_xml"]
 
@@ -31,6 +32,7 @@ def junit_xml(verdicts: Sequence[Verdict]) -> bytes:
             **facts,
             "headline": verdict.headline,
             "command": verdict.command or None,
+            "k8slite": VERSION,
         }.items():
             if value is not None:
                 SubElement(properties, "property", name=key, value=printable(str(value)))

@@ -1,0 +1,8 @@
+"""The version of k8slite, raftkv and netsim, which are released together.
+
+This is the only place that has it: the build reads it from here.
+"""
+
+__all__ = ["VERSION"]
+
+VERSION = "1.0.0"
