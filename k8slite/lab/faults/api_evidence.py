@@ -1,4 +1,4 @@
-"""Reads what an API server says of a fault of the API. Pure."""
+"""Turns an API server's report on an API fault into the fault's evidence. Pure."""
 
 from __future__ import annotations
 

@@ -53,7 +53,7 @@ _ACCOUNT: Final = re.compile(r"([a-z0-9][-a-z0-9]*)/([a-z0-9][-.a-z0-9]*)")
 
 
 def user_name(identity: str) -> str:
-    """The user name of an identity, which is one already or NAMESPACE/NAME of a service account."""
+    """The user name for an identity: a user name, or NAMESPACE/NAME of a service account."""
     account = _ACCOUNT.fullmatch(identity)
     return f"system:serviceaccount:{account[1]}:{account[2]}" if account else identity
 
@@ -145,22 +145,22 @@ class ApiFault(Fault):
 
     @property
     def needs_preview(self) -> bool:
-        """Whether it can only be matched against a request whose effect is known."""
+        """Whether matching the trigger needs a dry run that shows what a write would change."""
         return self.effective or bool(self.fields) or self.perturbation == "crash-after-write"
 
     @property
     def per_request(self) -> bool:
-        """Whether it hits single requests. The others are a state that begins when they fire."""
+        """Whether the fault hits single requests, instead of lasting once it has fired."""
         return self.perturbation in _PER_REQUEST
 
     @property
     def has_trigger(self) -> bool:
-        """Whether it waits for a request."""
+        """Whether the fault waits for a matching request, instead of firing at once."""
         described = self.verb or self.resource or self.object or self.subresource or self.nth > 1
         return bool(described) or self.needs_write or self.per_request
 
     def matches(self, request: ApiRequest, names: frozenset[str]) -> bool:
-        """Whether the request fits, apart from its effect. `names`: all those of its resource."""
+        """Whether a request fits the trigger, apart from its effect. `names` name its resource."""
         writes = request.verb in WRITES
         if self.needs_write and not writes:
             return False
@@ -180,7 +180,7 @@ class ApiFault(Fault):
         )
 
     def matches_effect(self, request: ApiRequest) -> bool:
-        """Whether a write changes what it must. A field counts as changed with any of its parts."""
+        """Whether a write changes the object, and each of `fields` or a field below it."""
         return bool(request.effect) and all(
             any(f"{path}.".startswith(f"{wanted}.") for path in request.changes)
             for wanted in self.fields

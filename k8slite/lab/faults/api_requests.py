@@ -51,15 +51,15 @@ class ApiRequest:
     effect: str = ""
     """`created`, `changed` or `deleted` for a write that changed the stored object."""
     changes: tuple[str, ...] = attrs.field(default=(), converter=_as_tuple)
-    """The fields that it changed; see `changed_fields`."""
+    """The paths of the fields that the request changed; see `changed_fields`."""
     revision: int = 0
     """The revision of its effect."""
     faults: tuple[str, ...] = attrs.field(default=(), converter=_as_tuple)
-    """The perturbations that hit it, or that it fired."""
+    """The perturbations that hit the request, or that the request triggered."""
 
     @property
     def action(self) -> str:
-        """Such as `patch widgets.example.com/status default/web`."""
+        """The request in words, such as `patch widgets.example.com/status default/web`."""
         name = self.name or (self.generate_name and f"{self.generate_name}*")
         resource = "/".join(filter(None, (self.resource or self.path, self.subresource)))
         path = "/".join(filter(None, (self.namespace, name)))
@@ -67,7 +67,7 @@ class ApiRequest:
 
     @property
     def outcome(self) -> str:
-        """Such as `200, changed status.phase`."""
+        """The response and its effect in words, such as `200, changed status.phase`."""
         words = str(self.status or "no answer")
         if self.effect:
             fields = self.changes if self.effect == "changed" else ()

@@ -18,7 +18,7 @@ class Killed:
 
     power: bool = False
     keep: float = 0.0
-    """The share of that which survives on the volumes of pods."""
+    """The share of the unsynced writes that survives on the volumes of pods."""
 
 
 @attrs.frozen
@@ -97,7 +97,7 @@ class ClockOffset:
 
     seconds: float
     in_first_container: bool = False
-    """Whether it means only the first container of a pod, unless containers are named."""
+    """Whether only the first container of a pod is skewed, unless containers are named."""
 
 
 @attrs.frozen

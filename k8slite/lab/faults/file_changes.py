@@ -40,7 +40,7 @@ class FileChange(abc.ABC):
 
     @abc.abstractmethod
     def why_not(self, files: PodFiles) -> str:
-        """Why it would change none of these files; "" if it would. The pod may still run."""
+        """Why `change` would alter none of these files; "" if it would. The pod may still run."""
 
     @abc.abstractmethod
     def change(self, files: PodFiles, rng: random.Random) -> dict[str, str]:

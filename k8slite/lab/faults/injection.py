@@ -31,9 +31,9 @@ class Evidence:
     pods: tuple[str, ...] = ()
     """All pods that the fault has applied to, also those that started later."""
     peers: tuple[str, ...] = ()
-    """The same for the other end of a fault of the network."""
+    """All pods that have been at the other end of a network fault."""
     sides: tuple[tuple[tuple[str, ...], ...], ...] = ()
-    """For each part of a fault between pods, those at its one end and those at the other."""
+    """For each part of a fault between pods, the pods at one end and the pods at the other."""
 
     def with_pods(self, own: Sequence[AffectedPods], peers: Sequence[AffectedPods]) -> Evidence:
         """A copy that lists the pods at both ends. Its text names those that were added later."""

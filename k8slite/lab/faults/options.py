@@ -68,7 +68,7 @@ def options_of(cls: type) -> Sequence[Option]:
 
 
 def loosely(option: Option, value: Any) -> Any:
-    """Turn a value of Python or of the command line into its form in a file.
+    """Convert an option's value from Python or the command line to its form in a scenario file.
 
     A number gets the unit that the option needs: seconds, or bytes per second. A single value
     stands for a list of one.
@@ -138,7 +138,7 @@ def bounded_duration(most: float, *, zero: bool = False) -> Type:
 
 
 DELAY: Final = bounded_duration(60.0)
-"""What is added to a packet or a sync."""
+"""The type of the delay that is added to a packet or a sync."""
 
 
 def _read_rate(value: Any) -> float:

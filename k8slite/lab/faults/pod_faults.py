@@ -80,12 +80,12 @@ class Pressure:
     workers: int = 0
     """How many processes compute."""
     load: float = 1.0
-    """The share of the time in which each does."""
+    """The share of the time in which each worker computes."""
     memory_bytes: int = 0
     memory_share: float = 0.0
     """Instead of bytes: a share of the container's limit, or else of the machine's free memory."""
     oom_score_adj: int = 0
-    """That of the process that holds the memory."""
+    """The `oom_score_adj` of the process that holds the memory."""
 
     def on(self, pods: tuple[Pods, ...]) -> PodFault:
         return PodFault(effect=self, pods=pods, containers=self.containers)
@@ -93,7 +93,7 @@ class Pressure:
 
 SignalEffect: TypeAlias = Killed | KilledOnce | Paused | Deleted
 VolumeEffect: TypeAlias = Killed | DiskLoss | DiskPreparation | DiskState | FileChange
-"""`Killed` is one of them if it has `power`."""
+"""The effects on the volumes of pods. `Killed` counts only if it has `power`."""
 PodEffect: TypeAlias = (
     SignalEffect | ShutDown | Shaping | Resets | DnsFailure | VolumeEffect | Pressure | ClockOffset
 )
@@ -111,7 +111,7 @@ class PodFault:
     effect: PodEffect
     pods: tuple[Pods, ...]
     containers: tuple[str, ...] = ()
-    """The containers to kill, or all if empty; or those of a `Pressure`."""
+    """The names of the containers to kill (all if empty), or to put under `Pressure`."""
     of_nodes: bool = False
     """Whether the pods are hit because their nodes are."""
     outgoing: bool = True
@@ -229,7 +229,7 @@ LASTING_DISK_ACTIONS: Final = ("slow-disk", "hang-disk", "fill")
 
 @attrs.frozen(kw_only=True)
 class _Action:
-    """An effect as a word, with the options of all words."""
+    """The former form of an effect: an action's name, with the options of all actions."""
 
     action: str
     grace_seconds: int = 0
@@ -254,7 +254,7 @@ class _Action:
 
     @classmethod
     def of(cls, effect: PodEffect) -> _Action:
-        """An effect that never had a word gets the name of its class."""
+        """The action for an effect. One that never had an action is named after its class."""
         match effect:
             case Deleted(grace_seconds):
                 return cls(action="delete", grace_seconds=grace_seconds)

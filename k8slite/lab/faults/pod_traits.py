@@ -47,15 +47,15 @@ class Need(enum.Flag):
 
 
 class Traits(NamedTuple):
-    """How an effect on pods differs from others, apart from what it does."""
+    """What an effect on pods requires, and how its evidence is read."""
 
     needs: Need
     nothing: str = "the pods had no running container"
-    """What it means if its mechanism has counted nothing."""
+    """The text of the evidence if the effect's mechanism has counted nothing."""
     holds: bool = False
     """Whether no container of the pods starts while it lasts."""
     proof: str = ""
-    """The counter that proves it, if not any does."""
+    """The counter that proves that the fault took effect; empty if any counter does."""
 
 
 FILES_CHANGED: Final = "files changed"

@@ -51,7 +51,7 @@ def needs_x86_64(fault: Fault) -> bool:
 
 
 def _needs_of(fault: Fault) -> Need:
-    """What a fault needs if its targets turn out to be pods. Those of a node lose power with it."""
+    """What a fault requires if it hits pods, which the power loss of a node does too."""
     effect = _effect_on_pods(fault.effect)
     is_power_loss = isinstance(effect, Killed) and effect.power
     if effect is not None and (fault.aims_at_pods or hits_pods(fault) or is_power_loss):

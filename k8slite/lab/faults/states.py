@@ -23,9 +23,7 @@ def _effects(active: Iterable[Resolved], kind: type[T]) -> list[T]:
 
 
 def combine(states: Iterable[LinkState]) -> LinkState:
-    """The state of a link with all these: delays add up, each loss applies, and the lowest rate
-    holds.
-    """
+    """Combine faults of one link: delays add up, each loss applies, and the lowest rate holds."""
     loss, delay, jitter, rate = 0.0, 0.0, 0.0, math.inf
     for each in states:
         loss = 1.0 if 1 in (loss, each.loss) else loss + (1 - loss) * each.loss

@@ -50,14 +50,14 @@ class Platform(NamedTuple):
 
 
 class EvidenceWords(NamedTuple):
-    """The words in the evidence of a fault."""
+    """The wording of a fault's evidence."""
 
     counter: str
     """What real processes count, such as "packets dropped"."""
     verb: str
     """What a simulation counts, such as "dropped"."""
     nothing: str
-    """What it means if nothing was counted."""
+    """The text of the evidence if nothing was counted."""
 
 
 @attrs.frozen(kw_only=True)
@@ -110,7 +110,7 @@ class Fault(abc.ABC):
     # Targets
 
     def ends(self) -> dict[str, Target | tuple[Target, ...]]:
-        """The options that say what it hits, by attribute."""
+        """The fault's options that hold targets, such as `target` and `peers`, by attribute."""
         values = {each.attribute: getattr(self, each.attribute) for each in options_of(type(self))}
         return {name: value for name, value in values.items() if isinstance(value, Target)}
 
@@ -120,7 +120,7 @@ class Fault(abc.ABC):
         return [part for several in ends for end in several for part in parts_of(end)]
 
     def retargeted(self, change: Callable[[Target], Target]) -> Self:
-        """The same fault with each of its ends changed, for example from a role to a name."""
+        """A copy with `change` applied to each target, for example to replace roles by names."""
         changed: dict[str, Any] = {
             name: tuple(map(change, end)) if isinstance(end, tuple) else change(end)
             for name, end in self.ends().items()
@@ -154,7 +154,7 @@ class Fault(abc.ABC):
         return record(cls, short=_short_key(cls)).schema
 
     def given(self) -> list[tuple[Option, Any]]:
-        """The options that must be written down, with their values."""
+        """The options that the fault's step or command must spell out, with their values."""
         values = [(each, getattr(self, each.attribute)) for each in options_of(type(self))]
         return [(each, value) for each, value in values if self.is_written(each, value)]
 
@@ -220,7 +220,7 @@ class Resolved:
 
 
 def duration_of(fault: Fault, takeover_seconds: float) -> float:
-    """The released form of `Fault.duration`."""
+    """How long a fault lasts. An adapter for callers from before `Fault.duration`."""
     return fault.duration(takeover_seconds)
 
 

@@ -44,11 +44,11 @@ _RESERVED: Final = (
     ".help .hold .name .output"  # the flags of every fault's command
 )
 FAULTS: Final = Table(Fault, "k8slite.faults", BUILT_IN, _RESERVED.split())
-"""Every fault by its word. Each is a step, a command, a method of clusters and in the schema."""
+"""Every fault by its kind. Each is a step, a command, a method of clusters and in the schema."""
 
 
 def spellings_of(cls: type[Fault]) -> list[str]:
-    """The words for a fault: its own first, then its aliases, and each also in camel case."""
+    """The accepted names of a fault: its kind, then its aliases, and each also in camel case."""
     words = [cls.kind, *cls.aliases]
     camel = [re.sub("-(.)", lambda match: match[1].upper(), word) for word in words]
     return list(dict.fromkeys([*words, *camel]))

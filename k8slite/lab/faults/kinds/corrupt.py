@@ -61,7 +61,7 @@ class Corruption(FileChange):
 
 
 def _with_data(files: PodFiles, paths: list[str]) -> Iterator[tuple[str, int]]:
-    """Those of the files that are more than zeros, each with its bytes in use."""
+    """The files that hold more than zeros, each with its number of used bytes."""
     for path in paths:
         try:
             if used := files.used_bytes(path):

@@ -24,7 +24,7 @@ SHAPES: Final = ("majority", "halves", "ring", "bridge")
 EVERY_MEMBER: Final = Role("raftkv", "all")
 
 Pair = tuple[Target, Target | None, str]
-"""Two ends, of which the second is None for all others, and a direction as seen from the first."""
+"""A target, its peers (None for all others), and the direction as seen from the target."""
 
 
 @attrs.frozen(kw_only=True)
@@ -42,11 +42,11 @@ class NetworkFault(TargetedFault):
 
     @property
     def is_divided(self) -> bool:
-        """Whether it lies between the parts of its target, and not between a target and peers."""
+        """Whether the fault divides its target, instead of separating the target from peers."""
         return False
 
     def pairs(self, pods: Sequence[PodInfo] | None, rng: random.Random) -> list[Pair]:
-        """The ends between which it lies. `pods` are the running ones, if they are known yet."""
+        """The pairs of ends whose traffic is hit. `pods` are the running pods, if known yet."""
         return [(self.target, self.peers, self.direction)]
 
     def resolve(self, resolver: Resolver) -> Resolved:
@@ -65,7 +65,7 @@ class NetworkFault(TargetedFault):
         return self.status_words(ways[self.direction].format(listed(near), far))
 
     def status_words(self, name: str) -> str:
-        """`name` stands for links, such as "between node-1 and all others"."""
+        """The fault's text in `k8slite status`. `name` is like "between node-1 and all others"."""
         return f"packets {name} are hit by {self.kind}"
 
 
@@ -80,7 +80,7 @@ def _with_network(hit: Hit) -> Hit:
 
 @attrs.frozen(kw_only=True)
 class Partition(NetworkFault):
-    """Cut it off from all others or from its peers, or split the cluster into groups.
+    """Cut the target off from all others or from its peers, or split the cluster into groups.
 
     A shape divides the target, by default the members of the store. `majority` leaves the leader
     in a minority, and `halves` are drawn at random. In a `ring`, each member reaches only its
@@ -160,7 +160,7 @@ class Partition(NetworkFault):
 
 @attrs.frozen(kw_only=True)
 class Drop(NetworkFault):
-    """Drop a share of the packets from and to it."""
+    """Drop a share of the packets from and to the target."""
 
     kind = "drop"
     aliases = ("loss",)
@@ -178,7 +178,7 @@ class Drop(NetworkFault):
 
 @attrs.frozen(kw_only=True)
 class Delay(NetworkFault):
-    """Delay what it sends and receives.
+    """Delay what the target sends and receives.
 
     For pods the default direction is `to`, so that a round trip gains the delay once.
     """
@@ -219,7 +219,7 @@ class Delay(NetworkFault):
 
 @attrs.frozen(kw_only=True)
 class Bandwidth(NetworkFault):
-    """Limit the bandwidth of each of its links."""
+    """Limit the bandwidth of each link of the target."""
 
     kind = "bandwidth"
     example: ClassVar[Mapping[str, Any]] = {"rate": "100kbit"}
@@ -237,7 +237,7 @@ class Bandwidth(NetworkFault):
 
 @attrs.frozen(kw_only=True)
 class Reset(NetworkFault):
-    """Reset its connections, once or again and again.
+    """Reset the target's connections, once or again and again.
 
     By default it happens once. With a duration, it is repeated until the end.
     """

@@ -24,7 +24,7 @@ ONLY_SIMULATED: Final = (
 
 @attrs.frozen(kw_only=True)
 class Kill(TargetedFault):
-    """Kill it with SIGKILL, and restart it after a while, so that others take over.
+    """Kill the target with SIGKILL, and restart it after a while, so that others take over.
 
     By default a component stays dead for long enough that a standby takes over. The
     containers of pods restart at once; with a duration, none of them starts until its end.
@@ -47,7 +47,7 @@ class Kill(TargetedFault):
 
 @attrs.frozen(kw_only=True)
 class Pause(TargetedFault):
-    """Stop it with SIGSTOP: it keeps its memory, but does nothing."""
+    """Stop the target with SIGSTOP: it keeps its memory, but does nothing."""
 
     kind = "pause"
     effect = Paused()
@@ -60,7 +60,7 @@ class Pause(TargetedFault):
 
 @attrs.frozen(kw_only=True)
 class Restart(TargetedFault):
-    """Shut it down gracefully, so that a leader hands over first, and start it again.
+    """Shut the target down gracefully, so that a leader hands over first, and start it again.
 
     By default it starts again at once. The pods of a node keep running. The containers of a pod
     get their preStop hooks, stop signals and grace period, as when the pod is deleted.
@@ -85,7 +85,7 @@ class Restart(TargetedFault):
 
 @attrs.frozen(kw_only=True)
 class PowerLoss(TargetedFault):
-    """Cut its power, so that it also loses what it has not synced to disk.
+    """Cut the target's power, so that it also loses what it has not synced to disk.
 
     Pods and nodes lose what is on the pods' volumes, which needs root. The control plane can
     lose power only in a simulation. By default it stays off for as long as after a kill.

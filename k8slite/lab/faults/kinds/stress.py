@@ -20,7 +20,7 @@ _SIZE_FORM: Final = r"([0-9]+(?:\.[0-9]+)?) ?(?:(%)|([kKmMgGtT])(i?)[bB]?|[bB]?)
 
 
 def memory_of(size: str) -> Pressure:
-    """The meaning of a size such as 256Mi, 1GB or 50%. Raises Invalid."""
+    """The memory pressure for a size such as 256Mi, 1GB or 50%. Raises Invalid."""
     found = re.fullmatch(_SIZE_FORM, size)
     if found and found[2] and 0 < float(found[1]) <= 100:
         return Pressure(memory_share=float(found[1]) / 100)

@@ -77,7 +77,7 @@ def _read_interface(value: Any) -> str:
 
 
 def _lacking(remedy: str) -> Any:
-    """A field of Chaos Mesh that we lack. It is accepted only if it is empty."""
+    """Declare a field of Chaos Mesh that is not supported, and is accepted only if it is empty."""
 
     def read(value: Any) -> None:
         if value:

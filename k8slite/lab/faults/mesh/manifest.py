@@ -56,7 +56,7 @@ class Manifest:
 
     @property
     def key(self) -> str:
-        """Equal for manifests that would be one object in a cluster; empty if it has no name."""
+        """The kind, namespace and name that identify the manifest; empty if it has no name."""
         return self.name if (json.loads(self.text).get("metadata") or {}).get("name") else ""
 
 
@@ -89,7 +89,7 @@ def _read_metadata(value: Any) -> tuple[str, str]:
 
 
 def _without_nulls(value: Any, depth: int = 3) -> Any:
-    """An API server drops null fields, which templates often leave. No spec is deeper.
+    """The value without null fields down to `depth`, as an API server would store it.
 
     A selector stays as it is: without one of its labels it would hit more pods.
     """
@@ -123,7 +123,7 @@ def _read(value: Any) -> Manifest:
 
 
 def _read_text_or_mapping(value: Any) -> Manifest:
-    """On a command line, a manifest is text."""
+    """Read a manifest from a mapping, or from YAML text as the command line gives it."""
     if not isinstance(value, str):
         return _read(value)
     import yaml  # slow to import
