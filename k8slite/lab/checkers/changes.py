@@ -30,7 +30,7 @@ class Seen(NamedTuple):
 
 
 Sighting = Op | WatchEvent | Seen
-"""A record that says that its `key` got its `value` at its `revision`."""
+"""A record that shows the `value` that a `key` got at a `revision`."""
 
 
 def register_loads(journal: Journal) -> list[str]:
@@ -47,12 +47,12 @@ def all_changes(journal: Journal) -> list[Changes]:
 
 
 def time_of(sighting: Sighting) -> float:
-    """When a client learned of it."""
+    """The time at which a client received a sighting."""
     return sighting.end if isinstance(sighting, Op) else sighting.t
 
 
 def describe(sighting: Sighting) -> str:
-    """A line of evidence."""
+    """A sighting as one line of evidence, with its time."""
     state = "absent" if sighting.value is None else f"= {sighting.value[:40]!r}"
     fact = f"{sighting.key} {state}" + (
         f" at revision {sighting.revision}" * bool(sighting.revision)

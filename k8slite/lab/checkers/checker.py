@@ -27,7 +27,7 @@ class Checker(ABC):
     """
 
     kind: ClassVar[str]
-    """Its word in `expect`, and the name of its check unless the scenario gives one."""
+    """The checker's key in `expect`, and the name of its check unless the scenario gives one."""
     subject: ClassVar[Subject] = Subject.APPLICATION
     """What its checks are about."""
     always: ClassVar[bool] = False

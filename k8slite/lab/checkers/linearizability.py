@@ -54,7 +54,7 @@ def _lacks_revision(op: Op) -> bool:
 
 
 def _origins(changes: Changes, took_effect: dict[str, int], complete: bool) -> Iterator[Violation]:
-    """Each value comes from one write that was not refused, and is written once."""
+    """Violations of the rule that each value comes from one unrefused write, applied once."""
     initial = {item[1] for each in changes.listings if each.initial for item in each.items}
     for revision in sorted(changes.at):
         seen = changes.at[revision]
@@ -74,7 +74,7 @@ def _origins(changes: Changes, took_effect: dict[str, int], complete: bool) -> I
 
 
 class _RealTime:
-    """Goes through the operations as they were sent, with the newest revision answered by then."""
+    """Checks each operation against the newest revision that was answered before it was sent."""
 
     def __init__(
         self, changes: Changes, took_effect: dict[str, int], skip: dict[str, None], complete: bool
@@ -147,7 +147,7 @@ class _RealTime:
         return f"a write of {op.key} took effect although its condition did not hold", before
 
     def _rejection(self, op: Op, floor: int) -> _Found | None:
-        """A rejection is wrong if the condition held from before the request until after it."""
+        """The violation if a write was rejected although its condition held the whole time."""
         changes = self._changes
         newest = changes.newest(op.key, floor)
         exists = newest is not None and newest.value is not None
@@ -187,7 +187,7 @@ def _searched(changes: Changes, keys: dict[str, None]) -> Iterator[Violation]:
 
 
 def _history(ops: list[Op]) -> History:
-    """The operations of one key, without revisions. Their position stands for their client."""
+    """The operations of one key as a `History` without revisions, each from a client of its own."""
     history = History()
     for number, op in enumerate(ops):
         if op.outcome == "fail" or (op.kind == "cas" and op.rejected):

@@ -24,7 +24,7 @@ def loads_named(journal: Journal, word: str) -> list[str]:
 
 
 def load_subject(journal: Journal, load: str) -> Subject:
-    """What a load's requests go to."""
+    """Whether a load tests the control plane or the application."""
     ours = any(e.load == load and e.kind in ("api", "store") for e in journal.of(LoadStarted))
     return Subject.CONTROL_PLANE if ours else Subject.APPLICATION
 

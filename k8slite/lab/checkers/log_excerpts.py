@@ -26,10 +26,10 @@ ALARM: Final = re.compile(r"(?i)^(?!\s).*(panic:|\bfatal\b|error\b|exception\b|c
 
 
 def log_excerpt(journal: Journal, t: float, subject: Subject) -> list[LogLine]:
-    """The lines that best explain a violation at `t`.
+    """The log lines that best explain a violation at `t`.
 
-    If a program of the application has died by itself, these are its last words. Otherwise they
-    are the lines nearest to that time.
+    If a program of the application has crashed, these are its last lines. Otherwise they are the
+    lines nearest to that time.
     """
     died = _crashes(journal) if subject is Subject.APPLICATION else []
     crash = next(
@@ -43,7 +43,7 @@ def log_excerpt(journal: Journal, t: float, subject: Subject) -> list[LogLine]:
 
 
 def _crashes(journal: Journal) -> list[ContainerExit]:
-    """The exits of containers that no fault asked for; only of pods that were hit, if any."""
+    """The container exits that no fault asked for. Those of pods that were hit take precedence."""
 
     def was_ended(exit_: ContainerExit) -> bool:
         is_stop = exit_.code in (0, *STOP_SIGNALS) and exit_.reason != "OOMKilled"
@@ -69,7 +69,7 @@ def _last_words(journal: Journal, exit_: ContainerExit) -> list[LogLine]:
 
 
 def _lines(journal: Journal, t: float, subject: Subject) -> list[LogLine]:
-    """For the application, the lines and warnings of its pods if any; else those of components."""
+    """The candidate lines: for the application those of its pods if any, else of components."""
     events = [
         LogLine(e.t, e.pod, f"{e.reason}: {e.text}") for e in journal.of(PodEvent) if e.warning
     ]

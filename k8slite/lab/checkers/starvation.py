@@ -23,11 +23,11 @@ __all__ = ["unless_starved", "was_starved"]
 WORK_SECONDS: Final = 1.0
 """Queues grow while processes are starved, so shorter limits get the allowance of this one."""
 SHARE_MIN: Final = 0.1
-"""For so much of the time a run must be starved to explain what has no time of its own."""
+"""The share of a time span that must be starved before starvation explains a failure."""
 BEFORE_SECONDS: Final = 10.0
 """Starvation in this time before a timeout can have caused it."""
 PATIENCE_SECONDS: Final = 30.0
-"""What a healthy cluster has not done in this time is not just late."""
+"""A cluster that has not done something in this time is broken, and not just slow."""
 
 
 class Starvation(NamedTuple):
@@ -35,13 +35,13 @@ class Starvation(NamedTuple):
 
     seconds: float
     share: float
-    """Of the span."""
+    """The share of the time span in which the run was starved."""
     ran: float
     waited: float
 
     @property
     def slowdown(self) -> float:
-        """How many times as long work took."""
+        """The factor by which waiting for a processor made work take longer."""
         return 1 + self.waited / max(self.ran, 0.001)
 
     def __str__(self) -> str:

@@ -133,7 +133,7 @@ def _checks_of(checker: Checker, journal: Journal) -> list[Check]:
 
 
 def _within_limits(check: Check, journal: Journal) -> Check:
-    """Keep a check from passing although one of its measurements says otherwise."""
+    """The check, but no longer passed if a measurement is beyond its limit or not a number."""
     for each in check.measurements if check.result is Result.PASS else ():
         if math.isnan(each.value):
             return evolve(check, result=Result.INCONCLUSIVE, text=f"{each.name} is not a number")

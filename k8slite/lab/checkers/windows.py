@@ -25,7 +25,7 @@ from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.journal import FaultSpan, Journal, Op
 
 LEAD_SECONDS: Final = 1.0
-"""So much of the load before the first step counts. Earlier, the cluster may still be settling."""
+"""How long before the first step the windows begin. Earlier, the cluster may still be settling."""
 
 
 @frozen(kw_only=True)
@@ -108,7 +108,7 @@ def _recovery(journal: Journal) -> float:
 
 
 def _lasting(journal: Journal, fault: FaultSpan, strict: bool) -> Interval:
-    """A fault that acts only once counts until the next one, or until the steps are over."""
+    """The interval of a fault. One that acts once lasts until the next fault or the recovery."""
     if strict and fault.in_force and not fault.once:
         return Interval(*fault.in_force)
     if not fault.once:

@@ -14,8 +14,11 @@ from k8slite.lab.journal.verdict import Check, Measurement, Violation, seconds
 
 
 class ApplicationLeader(Checker):
-    """Two leaders during a partition are only measured: many applications allow that by design,
-    and the checks of their data tell whether it did harm."""
+    """Checks that each application that elects a leader has exactly one after healing.
+
+    Two leaders during a partition are only measured: many applications allow that by design, and
+    the checks of their data tell whether it did harm.
+    """
 
     kind = "appLeader"
     always = True

@@ -27,14 +27,14 @@ from k8slite.lab.journal.verdict import Check, Measurement, Violation, seconds
 STALL_SECONDS: Final = 1.0
 """A probe is stalled if it waits for longer than this, and twice as long as the others."""
 NO_ANSWER: Final = "no answer"
-"""How the text of a probe begins that ran out of time."""
+"""The prefix of the text of a probe that timed out."""
 
 
 @frozen(kw_only=True)
 class Condition(Expectation):
-    """An entry that the runner probes again and again.
+    """The base of the entries of `expect` that the runner probes again and again.
 
-    It must hold at every probe in its window. In the window `after` it must come to hold.
+    A condition must hold at every probe in its window, or in the window `after` come to hold.
     """
 
     usual_seconds: ClassVar[float] = math.inf

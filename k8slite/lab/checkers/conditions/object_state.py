@@ -115,7 +115,7 @@ def _check_path(kind: Kind, path: str) -> None:
 
 
 def state_of(wanted: ObjectState, objects: Sequence[Obj]) -> tuple[bool, str]:
-    """Whether the objects that its reference selects are as wanted, and what was seen."""
+    """Whether the selected objects are in the `wanted` state, and a text on what was seen."""
     if wanted.absent:
         return not objects, f"{meta.name(objects[0])} exists" if objects else "there is none"
     states = [(meta.name(obj), *_state(wanted, obj)) for obj in objects]

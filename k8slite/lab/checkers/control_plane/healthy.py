@@ -13,7 +13,7 @@ from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation, 
 WRITES_MIN: Final = 10
 """So many writes must fail in a row to show that a cluster which looks healthy is not."""
 RELAPSE_SECONDS: Final = 5.0
-"""A shorter problem at the very end of a run may be one late answer."""
+"""A problem that begins this close to the end of a run is ignored: it may be one late answer."""
 
 
 class Healthy(Checker):

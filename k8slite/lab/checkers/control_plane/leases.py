@@ -57,7 +57,7 @@ def _skews(fault: FaultStarted) -> bool:
 
 
 def _early_takeovers(journal: Journal) -> Iterator[Violation]:
-    """Leases that were taken while they were valid. With a wrong clock, their times say nothing."""
+    """Leases that were taken before they expired. Those after a clock skew are not judged."""
     skewed = [span.start for span in journal.faults if _skews(span.fault)]
     for held in journal.of(LeaseHeld):
         if held.early > EARLY_SECONDS and not any(start <= held.t for start in skewed):

@@ -14,7 +14,7 @@ from k8slite.lab.store_checkers.replayed import Change
 from k8slite.lab.store_checkers.watches import WatchViolation, check_watch
 
 _encoded: Final = lru_cache(maxsize=4096)(str.encode)
-"""The changes of a key share its bytes."""
+"""Encodes a key. The cache lets all changes of a key share one bytes object."""
 
 
 class Watches(Checker):
@@ -75,7 +75,7 @@ def _watch(
 
 
 def _follows(event: WatchEvent, start: WatchStarted) -> bool:
-    """On virtual time, events can arrive in the instant in which a watcher starts again."""
+    """Whether an event came after a watcher's start. On virtual time, revisions break ties."""
     return (event.t, event.revision) > (start.t, start.revision)
 
 

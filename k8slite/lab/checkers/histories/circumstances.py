@@ -41,14 +41,14 @@ WAITED_FOR: Final = (Cause.LOST, Cause.DIVERGED)
 
 
 class _Tie(NamedTuple):
-    """Evidence that these faults, which are repetitions of one step, have caused a loss."""
+    """Evidence that ties lost writes to some faults, which are repetitions of one step."""
 
     phrase: str
     spans: Sequence[FaultSpan]
 
 
 def pods_by_process(journal: Journal, load: LoadStarted) -> dict[str, str]:
-    """The own pod of each process of a load's history."""
+    """The pod beside which each client process of a load ran."""
     return {each.process: each.pod for each in journal.of(ClientStarted) if each.load == load.load}
 
 
@@ -109,7 +109,7 @@ def _is_culprit(check: Check, call: Call) -> bool:
 
 
 def _wait(journal: Journal, load: LoadStarted, calls: Sequence[Call]) -> str:
-    """For how long the missing writes could have come."""
+    """A phrase on how long the run waited for missing writes; "" if the load never ended."""
     ended = next((each.t for each in journal.of(LoadEnded) if each.load == load.load), None)
     if ended is None:
         return ""
@@ -179,8 +179,10 @@ def _while_cut_off(
 
 
 def _during(faults: Sequence[FaultSpan], lost: Sequence[Call]) -> Iterator[_Tie]:
-    """The steps in whose time the writes were taken. Injecting a fault can take a second, and
-    what is acknowledged meanwhile came before it."""
+    """A tie for each step whose faults were in force when nearly all lost writes were made.
+
+    Injecting a fault can take a second, and what is acknowledged meanwhile came before it.
+    """
 
     def met(call: Call, span: FaultSpan) -> bool:
         return struck_at(span) <= call.end <= span.end
@@ -211,7 +213,7 @@ def _before(
 
 
 def _runs(lost: Sequence[Call], kept: Sequence[Call]) -> Iterator[tuple[list[Call], float]]:
-    """The lost writes in groups that belong together, each with the time by which it had ended."""
+    """Group the lost writes into bursts, each with the latest time at which it can have ended."""
     run: list[Call] = []
     for call, following in zip(lost, [*lost[1:], None], strict=True):
         run.append(call)

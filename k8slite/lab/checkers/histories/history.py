@@ -35,9 +35,9 @@ EXAMPLES: Final = 3
 """How many anomalies of one kind a failure shows."""
 VALUE_WIDTH: Final = 60
 SERVED_MIN: Final = 10
-"""A run in which fewer operations succeeded has shown nothing."""
+"""The fewest successful operations with which a load's check can pass."""
 TRIES_MIN: Final = 20
-"""An operation of a run that fails so often, and never succeeds, does not fail by chance."""
+"""An operation that is tried this often and never succeeds makes the check inconclusive."""
 CAUSES: Final = {
     "lost": Cause.LOST,
     "missing": Cause.DIVERGED,
@@ -81,11 +81,11 @@ class HistoryChecker(Checker):
         return True
 
     def wrong_value(self, call: Call) -> str:
-        """What the call's value must be like, if it is not."""
+        """Why a call's value does not fit the workload; "" if it fits."""
         return ""
 
     def misfit(self, calls: Iterable[Call], functions: Sequence[str] = ()) -> str:
-        """Why these calls are no history of this workload, if they are not."""
+        """Why these calls are not a history of this workload; "" if they are."""
         functions = functions or self.functions
         article = "an" if self.workload.startswith(tuple("aeiou")) else "a"
         named = f"{article} {self.workload}" if self.workload else "this workload"
@@ -114,7 +114,7 @@ class HistoryChecker(Checker):
         return configured
 
     def named_in(self, load: LoadStarted) -> LoadStarted:
-        """The record of a load that this checker is to judge, with these options."""
+        """A copy of a load's record that names this checker and its options."""
         return load._replace(checker=self.kind, options=record(type(self)).write(self))
 
     def check_run(
@@ -171,7 +171,7 @@ class HistoryChecker(Checker):
 
 
 def doubted(check: Check, reason: str, cause: Cause | None) -> Check:
-    """A check that has not failed, made inconclusive."""
+    """A copy of a check that is inconclusive for this reason."""
     return attrs.evolve(check, result=Result.INCONCLUSIVE, text=reason, cause=cause)
 
 
@@ -188,7 +188,7 @@ def _cause_of(doubt: HistoryDoubted) -> Cause | None:
 
 
 def _unless_untested(check: Check, load: LoadStarted, calls: Sequence[Call]) -> Check:
-    """Keep one kind of operation from earning a pass for another that never succeeded."""
+    """The check, made inconclusive or given a caveat if too few operations succeeded."""
     served = sum(call.outcome == "ok" and call.t >= load.t for call in calls)
     if load.app and served < SERVED_MIN:
         doubt = f"only {served} of its operations succeeded, and {SERVED_MIN} are needed"
@@ -218,7 +218,7 @@ def _placed(calls: Sequence[Call], journal: Journal, load: LoadStarted) -> list[
 
 
 class Proof(NamedTuple):
-    """A violation, the call that commits it, the label of that call, and all that show it."""
+    """A violation, the call that commits it, that call's label, and the calls that show it."""
 
     violation: Violation
     culprit: Call

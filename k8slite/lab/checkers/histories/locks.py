@@ -68,7 +68,7 @@ class LockHistory(HistoryChecker):
     def check_run(
         self, check: Check, journal: Journal, load: LoadStarted, calls: Sequence[Call]
     ) -> Check:
-        """Only a fault that meets a holder can show that the service forgets it."""
+        """Weaken a pass if a fault met no held lock, since only then can a holder be forgotten."""
         faults, holds = faults_of(journal, load), list(_holds(calls))
         refusals = sorted(op.sent for op in journal.ops.get(load.load, ()) if op.rejected)
         unmet = [span for span in faults if not self._was_held(span, holds, refusals)]
@@ -108,7 +108,7 @@ def _measured(journal: Journal, load: LoadStarted, name: str) -> float:
 
 
 def _holds(calls: Sequence[Call]) -> Iterator[tuple[float, float]]:
-    """From when to when each holder relied on the lock."""
+    """The start and end of each span in which a client relied on the lock."""
     since: dict[str, float] = {}
     for call in calls:
         if call.process in since:
@@ -118,7 +118,7 @@ def _holds(calls: Sequence[Call]) -> Iterator[tuple[float, float]]:
 
 
 def _has_token(call: Call) -> bool:
-    """A completion that only repeats the value of its invocation has none."""
+    """Whether an acquire returned a fencing token, and not just the value that it was sent."""
     return call.f == "acquire" and call.outcome == "ok" and call.result not in (None, call.value)
 
 

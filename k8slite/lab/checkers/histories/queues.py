@@ -41,7 +41,7 @@ class _Message:
     deliveries: list[Call] = attrs.Factory(list)
 
     def surplus(self) -> list[Call]:
-        """The deliveries for which no enqueue was left."""
+        """The deliveries that no earlier enqueue accounts for."""
         matched, surplus = 0, []
         for delivery in self.deliveries:
             if matched < len(self.enqueues) and self.enqueues[matched].invoked < delivery.completed:
@@ -137,7 +137,7 @@ def _messages(calls: Sequence[Call]) -> list[_Message]:
 
 
 class _Surplus(NamedTuple):
-    """A delivery for which no enqueue was left, and the calls that show it."""
+    """A delivery that no enqueue accounts for, and the calls that show it."""
 
     label: str
     value: Any
@@ -170,7 +170,7 @@ class _Loss(NamedTuple):
     emptied: Sequence[Call]
     """The call that found the queue empty in the end."""
     doubt: str
-    """Why the others may not be lost."""
+    """Why the messages beyond `certain` may not be lost."""
 
 
 def _loss(calls: Sequence[Call], messages: Sequence[_Message]) -> _Loss | None:

@@ -24,7 +24,7 @@ from k8slite.lab.journal.verdict import Cause, Check, Measurement
 
 STEPS: Final = 20_000_000
 STEPS_PER_CALL: Final = 2_000
-"""The search of a key may take `STEPS`, and so many more for each of its calls."""
+"""The steps that each call of a key adds to the budget of its linearizability search."""
 
 
 class RegisterHistory(HistoryChecker):
@@ -96,7 +96,7 @@ def _stale_reads(calls: Sequence[Call]) -> Iterator[Call]:
 
 
 def _dirty_read(calls: Sequence[Call], stuck: Call, failed: Sequence[Call]) -> Proof | None:
-    """Show the failed write whose value `stuck` has found, if that is the likely source.
+    """The proof of a dirty read, if `stuck` has probably read the value of a failed write.
 
     Where values repeat, most of them were at some time refused to a cas, or failed to be written.
     So if another call wrote the value too, only a write that has just failed counts.
@@ -124,7 +124,7 @@ def _dirty_read(calls: Sequence[Call], stuck: Call, failed: Sequence[Call]) -> P
 
 
 def _proof(calls: Sequence[Call], stuck: Call) -> Proof:
-    """Show where the value that `stuck` found can come from, and what has replaced it."""
+    """The proof that the call `stuck` is not linearizable: its value's source and successor."""
     found = stuck.result if stuck.f == "read" else stuck.value[0]
     begun = [call for call in calls if call.invoked < stuck.completed and call is not stuck]
     same = [call for call in begun if _access(call).after == identity(found)]

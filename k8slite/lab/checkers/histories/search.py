@@ -36,7 +36,7 @@ STEPS_PER_CONFIGURATION: Final = 10
 
 
 class Access(NamedTuple):
-    """An operation that finds `before`, which is `ANY` for a write, and leaves `after`."""
+    """An operation that needs the value `before` (`ANY` for a write), and leaves `after`."""
 
     invoked: int
     completed: float

@@ -62,7 +62,7 @@ class _Key:
             self._take(read)
 
     def _take(self, read: Call) -> None:
-        """Only new and repeated elements are looked at, as there may be thousands of reads."""
+        """Judge the new and the repeated elements of a read. Judging all would be too slow."""
         is_plain = set(map(type, read.result)) <= {int, str}
         elements = read.result if is_plain else list(map(identity, read.result))
         found = set(elements)

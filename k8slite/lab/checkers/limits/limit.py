@@ -40,7 +40,7 @@ class Limit(Expectation):
         return loads_named(journal, self.load)
 
     def main_load(self, journal: Journal) -> str:
-        """The load whose check has the plain name of the entry: the only one, or else none."""
+        """The load whose check gets the entry's plain name; "" unless there is exactly one load."""
         loads = self.loads(journal)
         return loads[0] if len(loads) == 1 else ""
 
@@ -58,7 +58,7 @@ class Limit(Expectation):
             yield evolve(check, name=name, subject=load_subject(journal, load))
 
     def _measure_both_ways(self, scope: Scope) -> Check:
-        """Requests that the runner held back can neither fail a limit nor help it to pass."""
+        """Measure a load. A pass that depends on requests that were held back is inconclusive."""
         check = self.measure(scope)
         if check.result is not Result.PASS or not scope.was_held_back:
             return check
@@ -109,7 +109,7 @@ class Outage(Limit):
 
 
 def unexcused(journal: Journal, parts: Sequence[Interval], load: str = "") -> list[Interval]:
-    """The parts without the expected outages of a load; without a load, those of all loads."""
+    """The intervals without a load's expected outages, which include those of all loads."""
     left = list(parts)
     for outage in Outage.entries(journal):
         if not outage.load or load in loads_named(journal, outage.load):

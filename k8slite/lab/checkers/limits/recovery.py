@@ -19,7 +19,7 @@ from k8slite.lab.journal import Health, Journal, Op
 from k8slite.lab.journal.verdict import Check, Measurement, Violation, seconds
 
 STREAK_SECONDS: Final = 1.0
-"""At a high rate, ten requests in a row can succeed by chance while many fail."""
+"""How long requests must keep succeeding: at a high rate, ten in a row can be chance."""
 
 
 @frozen(kw_only=True)
@@ -69,7 +69,7 @@ def _healthy_from(journal: Journal, calm: Interval) -> float:
 
 
 def _working_from(ops: Sequence[Op], calm: Interval) -> float:
-    """When requests began to succeed for a second and ten times in a row, or all that were left."""
+    """When the streak of successful requests began that marks the recovery; infinity if none."""
     streak: list[Op] = []
     failed = False
     for op in due_in(ops, [calm]):

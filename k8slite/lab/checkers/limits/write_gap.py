@@ -27,7 +27,7 @@ class WriteGap(Limit):
     longest: float = option(POSITIVE_DURATION, "the longest time without a write", key="max")
 
     def loads(self, journal: Journal) -> list[str]:
-        """By default all but the `http` loads, which only read."""
+        """The loads that are measured: by default all but the `http` loads, which only read."""
         readers = [] if self.load else loads_named(journal, "http")
         return [load for load in super().loads(journal) if load not in readers]
 
@@ -76,7 +76,7 @@ class WriteGap(Limit):
 
 
 def _waited(writes: Sequence[Op], gap: Interval) -> float:
-    """For how long of a gap a write was wanted. Rejected writes show that the store worked."""
+    """The seconds of a gap in which a write was due. Rejected writes show that the store worked."""
     first = bisect_left(writes, gap.start, key=itemgetter(0))
     earlier = writes[max(0, first - 1) : first]
     if any(op.end > gap.start for op in earlier):

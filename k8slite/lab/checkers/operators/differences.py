@@ -119,7 +119,7 @@ class Comparison(NamedTuple):
     effects: list[Difference]
     """Too many creations or deletions. Nothing can undo them."""
     tolerated: list[Difference]
-    """Those that no operator can avoid after this fault, and those that are `unfinished`."""
+    """Differences that no operator can avoid after this fault, and the `unfinished` ones."""
 
 
 def compare(
@@ -177,7 +177,7 @@ def _of_objects(expected: Expected, view: View, ignore: Sequence[str]) -> list[D
 
 
 def _of_fields(key: Ref, wanted: Sequence[Fields], found: Sequence[Fields]) -> Iterator[Difference]:
-    """Objects with generated names are interchangeable, so their values are compared as sets."""
+    """The fields that differ. Objects with generated names are compared in any order."""
     for path in sorted({path for fields in (*wanted, *found) for path in fields}):
         old, new = (
             ", ".join(sorted(fields[path] for fields in group if path in fields))
@@ -204,7 +204,7 @@ def _is_harmless(path: str, expected: str, found: str) -> bool:
 
 
 def _of_effects(expected: Expected, view: View) -> Iterator[Difference]:
-    """Only more effects are wrong: an operator that has missed a state need not act on it."""
+    """The excess creations and deletions. Fewer are fine, as an operator may skip a state."""
     key = expected.key
     deletions, creations = view.deletions.get(key, 0), view.creations.get(key, 0)
     if deletions > expected.deletions and EFFECTS not in expected.masked:

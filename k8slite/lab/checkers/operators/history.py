@@ -74,7 +74,7 @@ def in_order(journal: j.Journal) -> Iterator[j.Record]:
 
 
 class History:
-    """What the records that were added so far tell. All times are those of the journal."""
+    """An operator's run, replayed from the records added so far. Times are the journal's."""
 
     def __init__(self) -> None:
         self.changes: list[Change] = []

@@ -143,7 +143,7 @@ def at_checkpoint(history: History, point: j.Checkpoint) -> Violated | None:
 def _violated_by(
     oracle: str, found: Sequence[d.Difference], also_shown: Sequence[d.Difference] = ()
 ) -> Violated:
-    """Name the gravest difference: a whole object before a field, and a status last."""
+    """The violation for the gravest difference: an object before a field, and a status last."""
     first = min(found, key=lambda each: (bool(each.path), each.path.startswith("status.")))
     others = f" (and {len(found) - 1} more)" if len(found) > 1 else ""
     signature = first.key.resource, "surplus" if first.kind == "creations" else first.kind
@@ -168,7 +168,7 @@ def _marks(obj: Obj | None) -> set[tuple[str, str]]:
 
 
 def _lost_update(history: History) -> Violated | None:
-    """Whether the operator has undone the other party's change of a conflict.
+    """The violation if the operator has undone the other party's change of a conflict.
 
     An operator may own all labels of its objects, and remove the new one after it has seen it. It
     has not seen it if the write is that of the conflict, has no resourceVersion, or keeps an older
@@ -189,7 +189,7 @@ def _lost_update(history: History) -> Violated | None:
 
 
 def _two_writers(history: History) -> Violated | None:
-    """Whether a former leader wrote while its successor, the second replica, was paused."""
+    """The violation if a former leader wrote while its successor, replica 2, was paused."""
     times = {(each.replica, each.event): each.t for each in history.processes}
     if (2, "resumed") not in times:
         return None
@@ -205,7 +205,7 @@ def _two_writers(history: History) -> Violated | None:
 
 
 def leftovers(history: History, ignore: Sequence[str]) -> list[d.Difference]:
-    """What the deletion since the last checkpoint has left of the workload and its children.
+    """The objects of the workload, and their children, that remain after the workload's deletion.
 
     A child is an object that the operator has made after its start, that names an object of the
     workload, and that the deletion has not changed. Others may be shared, or record the deletion.

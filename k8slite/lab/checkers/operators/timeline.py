@@ -27,7 +27,7 @@ HITS: Final = {
     "lagging-watch": "its watch gets no events for a while",
     "time-travel": "the answer is from the past",
 }
-"""What a fault means for a request that it hits."""
+"""The timeline's text for a request that a fault hits, by perturbation."""
 BEGINNINGS: Final = {
     "lagging-watch": "its watch gets no events for a while",
     "coalesced-events": "its watches get no events, and then end with 410",
@@ -35,7 +35,7 @@ BEGINNINGS: Final = {
     "silent-watch": "its watches fall silent",
     "time-travel": "its next lists come from the past",
 }
-"""What a fault means that begins without a request."""
+"""The timeline's text for the start of a fault that needs no request, by perturbation."""
 
 
 def timeline_of(journal: Journal, history: History, t: float, violation: str) -> list[Row]:

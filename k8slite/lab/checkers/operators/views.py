@@ -50,7 +50,7 @@ class Names(NamedTuple):
 
     @classmethod
     def learn(cls, ends: Sequence[Snapshot]) -> Names:
-        """Compare the names that several runs have used until their end."""
+        """Infer the stable names and the prefixes of random names from several runs' end states."""
         used = [
             {ref for ref, obj in end.by_uid.values() if "generateName" not in obj["metadata"]}
             for end in ends

@@ -19,7 +19,7 @@ from k8slite.lab.journal.verdict import Cause, Check, Measurement, Subject
 
 WRITES_MIN: Final = 10
 SENT_SHARE_MIN: Final = 0.8
-"""Of the requests that were due. A runner that falls further behind has measured itself."""
+"""The least share of its due requests that a load must send, or the runner was the bottleneck."""
 NEAR_SECONDS: Final = 1.0
 
 

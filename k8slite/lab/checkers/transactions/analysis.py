@@ -23,7 +23,7 @@ class Analysis:
         targets = {edge >> KIND_BITS for edges in graph.values() for edge in edges}
         self.has_dependencies = bool(targets)
         self.conflicting = sum(bool(graph[node]) for node in targets if node < len(calls))
-        """How many transactions must follow one and precede one, as those of a cycle do."""
+        """How many transactions have both an incoming and an outgoing dependency."""
         add_orders(graph, calls, self.lists.committed)
         self._cycles = Cycles(self.lists, graph)
         self.kinds = [k for k in KINDS if k in self.lists.flaws or k in self._cycles.found]
@@ -33,7 +33,7 @@ class Analysis:
         self.undecided = [level for level in unbroken if level in self._cycles.undecided]
 
     def plainest(self, level: Level) -> Kind | None:
-        """Of the kinds that a level forbids, one whose example has the fewest transactions."""
+        """The forbidden kind of anomaly whose example has the fewest transactions, or None."""
         cycles = self._cycles.found
         forbidden = filter(level.forbids, self.kinds)
         return min(forbidden, key=lambda k: len(cycles[k]) if k in cycles else 2, default=None)

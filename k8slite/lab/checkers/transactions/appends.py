@@ -24,7 +24,7 @@ ATOMS: Final = frozenset({int, str})
 TOLD_MAX: Final = 12
 ENOUGH: Final = 100
 SHARE_MIN: Final = 0.1
-"""Fewer than `ENOUGH` transactions are almost nothing if they are at most this share."""
+"""A count below `ENOUGH` is negligible if it is also at most this share of the whole."""
 SMALL: Final = 20
 """A history with fewer commits is taken for an example, in which one dependency suffices."""
 
@@ -110,7 +110,7 @@ def _answers(asked: list[Any], answer: Any) -> bool:
 
 
 def _scoped(call: Call) -> Call:
-    """Keep apart the lists of calls that have a key of their own, as in `[key, transaction]`."""
+    """The call with its own key, if it has one, as a prefix of the keys of its lists."""
 
     def scoped(operations: list[Any]) -> list[Any]:
         return [[f, f"{call.key}/{key!r}", value] for f, key, value in operations]
@@ -122,7 +122,7 @@ def _scoped(call: Call) -> Call:
 
 
 def _repeated_append(calls: Sequence[Call]) -> str:
-    """An element must tell who appended it. That of a failed transaction may be tried again."""
+    """The error message if an element is appended to a key twice, failed appends aside; else ""."""
     lines: dict[tuple[Any, Any], int] = {}
     for call in calls:
         for f, key, element in call.value if call.outcome != "fail" else ():

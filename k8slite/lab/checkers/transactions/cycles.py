@@ -65,7 +65,7 @@ class Cycles:
         return any(map(level.forbids, (*self.found, *self._lists.flaws)))
 
     def _has_example(self, level: Level) -> bool:
-        """Like `breaks`, but a long cycle along a process often has a short one in real time."""
+        """Like `breaks`, but ignores long cycles of process order: real time often has shorter."""
         good = (k for k, cycle in self.found.items() if k.order != Order.PROCESS or len(cycle) == 2)
         return any(map(level.forbids, (*good, *self._lists.flaws)))
 
@@ -118,7 +118,7 @@ class Cycles:
     def _search(
         self, graph: Graph, edges: Sequence[Edge], wanted: Kind | None, *, is_split: bool = False
     ) -> None:
-        """Close `edges` to cycles, until a short one is of the `wanted` kind, or of any."""
+        """Search for a short cycle through one of `edges`, of the `wanted` kind or else of any."""
         for length_max in LENGTHS:
             paths, shortest = Paths(), math.inf
             for source, target, first in edges:
@@ -152,7 +152,7 @@ def _edges(graph: Graph, *kinds: int) -> list[Edge]:
 
 
 def _joined(cycle: Iterable[Step]) -> Cycle:
-    """A cycle of starts and commits as one of transactions."""
+    """Convert a cycle of starts and commits into the cycle of their transactions."""
     return [(node // 2, kind) for node, kind in cycle]
 
 

@@ -125,7 +125,7 @@ class Paths:
     def _extend(
         self, graph: Graph, layer: list[int], into: list[int], came: dict[int, Step], goal: int
     ) -> None:
-        """Follow the links if `into` is the layer itself, and otherwise the other edges."""
+        """Add the successors of `layer` to `into`: by links if both are one list, else by edges."""
         links = into is layer
         for node in layer:
             if goal in came:

@@ -39,7 +39,7 @@ class Versions:
         """The transaction of each element, unless it failed."""
         self.failed: dict[Atom, int] = {}
         self.followers: dict[Atom, Atom] = {}
-        """After an element, the next one that the same transaction appended."""
+        """For each element, the next one that the same transaction appended."""
         self.reads: list[Read] = []
         """In the order of invocation, and without the elements that are anomalies themselves."""
         self.updates: list[Read] = []
@@ -62,11 +62,11 @@ class Lists:
         self.flaws: dict[Kind, Flaw] = {}
         """The earliest of each kind."""
         self.committed = [call.outcome == "ok" for call in calls]
-        """Also true for an `info` of which an element was read. Other ones prove nothing."""
+        """Whether each transaction is known to have committed: it is `ok`, or was read from."""
         self.missing: list[int] = []
         """For each acknowledged append that the last read of its key lacks, its transaction."""
         self.lost: list[int] = []
-        """Those of `missing` for which that read is final."""
+        """The transactions of `missing` whose append is absent from a final read."""
         for index, call in enumerate(calls):
             self._add(index, call)
         for key, versions in self.keys.items():

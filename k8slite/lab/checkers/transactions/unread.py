@@ -28,7 +28,7 @@ from k8slite.lab.checkers.transactions.lists import Lists
 
 EFFORT_MAX: Final = 5_000_000
 PAIRS_MAX: Final = 500
-"""In one component. Each takes a level of recursion."""
+"""The most pairs of unread appends that are ordered in one component. Each recurses once."""
 
 Pair = tuple[int, int]
 
@@ -77,7 +77,7 @@ def _with(split: Graph, pairs: Sequence[Pair]) -> Graph:
 
 
 def _conflict(split: Graph, pairs: Sequence[Pair], paths: Paths) -> list[Step] | None:
-    """Order the pair that has the fewest possible orders, and then the rest."""
+    """A cycle if every order of the pairs makes one, or else None. Raises GaveUp."""
     if not pairs:
         return None
     chosen, orders = 0, [pairs[0], pairs[0][::-1]]
