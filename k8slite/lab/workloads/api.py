@@ -24,7 +24,7 @@ __all__ = ["ApiLoad"]
 CONFIG_MAPS: Final = KIND["configmaps"]
 NAMESPACES: Final = KIND["namespaces"]
 CLIENTS: Final = 3
-"""Each prefers another API server, so that a read can contradict a write through another one."""
+"""The number of clients. Each prefers another API server, so that the servers can disagree."""
 WATCH_SECONDS: Final = 10
 CLEAN_SECONDS: Final = 5.0
 
@@ -47,7 +47,7 @@ def _value(obj: Obj) -> str:
 
 
 def _is_key(obj: Obj) -> bool:
-    """Whether it is a register. Every namespace also gets the ConfigMap kube-root-ca.crt."""
+    """Whether a ConfigMap is a register, and not the kube-root-ca.crt of its namespace."""
     return bool(obj["metadata"].get("name", "").startswith("key-"))
 
 
@@ -60,7 +60,7 @@ class _ConfigMaps:
     async def _request(
         self, method: str, path: str, body: Any = None, content: str = JSON, *, but: int = 0
     ) -> Obj:
-        """The answer, or an empty one if its status is `but`."""
+        """Send a request, and return the response's object; {} for the status `but`."""
         data = None if body is None else orjson.dumps(body)
         try:
             response = await self._client.raw(method, path, data, content_type=content)

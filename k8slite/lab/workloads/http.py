@@ -19,10 +19,10 @@ from raftkv.base.http.client import Connection, ConnectionLost, encode_request
 __all__ = ["HttpLoad"]
 
 GOOD_REQUESTS: Final = 10
-"""So many in a row show that the proxies of the nodes know the Service."""
+"""How many requests must succeed in a row to show that the nodes' proxies know the Service."""
 HEADERS: Final = (("User-Agent", "k8slite-chaos"), ("Connection", "close"))
 EXHAUSTED: Final = (errno.EMFILE, errno.ENFILE, errno.EADDRNOTAVAIL, errno.ENOMEM)
-"""The runner has no descriptor, port or memory left, which says nothing about the Service."""
+"""The errors for a runner without descriptors, ports or memory. They are not the Service's."""
 _LABEL: Final = r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?"
 
 

@@ -36,7 +36,7 @@ INITIAL: Final = "initial"
 KEYS_MIN: Final = 8
 KEYS_MAX: Final = 256
 REQUESTS_PER_KEY: Final = 8
-"""Per second. With more, the linearizability of a stall gets expensive to check."""
+"""The requests per key and second. With more, the check of a stall gets expensive."""
 RETRY_SECONDS: Final = 0.2
 ATTEMPT_SECONDS: Final = 5.0
 CATCH_UP_SECONDS: Final = 20.0

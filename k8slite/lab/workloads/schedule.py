@@ -25,7 +25,7 @@ from k8slite.lab.workloads.workload import Failed, LoadClient, NotSent, Workload
 __all__ = ["TIMEOUT", "Sender", "due_times"]
 
 WAKEUPS_MAX: Final = 100
-"""Per second. At higher rates several requests are due at once, which saves processor time."""
+"""How often a second the sender wakes. At higher rates, several requests are due at once."""
 HELD_SECONDS_MIN: Final = 0.01
 """A shorter delay is the ordinary cost of starting a task."""
 TIMEOUT: Final = "no answer in time"
@@ -124,7 +124,7 @@ class Sender:
         self._record(result, sent, began, success)
 
     def _record(self, op: Op, sent: float, began: float, success: _Moment) -> None:
-        """Its latency is the time of its answer, or of the stall that it met if that is longer."""
+        """Journal a request. Its latency is that of its answer, or of a longer stall it met."""
         end, queue = self._journal.now(), self._queues[op.process]
         if op.outcome == "ok":
             queue.next_success.t, queue.next_success = end, _Moment()
@@ -134,7 +134,7 @@ class Sender:
 
 
 def _checked(op: object, method: str) -> Op:
-    """Refuse what a user's client returns if the journal could not be read again."""
+    """Raise if a user's client returned an `Op` that could not be read back from the journal."""
     if isinstance(op, Op) and isinstance(op.key, str) and isinstance(op.value, str | None):
         return op
     raise TypeError(f"{method} must return an Op whose key and value are text, not {op!r}")

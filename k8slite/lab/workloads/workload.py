@@ -141,7 +141,7 @@ class Workload(ABC):
     """
 
     kind: ClassVar[str]
-    """Its word in `load`."""
+    """The workload's key in `load`."""
     opens_early: ClassVar[bool] = False
     """Whether `open` needs no object of the setup, so that it can run while they get ready."""
     short: ClassVar[str] = ""
@@ -157,15 +157,15 @@ class Workload(ABC):
     concurrency: int = concurrency_option(64)
 
     def why_not(self, cluster: Abilities) -> str:
-        """Why it cannot run on such a cluster, or "" if it can."""
+        """Why the workload cannot run on a cluster with these abilities; "" if it can."""
         return ""
 
     @abstractmethod
     async def open(self, context: LoadContext) -> LoadClient:
-        """Make its client. Raises WorldError if an option names something that does not exist."""
+        """Make the load's client. Raises WorldError if an option names something missing."""
 
     def started(self, record: LoadStarted) -> LoadStarted:
-        """The record of its start, with what its checkers must know."""
+        """Return the journal record of the load's start, with what its checkers must know."""
         return record
 
     def checkers(self) -> Sequence[Checker]:

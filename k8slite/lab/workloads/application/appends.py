@@ -31,7 +31,7 @@ APPENDS_MAX: Final = 16
 GROUPS_PER_SECOND: Final = 10
 """Transactions start in groups, since short ones would otherwise hardly ever overlap."""
 KEYS_PER_READ: Final = 50
-"""In the end. etcd allows 128 operations in a transaction."""
+"""How many keys one final read covers. etcd allows 128 operations in a transaction."""
 KEYS_PER_RUN: Final = 1_000_000
 READ_SECONDS: Final = 15.0
 ROUND_SECONDS: Final = 0.5
@@ -111,13 +111,13 @@ class _AppendDriver(SettlingDriver):
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
         self._base = 0
-        """The keys of this run follow this number."""
+        """The keys of this run are greater than this number."""
         self._count = 0
         self._room: dict[int, int] = {}
         """The keys in use, with the number of appends that each has left."""
 
     async def survey(self, client: Client) -> tuple[Operation, Answer]:
-        """An earlier run's elements would look invented, so skip the keys that it has used."""
+        """Skip the keys that an earlier run has used, whose elements would look invented."""
         while True:
             base = self._base
             (read,) = _reads(range(base + 1, base + 1 + KEYS_PER_READ))
@@ -208,7 +208,7 @@ class _AppendDriver(SettlingDriver):
         return self.convergence.decide(reading, is_last=is_last), reading
 
     async def _record(self, reading: Reading, deciding: str) -> None:
-        """Read beside every pod, as their orders may differ, and last beside `deciding`."""
+        """Record final reads beside every pod, as their orders may differ; `deciding` last."""
         clients = [each for each in self.one_for_each_pod() if each.pod in reading.views]
         for read in self._all_reads():
             others = [each for each in clients if each.pod != deciding]

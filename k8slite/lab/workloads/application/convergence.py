@@ -18,7 +18,7 @@ __all__ = ["Convergence", "Reading", "State"]
 FRESH_SECONDS: Final = 0.75
 """The writes of the load's last moments met no fault, so a prompt system shows all of them."""
 PATIENCE_SECONDS: Final = 20.0
-"""For so long a silent pod, a second leader, or a follower that is ahead holds up the decision."""
+"""How long a silent pod, a second leader, or a follower that is ahead may delay the decision."""
 MARKINGS_MAX: Final = 3
 
 Values = AbstractSet[Any]
@@ -45,18 +45,18 @@ class Reading(NamedTuple):
     leader: str = ""
     """The pod that leads, if exactly one does."""
     is_whole: bool = True
-    """Whether every pod that serves clients has answered, and at most one leads."""
+    """Whether every pod that serves clients has answered, and at most one pod leads."""
 
 
 class _Write(NamedTuple):
     pod: str
     invoked: float
     certain: float = math.inf
-    """When it was acknowledged, or else first read."""
+    """When the write was acknowledged, or else first read."""
 
 
 class _Progress:
-    """When the writes that one view lacks last changed."""
+    """The writes that one view lacks, and when that set last changed."""
 
     def __init__(self, t: float, missing: Values) -> None:
         self.missing = missing
@@ -65,7 +65,7 @@ class _Progress:
         self._been_missing = set(missing)
 
     def update(self, t: float, missing: Values) -> None:
-        """A value counts once, since reads through a Service may alternate between replicas."""
+        """Note what is missing now. A value counts once, as reads may alternate replicas."""
         if arrived := self.missing - missing - self._been_there:
             self._been_there |= arrived
             self._changed = self._arrived = t
@@ -79,7 +79,7 @@ class _Progress:
 
 
 class Convergence:
-    """Is told the writes of a load and the readings after it, and says when to stop reading.
+    """Decides from a load's writes and the reads after it whether writes are late or lost.
 
     `steady`: for how long nothing must arrive before anything is called lost. `waits_out`: whether
     a loss is only declared at the limit.
@@ -94,7 +94,7 @@ class Convergence:
         self._markers: set[Any] = set()
         self._markings = 0
         self._progress: dict[str | None, _Progress] = {}
-        """Of each pod, and under None of all together."""
+        """The progress of each pod, and under None that of all pods together."""
         self._views: dict[str, Values] = {}
         self._heard: dict[str, float] = {}
         self._went_back = self._marked = -math.inf
@@ -143,7 +143,7 @@ class Convergence:
             self._progress.setdefault(key, _Progress(t, missing)).update(t, missing)
 
     def missing(self, pod: str | None = None) -> Values:
-        """What a pod lacked in the last reading. By default, what all of them did."""
+        """The values that a pod lacked in the last reading; by default, those that all lacked."""
         return self._progress[pod].missing
 
     def lags(self) -> dict[str, int]:

@@ -34,7 +34,7 @@ T = TypeVar("T")
 
 CLIENTS_PER_POD: Final = 2
 CLIENTS_MAX: Final = 12
-"""By default. An application with more pods than this still gets one client for each."""
+"""The cap on the default number of clients. Each pod gets at least one client all the same."""
 DECLARED: Final = ("operations", "writes", "checker")
 VALUE_MAX: Final = 2**30
 PODS_SECONDS: Final = 0.5
@@ -45,7 +45,7 @@ READY_SECONDS: Final = 30.0
 SILENT_SECONDS: Final = 10.0
 """For so long a client may crash or be silent at the start."""
 FOLLOWER_SECONDS: Final = 2.0
-"""A client that is refused for so long while others are served must be beside a follower."""
+"""A client that is refused this long while others are served is taken to be beside a follower."""
 FINAL_SECONDS: Final = 60.0
 """For so long the final state is read again, if that fails or writes are missing."""
 SURPLUS_SECONDS: Final = 0.05
@@ -72,17 +72,17 @@ class ApplicationLoad(w.Workload):
     """
 
     operations: ClassVar[Sequence[str]]
-    """The values of `f` in its histories."""
+    """The names of its operations, which are the values of `f` in its histories."""
     writes: ClassVar[Sequence[str]]
     """The operations that change the data. Only they show that a failover has ended."""
     conditional: ClassVar[Sequence[str]] = ()
     """The operations that a healthy application may refuse, such as a compare-and-set."""
     checker: ClassVar[type[HistoryChecker]]
-    """It judges the calls. Each of its options is set by the load's option of the same name."""
+    """The checker of its calls. Each option of the checker is set by the load's of that name."""
 
     opens_early: ClassVar = True
     yields: ClassVar = True
-    """Users' workloads have had these words since before they were built in."""
+    """A user's workload with the same `kind` replaces this one, which was built in later."""
 
     app: str = option(NAME, "its application in `apps` (default: the only one)", "")
     client: ClientProgram = option(CLIENT, "{run: COMMAND}, {image: IMAGE} or a ready-made one")
@@ -107,11 +107,11 @@ class ApplicationLoad(w.Workload):
         return operation.f in self.writes if hasattr(self, "writes") else operation.f != "read"
 
     def environment(self) -> Mapping[str, str]:
-        """More variables for its clients. Those that the user sets win."""
+        """Extra environment variables for the client programs. Those that the user sets win."""
         return {}
 
     def history_checker(self) -> HistoryChecker:
-        """Its checker, with the options that both have."""
+        """Make the load's checker, with the load's values for the options that both have."""
         names = [each.name for each in self.checker.options() if hasattr(self, each.name)]
         return self.checker(**{name: getattr(self, name) for name in names})
 
@@ -131,7 +131,7 @@ class ApplicationLoad(w.Workload):
         return ""
 
     def app_among(self, apps: Sequence[App]) -> App:
-        """Its application. Raises Invalid."""
+        """The application that this load names, or else the only one. Raises Invalid."""
         named = [app for app in apps if self.app in ("", app.name)]
         if len(named) == 1:
             return named[0]
@@ -145,7 +145,7 @@ class ApplicationLoad(w.Workload):
 
     @abstractmethod
     def driver(self) -> type[Driver]:
-        """The class of its client."""
+        """The subclass of `Driver` that chooses this load's operations."""
 
     async def open(self, context: w.LoadContext) -> w.LoadClient:
         world, stack, client = context.world, context.stack, self.client
@@ -205,7 +205,7 @@ class Driver(w.LoadClient):
         self.load, self._app, self._api = load, app, api
         self._has_followers = False
         self._failures = 0
-        """The calls since the last one that succeeded."""
+        """The number of calls that have failed since the last success."""
         self.last_value = 0
 
     # What a workload defines
@@ -329,7 +329,7 @@ class Driver(w.LoadClient):
             self.note(f"{self.app} refuses the clients of {pool.load} beside {pods}, {text}")
 
     async def _try_out_twice(self, client: Client) -> tuple[Operation, Answer]:
-        """The second time shows a program that ends after one answer, or answers twice."""
+        """Try a client out twice, to expose a program that answers only once, or twice."""
         operation, answer = await self.try_out(client)
         return await self.try_out(client) if answer.outcome == "ok" else (operation, answer)
 

@@ -73,7 +73,7 @@ class LockLoad(ApplicationLoad):
 
 
 class _Trial:
-    """Follows the faults, to tell for how long the lock must stay with its holder.
+    """Tracks faults, to tell for how long the lock must stay with its holder.
 
     A trial begins with a fault. It ends when the application refuses a rival although it is well
     again, since only then can it show that it has forgotten the holder.
@@ -99,7 +99,7 @@ class _Trial:
             (self._down.add if record.state == "unready" else self._down.discard)(record.name)
 
     def saw_new_leader(self, round_seconds: float) -> None:
-        """One more round tests the new leader. A longer hold would count towards its failover."""
+        """Let the trial last one more round. A longer hold would count towards the failover."""
         self._faults.clear()
         self._down.clear()
         self._not_before = trio.current_time() + round_seconds
@@ -129,7 +129,7 @@ class _LockDriver(Driver):
         self._takeovers: list[float] = []
         """The ages at which prolonged holds were lost to a rival."""
         self._orphan_until = -math.inf
-        """Until then a client that was replaced may have the lock."""
+        """The time until which a client that was replaced may still have the lock."""
         self._refusals: set[str] = set()
         """The errors with which the healthy application says that the lock is taken."""
 
@@ -186,11 +186,11 @@ class _LockDriver(Driver):
             self._expect_orphan()
 
     def _expect_orphan(self) -> None:
-        """A call with an unknown outcome can leave the lock with a client that is gone."""
+        """Note that a client that is gone may have the lock, as after an unknown outcome."""
         self._orphan_until = trio.current_time() + (2 * self.load.known_lease or ORPHAN_SECONDS)
 
     def _is_rejection(self, client: Client, operation: Operation, answer: Answer) -> bool:
-        """Nothing succeeds during a long hold, so there the error tells refusal from outage."""
+        """Whether an acquire was refused. During a long hold, only the error's text tells."""
         is_kept = self._is_held and self._trial.is_on
         if not (self._refusals and (is_kept or trio.current_time() < self._orphan_until)):
             return super()._is_rejection(client, operation, answer)
@@ -269,5 +269,5 @@ class _LockDriver(Driver):
 
 
 def _without_numbers(error: str) -> str:
-    """An error may name the holder, by a number or an id that changes."""
+    """The error without numbers and ids, which may name the holder and so change."""
     return re.sub(r"[-\w]*\d[-\w]*", "", error)

@@ -50,7 +50,7 @@ class ClientProgram:
 
     @property
     def arguments(self) -> list[str]:
-        """Empty for the command of its image. Raises Invalid if a library is missing."""
+        """The client's command; empty for the image's own. Raises Invalid without its library."""
         command = command_of(self.use) if self.use else self.run or self.command
         return arguments_of(command) if command else []
 

@@ -40,7 +40,7 @@ class Client:
     """Held while an operation is under way."""
     program: Program | None = None
     network: PodNetwork | None = None
-    """Where the program runs."""
+    """The network of the pod in which the program runs."""
     process: str = ""
     started: float = -math.inf
     early_among: Sequence[PodNetwork] = ()
@@ -55,7 +55,7 @@ class Client:
     """The standard error of its last program that has ended."""
 
     def complaint(self, load: str, what: object, hint: str) -> str:
-        """A sentence on what it did, followed by its output."""
+        """The error message for a client that misbehaved, followed by its standard error."""
         errors = self.program.errors if self.program else self.errors
         first = f"the client of {load} beside {self.pod.partition('/')[2]} {what} (hint: {hint})"
         return "\n".join([first, *["Its standard error:"] * bool(errors), *errors])
@@ -99,9 +99,9 @@ class Pool:
     is_write: Callable[[Operation], bool] | None = None
     clients: list[Client] = attrs.Factory(list)
     is_strict: bool = True
-    """Whether nonsense ends the run, as it does before the first fault."""
+    """Whether a malformed answer ends the run, as it does before the first fault."""
     start_seconds: float = 0.0
-    """The first operation of a program gets so much more time."""
+    """The extra time that the first operation of a program gets."""
     _pods: Sequence[PodInfo] = ()
     _networks: dict[str, PodNetwork] = attrs.Factory(dict)
     _lines: itertools.count[int] = attrs.Factory(lambda: itertools.count(1))
@@ -162,7 +162,7 @@ class Pool:
             self._write(each._replace(t=began), line)
 
     def doubt(self, reason: str, *, voids: bool = False, cause: Cause | None = None) -> None:
-        """Keep the history from passing, and if it `voids`, also from failing."""
+        """Record that the history must not pass, and with `voids` that it must not fail either."""
         self.journal.write(
             HistoryDoubted(self.journal.now(), self.load, reason, voids, cause or "")
         )
@@ -240,7 +240,7 @@ class Pool:
     async def _ask_early(
         self, client: Client, program: Program, operation: Operation, timeout: float
     ) -> Answer:
-        """A program may have tried to connect too early. So if it fails, another gets a chance."""
+        """Ask a program that started early. If it fails, stop it, so that a new one can try."""
         client.early_among, answer = (), Answer("info", error="the client started too early")
         with contextlib.suppress(Misbehaviour):
             answer = await program.ask(operation, stretched(timeout))
@@ -271,7 +271,7 @@ class Pool:
             self.journal.write(Note(self.journal.now(), text))
 
     async def _replace_after(self, client: Client, answer: Answer) -> None:
-        """After `info`, a late reply on the program's connection could answer the next request."""
+        """Stop the program after an `info`, since a late reply could answer the next request."""
         if answer.outcome == "info":
             await self._stop(client)
 
@@ -301,7 +301,7 @@ BUFFERS: Final = "it answered only when its input was closed: flush the output a
 
 
 def _reason(trouble: Misbehaviour) -> str:
-    """The error of a request. Errors are counted by their text, so it has no details."""
+    """The error text for a misbehaving client. It has no details, as errors are counted by text."""
     if isinstance(trouble, Silence):
         return "no answer in time"
     return "the client printed nonsense" if isinstance(trouble, Stray) else "the client crashed"

@@ -69,7 +69,7 @@ class Program:
 
     @property
     def is_new(self) -> bool:
-        """Whether it has not answered yet, and so may still be starting."""
+        """Whether the program has not answered yet, and so may still be starting."""
         return self._last is None
 
     @property
@@ -90,7 +90,7 @@ class Program:
         self._errors_ended.set()
 
     async def ask(self, operation: Operation, patience: float) -> Answer:
-        """Raises Misbehaviour."""
+        """Send an operation, and return the answer. Raises Misbehaviour."""
         self.check_quiet()
         with trio.move_on_after(patience) as waiting:
             with contextlib.suppress(trio.BrokenResourceError):  # its output says why
@@ -161,7 +161,7 @@ class Program:
         return False
 
     async def stop(self) -> None:
-        """Kill it with all that it has started. It must not act after its replacement has begun."""
+        """Kill the program and its children, so that it cannot act after its replacement began."""
         with trio.move_on_after(STOP_SECONDS, shield=True):
             await self._errors.aclose()
             await self._process.wait()

@@ -26,7 +26,7 @@ ONLY_ANSWERS: Final = (
 
 
 class Nonsense(ValueError):
-    """A line is no answer to its operation. The message says how to do better."""
+    """A client's line is not a valid answer to its operation. The message says what is."""
 
 
 class Operation(NamedTuple):
@@ -42,7 +42,7 @@ class Operation(NamedTuple):
 
     @property
     def line(self) -> str:
-        """Scripts may take it apart as text, so the order and the spaces never change."""
+        """The operation as a line of JSON. Order and spacing are fixed, as scripts rely on it."""
         fields = {"f": self.f, "key": self.key, "value": self.value}
         return json.dumps({name: each for name, each in fields.items() if each is not None})
 
@@ -61,7 +61,7 @@ class Answer(NamedTuple):
 
 
 def read_answer(line: bytes, operation: Operation) -> Answer:
-    """Raises Nonsense."""
+    """Parse a client's line as the answer to an operation. Raises Nonsense."""
     fields = _object(line)
     if fields is None:
         raise Nonsense(ONLY_ANSWERS)
@@ -91,7 +91,7 @@ def _object(line: bytes) -> dict[str, Any] | None:
 
 
 def _whole(value: Any) -> int | None:
-    """All values that the workloads write are whole numbers, which many stores return as text."""
+    """The value as a 64-bit integer, or None. Many stores return numbers as text."""
     if (isinstance(value, str) and NUMBER.fullmatch(value.strip())) or (
         isinstance(value, float) and value.is_integer()
     ):
@@ -100,7 +100,7 @@ def _whole(value: Any) -> int | None:
 
 
 def number_or_null(value: Any) -> int | None:
-    """The value of a register, or a message of a queue."""
+    """Read an answer's value as an integer, or None for null. Raises Nonsense for all else."""
     number = _whole(value)
     if number is None and value is not None:
         raise Nonsense('the answer needs a "value": the number, or null if there is none')
@@ -108,7 +108,7 @@ def number_or_null(value: Any) -> int | None:
 
 
 def token(value: Any) -> int | None:
-    """The fencing token of a lock, which need not have one."""
+    """Read the fencing token of a lock; None if it has none. Raises Nonsense."""
     number = _whole(value)
     if number is None and value is not None and value is not MISSING:
         raise Nonsense('the "value" of an acquire is its fencing token, a whole number, or absent')

@@ -28,7 +28,7 @@ __all__ = ["QueueLoad"]
 
 DEQUEUE: Final = Operation("dequeue", returns=protocol.number_or_null)
 ENQUEUES: Final = 0.6
-"""Their share of the operations. It is more than half, so that there are messages to lose."""
+"""The share of enqueues. It is more than half, so that there are messages to lose."""
 REPEATS_MAX: Final = 100
 """After so many deliveries in a row that are no progress, the queue will never be empty."""
 DELIVERIES_MAX: Final = 10

@@ -26,7 +26,7 @@ __all__ = ["RegisterLoad"]
 
 READS: Final = 0.5
 WRITES: Final = 0.3
-"""The shares of the operations. The others are compare-and-set."""
+"""The shares of reads and of writes among the operations. The rest are compare-and-set."""
 CALLS_PER_KEY: Final = 100
 UNKNOWN_WEIGHT: Final = 20
 """A write that may take effect at any time makes the search as hard as so many calls do."""
@@ -57,13 +57,13 @@ class _RegisterDriver(Driver):
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
         self._keys: list[int] = []
-        """Those that have been used. The last one is in use."""
+        """The keys that have been used. The last one is in use."""
         self._last_key = 0
         self._room = 0
         self._seen = 0
 
     async def survey(self, client: Client) -> tuple[Operation, Answer]:
-        """Only to see whether the client can say that a key is absent."""
+        """Read a key, only to see whether the client can say that a key is absent."""
         return _read(0), (await self.pool.peek(client, _read(0))).answer
 
     async def try_out(self, client: Client) -> tuple[Operation, Answer]:

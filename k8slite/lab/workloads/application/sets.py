@@ -66,7 +66,7 @@ class _SetDriver(SettlingDriver):
         self._is_ending = False
 
     async def survey(self, client: Client) -> tuple[Operation, Answer]:
-        """An earlier run's elements would hide the loss of equal ones, so ours are greater."""
+        """Read the set, and avoid an earlier run's elements, which would hide equal ones' loss."""
         answer = (await self.pool.peek(client, READ)).answer
         self._earlier.update(answer.value or ())
         self.avoid(answer.value or ())
@@ -88,7 +88,7 @@ class _SetDriver(SettlingDriver):
             self._healed.set()
 
     async def prepare(self) -> None:
-        """What has been read once cannot be merely late if it is missing in the end."""
+        """Read the set before the load: an element that was read once cannot be merely late."""
         await super().prepare()
         for found in (await self._read_among_writes()).values():
             self.convergence.saw(found, trio.current_time())

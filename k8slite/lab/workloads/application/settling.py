@@ -1,4 +1,4 @@
-"""What the workloads share whose writes may arrive late: the limit of the wait, and its end."""
+"""The base of workloads that wait at the end for late writes, with the limit of that wait."""
 
 from __future__ import annotations
 
@@ -34,11 +34,11 @@ class SettlingLoad(ApplicationLoad):
 
 
 class SettlingDriver(Driver):
-    """Writes unique numbers with one function, and follows their arrival."""
+    """Writes unique numbers with one operation, and tracks when the replicas have them."""
 
     load: SettlingLoad
     write: ClassVar[str]
-    """The function that writes a number."""
+    """The name of the operation that writes a number."""
     steady_seconds: ClassVar[float]
     """For so long nothing must arrive before anything is called lost."""
 
