@@ -23,8 +23,10 @@ __all__ = ["FaultEntry", "entries_of"]
 
 @attrs.frozen
 class FaultEntry:
-    """`others`: the hosts at the other end; empty for all. `loss`: the share of lost packets; 1 is
-    a partition. `delay`: in seconds.
+    """What a fault does to one host, as an entry of `faults` in the status.
+
+    `others` are the hosts at the other end; empty for all. `loss` is the share of lost packets,
+    where 1 is a partition. `delay` is in seconds.
     """
 
     host: str
@@ -62,7 +64,7 @@ def entries_of(
 
 
 def _links(fault: NetworkFault, flows: Sequence[Flow]) -> list[Flow]:
-    """The flows without their ways back, each with the target as its source."""
+    """The flows of a fault in one direction only, each with the target as its source."""
     if fault.direction == "from":
         return [Flow(flow.destinations, flow.sources) for flow in flows]
     return [f for at, f in enumerate(flows) if Flow(f.destinations, f.sources) not in flows[:at]]

@@ -24,7 +24,7 @@ __all__ = ["Handlers"]
 
 
 class Handlers:
-    """`handle` is for `control.serve`. `otherwise` gets the requests that are not about faults."""
+    """Answers control requests about faults, and passes all other requests to `otherwise`."""
 
     def __init__(
         self, injector: ServedInjector[Any], otherwise: control.Handler | None = None
@@ -45,7 +45,7 @@ class Handlers:
         }
 
     async def handle(self, request: Json) -> object:
-        """Raises control.Refused."""
+        """Answer a request, also one in the form of an earlier release. Raises control.Refused."""
         try:
             is_former = request.get("op") in FORMER_OPS
             return await self._route(present_form(request) if is_former else request)
@@ -90,7 +90,7 @@ class Handlers:
         return r.FaultRecord(injection=active.injection, faults=self._listed())
 
     async def _takeovers(self, request: r.WaitForTakeovers) -> r.Takeovers:
-        """Without standbys, nobody takes over."""
+        """Report no takeovers, as in a cluster without standbys."""
         return r.Takeovers(takeovers=(), faults=self._listed())
 
     async def _list(self, request: r.ListFaults) -> r.FaultList:

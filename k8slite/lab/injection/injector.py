@@ -23,7 +23,7 @@ from k8slite.lab.targets.resolution import Hit, NoTarget
 __all__ = ["Active", "Injector"]
 
 C = TypeVar("C")
-"""What stands for a component in one kind of cluster."""
+"""The type that represents a component in one kind of cluster."""
 
 ENDED_MAX: Final = 1000
 """How many faults are remembered after their end, with their evidence."""
@@ -35,13 +35,13 @@ class Active(Generic[C]):
 
     injection: Injection
     resolved: Resolved
-    """Without any hit if its mechanism finds the targets, as for pods and the API."""
+    """The fault with its targets, unless its mechanism finds them, as for pods and the API."""
     seed: int = 0
     owner: int | None = None
     began: float = attrs.field(factory=trio.current_time)
     until: float = math.inf
     held: dict[str, C] = attrs.field(factory=dict)
-    """The components that it still applies to. They can be healed one by one."""
+    """The components that the fault still holds, by name. They can be healed one by one."""
     counters: Counter[str] = attrs.field(factory=Counter)
     observed: list[str] = attrs.field(factory=list)
     """Evidence in words, such as "raftkv-1 (pid 7) was killed by SIGKILL"."""
@@ -61,30 +61,30 @@ class Active(Generic[C]):
 
     @property
     def hit(self) -> Hit:
-        """The part of its target that it still applies to."""
+        """The processes and nodes that the fault still holds."""
         whole = self.resolved.hit
         processes = tuple(each for each in whole.processes if each.name in self.held)
         return Hit(processes, tuple(n for n in whole.nodes if any(p.node == n for p in processes)))
 
     def update(self, **fields: Any) -> None:
-        """Change fields of its record."""
+        """Change fields of the fault's `Injection` record."""
         self.injection = attrs.evolve(self.injection, **fields)
 
     def note(self, *notes: str) -> None:
         self.update(notes=(*self.injection.notes, *notes))
 
     def last_for(self, seconds: float) -> None:
-        """Make it end so long from now, unless it is healed earlier."""
+        """Make the fault end this many seconds from now, unless it is healed earlier."""
         self.until = self.timer.deadline = trio.current_time() + seconds
         self.update(seconds=seconds)
 
     def heal(self) -> None:
-        """Make it end now. If it is still beginning, it ends right afterwards."""
+        """Make the fault end now. If it is still beginning, it ends right afterwards."""
         self.until = min(self.until, trio.current_time())
         self.timer.cancel()
 
     def release(self, components: Collection[str]) -> None:
-        """Stop applying to these components. Without any left, it ends."""
+        """Take these components out of the fault. Without any left, the fault ends."""
         self.held = {name: each for name, each in self.held.items() if name not in components}
         if not self.held:
             self.heal()

@@ -157,7 +157,7 @@ class HealFaults(Request[Healed]):
 
     id: int | None = None
     targets: tuple[Any, ...] = ()
-    """As scenarios write them."""
+    """The targets to heal, in the notation of scenarios."""
 
 
 @attrs.frozen(kw_only=True)

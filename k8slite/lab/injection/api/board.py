@@ -26,7 +26,7 @@ __all__ = ["FaultTable", "StoredFault"]
 
 STORE_SECONDS: Final = 5.0
 HITS_MAX: Final = 100
-"""Hits of a lasting fault are counted up to here, since each takes a write."""
+"""The most hits that are counted for a lasting fault, since each takes a write to the store."""
 _RECORD: Final = "record:"
 
 

@@ -103,7 +103,7 @@ class FaultHook:
         await self._injector.watches.hold(gate)
 
     async def _with_gate(self, request: Request, coming: Awaitable[Answer]) -> Answer:
-        """Every watch gets a gate, so that a fault also hits those that began before it."""
+        """The answer, with a gate if it is a watch, so that later faults can hit that watch."""
         answer = await coming
         if isinstance(answer, StreamResponse) and request_info(request).verb == "watch":
             answer.run = partial(self._watch, request, answer.content_type, answer.run)

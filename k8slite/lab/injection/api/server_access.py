@@ -46,7 +46,7 @@ class ServerAccess:
     handle: Handler
     """Answers a request as if there were no faults."""
     serve_as: Callable[[Request, User], Awaitable[Answer]]
-    """The same without authentication, authorization and audit."""
+    """Like `handle`, as a given user and without authentication, authorization and audit."""
 
     async def call(
         self, method: str, path: str, query: dict[str, str] | None = None, patch: Any = None

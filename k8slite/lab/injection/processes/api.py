@@ -31,9 +31,10 @@ LEASE_SECONDS: Final = 10.0
 
 
 class ApiFaults(Mechanism[Any]):
-    """`connect` makes an administrator's client, when the first fault needs it.
+    """The mechanism for faults of the API, which sends them to the API servers.
 
-    `nursery` renews the faults. It is None where the API server cannot outlive the injector.
+    `connect` makes an administrator's client when the first fault needs it. `nursery` renews the
+    faults, and is None where the API server cannot outlive the injector.
     """
 
     def __init__(self, connect: Callable[[], Client], nursery: trio.Nursery | None) -> None:
@@ -72,7 +73,7 @@ class ApiFaults(Mechanism[Any]):
             await trio.sleep(LEASE_SECONDS / 4)
 
     async def _update(self, active: Active[Any], method: str, target: str) -> None:
-        """Make a request that answers with faults. Without an answer, the last evidence stays."""
+        """Send a request, and take the fault's evidence from the answer if one comes."""
         with contextlib.suppress(Refused):
             for state in (await self._ask(method, target))["faults"]:
                 if state["id"] == self._names.get(active.id):
@@ -81,7 +82,7 @@ class ApiFaults(Mechanism[Any]):
                         active.heal()
 
     async def _ask(self, method: str, target: str, body: bytes | None = None) -> dict[str, Any]:
-        """Raises Refused."""
+        """Send a request to the API, and return the decoded response. Raises Refused."""
         try:
             with trio.fail_after(ANSWER_SECONDS):
                 response = await self._client().raw(method, target, body)

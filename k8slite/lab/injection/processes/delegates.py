@@ -23,7 +23,7 @@ class OnPods(Mechanism):
         self._ending: dict[int, trio.Event] = {}
 
     async def prepare(self, *, disks: bool = False) -> None:
-        """Start that process, so that the first fault is on time and needs no API."""
+        """Start the injector of pods, so that the first fault is on time and needs no API."""
         await self.delegate.prepare(disks=disks)
 
     async def begin(self, active: Active) -> None:

@@ -19,7 +19,7 @@ __all__ = ["FaultyHost"]
 
 
 class FaultyHost(OsHost):
-    """The faults apply to all disks opened here. `counters` says how often each has acted."""
+    """A host whose disks and clock have faults. `counters` says how often each fault has acted."""
 
     def __init__(self, name: str = "", *, clock: Callable[[], float] = time.time) -> None:
         super().__init__(name, clock=self._skewed_time)
@@ -105,7 +105,7 @@ class _File:
         self._file.append(data)
 
     def sync(self) -> Coroutine[Any, Any, None]:
-        """Not a coroutine itself, so that it costs next to nothing without faults."""
+        """Sync the file, slowly under a fault. Not a coroutine, which saves time without one."""
         if self._host.syncs_are_slow:
             return self._host.slowly(self._file.sync)
         return self._file.sync()

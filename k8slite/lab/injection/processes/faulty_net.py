@@ -152,7 +152,7 @@ class FaultyNet(InheritingNet):
         return {key: count for key, count in {**self._counters, **shaped, **lost}.items() if count}
 
     def _count_drops(self) -> None:
-        """The kernel counts by socket, so drops at those that were closed meanwhile are missed."""
+        """Add up the packets that the filters dropped. Those of closed sockets are missed."""
         before, self._drops = self._drops, {}
         for fd, sock in self._own_sockets():
             inode = _socket_inode(fd)

@@ -18,7 +18,7 @@ __all__ = ["NodePower"]
 
 
 class NodePower(Mechanism):
-    """Killing a node unmounts its emptyDirs, which syncs them. So its disks lose power first."""
+    """Cuts the power of a node's disks, and then kills it: a kill alone would sync emptyDirs."""
 
     def __init__(self, cluster: SupervisorView, pods: PodFaults, processes: ProcessFaults) -> None:
         self._cluster, self._pods, self._processes = cluster, pods, processes

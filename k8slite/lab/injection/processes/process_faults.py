@@ -34,7 +34,7 @@ LOOK_AGAIN_SECONDS: Final = 0.005
 
 
 def summary_of(kept: SupervisedProcess) -> dict[str, Any]:
-    """A component before it is acted on: its pid or 0, and the fault that it `was` in."""
+    """A component's name, its pid or 0, and the fault that it `was` in before this one."""
     was = "kill" if kept.dead_until is not None else "pause" if kept.paused else ""
     return {"component": kept.name, "pid": kept.process.pid if kept.process else 0, "was": was}
 
@@ -69,7 +69,7 @@ class ProcessFaults(Mechanism):
         self._nursery.start_soon(self._follow, active)
 
     async def _follow(self, active: Active) -> None:
-        """Notice at once when others start a component, so that its node is not left silent."""
+        """Release the components that others start during a fault, and reconnect their nodes."""
 
         async def follow(kept: SupervisedProcess) -> None:
             while True:

@@ -54,7 +54,7 @@ class Shaper:
     def set(
         self, delay: float = 0.0, jitter: float = 0.0, rate: float | None = None, loss: float = 0.0
     ) -> None:
-        """`rate` is in bytes per second; None for no limit. `loss` is a share of the packets."""
+        """Change the link. `rate` is in bytes per second, or None. `loss` is a share of packets."""
         self._loss = loss
         self._delay, self._jitter, self._rate = delay, jitter, rate or math.inf
         changed, self._changed = self._changed, trio.Event()
@@ -137,6 +137,6 @@ async def relay(near: trio.SocketStream, far: trio.SocketStream, out: Shaper, ba
 
 
 async def _close(destination: trio.SocketStream, shaper: Shaper) -> None:
-    """The news that a connection has failed does not cross a partition either."""
+    """Close a stream once a packet gets through: a close does not cross a partition either."""
     await shaper.get_through()
     await destination.aclose()

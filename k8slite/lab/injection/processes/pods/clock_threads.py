@@ -58,7 +58,7 @@ class Stop(NamedTuple):
 
     @property
     def is_interruption(self) -> bool:
-        """Whether the tracer has asked for this stop, unlike that of SIGSTOP."""
+        """Whether the tracer's `interrupt` has caused this stop, and not a SIGSTOP."""
         return self.event == EVENT_STOP and self.signal == signal.SIGTRAP
 
 

@@ -100,7 +100,7 @@ class Tracer:
         self.settle()
 
     def settle(self) -> None:
-        """Bring all processes up to date. Those that resist are tried again the next time."""
+        """Give all processes their offsets. Those that fail are tried again the next time."""
         done = set[int]()
         for _ in range(ROUNDS_MAX):
             for pid in sorted(self._origins.keys() - done):
@@ -124,7 +124,7 @@ class Tracer:
         return True
 
     def _offset(self, container: str) -> int | None:
-        """None without a skew. Skews that add up to 0 are measured like any others."""
+        """A container's offset in nanoseconds; None without a skew, and 0 if skews cancel."""
         return self._offsets.get(container, self._offsets.get(""))
 
     def _adopt(self, pid: int, origin: Origin) -> None:
@@ -143,14 +143,17 @@ class Tracer:
             self._note_refusal(origin.container, error)
 
     def _on_birth(self, stop: threads.Stop) -> None:
-        """A child has its parent's vDSO, so it only needs renewals."""
+        """Note the origin of a new child. It has its parent's vDSO, so it only needs renewals."""
         with contextlib.suppress(OSError, KeyError):
             child = threads.born_at(stop)
             if int(threads.status_of(child)["Tgid"]) == child:
                 self._origins[child] = self._origin_of(stop.tid)
 
     def _origin_of(self, tid: int) -> Origin:
-        """Raises OSError and KeyError. A child's first stops can come before that of its parent."""
+        """The origin of a thread's process, or else of its parent. Raises OSError and KeyError.
+
+        A child's first stops can come before that of its parent.
+        """
         if tid not in self._origins:
             status = threads.status_of(tid)
             pid = int(status["Tgid"])
@@ -160,7 +163,7 @@ class Tracer:
         return self._origins[tid]
 
     def _on_exec(self, stop: threads.Stop) -> None:
-        """The new program has a single thread, which has not begun yet."""
+        """Skew the clock of a new program, whose single thread has not begun yet."""
         is_unmeasured = False
         with contextlib.suppress(OSError, KeyError):
             name = self._origin_of(stop.tid).container
@@ -222,7 +225,7 @@ class Tracer:
             yield vdso
 
     def _note_refusal(self, container: str, error: OSError) -> None:
-        """Other errors come from processes that have just ended, or that are tried again."""
+        """Note why the kernel denies access to a container. Other errors are temporary."""
         if isinstance(error, BlockingIOError):
             self._refused[container] = str(error)
         elif isinstance(error, PermissionError):

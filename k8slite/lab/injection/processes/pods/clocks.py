@@ -30,7 +30,7 @@ SENTENCES_MAX: Final = 6
 SKEWED: Final = "clocks skewed"
 MISSED: Final = "not skewed in"
 ALL: Final = ""
-"""Among the names of containers: all that have no entry of their own."""
+"""The container name that stands for all containers without an entry of their own."""
 LATE_WITH_CRI: Final = (
     "with the runtime cri, containers and commands that start later are skewed only after a moment"
 )
@@ -177,7 +177,7 @@ async def _start(runtime: Path, uid: str) -> _Tracer:
 
 
 async def _ask(process: trio.Process, request: Mapping[str, object]) -> _Answer:
-    """A tracer that does not answer is killed, so that the next `apply` replaces it."""
+    """Send a tracer a request. One that does not answer is killed, and `apply` replaces it."""
     assert process.stdio is not None
     with trio.move_on_after(ANSWER_SECONDS, shield=True):
         with contextlib.suppress(trio.BrokenResourceError):

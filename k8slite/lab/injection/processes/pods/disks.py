@@ -168,7 +168,7 @@ class PodDisks:
         return [pod for pod in (owner, *others) if table.containers_of(pod)]
 
     def _discard_unused(self) -> None:
-        """An emptyDir goes with its pod."""
+        """Discard the disks whose directories are gone, as an emptyDir goes with its pod."""
         for disk in disks.disks_in(self._home):
             if not disk.directory.exists():
                 disk.discard()

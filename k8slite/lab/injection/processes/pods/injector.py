@@ -50,7 +50,7 @@ __all__ = ["run_injector"]
 log = logging.getLogger(__name__)
 
 RECONCILE_SECONDS: Final = 0.5
-"""Finds what has no event, such as a proxy that has restarted."""
+"""How often to reconcile without an event, to notice such things as a restarted proxy."""
 GATHER_SECONDS: Final = 0.02
 
 
@@ -178,7 +178,7 @@ class _PodInjector:
         ended.set()
 
     async def _forget_back_off(self, pod: PodInfo) -> None:
-        """The end of a container is not its own failure if a fault has caused it."""
+        """Have the kubelet reset a pod's back-off, since a fault has ended its containers."""
         path = kubelet_socket(self._cluster.context.layout, pod.node)
         with trio.move_on_after(API_SECONDS), suppress(control.NotRunning, control.Refused):
             await control.request(path, ForgetBackOff(pod.uid))

@@ -17,10 +17,10 @@ class KnownPods:
 
     def __init__(self, informer: Informer) -> None:
         self.nodes: Sequence[Obj] = ()
-        """Needed only by selectors for the labels of nodes."""
+        """The Node objects, which only selectors for the labels of nodes need."""
         self._informer = informer
         self._starting: dict[str, Obj] = {}
-        """What kubelets have told, by uid."""
+        """The pods that kubelets have announced as starting, by uid."""
         informer.add_handler(self._changed)
 
     def all(self) -> list[PodInfo]:

@@ -37,7 +37,7 @@ class Ledger:
         self._file = channel.state_file(layout)
         self.faults: dict[int, AimedFault] = {}
         self.counters = counters
-        """A fault has taken effect once one of its counters is above 0."""
+        """The counters of each fault. A fault has taken effect once one of them is above 0."""
         self.observed: defaultdict[int, list[str]] = defaultdict(list)
         """Evidence in words, which follows the counters."""
         self.stopped = channel.stopped_processes(layout)

@@ -88,7 +88,7 @@ class PodMechanism(abc.ABC, Generic[E]):
 
     @classmethod
     def of(cls, effect: E) -> type[Self]:
-        """This class. The call is a type error unless the effect is one of its family."""
+        """Return this class. The call makes mypy check that the effect is of its family."""
         return cls
 
     async def check(self, part: Part[E]) -> list[str]:

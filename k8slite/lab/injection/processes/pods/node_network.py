@@ -93,7 +93,7 @@ class _Node:
         self._traffic = traffic
         self._written: dict[int, list[str]] = {}
         self._held: list[_Judged] = []
-        """A heap."""
+        """The delayed packets, as a heap by the time at which they are due."""
         self._order = itertools.count()
         self._running = trio.CancelScope()
         with namespaces.inside(netns):

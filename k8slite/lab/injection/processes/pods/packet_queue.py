@@ -27,13 +27,13 @@ MESSAGE_HEADER: Final = struct.Struct("=IHHII")
 BODY_START: Final = MESSAGE_HEADER.size + 4
 
 COPIED_BYTES: Final = 400
-"""Enough for all headers and the question of a DNS message."""
+"""How much of a packet is copied: enough for all headers and the question of a DNS message."""
 PACKETS_MAX: Final = 20_000
 """The kernel drops packets while a queue holds this many."""
 BUFFER_BYTES: Final = 4 << 20
 READS_MAX: Final = 128
 VERDICTS_MAX: Final = 64
-"""In one write, which must fit the socket's buffer."""
+"""The most verdicts in one write, which must fit the socket's buffer."""
 
 
 class Queued(NamedTuple):

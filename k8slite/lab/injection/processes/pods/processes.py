@@ -16,7 +16,7 @@ from k8slite.lab.targets.pods import PodInfo
 __all__ = ["Container", "ProcessTable", "send"]
 
 CRI_ID: Final = re.compile(r"[\w-]+://[0-9a-f]{64}")
-"""Anybody can write a pod's status, and a shorter id could match the cgroups of other programs."""
+"""A full container id. Anybody can write a status, and a short id could match other cgroups."""
 
 
 class Container(NamedTuple):
@@ -47,7 +47,7 @@ class ProcessTable:
         return pid in self._states
 
     def is_stopped(self, pid: int) -> bool:
-        """A process whose clock is skewed is traced, and so has a state of its own."""
+        """Whether a process is stopped, by a signal or by the tracer that skews its clock."""
         return self._states.get(pid) in (b"T", b"t")
 
     def is_below_stopped(self, pid: int, ours: Collection[int]) -> bool:
@@ -95,7 +95,7 @@ class ProcessTable:
             yield from self._descendants(child)
 
     def _by_cgroup(self, pod: PodInfo) -> list[Container]:
-        """A runtime behind CRI has shims of its own, but names each cgroup after its container."""
+        """The running containers of a pod behind CRI, found by the ids in their cgroups' names."""
         status = pod.obj.get("status", {})
         running = {
             each["containerID"].rpartition("/")[2]: each["name"]

@@ -26,7 +26,7 @@ class ConnectionResets(PodMechanism[Resets]):
     def __init__(self, cluster: PodCluster) -> None:
         super().__init__(cluster)
         self._repeating: dict[int, trio.CancelScope] = {}
-        """By the id of the fault, which has only one part."""
+        """The scope of each fault's repeating task, by fault id. A fault has only one part."""
         self._turn = trio.Lock()
 
     async def begin(self, part: Part[Resets], rng: random.Random) -> None:

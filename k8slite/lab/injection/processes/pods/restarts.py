@@ -35,7 +35,7 @@ WAIT_SECONDS: Final = 34.0
 
 
 class Restarts(PodMechanism[ShutDown]):
-    """A restart has begun when the containers have ended. So restarts in a row are rolling."""
+    """Shuts pods down gracefully. Beginning waits for that, so restarts in a row are rolling."""
 
     async def check(self, part: Part[ShutDown]) -> list[str]:
         if not part.pods:
@@ -66,7 +66,7 @@ class Restarts(PodMechanism[ShutDown]):
         ]
 
     async def apply(self, parts: Sequence[Part[ShutDown]]) -> None:
-        """Nothing: the injector itself keeps the containers from starting."""
+        """Do nothing: the injector itself keeps the containers from starting."""
 
     async def _shut_down(self, fault_id: int, pod: PodInfo, ended: trio.Event) -> None:
         path, began = kubelet_socket(self.cluster.context.layout, pod.node), time.time()

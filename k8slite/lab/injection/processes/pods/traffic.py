@@ -47,7 +47,7 @@ CHAINS: Final = {hook: f"K8SLITE-CHAOS-{hook}" for hook in ("PREROUTING", "FORWA
 REQUESTS, OTHERS = QUEUES = (4100, 4101)
 """The queue's number tells what only conntrack knows: whether the sender is the client."""
 MARK: Final = 0x20_0000
-"""On the packets that the injector sends in place of others. They have been judged already."""
+"""The firewall mark of the injector's replacement packets, which are not judged again."""
 SKIP_OURS: Final = f"-A {CHAINS['POSTROUTING']} -m mark --mark {MARK}/{MARK} -j RETURN"
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
@@ -103,7 +103,7 @@ class Filter:
         return None
 
     def is_peer(self, address: bytes, port: int) -> bool:
-        """Whether the fault lies between its pods and this address, if that is no peer's pod."""
+        """Whether an address that is not a peer pod's counts as a peer of this fault."""
         if not self.fault.has_peers:
             return True
         parsed = ipaddress.ip_address(address)

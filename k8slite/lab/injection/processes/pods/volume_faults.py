@@ -105,7 +105,7 @@ class VolumeFaults(PodMechanism[VolumeEffect]):
             raise NoTarget(f"{pod.key}: {reason}")
 
     async def _wait_until_down(self, pods: Sequence[PodInfo]) -> None:
-        """A runtime still cleans up after a kill, and a large process takes time to end."""
+        """Wait until the killed containers have ended. Raises NoTarget if they do not in time."""
         with trio.move_on_after(END_SECONDS):
             while any(map(self.cluster.list_processes().containers_of, pods)):
                 await trio.sleep(POLL_SECONDS)

@@ -31,9 +31,9 @@ class Volumes(NamedTuple):
     """The volumes of a pod."""
 
     own: tuple[Volume, ...] = ()
-    """Those on a disk that are the cluster's own."""
+    """The volumes on a disk that lie in the cluster's directory."""
     foreign: tuple[str, ...] = ()
-    """The names of all others on a disk."""
+    """The names of the other volumes on a disk."""
     in_memory: tuple[Path, ...] = ()
 
 
@@ -74,6 +74,6 @@ async def find_volumes(api: Api, layout: Layout, pod: Obj) -> Volumes | None:
 
 
 def _is_own(path: Path, layout: Layout) -> bool:
-    """Anybody can write a PersistentVolume, so only its path says whose it is."""
+    """Whether a path is one of the cluster's volumes. Anybody can write a PersistentVolume."""
     is_ours = path.parent == layout.volumes and VALID_NAME.fullmatch(path.name)
     return bool(is_ours) and not path.is_symlink()
