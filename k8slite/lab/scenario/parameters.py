@@ -24,7 +24,7 @@ __all__ = ["PARAMETERS", "Parameters", "allowing_references", "text_of"]
 NAME: Final = r"[A-Za-z_][-\w]*"
 START: Final = "$(params."
 REFERENCE: Final = re.compile(r"(\$?)\$\(params\.([^()\s]*)(\)?)")
-"""With a second dollar sign it is no reference, but stands for the text of one."""
+"""Matches `$(params.NAME)`. A second dollar sign escapes the reference."""
 SWITCHES: Final = {"true": True, "on": True, "yes": True, "false": False, "off": False, "no": False}
 
 _SCALAR: Final = {"type": ["string", "number", "boolean"]}
@@ -67,7 +67,7 @@ def _plain(value: Any) -> Any:
 
 
 def _like(default: Any, text: str) -> Any:
-    """The value that was set, in the type of the default."""
+    """Parse the text of a setting as a value of its default's type. Raises Invalid."""
     if isinstance(_plain(default), bool):
         if text.lower() not in SWITCHES:
             raise Invalid(f"must be true or false like its default, not {shown(text)}")
@@ -87,7 +87,7 @@ def _scalar(value: Any) -> Any:
 
 
 def _choices_of(written: Any) -> dict[str, tuple[Any, Mapping[str, Any]]]:
-    """By its text, each allowed value with the settings that follow from it."""
+    """A parameter's allowed values by their text, each with the settings that it implies."""
     if not isinstance(written, Mapping | list | tuple) or not written:
         raise Invalid("must be a list of values, or a mapping from each value to its settings")
     if not isinstance(written, Mapping):

@@ -17,7 +17,7 @@ __all__ = ["documents_of", "passwords_of", "shown_expectation", "shown_parameter
 
 
 def documents_of(scenario: Scenario) -> list[Any]:
-    """All that `Passwords` must be given to know those of a scenario."""
+    """The documents in which `Passwords` finds all passwords of a scenario."""
     return [mapping_of(scenario), dict(scenario.parameters), {"password": scenario.passwords}]
 
 

@@ -20,7 +20,7 @@ _SCHEMA: Final = {"type": "string", "pattern": _PATTERN}
 
 
 class Range(float):
-    """Seconds that are not drawn yet. As a number, it is the least that can be drawn."""
+    """A duration that is still to be drawn. Its value as a float is the lower bound."""
 
     most: float
 

@@ -58,7 +58,7 @@ class Scenario:
     parameters: tuple[tuple[str, str], ...] = option(
         PARAMETERS, "names with their defaults, used as $(params.NAME); --set overrides them", ()
     )
-    """Those that were set, each with its value. All values are already in the other fields."""
+    """The name and value of each parameter that was set. The other fields already have them."""
     plugins: tuple[str, ...] = option(
         list_of(TEXT), "Python files with your own faults, workloads and checkers", ()
     )
