@@ -27,7 +27,7 @@ OF_PROCESSES: Final = {
     "time-travel": (("kill", "start"), ""),
     "zombie-leader": (("pause",), "resume"),
 }
-"""The methods of an `Operator` that a fault calls when it fires, and the one when it ends."""
+"""By perturbation, the `Operator` methods to call when it fires, and the one when it ends."""
 POLL_SECONDS: Final = 0.02
 ANSWER_SECONDS: Final = 3.0
 

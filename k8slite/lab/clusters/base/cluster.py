@@ -68,7 +68,7 @@ class Cluster(Objects):
     spec: ClusterSpec = attrs.field(repr=False)
     layout: Layout = attrs.field(repr=False)
     operators: list[Operator] = attrs.field(init=False, factory=list, eq=False, repr=False)
-    """Those that `run_operator` has started."""
+    """The operators that `run_operator` has started."""
     _kept: threading.Event = attrs.field(init=False, factory=threading.Event, eq=False, repr=False)
     _rest: Rest = attrs.field(init=False, eq=False, repr=False)
 
@@ -301,7 +301,10 @@ class Cluster(Objects):
 
 
 def _wait_for_webhooks(operator: Operator) -> None:
-    """One that works without listening is let go: calls of its webhooks then say what is wrong."""
+    """Wait until an operator listens for its webhooks. Raises WaitFailed if it fails.
+
+    One that works without listening is not an error: calls of its webhooks then say what is wrong.
+    """
     earlier, deadline = len(operator.requests()), time.monotonic() + START_SECONDS
     while operator.webhook_problem and operator.returncode is None and time.monotonic() < deadline:
         with contextlib.suppress(TimeoutError):

@@ -71,7 +71,7 @@ def _build(kustomization: Path) -> list[Obj]:
 
 
 def _listed(kustomization: Path) -> list[Obj]:
-    """Without kustomize, only a list of files can be read."""
+    """The objects of a kustomization that only lists files. Raises ValueError for any other."""
     try:
         settings = yaml_codec.load(read_config(kustomization))
         files = [kustomization.parent / each for each in settings["resources"]]

@@ -68,7 +68,7 @@ class Operator:
         surroundings: contextlib.AbstractContextManager[Surroundings] | None = None,
     ) -> None:
         self.user = user
-        """The name under which the API server knows it."""
+        """The user name under which the API server knows the operator."""
         self.kubeconfig = Path(environment["KUBECONFIG"])
         self.log = log
         """The file with its standard output and error. It is deleted with the cluster."""
@@ -96,22 +96,22 @@ class Operator:
 
     @property
     def pid(self) -> int:
-        """The id of its latest process, and of its process group."""
+        """The id of the operator's latest process, which is also that of its process group."""
         assert self._process is not None, "run_operator has started it"
         return self._process.pid
 
     @property
     def returncode(self) -> int | None:
-        """None while it runs; negative if a signal has ended it."""
+        """The exit code; None while the operator runs, and negative if a signal has ended it."""
         return None if self._process is None else self._process.poll()
 
     @property
     def has_failed(self) -> bool:
-        """Whether it has ended with an error that the test neither caused nor waited for."""
+        """Whether the operator has ended with an error that the test did not cause or await."""
         return not self._end_is_expected and (self.returncode or 0) > 0
 
     def start(self) -> None:
-        """Start it, unless it runs. Raises OSError."""
+        """Start the operator, unless it runs. Raises OSError."""
         if self._process is not None and self.returncode is None:
             return
         self.kill()  # what the last process has left of its group
@@ -147,7 +147,7 @@ class Operator:
         return self.returncode
 
     def kill(self) -> None:
-        """End it at once, as a crash would (SIGKILL)."""
+        """End the operator at once, as a crash would (SIGKILL)."""
         self._signal(signal.SIGKILL)
         self.surroundings.rank(0)
         guard, self._guard = self._guard, None
@@ -158,27 +158,27 @@ class Operator:
             self._process.wait()
 
     def close(self) -> None:
-        """Kill it for good, as the end of its cluster or test does."""
+        """Kill the operator for good, as the end of its cluster or test does."""
         self.kill()
         self._stack.close()
 
     def restart(self) -> None:
-        """Kill it and start it again."""
+        """Kill the operator and start it again."""
         self.kill()
         self.start()
 
     def pause(self) -> None:
-        """Freeze it (SIGSTOP)."""
+        """Freeze the operator (SIGSTOP)."""
         self._signal(signal.SIGSTOP)
         self.surroundings.rank(0)
 
     def resume(self) -> None:
-        """Let it go on after `pause`."""
+        """Let the operator continue after `pause`."""
         self._signal(signal.SIGCONT)
         self.surroundings.rank(self._started_ns)
 
     def wait(self, timeout: Duration = 30.0) -> int:
-        """Wait until it ends by itself; return its exit code. Raises TimeoutError."""
+        """Wait until the operator ends by itself; return its exit code. Raises TimeoutError."""
         assert self._process is not None, "run_operator has started it"
         self._end_is_expected, seconds = True, seconds_of(timeout, endless=True)
         try:
@@ -260,7 +260,7 @@ def _request_of(event: dict[str, Any]) -> Request:
 
 
 def _arguments_of(command: Command, path: str, cwd: str | os.PathLike[str] | None) -> list[str]:
-    """A line goes to the shell only if it needs one, which would hide the program's exit."""
+    """The argv of a command. Only a line that needs a shell gets one, as it hides the exit."""
     if not isinstance(command, str):
         words = [os.fspath(word) for word in command]
     elif re.search(r"[|&;<>()$`*?~#\n]|^\s*\w+=", command):

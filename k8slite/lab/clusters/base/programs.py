@@ -10,5 +10,5 @@ __all__ = ["find_program"]
 
 
 def find_program(name: str) -> str | None:
-    """Its path, on PATH or beside the Python interpreter."""
+    """The path of a program, on PATH or beside the Python interpreter; None if it is missing."""
     return shutil.which(name) or shutil.which(name, path=str(Path(sys.executable).parent))

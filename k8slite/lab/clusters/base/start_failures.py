@@ -12,7 +12,10 @@ OUTPUT_CHARACTERS: Final = 20_000
 
 
 class Cause(NamedTuple):
-    """`needs`: what the operator lacks, if namespaces of its own would provide that."""
+    """A known reason why an operator fails to start: a pattern in its output, and advice.
+
+    `needs` is what the operator lacks, if namespaces of its own would provide that.
+    """
 
     pattern: str
     advice: str

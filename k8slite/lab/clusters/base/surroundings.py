@@ -25,12 +25,15 @@ CERTIFICATES: Final = Path("k8s-webhook-server/serving-certs")
 """Where controller-runtime looks for tls.crt and tls.key, below the temporary directory."""
 ACCOUNT_DIRECTORY: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
 MANAGER_PORTS: Final = (8080, 8081, 8443, 9443)
-"""Those of Kubebuilder's metrics, probes and webhooks. They are free whatever the machine runs."""
+"""Kubebuilder's ports for metrics, probes and webhooks. An isolated operator finds them free."""
 
 
 @attrs.frozen
 class Surroundings:
-    """`ports`: that of the process for each NAMESPACE/NAME:PORT whose webhooks it serves."""
+    """The webhook ports and the namespaces of one operator.
+
+    `ports` has the process's port for each NAMESPACE/NAME:PORT whose webhooks it serves.
+    """
 
     ports: Mapping[str, int] = attrs.field(factory=dict)
     namespaces: Namespaces | None = None
@@ -48,7 +51,7 @@ class Surroundings:
         return {*self.ports.values()} - {port for _, port in listeners(inside)}
 
     def rank(self, started_ns: int) -> None:
-        """Of the processes that serve a webhook, the youngest is called. 0: it does not run."""
+        """Record when the process started, or 0 if it is down. Webhooks call the youngest."""
         if self._file is not None:
             with contextlib.suppress(FileNotFoundError):  # the cluster has ended
                 os.utime(self._file, ns=(0, started_ns))

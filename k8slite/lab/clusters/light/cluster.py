@@ -240,7 +240,7 @@ def _wait_ready(name: str, channel: socket.socket) -> None:
 
 
 def _end(forked: _Forked) -> None:
-    """The process deletes its directory when the channel ends, unless it is dead or hangs."""
+    """Close a cluster's channel, so that it deletes itself. Delete it here if that fails."""
     layout, channel = forked.cluster.layout, forked.channel
     with channel, contextlib.suppress(OSError):
         channel.settimeout(END_SECONDS)

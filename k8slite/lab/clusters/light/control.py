@@ -21,7 +21,7 @@ Message = dict[str, Any]
 
 
 class Operations:
-    """`handle` is for `control.serve`."""
+    """Answers the control requests of a light cluster. Pass `handle` to `control.serve`."""
 
     def __init__(self, members: Members, nursery: trio.Nursery) -> None:
         self._members = members
@@ -35,7 +35,7 @@ class Operations:
         self._handle = route(routes, Handlers(self._injector, self._refuse).handle)
 
     async def handle(self, request: Message) -> object:
-        """Raises Refused."""
+        """Answer a request once the components have started. Raises Refused."""
         await self._members.wait_started()
         return await self._handle(request)
 

@@ -28,9 +28,10 @@ PATIENCE_SECONDS: Final = 10.0
 
 
 class LightNet(TcpNet):
-    """`inner`: the addresses that exist only in memory. `api`: a socket that listens already.
+    """A network that connects the addresses in `inner` through memory, and all others by TCP.
 
-    That socket stays open while the API server is killed, so the port cannot be lost.
+    `api` is the API server's listening socket. It stays open while that server is killed, so the
+    port cannot be lost.
     """
 
     def __init__(self, inner: Collection[Address], api: socket.socket | None = None) -> None:

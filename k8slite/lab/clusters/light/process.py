@@ -43,7 +43,7 @@ FIRST_PORT: Final = 26_000
 
 @attrs.frozen
 class Seed:
-    """What all clusters of one kind start from. `files`: by their paths in the directory."""
+    """The files and the store that new clusters with one spec are copied from."""
 
     spec: ClusterSpec
     files: Mapping[Path, bytes]

@@ -27,7 +27,7 @@ LOOK_AGAIN_SECONDS: Final = 0.1
 
 @contextmanager
 def disturb_api(components: Components, fault: Fault) -> Iterator[Observe]:
-    """As on a real cluster, the fault is switched by requests, which take a few milliseconds."""
+    """Keep an API fault on during the block. Switching takes a few milliseconds of requests."""
     active = Active[None](Injection(id=0, fault=fault, evidence=NOT_FIRED), Resolved(fault))
     host, ended = components.world.host(CLIENTS_HOST), trio.Event()
 

@@ -81,7 +81,7 @@ class _LinkFault:
     carries: Carries
     state: LinkState
     before: dict[Link, tuple[int, int]] = attrs.field(factory=dict)
-    """Its links, each with the segments that were sent and lost before the fault reached it."""
+    """The fault's links, each with the segments sent and lost before the fault reached it."""
 
     def evidence(self) -> Evidence:
         state = self.state

@@ -68,7 +68,7 @@ class SimNode:
         self.table: Table | None = None
         """The rules that its proxy wrote last. Like those of a kernel, they outlive the proxy."""
         self.pod_hosts: dict[str, PodInfo] = {}
-        """All pods that ever had a host here, by the name of that."""
+        """All pods that ever had a host on this node, by the name of that host."""
         self.held_pods: list[Callable[[PodInfo], bool]] = []
         """Tests for the pods whose containers a fault keeps from starting."""
         self._holds = self._pauses = 0
@@ -97,7 +97,7 @@ class SimNode:
         return self._runtime, self._runtime.network
 
     def power_off(self) -> None:
-        """Cut its power. It stays off until `release`."""
+        """Cut the node's power. It stays off until `release`."""
         self._holds += 1
         self.world.crash(self.host, power=True)
 
@@ -123,7 +123,7 @@ class SimNode:
         return []
 
     async def check(self) -> None:
-        """Nothing removes the rules here."""
+        """Do nothing, since nothing removes the proxy's rules in a simulation."""
 
     async def cleanup(self) -> None:
         self.table = None

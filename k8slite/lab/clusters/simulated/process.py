@@ -43,7 +43,7 @@ class SimProcess:
     node: str = ""
     zone: str = ""
     leave: Callable[[Any], Awaitable[None]] | None = None
-    """What it does before a graceful stop, given its handle."""
+    """Called with the component's handle before a graceful stop."""
     on_ready: Callable[[Any], None] | None = None
     on_bug: Callable[[SimProcess, Exception], None] | None = None
     """If it is set, a bug is reported to it and ends only this process."""
@@ -62,7 +62,7 @@ class SimProcess:
 
     @property
     def is_up(self) -> bool:
-        """Whether its process exists, be it starting, paused or shutting down."""
+        """Whether the process exists, even if it is starting, paused or shutting down."""
         return self.host.alive and (self._life is self.host.life or self.open is None)
 
     @property
@@ -72,7 +72,7 @@ class SimProcess:
 
     @property
     def state(self) -> str:
-        """The word that `k8slite status` has for it."""
+        """The state of the process, as `k8slite status` words it."""
         if not self.is_up:
             return "crashed" if self.errors and self.host.alive and not self.holds else "killed"
         if self.host.paused:
@@ -131,7 +131,7 @@ class SimProcess:
                 await trio.sleep(RESTART_SECONDS)
 
     async def _run_once(self) -> None:
-        """Run it until it is terminated. One that is not ready yet is simply cancelled."""
+        """Run the component until it is terminated. One that is not ready is just cancelled."""
         assert self.open is not None
         life = self._life = self.host.life
         self._handle = None

@@ -41,8 +41,10 @@ class Routes:
         return await self._pod(self._endpoint(address))
 
     def _endpoint(self, address: Address) -> str:
-        """The IP address of a pod behind this one, or without a rule the address itself. A host
-        that is no node uses the rules of the first node that has some."""
+        """The IP of a pod behind a Service's address, or without a rule the address's own IP.
+
+        A host that is not a node uses the rules of the first node that has some.
+        """
         nodes = [self._own_node] if self._own_node else self._components.nodes.values()
         table = next((n.table for n in nodes if n.host.alive and n.table is not None), {})
         for port in table.values():

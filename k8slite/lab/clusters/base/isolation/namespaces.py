@@ -29,14 +29,17 @@ class CannotIsolate(OSError):
 
 
 class Namespaces(NamedTuple):
-    """`pid`: a process in them. `proxy`: the machine's port at which CONNECT leads into them."""
+    """The network and mount namespaces of one operator.
+
+    `pid` is a process in them. `proxy` is the machine's port at which HTTP CONNECT leads into them.
+    """
 
     pid: int
     proxy: int
 
     @property
     def prefix(self) -> list[str]:
-        """The words that make a command run in them."""
+        """The arguments to put before a command so that it runs in these namespaces."""
         return [*COMMAND, "enter", str(self.pid)]
 
 
@@ -91,7 +94,7 @@ def _hold(mounts: Mapping[str, Path], own_ports: Collection[int]) -> Iterator[Na
 
 @contextlib.contextmanager
 def _way_out(pid: int) -> Iterator[None]:
-    """slirp4netns reads and writes pipes: it tells that it is ready, and ends with this process."""
+    """Run slirp4netns during the block, so that the namespace reaches other machines."""
     user = f"/proc/{pid}/ns/user"
     options = [] if os.path.samefile(user, "/proc/self/ns/user") else [f"--userns-path={user}"]
     options += "--configure", f"--cidr={LINK_CIDR}", "--disable-host-loopback", "--netns-type=path"

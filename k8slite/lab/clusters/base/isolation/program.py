@@ -67,7 +67,7 @@ def _check(result: int) -> None:
 
 
 def _unshare() -> None:
-    """Without root's rights it takes a user namespace, in which the user keeps the same ids."""
+    """Enter new network and mount namespaces; without root, inside a new user namespace."""
     uid, gid = os.geteuid(), os.getegid()
     if _libc.unshare(CLONE_NEWNET | CLONE_NEWNS):
         _check(_libc.unshare(CLONE_NEWUSER | CLONE_NEWNET | CLONE_NEWNS))
@@ -156,13 +156,13 @@ class _Relays:
         self._serve(listener, lambda inner: _relay(inner, _connect(socket.socket, host, port)))
 
     def lead_in(self) -> int:
-        """Open the proxy, and return its port."""
+        """Open the HTTP proxy that leads into the namespaces, and return its port."""
         listener = socket.create_server(("127.0.0.1", 0))
         self._serve(listener, self._tunnel)
         return int(listener.getsockname()[1])
 
     def _tunnel(self, outer: socket.socket) -> None:
-        """Loopback addresses of the machine are tried too: a test may serve a webhook itself."""
+        """Serve one CONNECT. The machine's loopback is tried too: a test may serve a webhook."""
         with outer.makefile("rb") as lines:
             name, _, port = lines.readline(200).decode().split()[1].rpartition(":")
             while lines.readline(200).strip():
@@ -218,7 +218,7 @@ def _relay(one: socket.socket, other: socket.socket | None) -> None:
 
 
 def _copy(source: socket.socket, target: socket.socket) -> None:
-    """A reset is passed on as a reset, since some faults consist of one."""
+    """Copy one direction of a connection. A reset is passed on, as some faults consist of one."""
     try:
         target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         while data := source.recv(CHUNK_BYTES):
@@ -257,7 +257,10 @@ def _mount_point(path: str) -> Iterator[None]:
 
 
 def hold(mounts: dict[str, str], own_ports: list[int]) -> None:
-    """`mounts` has the source of each target. The machine's `own_ports` are not relayed."""
+    """Make the namespaces, and relay connections until the input ends.
+
+    `mounts` has the source of each target. The machine's `own_ports` are not relayed.
+    """
     with contextlib.ExitStack() as stack:
         # A private copy of /tmp would hide the operator's new files from the test.
         for target in [each for each in mounts if os.path.dirname(each) == "/tmp"]:
@@ -288,7 +291,7 @@ def hold(mounts: dict[str, str], own_ports: list[int]) -> None:
 
 
 def enter(pid: str, command: list[str]) -> None:
-    """Become the command, in the namespaces of a process."""
+    """Replace this process by the command, in the namespaces of the process `pid`."""
     directory = os.getcwd()
     for name in ("user", "net", "mnt"):
         path = f"/proc/{pid}/ns/{name}"
