@@ -130,7 +130,7 @@ class ProtocolError(InvalidRequest):
 
 
 class Compacted(KvError):
-    """`compact_revision`: the oldest readable revision; 0 if unknown."""
+    """The revision was compacted. `compact_revision`: the oldest readable one; 0 if unknown."""
 
     code = "Compacted"
     text = "etcdserver: mvcc: required revision has been compacted"
@@ -191,8 +191,8 @@ class NoLeader(NotApplied):
 
 
 class NotLeader(NotApplied):
-    """`leader`: the id of the leader, 0 if unknown. `address`: its address for clients
-    (`HOST:PORT`), empty if unknown."""
+    """This member does not lead. `leader`: the id of the leader, 0 if unknown. `address`: its
+    address for clients (`HOST:PORT`), empty if unknown."""
 
     code = "NotLeader"
     text = "etcdserver: not leader"

@@ -67,7 +67,7 @@ class Outbox:
 
     @property
     def unsent_bytes(self) -> int:
-        """Bytes of encoded messages. Others are small, and limited by number."""
+        """The bytes of unsent encoded messages. Others are small, and limited by number."""
         return self._packed_bytes
 
     @property
@@ -138,7 +138,7 @@ class Outbox:
         return join_messages([item if type(item) is bytes else pack(item) for item in items])
 
     def _take_first(self) -> bytes:
-        """A frame is copied several times on its way, so a backlog is sent in parts."""
+        """Take the first part of a backlog as a frame, since a frame is copied several times."""
         count = size = 0
         while count < len(self._items) and size < CROWDED_BYTES:
             item = self._items[count]
@@ -192,7 +192,7 @@ class DirectOutbox(Outbox):
         return self._packed_bytes > CROWDED_BYTES or len(self._queue) > CROWDED_MESSAGES
 
     def add(self, message: Sequence[Any], size: int = 0) -> None:
-        """`size`: the bytes of a message that may be large."""
+        """Queue a message. `size`: its bytes, if it may be large."""
         self._queue.append((message, size))
         self._packed_bytes += size
         self._wakeup.set()

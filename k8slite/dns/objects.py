@@ -248,7 +248,7 @@ def _owns_policy(entry: Obj) -> bool:
 
 
 def _leads_to_add_on(slice_: Obj) -> bool:
-    """Whether it has a ready pod of the Service that does not stand for a node's server."""
+    """Whether this is an EndpointSlice of kube-dns with a ready pod of a DNS add-on."""
     service = (slice_["metadata"].get("labels") or {}).get("kubernetes.io/service-name")
     return (slice_["metadata"]["namespace"], service) == (NAMESPACE, NAME) and any(
         (each.get("conditions") or {}).get("ready")

@@ -1,4 +1,4 @@
-"""Timers that wake a process less often: one that others put off, and a beat that all share.
+"""Timers that wake a process less often: a movable deadline, and periods that processes share.
 
 A process that has slept finds the processor's caches cold. So a wake-up costs several times as much
 as the work that it is for, and an idle cluster costs what its wake-ups cost.
@@ -13,7 +13,7 @@ import trio
 __all__ = ["Alarm", "until_beat"]
 
 EARLY_SHARE = 0.02
-"""A task that wakes this much of a period before the beat has not missed it."""
+"""A task that wakes up to this share of a period early counts as being at its end."""
 
 
 def until_beat(now: float, period: float) -> float:
@@ -27,7 +27,7 @@ def until_beat(now: float, period: float) -> float:
 
 
 class Alarm:
-    """For timeouts that are nearly always put off, such as that of a silent connection.
+    """A deadline for timeouts that are nearly always put off, such as that of a silent connection.
 
     Moving it does not wake the one task that waits for it.
     """
@@ -36,7 +36,7 @@ class Alarm:
 
     def __init__(self, at: float = inf) -> None:
         self.at = at
-        """When it rings, by `trio.current_time`. Changed by `set`."""
+        """The deadline, by `trio.current_time`. Change it with `set`."""
         self._scope: trio.CancelScope | None = None
 
     def set(self, at: float) -> None:
@@ -46,7 +46,7 @@ class Alarm:
                 self._scope.deadline = at
 
     async def wait(self) -> None:
-        """Wait until it rings. Once it has, putting it off no longer keeps the task asleep."""
+        """Wait until the deadline. Once it has passed, moving it does not keep the task asleep."""
         try:
             with trio.CancelScope(deadline=self.at) as self._scope:
                 await trio.sleep_forever()

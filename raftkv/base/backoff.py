@@ -53,7 +53,7 @@ class Backoff:
         return 0.0 if entry is None else entry.delay
 
     def tried(self, key: str, failed_at: float, now: float) -> None:
-        """It is being tried again: the next failure waits longer."""
+        """Record a new attempt at `now`, so that the next failure has a longer delay."""
         entry = self._entries.get(key)
         if entry is None or self._expired(entry, failed_at):
             self._entries[key] = _Entry(self._initial, now)

@@ -31,7 +31,7 @@ _TOO_LONG: Final = 1 << 63
 
 
 def parse_nanoseconds(text: str) -> int:
-    """Whole nanoseconds. Raises ValueError with Go's message."""
+    """Parse a duration of Go into whole nanoseconds. Raises ValueError with Go's message."""
     rest = text[1:] if text.startswith(("-", "+")) else text
     if rest == "0":
         return 0
@@ -60,12 +60,12 @@ def _nanoseconds(number: str, unit: int) -> int:
 
 
 def parse_duration(text: str) -> float:
-    """Seconds. Raises ValueError with Go's message."""
+    """Parse a duration of Go into seconds. Raises ValueError with Go's message."""
     return parse_nanoseconds(text) / 1_000_000_000
 
 
 def seconds_of(duration: Duration, *, unit: str = "s", endless: bool = False) -> float:
-    """A duration from 0 on: as in Go, after days if there are any. Raises ValueError.
+    """The seconds of a duration of at least 0, in Go's syntax plus days. Raises ValueError.
 
     `unit` is that of a bare number. `endless` allows `inf`.
     """
@@ -81,7 +81,7 @@ def seconds_of(duration: Duration, *, unit: str = "s", endless: bool = False) ->
 
 
 def parse_seconds(text: str) -> float:
-    """A limit on time, which may be `inf`. Raises ValueError."""
+    """The seconds of a time limit, which may be `inf`. Raises ValueError."""
     return seconds_of(text, endless=True)
 
 

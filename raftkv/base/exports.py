@@ -16,8 +16,8 @@ __all__ = ["lazily"]
 def lazily(package: str, names: Mapping[str, str] | None = None) -> Callable[[str], Any]:
     """The `__getattr__` of a package, for the names that it imports under `if TYPE_CHECKING`.
 
-    So type checkers and programs see the same names. `names` has, by module, further ones with
-    spaces between.
+    So type checkers and programs see the same names. `names` maps modules to further names,
+    separated by spaces.
     """
 
     @functools.cache

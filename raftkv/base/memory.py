@@ -1,7 +1,8 @@
 """Gives memory that a process no longer uses back to the system, while the process is quiet.
 
 Python looks for old cycles only after many allocations, and glibc returns only the top of its heap.
-So without this, a server that falls idle stays as large as it was at its busiest.
+So without this, a server that falls idle stays as large as it was at its busiest. Some growth
+remains, since Python returns an arena only when it is completely empty.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ class Releaser:
         self._rest_seconds = PERIOD_SECONDS
 
     def look(self) -> None:
-        """Call this at least once a minute. It costs nothing to call it more often."""
+        """Release memory if the process has been quiet. Call it at least once a minute."""
         if self._looked is not None:
             seconds = self._now() - self._looked[0]
             if seconds < self._rest_seconds:

@@ -73,7 +73,7 @@ class OwnFiles:
         return os.path.lexists(directory / LIST)
 
     def check(self, *names: str) -> None:
-        """Raise ForeignFile unless all of these may be written. Nothing is changed."""
+        """Raise ForeignFile unless all the named files may be written. Nothing is changed."""
         for name in names:
             path = self.directory / name
             if link := self._link_in(name):
@@ -132,7 +132,7 @@ class OwnFiles:
         return name in self._listed and self._checksum_of(name) in self._listed[name]
 
     def _checksum_of(self, name: str) -> str:
-        """Empty unless the name leads to a regular file without passing a link."""
+        """The file's checksum; empty if it is not a regular file, or is behind a link."""
         path = self.directory / name
         return _checksum(path) if not self._link_in(name) and path.is_file() else ""
 

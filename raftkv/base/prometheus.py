@@ -24,7 +24,7 @@ def format_labels(labels: Iterable[tuple[str, str]]) -> str:
 
 
 def format_sample(name: str, labels: str, value: float, at: float | None = None) -> str:
-    """One line. `labels`: from `format_labels`. `at`: when it was measured, in seconds."""
+    """The line of one sample. `labels`: from `format_labels`. `at`: its time, in seconds."""
     series = f"{name}{{{labels}}}" if labels else name
     return f"{series} {_number(value)}" + ("" if at is None else f" {int(at * 1000)}")
 
@@ -118,7 +118,7 @@ class Histogram:
         self._series: dict[Labels, Series] = {}
 
     def series(self, *labels: str) -> Series:
-        """For callers that observe often, and keep it. It is shown from its first observation."""
+        """The series with these labels, for callers to keep. It is shown once it has a value."""
         found = self._series.get(labels)
         if found is None:
             assert len(labels) == len(self._names), self.name
@@ -171,7 +171,7 @@ class Metrics:
     def gauge(
         self, name: str, labels: Sequence[str], read: Callable[[], Mapping[Labels, float]]
     ) -> None:
-        """Replaces an existing gauge of the same name."""
+        """Add a gauge, or replace the one of the same name."""
         self._all[name] = Gauge(name, labels, read)
 
     def text(self) -> str:

@@ -28,9 +28,10 @@ MEMORY_SECONDS: Final = 5.0
 """After this time, a wait has lost two thirds of its weight."""
 USUAL_WAIT_PER_RUN: Final = 2.0
 USUAL_WAIT_PER_SECOND: Final = 0.025
-"""With `USUAL_WAIT_PER_RUN`, more than the processes of a cluster make each other wait."""
+"""The normal wait for a processor, per second. Together with `USUAL_WAIT_PER_RUN`, it is more than
+the processes of a cluster make each other wait."""
 USUAL_WAIT_AT_START: Final = 0.5
-"""The processes of a cluster all start at once."""
+"""The seconds of waiting that are normal at the start, when all processes start at once."""
 
 _factor: Final[ContextVar[Callable[[], float]]] = ContextVar("factor", default=lambda: 1.0)
 

@@ -95,7 +95,7 @@ class TlsStream(trio.abc.Stream):
         """Whether `decrypt` has seen the peer's close_notify."""
 
     def fileno(self) -> int:
-        """The socket, if the handshake is done and it may be used directly; else negative."""
+        """The socket's descriptor after the handshake, if usable directly; else negative."""
         return self._file if self._shaken else -1
 
     def certificate(self) -> bytes | None:
@@ -199,7 +199,7 @@ class TlsStream(trio.abc.Stream):
                 raise trio.BrokenResourceError(str(error)) from error
 
     def send_nowait(self, data: bytes) -> bytes | None:
-        """See `streams.send_nowait`."""
+        """Encrypt and send what the socket accepts at once; see `streams.send_nowait`."""
         if self._file < 0 or not self._shaken or len(data) > WRITE_BYTES:
             return data
         try:

@@ -31,11 +31,10 @@ POSITIVE: Any = attrs.validators.gt(0)
 
 @attrs.frozen
 class LoadOptions:
-    """`everywhere`: distribute requests over all members of etcd instead of using only the leader
-    (raftkv's clients always use the leader). `processes`: number of load processes, if one would be
-    slower than the store. `kill_leader`: send SIGKILL to the leader after half the time; only for
-    raftkv.
-    """
+    """The settings of a load. `everywhere`: distribute requests over all members of etcd instead of
+    using only the leader (raftkv's clients always use the leader). `processes`: number of load
+    processes, if one would be slower than the store. `kill_leader`: send SIGKILL to the leader
+    after half the time; only for raftkv."""
 
     op: str = "put"
     seconds: float = attrs.field(default=10.0, validator=POSITIVE)

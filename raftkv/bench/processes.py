@@ -53,7 +53,7 @@ class TlsFiles(NamedTuple):
     key: str
 
     def load(self, store: str) -> Tls:
-        """Raises OSError."""
+        """Load the TLS contexts for connecting to this store. Raises OSError."""
         tls = load_tls(ca=self.ca, certificate=self.certificate, key=self.key)
         if store != "raftkv":
             tls.client.set_alpn_protocols(["h2"])
@@ -77,7 +77,7 @@ class Running:
     routes: list[str] = attrs.field(factory=list)
     """Where the load reaches each member, if not at its endpoint."""
     prefix: str = ""
-    """Of all keys of the load."""
+    """The prefix of all keys of the load."""
     tls: TlsFiles | None = None
 
     def contexts(self) -> Tls | None:

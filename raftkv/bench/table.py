@@ -11,7 +11,7 @@ __all__ = ["BENCHMARKS", "Benchmark", "add_benchmarks"]
 
 
 class Benchmark(NamedTuple):
-    """`module` has `add_arguments` and `run`. It is imported late, as most commands need none."""
+    """A subcommand, whose `module` has `add_arguments` and `run` and is imported on demand."""
 
     module: str
     purpose: str

@@ -44,13 +44,13 @@ OWN_ARGUMENTS: Final = {
     "election-timeout": "election_ticks",
     **{flag.removeprefix("--"): own for flag, own, _ in ALIASES},
 }
-"""For flags of etcd, raftkv's own argument that says the same."""
+"""For each flag of etcd that has one, the argument of raftkv with the same meaning."""
 LEVELS: Final = ("debug", "info", "warn", "error", "panic", "fatal")
 TRUTH: Final = dict.fromkeys(("1", "t", "true", "yes", "on"), "true") | dict.fromkeys(
     ("0", "f", "false", "no", "off"), "false"
 )
 DEFAULTS: Final = {"snapshot_entries": 10_000, "quota": 2 << 30}
-"""For the flags of etcd in which 0 stands for the default."""
+"""The values that are used if one of these flags is 0, as in etcd."""
 CLIENT_URL: Final = "127.0.0.1:2379"
 
 

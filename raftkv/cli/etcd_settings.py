@@ -183,7 +183,7 @@ def _check_unshared(setting: Setting, *, strict: bool) -> list[str]:
 
 
 def _add_defaults(given: argparse.Namespace) -> None:
-    """Whoever configures a member like etcd expects etcd's directory and etcd's API."""
+    """Use etcd's default directory and client URL, where the arguments name none."""
     given.data_dir = given.data_dir or f"{given.name or 'default'}.etcd"
     if not (given.listen_client_urls or given.etcd_listen or given.client_listen):
         given.listen_client_urls = f"{'https' if given.tls_cert else 'http'}://{CLIENT_URL}"
@@ -205,7 +205,7 @@ def _read_file(file: str) -> list[Setting]:
 
 
 def _settings_in(node: Any, file: str, prefix: str | None) -> Iterator[Setting]:
-    """`prefix`: that of the section, None outside of one. Values are taken as they are written."""
+    """The settings in a YAML mapping, as written. `prefix`: its section's, or None at the top."""
     if not isinstance(node, yaml.MappingNode):
         raise UsageError(f"{file}: expected lines like `name: infra0`, as in etcd's configuration")
     for key, value in node.value:

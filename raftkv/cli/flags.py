@@ -32,12 +32,12 @@ __all__ = [
 
 
 class Parser(BaseParser):
-    """Begins its errors like all others of this command."""
+    """A parser whose errors begin with `raftkv`."""
 
     error_prefix = "raftkv"
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
-        """A command with a default for `other_flags` gets there what it does not know."""
+        """Parse, and put unknown arguments into `other_flags` if the command has that default."""
         parsed, rest = super().parse_known_args(args, namespace)
         if self.get_default("other_flags") is None:
             return parsed, rest
@@ -99,8 +99,8 @@ def tls_of(arguments: argparse.Namespace, prefix: str, optional: str = "") -> Tl
 def _open_tls(arguments: argparse.Namespace, certificate: str, key: str) -> Tls:
     """The contexts of a member that asks its clients for no certificates.
 
-    It is a client too, of the leader, but was told no CA. If the members send each other their
-    log without TLS, verifying the leader would protect nothing.
+    It also connects to the leader as a client, and has no CA of clients for that. So it verifies
+    the leader only if the peers use TLS; otherwise that would protect nothing.
     """
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     server.load_cert_chain(certificate, key)
@@ -126,7 +126,7 @@ def member_id(name: str) -> int:
 
 
 def hashed_id(name: str | bytes) -> int:
-    """An id that `member_id` gives to no name."""
+    """A member's id from a hash of its name. It differs from every id of `member_id`."""
     digest = hashlib.sha256(os.fsencode(name)).digest()
     return 1 << 40 | int.from_bytes(digest[:5])
 

@@ -54,7 +54,7 @@ class Joined(NamedTuple):
 
 
 def read_joined(directory: str) -> Joined | None:
-    """None if the member did not join, or did so before this file existed. Raises Corrupt."""
+    """The content of the file `joined`; None if the directory has none. Raises Corrupt."""
     path = Path(directory, FILE)
     try:
         fields = json.loads(path.read_bytes())

@@ -78,7 +78,7 @@ def config_of(arguments: argparse.Namespace) -> ServerConfig:
 def _config(
     arguments: argparse.Namespace, name: str, peers: dict[str, Address], own_id: int
 ) -> ServerConfig:
-    """`own_id`: 0 derives it from the name. Raises UsageError."""
+    """The member's configuration. With `own_id` 0, its name gives the id. Raises UsageError."""
     ids = member_ids(peers or [name])
     own_id = own_id or ids[name]
     names = {ids[each]: each for each in peers if each != name} | ({own_id: name} if peers else {})
@@ -145,7 +145,7 @@ def _has_peer_url(arguments: argparse.Namespace) -> bool:
 
 
 def _founder_id(directory: str, name: str) -> int:
-    """The id in the log if the name can have it, whatever the other names are by now; else 0."""
+    """The id in the member's log, if it derives from this name by number or by hash; else 0."""
     owner = owner_of(OsDisk(directory))
     return owner.member if owner and owner.member in (member_id(name), hashed_id(name)) else 0
 
@@ -184,7 +184,7 @@ def _etcd_listen(arguments: argparse.Namespace) -> Address | None:
 
 
 def _retention(arguments: argparse.Namespace) -> Retention | None:
-    """Raises UsageError."""
+    """How much history the `--auto-compaction-*` flags keep; None for all. Raises UsageError."""
     text, by_revision = (
         arguments.auto_compaction_retention,
         arguments.auto_compaction_mode == "revision",

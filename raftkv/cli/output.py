@@ -37,5 +37,5 @@ def write_json(value: Any) -> None:
 
 
 def write_table(headings: Sequence[str], rows: Iterable[Sequence[Any]]) -> None:
-    """Columns as wide as their contents, two spaces apart."""
+    """Print a table whose columns are as wide as their contents, and two spaces apart."""
     sys.stdout.write(format_table(headings, rows, gap=2))

@@ -86,7 +86,7 @@ class PushTarget(Protocol):
 
 
 Check = Callable[["Connection"], Awaitable[bool]]
-"""Returns whether a silent connection has been replaced."""
+"""An async function that returns whether a silent connection has been replaced."""
 
 
 class Attempt:
@@ -128,7 +128,7 @@ class Connection:
     async def connect(
         cls, net: Net, address: Address, tls: Tls | None, seconds: float = CONNECT_SECONDS
     ) -> Connection:
-        """Raises OSError, trio.TooSlowError, trio.BrokenResourceError (TLS)."""
+        """Connect and send `hello`. Raises OSError, trio.TooSlowError, trio.BrokenResourceError."""
         with trio.fail_after(stretched(seconds)):
             stream = secured(
                 await net.open_stream(address), tls.client if tls else None, address.host

@@ -30,7 +30,7 @@ LOST: Final = "the lease ended before the election was won"
 
 @attrs.frozen
 class Leadership:
-    """`revision` is a fencing token: it is greater than that of every previous leader."""
+    """A won election. `revision` is a fencing token, greater than that of every earlier leader."""
 
     key: bytes
     revision: int

@@ -23,7 +23,8 @@ log = logging.getLogger(__name__)
 
 
 class KeptLease:
-    """`id`: for `KvClient.put`. `lost` is set when the lease has ended or may have ended."""
+    """A lease that is being renewed. Pass its `id` to `KvClient.put`. The event `lost` is set when
+    the lease has ended or may have ended."""
 
     def __init__(self, lease_id: int, ttl: int, granted_at: float) -> None:
         self.id = lease_id

@@ -23,7 +23,7 @@ __all__ = ["claim_leadership"]
 log = logging.getLogger(__name__)
 
 ROUNDS_MAX: Final = 64
-"""Writes wait during a transfer, so each one doubles the rounds before the next."""
+"""The most rounds between two transfers. Writes wait during one, so each doubles the pause."""
 
 
 async def claim_leadership(

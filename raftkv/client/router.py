@@ -373,7 +373,7 @@ class Router:
 
 
 def _names_another(rows: Any, silent: Connection) -> bool:
-    """`rows`: the result of `members`. A member that never answered is known by its address."""
+    """Whether a result of `members` names a leader with another id and address than `silent`."""
     if is_error(rows):
         return False
     leaders = [row for row in rows if row[4]]

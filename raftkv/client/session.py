@@ -24,7 +24,7 @@ Send = Callable[[tuple[Any, ...]], Awaitable[Any]]
 
 
 class Session:
-    """`floor`: the lowest serial number that is in flight or not used yet."""
+    """A session's serial numbers. `floor`: the lowest one that is in flight or not used yet."""
 
     __slots__ = ("floor", "id", "in_flight", "next_serial")
 

@@ -35,8 +35,8 @@ class KeyValue(NamedTuple):
 
 
 class RangeResult(NamedTuple):
-    """`count`: pairs in the range, regardless of the limit. `more`: the result was truncated.
-    `revision`: the store's current one."""
+    """The pairs of a range. `count`: how many it has, whatever the limit. `more`: some were left
+    out. `revision`: the store's current one."""
 
     kvs: list[KeyValue]
     count: int  # type: ignore[assignment]  # hides tuple.count
@@ -45,8 +45,9 @@ class RangeResult(NamedTuple):
 
 
 class TxnResult(NamedTuple):
-    """`results` has one item per executed operation: for a put `[revision, previous pair or None]`,
-    for a delete `[revision, number of deleted pairs, previous pairs]`, for a get a RangeResult."""
+    """The result of a transaction. `results` has one item per executed operation: for a put
+    `[revision, previous pair or None]`, for a delete `[revision, number of deleted pairs, previous
+    pairs]`, for a get a RangeResult."""
 
     succeeded: bool
     revision: int

@@ -38,7 +38,7 @@ RESPONSES: Final = {
 
 
 def cluster_methods(member: Member, secure: bool, peers_secure: bool) -> dict[str, Method]:
-    """`secure`, `peers_secure`: whether clients and peers are served with TLS."""
+    """The service's methods, by path. The two flags say whether clients and peers use TLS."""
     service = Cluster(member, "https" if secure else "http", "https" if peers_secure else "http")
     handlers = {
         "MemberList": service.members,

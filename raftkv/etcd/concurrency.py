@@ -24,7 +24,7 @@ from raftkv.etcd.translate import key_value
 __all__ = ["concurrency_methods"]
 
 DEFAULT_TTL: Final = 60
-"""Of the lease for a request that names none. Nobody renews it."""
+"""The TTL of the lease that is made for a request without one. Nobody renews that lease."""
 WITHDRAW_SECONDS: Final = 2.0
 
 

@@ -42,7 +42,7 @@ CONNECTIONS_MAX: Final = 4_096
 ACCEPT_PAUSE_SECONDS: Final = 0.1
 GREETING_SECONDS: Final = 10.0
 HTTP_LIMITS: Final = http.Limits(request_bytes=4 * 1024 * 1024)
-"""Room for the largest request in base64."""
+"""The gateway's limits, with room for the largest request in base64."""
 
 
 @contextlib.asynccontextmanager
@@ -165,7 +165,7 @@ class Front:
 
 
 async def _first_bytes(stream: trio.abc.Stream) -> bytes:
-    """Enough to tell the protocol; empty if the client leaves or stays silent."""
+    """Read enough to tell the protocol; empty if the client leaves or stays silent."""
     first = b""
     with trio.move_on_after(GREETING_SECONDS):
         while data := await stream.receive_some(1024):

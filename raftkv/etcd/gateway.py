@@ -31,7 +31,7 @@ class _Call:
     """Stands for a gRPC call. All its requests have arrived, and responses become lines."""
 
     def __init__(self, request: Request, method: Method) -> None:
-        """Raises GrpcError."""
+        """Decode an HTTP request for this method. Raises GrpcError."""
         self.require_leader = request.headers.get(b"grpc-metadata-hasleader") == b"true"
         timeout = request.headers.get(b"grpc-timeout")
         try:
@@ -61,14 +61,14 @@ class _Call:
         return self.requests.popleft() if self.requests else None
 
     async def wait_room(self) -> None:
-        """A connection has one call at a time, and `send` waits for the client."""
+        """Return at once: a connection has one call at a time, and `send` waits for the client."""
 
     async def send(self, response: Any) -> None:
         await self.output.send(_json({"result": encode(response)}) + b"\n")
 
 
 class Gateway:
-    """The handlers of streams run in the nursery."""
+    """Answers HTTP requests by gRPC methods. The handlers of streams run in the nursery."""
 
     def __init__(self, methods: Mapping[str, Method], nursery: trio.Nursery) -> None:
         self._methods = methods

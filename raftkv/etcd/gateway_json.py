@@ -73,7 +73,7 @@ HTTP_STATUS: Final = {
     Status.UNAVAILABLE: 503,
     Status.DEADLINE_EXCEEDED: 504,
 }
-"""All other errors are 500."""
+"""The HTTP status for each gRPC status. All other errors are 500."""
 
 _NUMBER: Final = re.compile(r"-?[0-9]{1,30}(\.[0-9]{1,30})?([eE][-+]?[0-9]{1,2})?")
 

@@ -24,7 +24,7 @@ HealthCheckResponse: Final = MESSAGES["HealthCheckResponse"]
 
 
 def health_methods(member: Member, services: frozenset[str]) -> dict[str, Method]:
-    """`services`: the valid names. The empty name stands for the whole member."""
+    """The health methods, by path. `services`: the names that may be asked for, besides ""."""
     request = MESSAGES["HealthCheckRequest"]
 
     def state(service: str) -> int:

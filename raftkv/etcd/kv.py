@@ -95,7 +95,7 @@ class Kv:
         return self._member.submit(call, tuple(command), self._reused_put_response, write=True)
 
     def _reused_put_response(self, result: Any) -> Any:
-        """Valid until the next call. Making a message takes five times as long as encoding it."""
+        """A put's response, valid until the next call. Making one is slower than encoding it."""
         if result[1] is not None:
             return self._put_response(result)
         self._member.update_header(self._plain_put.header, result[0])
@@ -147,7 +147,7 @@ class Kv:
         return translate.txn_response(request, result, self._member.header(result[0]))
 
     async def compact(self, call: Call, request: Any) -> Any:
-        """`physical` needs no waiting, as the progress of freeing memory is not visible."""
+        """Compact the history. `physical` is ignored, since clients cannot see memory freed."""
         if request.revision < 0:
             raise Compacted
         (revision,) = await self._member.write("compact", request.revision)

@@ -173,11 +173,11 @@ class Maintenance:
         raise GrpcError(Status.UNIMPLEMENTED, "etcdserver: there is no older version to go down to")
 
     async def auth_status(self, call: Call, request: Any) -> Any:
-        """There are no users and roles; clients are authenticated by certificates."""
+        """Answer that authentication is off: there are no users, only client certificates."""
         return AuthStatusResponse(header=self._member.header(), enabled=False)
 
     async def log_in(self, call: Call, request: Any) -> Any:
-        """Clients that have a password know this error by its text, and go on without a token."""
+        """Refuse with etcd's text, on which clients with a password continue without a token."""
         raise GrpcError(Status.FAILED_PRECONDITION, "etcdserver: authentication is not enabled")
 
 

@@ -45,7 +45,7 @@ class Session(Protocol):
 
     async def send(self, request: list[Any]) -> None: ...
     async def receive(self) -> Sequence[Any]:
-        """Empty when the member has stopped."""
+        """The next answer or push message; empty when the member has stopped."""
         ...
 
 
@@ -96,7 +96,7 @@ class MemberNet:
 
 
 class Member:
-    """Used by all handlers. Raises KvError, and GrpcError after a timeout."""
+    """Makes the store requests of all handlers. Raises KvError, and GrpcError after a timeout."""
 
     def __init__(
         self,
@@ -144,7 +144,7 @@ class Member:
     # --- requests -------------------------------------------------------------------------------
 
     async def read(self, *request: Any, near: bool = False) -> Any:
-        """`near`: from this member's own state."""
+        """Send a read and return its result. `near`: from this member's own state."""
         if near:
             await self.caught_up()
         return await self.in_time(self.client.read(request, near=near))

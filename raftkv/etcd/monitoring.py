@@ -34,9 +34,9 @@ FROM_STATUS: Final = {
     "etcd_debugging_mvcc_watcher_total": "watches",
     "etcd_debugging_mvcc_slow_watcher_total": "watches_behind",
 }
-"""Metrics by the fields of a member's status."""
+"""The metrics that are taken from fields of a member's status."""
 COUNTERS: Final = ("etcd_server_leader_changes_seen_total", "etcd_server_proposals_failed_total")
-"""The others are gauges in etcd, whatever their names."""
+"""The metrics that are counters. The others are gauges in etcd, whatever their names."""
 
 
 class Monitoring:
@@ -44,7 +44,7 @@ class Monitoring:
         self._member = member
 
     async def answer(self, request: Request) -> Answer | None:
-        """None for other paths."""
+        """Answer a request for health, version or metrics; None for other paths."""
         path = request.path
         probe, _, check = path[1:].partition("/")
         checks = CHECKS.get(f"/{probe}", ())
@@ -81,7 +81,7 @@ class Monitoring:
     async def _probe(
         self, request: Request, status: dict[str, Any], checks: tuple[str, ...]
     ) -> Answer:
-        """A member that answers at all can read its own state, unless it has lost its data."""
+        """Answer /livez or /readyz. A member that answers passes `serializable_read`."""
         lines, failed = [], False
         for check in checks:
             problem = ""

@@ -69,14 +69,14 @@ Command = Sequence[Any]
 FROM_KEY: Final = b"\0"
 TXN_OPS_MAX: Final = 128
 LEASE_TTL_MAX: Final = 9_000_000_000
-"""Seconds; etcd's bound."""
+"""The longest TTL of a lease in seconds, as in etcd."""
 INTEGER_MAX: Final = 2**63 - 1
 TEXT_MAX: Final = 1000
 SEQUENCES: Final = (list, tuple)
 
 
 class RangeResult(NamedTuple):
-    """`count` ignores the limit. `more`: the result was truncated. `revision`: the current one."""
+    """The pairs of a range. `count` ignores the limit. `revision`: the store's current one."""
 
     kvs: list[Kv]
     count: int  # type: ignore[assignment]  # hides tuple.count

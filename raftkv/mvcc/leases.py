@@ -57,7 +57,7 @@ class LeaseTable:
         return len(self._leases)
 
     def get(self, lease_id: int) -> Lease:
-        """Raises LeaseNotFound."""
+        """The lease with this id. Raises LeaseNotFound."""
         lease = self._leases.get(lease_id)
         if lease is None:
             raise LeaseNotFound
@@ -95,7 +95,7 @@ class Lessor:
         self._revoking: dict[int, None] = {}
 
     def replace_table(self, table: LeaseTable) -> None:
-        """A snapshot was installed. This happens only on followers."""
+        """Use the table of a snapshot that was installed. This happens only on followers."""
         assert not self._leading
         self._table = table
 

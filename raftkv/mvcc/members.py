@@ -33,7 +33,7 @@ def next_lineage(lineage: int, tag: int) -> int:
 
 
 class MemberInfo(NamedTuple):
-    """Addresses are HOST:PORT, empty if unknown. incarnation 0: unknown.
+    """A row of the member table. Addresses are HOST:PORT, empty if unknown. incarnation 0: unknown.
 
     promote: a learner that becomes a voter automatically once it has caught up.
     """
@@ -57,7 +57,7 @@ class MemberTable:
         """Number of changes to this object, to detect changes cheaply. Not part of the state."""
 
     def __iter__(self) -> Iterator[MemberInfo]:
-        """Ordered by id."""
+        """The members, ordered by id."""
         return iter([self._infos[id_] for id_ in sorted(self._infos)])
 
     def get(self, member: int) -> MemberInfo | None:
@@ -67,7 +67,7 @@ class MemberTable:
         return member in self._removed
 
     def add(self, member: int, name: str, peer_address: str, promote: bool) -> None:
-        """Raises MemberExists, also for a removed id."""
+        """Add a member. Raises MemberExists, also for a removed id."""
         self.check_new(member, name, peer_address)
         self._set(MemberInfo(member, name, peer_address, promote=promote))
 
@@ -98,7 +98,7 @@ class MemberTable:
             self._set(told)
 
     def remove(self, member: int) -> None:
-        """Raises MemberNotFound."""
+        """Remove a member and reserve its id. Raises MemberNotFound if it was removed before."""
         if member in self._removed:
             raise MemberNotFound
         self._infos.pop(member, None)

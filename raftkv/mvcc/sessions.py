@@ -43,7 +43,7 @@ class _Session:
 
 
 class SessionTable:
-    """`size`: the bytes counted for all results."""
+    """All sessions with their kept results. `size`: the bytes counted for those results."""
 
     __slots__ = ("_sessions", "size")
 

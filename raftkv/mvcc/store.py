@@ -34,7 +34,7 @@ SWEPT: Final[tuple[Event, ...]] = ()
 
 
 class Store:
-    """Write with `put` and `delete`, then call `commit`."""
+    """All keys with their history. Write with `put` and `delete`, then call `commit`."""
 
     __slots__ = (
         "_holds",

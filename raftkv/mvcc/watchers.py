@@ -137,7 +137,7 @@ class WatchHub:
             self._leave_group(watch)
 
     def fall_behind(self, watch_id: int, next_revision: int) -> None:
-        """A watcher could not take the events from `next_revision` on."""
+        """Mark a watcher as behind, since it could not take the events from `next_revision` on."""
         watch = self._watches[watch_id]
         assert next_revision <= self.revision + 1
         if watch.synced:

@@ -21,7 +21,7 @@ SLOW_SYNC_SECONDS: Final = 0.01
 
 @attrs.define
 class Route:
-    """The latency for a leader in one site and a client in one site, from three sources."""
+    """The latency for a leader's site and a client's site: by formula, simulated and measured."""
 
     leader: str
     client: str
@@ -32,8 +32,9 @@ class Route:
 
 @attrs.define
 class Assessment:
-    """`leader`: its best site, or the chosen one. `losses`: for each site that may be lost, the
-    best site of the leader then and the time of a write; None if no quorum is left."""
+    """The figures of one placement. `leader`: the leader's best site, or the chosen one. `losses`:
+    for each site that may be lost, the best site of the leader then and the time of a write; None
+    if no quorum is left."""
 
     placement: Placement
     leader: str
@@ -142,7 +143,7 @@ def _warnings(placement: Placement, conditions: Conditions) -> Iterator[str]:
 
 
 def rank(each: Assessment) -> tuple[float, ...]:
-    """The lower, the better. It depends on no other candidate, so more choice never does harm.
+    """A candidate's sort key; lower is better. It depends on no other candidate.
 
     First come a stable leader and surviving the loss of any site and of a member, then the time of
     a write. Last comes the downtime, which two more members must halve to be worth their cost.

@@ -67,7 +67,7 @@ class _Axis(NamedTuple):
 
 
 def chart(assessments: Sequence[Assessment], best: Assessment | None) -> Html:
-    """An open point is a candidate that the loss of one site stops."""
+    """Draw the plot. An open point is a candidate that the loss of one site stops."""
     across = _Axis.around([each.commit for each in assessments], WRITES)
     up = _Axis.around([each.downtime for each in assessments], DOWNTIMES)
     height = max(HEIGHT_MIN, LINE * len(assessments))

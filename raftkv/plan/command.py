@@ -119,7 +119,7 @@ def _timeout(text: str) -> float:
 
 
 def _share(text: str) -> float:
-    """`99.9%`, `99.9` and `0.999` are the same."""
+    """Parse a percentage into a share: `99.9%`, `99.9` and `0.999` are the same."""
     try:
         value = float(text.strip().removesuffix("%").replace(",", "."))
     except ValueError:
@@ -130,7 +130,7 @@ def _share(text: str) -> float:
 
 
 def run(given: argparse.Namespace) -> int:
-    """Returns the exit code. Raises UsageError."""
+    """Run the command. Returns the exit code. Raises UsageError."""
     try:
         check_writable(given.report, given.dir)
         if given.report:
@@ -166,7 +166,7 @@ def run(given: argparse.Namespace) -> int:
 
 
 def _with_leader(assessments: list[Assessment]) -> list[Assessment]:
-    """Those that are worth running: the others would only wait for a leader."""
+    """The candidates that can keep a leader. Running the others would only wait for one."""
     return [each for each in assessments if not each.leaderless]
 
 
@@ -216,16 +216,16 @@ def _candidates(given: argparse.Namespace, conditions: Conditions) -> list[Asses
 
 
 def _most_voters(sites: dict[str, int], size: int) -> dict[str, int]:
-    """The numbers of a --sites. If it has none: as many as a site may get of this size."""
+    """The most voters in each site of a `--sites`: its numbers, or a share of this size."""
     if any(sites.values()):
         return {site: count or 1 for site, count in sites.items()}
     return dict.fromkeys(sites, math.ceil(size / min(len(sites), 3)))
 
 
 async def _calibrated(conditions: Conditions, given: argparse.Namespace) -> Conditions:
-    """With this machine's times, from three members in one site.
+    """The conditions with this machine's times, measured on three members in one site.
 
-    A read tells the processing of a request. What a write takes longer counts as its sync.
+    A read gives the processing time of a request. The extra time of a write counts as its sync.
     """
     placement = place({"here": 3}, {}, {}, BUILT_IN)
     leader = placement.voters[0]

@@ -1,4 +1,4 @@
-"""What a placement gives, by formula. Pure. All times are in seconds."""
+"""Computes the latency, failover time and downtime of a placement. Pure. Times are in seconds."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class Conditions:
 
 @attrs.frozen
 class Latency:
-    """What a client waits for a write, and for a linearizable read."""
+    """How long a client waits for a write, and for a linearizable read."""
 
     commit: float
     read: float
@@ -59,10 +59,10 @@ def latency(
     client: str,
     voters: Collection[Member],
 ) -> Latency:
-    """The leader waits for the quickest majority among these voters, of which it is one.
+    """A client's latency, when the leader waits for the quickest majority of these voters.
 
-    A write needs their disks too. The leader's own syncs while the entry travels, but the next
-    write waits for it.
+    A write needs their disks too. The leader syncs while the entry travels, but the next write
+    waits for that sync.
     """
     between, last = placement.round_trips.between, placement.quorum - 1
     trips = {voter: between(leader.site, voter.site) * (voter != leader) for voter in voters}
@@ -126,7 +126,7 @@ def keeps_leader(
 
 
 def outage(placement: Placement, conditions: Conditions, leader: Member) -> float | None:
-    """From the moment that the leader falls silent until the next commit; None if there is none.
+    """The time from the leader's falling silent to the next commit; None without a quorum.
 
     Each of k followers waits between one and two election timeouts, so the first one waits
     1 + 1/(k+1) on average, from the last heartbeat. It then needs a round trip for pre-votes, and a

@@ -23,12 +23,11 @@ from raftkv.plan.formulas import Conditions
 __all__ = ["Offer", "best_spreads"]
 
 EFFORT: Final = 40_000
-"""Divided by the square of the size, the number of spreads after which a pair of sites is only
-completed with those nearest to it. That finds the quickest writes too, but among equally quick
-spreads perhaps not the one with the least downtime.
-"""
+"""Bounds the search: after EFFORT / size² spreads, a pair of sites is completed only with the sites
+nearest to it. That finds the quickest writes too, but among equally quick spreads perhaps not the
+one with the least downtime."""
 SPREADS_OF_PAIR: Final = 200
-"""The most that are tried for one pair and one number of sites."""
+"""The most spreads that are tried for one pair of sites and one number of sites."""
 
 
 @attrs.frozen
@@ -77,7 +76,7 @@ class _Best:
 
     @property
     def commit(self) -> float:
-        """The time that a spread must reach to be better; infinite while any may be."""
+        """The time of a write that a spread must match to be better; infinite if any may be."""
         is_sound = self.found and not self.found.leaderless and not self.found.fatal_sites
         return round(self.found.commit, PRECISION) if self.found and is_sound else math.inf
 

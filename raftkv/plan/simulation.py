@@ -35,7 +35,7 @@ Pair = tuple[str, str]
 
 @attrs.frozen
 class Simulated:
-    """What is missing could not be reached: the timeouts are too short to keep a leader."""
+    """The simulated times. Some are missing if the timeouts are too short to keep a leader."""
 
     latencies: dict[Pair, Latency] = attrs.field(factory=dict)
     outages: list[float] = attrs.field(factory=list)
@@ -128,7 +128,7 @@ class _Cluster:
         return open_client(addresses, host.net, rng=host.rng, retry_seconds=0)
 
     async def lead(self, member: Member) -> None:
-        """Raises trio.TooSlowError."""
+        """Move leadership to a member, and let all hear from it. Raises trio.TooSlowError."""
         async with self.client(member.site, *self._servers) as kv:
             await make_leader(kv, self._placement.id_of(member))
             await trio.sleep(3 * self._tick)  # until all have heard from it

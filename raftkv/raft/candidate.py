@@ -110,7 +110,7 @@ def _count(core: Core) -> None:
 
 
 def handle_pre_vote_response(core: Core, message: PreVoteResponse) -> None:
-    """A granted pre-vote carries the requested term, which is our term + 1."""
+    """Count a pre-vote. A granted one counts only for the requested term, which is ours + 1."""
     assert core.role is Role.PRE_CANDIDATE
     if message.granted and message.term != core.term + 1:
         return
@@ -132,7 +132,7 @@ def handle_timeout_now(core: Core, message: TimeoutNow) -> None:
 
 
 def handle_append_entries(core: Core, message: AppendEntries) -> None:
-    """Another candidate has won the election of this term."""
+    """Follow the candidate that has won the election of this term, and take its entries."""
     follower.become_follower(core, core.term, message.sender)
     follower.handle_append_entries(core, message)
 

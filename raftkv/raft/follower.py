@@ -30,7 +30,7 @@ FORGET_TICKS_MAX = 3
 
 
 def become_follower(core: Core, term: int, leader: int) -> None:
-    """`leader`: 0 if unknown."""
+    """Enter `term` as a follower of `leader`, which is 0 if unknown."""
     assert leader != core.id
     core.reset(term)
     core.enter(Role.FOLLOWER)
@@ -61,7 +61,7 @@ def _heard(core: Core, leader: int) -> None:
 
 
 def handle_append_entries(core: Core, message: AppendEntries) -> None:
-    """Paper figure 2, AppendEntries RPC, rules 2 to 5."""
+    """Append the entries, or reject them if the logs differ (paper figure 2, rules 2 to 5)."""
     _heard(core, message.sender)
     core.known_commit = max(core.known_commit, message.commit)
     log = core.log

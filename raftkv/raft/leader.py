@@ -223,7 +223,7 @@ def propose(core: Core, kind: int, data: bytes) -> tuple[int, int]:
 
 
 def propose_membership(core: Core, change: Change) -> tuple[int, int]:
-    """Raises NotLeader, ChangeRefused, ProposalDropped."""
+    """Append a change; return (index, term). Raises NotLeader, ChangeRefused, ProposalDropped."""
     require_leader(core)
     log = core.log
     if log.commit < core.term_start_index:
@@ -262,7 +262,7 @@ def _check_live_quorum(core: Core, configuration: Configuration, change: Change)
 
 
 def read_index(core: Core, read_id: int) -> None:
-    """Raises NotLeader; ProposalDropped if too many reads are waiting."""
+    """Queue a read for confirmation. Raises NotLeader; ProposalDropped if too many wait."""
     require_leader(core)
     reads, commit = core.reads, core.log.commit
     if reads.pending >= core.config.max_pending_reads:
@@ -277,7 +277,7 @@ def read_index(core: Core, read_id: int) -> None:
 
 
 def transfer_leadership(core: Core, to: int) -> None:
-    """Raises NotLeader, TransferRefused. The transfer is abandoned after an election timeout."""
+    """Begin a transfer, for at most an election timeout. Raises NotLeader, TransferRefused."""
     require_leader(core)
     if to == core.id:
         raise TransferRefused(f"{to} leads already")
@@ -318,8 +318,10 @@ def report_snapshot(core: Core, member: int, ok: bool) -> None:
 
 
 def _is_idle(core: Core) -> bool:
-    """While anything is under way, heartbeats repair lost messages. Otherwise they only keep the
-    followers from an election, which entries and reads do as well."""
+    """Whether every follower has the whole log, and no commit, read or transfer is pending.
+
+    Heartbeats then repair no lost messages. They only prevent elections, as entries and reads do.
+    """
     last = core.log.last_index
     if not core.idle_ticks or core.log.commit < last or core.reads.pending or core.transferee:
         return False

@@ -78,7 +78,7 @@ class RequestPreVote(NamedTuple):
 
 
 class PreVoteResponse(NamedTuple):
-    """`term`: the requested term if granted, otherwise the responder's own."""
+    """Answers RequestPreVote. `term`: the requested one if granted, else the responder's own."""
 
     to: int
     sender: int
@@ -87,7 +87,7 @@ class PreVoteResponse(NamedTuple):
 
 
 class RequestVote(NamedTuple):
-    """`transfer`: the old leader asked for this election, so its lease is ignored."""
+    """Asks for a vote. `transfer`: the old leader asked for this election; ignore its lease."""
 
     to: int
     sender: int
@@ -105,7 +105,8 @@ class VoteResponse(NamedTuple):
 
 
 class AppendEntries(NamedTuple):
-    """`reply` False: carries only the commit index; answered only if the log does not match."""
+    """Replicates entries. Without `reply` it has only the commit index, and is answered only if the
+    log does not match."""
 
     to: int
     sender: int
@@ -134,7 +135,8 @@ class AppendResponse(NamedTuple):
 
 
 class Heartbeat(NamedTuple):
-    """`commit` never exceeds what the receiver acknowledged. `sequence`: the read round."""
+    """Asserts leadership. `commit` never exceeds what the receiver acknowledged. `sequence`: the
+    number of the read round."""
 
     to: int
     sender: int

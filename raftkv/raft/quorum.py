@@ -30,7 +30,7 @@ def majority_index(values: Sequence[int]) -> int:
 
 
 def count_votes(voters: Sequence[int], votes: Mapping[int, bool]) -> Ballot:
-    """`votes`: the answers so far by member id. Those of non-voters are ignored."""
+    """Whether an election is won, lost or open. `votes`: answers by id; only voters count."""
     needed = majority(len(voters))
     granted = sum(1 for voter in voters if votes.get(voter) is True)
     refused = sum(1 for voter in voters if votes.get(voter) is False)

@@ -23,7 +23,7 @@ __all__ = ["Batching", "CommitNotifier"]
 FLIGHT_SECONDS = 0.005
 IDLE_SECONDS = 0.002
 CONTENTION_WEIGHT = 6
-"""A leader that waits for a processor half of the time gathers four times as long."""
+"""How much longer a starved leader gathers: four times as long if it waits half of the time."""
 SHARE = 0.8
 """Share of the recently active clients to wait for."""
 ENOUGH = 1024
@@ -75,7 +75,7 @@ class CommitNotifier:
         self.deadline = inf
 
     def due(self, now: float) -> bool:
-        """There is news. Returns whether to send it now."""
+        """Whether to send the commit index now. Call it only while followers lack it."""
         if self.deadline == inf:
             self._since, self.deadline = now, now + self._patience
         elif now >= self.deadline:

@@ -34,7 +34,7 @@ class Clock:
         self._alarm.set(self._next)
 
     def _measure(self) -> None:
-        """Both values depend on whether the process is starved."""
+        """Update the length of a tick and the leader's idle ticks, which depend on starvation."""
         self._seconds = self._config.next_tick_seconds(leads=self._node.role is Role.LEADER)
         self._node.set_idle_ticks(self._config.idle_ticks())
 

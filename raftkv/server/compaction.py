@@ -27,7 +27,7 @@ class Retention:
 
 
 class Compactor(ReplyTo):
-    """Every member notes its revisions, so that a new leader need not begin again."""
+    """Proposes compactions. Every member notes its revisions, so a new leader can continue."""
 
     def __init__(self, retention: Retention, inbox: Inbox) -> None:
         self.period_seconds = retention.seconds / SAMPLES or PERIOD_SECONDS
@@ -36,7 +36,7 @@ class Compactor(ReplyTo):
         self._samples: deque[int] = deque(maxlen=SAMPLES + 1)
 
     def step(self, machine: Machine, *, leads: bool) -> None:
-        """Called once in each period."""
+        """Note the revision, and as leader propose a compaction. Called once in each period."""
         self._samples.append(machine.revision)
         if self._retention.revisions:
             oldest = machine.revision - self._retention.revisions
@@ -46,4 +46,4 @@ class Compactor(ReplyTo):
             self._inbox.propose([Proposal(self, 0, ["compact", oldest])])
 
     def reply(self, request_id: int, result: Any) -> None:
-        """A compaction that failed is made up for in the next period."""
+        """Ignore the result: a compaction that failed is made up for in the next period."""

@@ -28,7 +28,7 @@ class Hashes:
         self._wakeup = Wakeup()
 
     def ask(self, session: ReplyTo, request_id: int, steps: Steps) -> None:
-        """Raises TooManyRequests."""
+        """Queue a request for a checksum. Raises TooManyRequests."""
         if len(self._queue) >= QUEUE_MAX:
             raise TooManyRequests(f"{QUEUE_MAX} checksums are waiting already")
         self._queue.append((session, request_id, steps))

@@ -148,7 +148,7 @@ class Inbox:
                 self._waiting -= 1
 
     def emptied(self) -> None:
-        """The replica has taken the work, but perhaps not all messages."""
+        """Let producers continue, after the replica has taken all work or a piece of it."""
         self._wakeup.clear()
         if self.messages:
             self._wakeup.set()

@@ -19,7 +19,7 @@ __all__ = ["LeaseManager"]
 
 @attrs.define(eq=False, slots=True)
 class LeaseManager(ReplyTo):
-    """The replica calls it at role changes, at ticks, and after applying lease commands."""
+    """Expires and renews leases. The replica calls it at role changes, ticks and lease commands."""
 
     machine: Machine
     inbox: Inbox

@@ -169,7 +169,7 @@ class Server:
 
     @property
     def listens_for_peers(self) -> bool:
-        """False for a single member without configured peers, which needs no second port."""
+        """Whether it has a port for peers. A single member without configured peers needs none."""
         node = self.replica.node
         return bool(self.config.peers or self.config.join or node.configuration.members[1:])
 
@@ -324,7 +324,7 @@ class Server:
             self.peers.send(messages)
 
     def refused(self, peer: int, cause: str, reason: str) -> None:
-        """A peer has refused us. An empty log beside a cluster of another lineage is a loss too."""
+        """Report lost data if a refusing peer knows another log of ours, or ours is empty."""
         empty = self.replica.node.last_index <= 1 and self._lineage() == 0
         if cause == OTHER_LOG or empty:
             self.integrity.report_loss(f"member {peer} refuses it: {reason}")

@@ -72,7 +72,7 @@ SYNC_BOUNDS = tuple(0.001 * 2**power for power in range(14))
 TICK_SWEEP_REVISIONS = 2_048
 LEASE_COMMANDS = frozenset({"lease_grant", "lease_revoke", "lease_checkpoint"})
 NOTICED = LEASE_COMMANDS | {CHECK}
-"""Commands whose result is also used by `leasing` or `comparing`."""
+"""Commands whose result is also used by the modules `leases` and `corruption`."""
 
 
 class Replica:

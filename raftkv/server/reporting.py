@@ -30,7 +30,7 @@ class Reporter:
         """The term that this member leads without having committed in it, or 0."""
 
     def check(self) -> None:
-        """Called after the core may have changed its role."""
+        """Report the role, term and leader, if one of them has changed."""
         node = self._node
         role, term = node.role, node.term
         campaigns = role is Role.PRE_CANDIDATE or role is Role.CANDIDATE
@@ -43,7 +43,7 @@ class Reporter:
             report("role", role=role.value, term=term, leader=node.leader, reason=reason)
 
     def applied(self, entry: Entry, machine: Machine) -> None:
-        """Called after each entry was applied."""
+        """After an entry is applied, report a leader's first commit, and checksums that are due."""
         if entry.term == self._first_commit_due:
             self._first_commit_due = 0
             report("firstCommit", term=entry.term, entry=entry.index)

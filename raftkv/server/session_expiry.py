@@ -20,7 +20,7 @@ class SessionExpiry:
         self._due: float | None = None
 
     def tick(self, machine: Machine, now: float) -> None:
-        """Called at each tick of the leader."""
+        """Propose a sweep if one is due. Called at each tick of the leader."""
         if self._due is None or not machine.sessions:
             self._due = now + self._seconds
         elif now >= self._due:  # the ticks of an idle leader come late, which must not add up

@@ -26,7 +26,7 @@ class SlowFile(UnsyncedFile):
 
 @attrs.frozen
 class SlowDisk(UnsyncedDisk):
-    """Passes on everything, syncs included, and then waits."""
+    """A disk that waits for `seconds` after each real sync."""
 
     seconds: float
 

@@ -126,7 +126,7 @@ class Snapshots:
                 wake()
 
     async def _write(self) -> None:
-        """Apart from `run`, whose variables would keep the bytes until the next snapshot."""
+        """Encode and store a snapshot. Within `run`, variables would keep its bytes alive."""
         assert self._job is not None
         (meta, done, pieces), self._job = self._job, None
         with contextlib.closing(pieces):

@@ -30,7 +30,7 @@ class _Member(Protocol):
 
 
 def status(server: _Member) -> dict[str, Any]:
-    """Sizes are in bytes, times in seconds. Cheap: no iteration over keys."""
+    """The member's status, with sizes in bytes and times in seconds. It iterates over no keys."""
     config, replica = server.config, server.replica
     machine, raft = replica.machine, replica.node.status()
     return {

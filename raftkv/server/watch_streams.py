@@ -50,7 +50,7 @@ log = logging.getLogger(__name__)
 
 WATCHES_PER_SESSION_MAX = 10_000
 FEW_WATCHES = 8
-"""So few get their events at once, in the same write as the replies. An API server has one."""
+"""Up to so many watches get their events at once, with the replies. An API server has one."""
 RECEIVER_SECONDS = 0.0001
 """The pause after a round, per connection written to: 100 ms for a thousand."""
 PUSH_HEAD = b"\x95\x00"  # an array of 5 whose first item is 0
@@ -91,7 +91,7 @@ class WatchStreams:
     # --- requests of clients --------------------------------------------------------------------
 
     def create(self, session: Session, request_id: int, message: list[Any]) -> None:
-        """`[id, "watch", watch id, key, end, start revision, options]`. Raises KvError."""
+        """Start a watch: `[id, "watch", watch id, key, end, start, options]`. Raises KvError."""
         if tuple(map(type, message[2:3] + message[5:])) != (int, int, int) or message[5] < 0:
             raise InvalidRequest("watch has 5 arguments: id, key, end, start revision, options")
         _, _, client_id, key, end, start, options = message

@@ -36,7 +36,7 @@ FIRST_TERM: Final = 1
 
 @attrs.frozen
 class BackupStatus:
-    """bytes: of keys and values, over all revisions; hash: as printed by `raftkv hash`."""
+    """A backup's summary. `bytes`: all revisions' keys and values. `hash`: see `raftkv hash`."""
 
     revision: int
     compact_revision: int

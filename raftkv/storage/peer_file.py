@@ -18,7 +18,7 @@ FILE: Final = "peers"
 
 
 def read_incarnations(disk: Disk) -> dict[int, int]:
-    """Raises Corrupt if the file is damaged."""
+    """The recorded incarnations by member id. Raises Corrupt if the file is damaged."""
     if FILE not in disk.names():
         return {}
     try:

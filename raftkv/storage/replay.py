@@ -96,7 +96,7 @@ class Recovered:
     last_index: int = 0
     segments: list[Segment] = attrs.Factory(list)
     format: int = FORMAT
-    """That of the last segment."""
+    """The format version of the last segment."""
     tail: Tail = NO_TAIL
     """The end of the valid records in the last segment."""
     skipped: list[str] = attrs.Factory(list)

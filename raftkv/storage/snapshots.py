@@ -27,7 +27,7 @@ _CHECKSUM: Final = struct.Struct("<I")
 HEADER: Final = len(MAGIC) + _CHECKSUM.size
 SUFFIX: Final = ".snap"
 PIECE_BYTES: Final = 1 << 20
-"""Checksummed in one step, which takes a millisecond."""
+"""The bytes that are checksummed in one step, which takes a millisecond."""
 
 
 def name_of(meta: SnapshotMeta) -> str:

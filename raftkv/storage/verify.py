@@ -13,7 +13,7 @@ __all__ = ["Report", "verify"]
 
 @attrs.frozen
 class Report:
-    """`problem`: None if a member could start with this log."""
+    """The result of `verify`. `problem`: None if a member could start with this log."""
 
     problem: Corrupt | None
     lines: list[str]

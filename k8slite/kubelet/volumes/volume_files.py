@@ -119,8 +119,8 @@ def share(path: Path) -> None:
 
 
 def give_to_group(top: Path, pod: Obj) -> None:
-    """Make all files the pod's fsGroup's, if it has one; where that is enough for the pod, only if
-    the top isn't yet. Raises OSError."""
+    """Give all files to the pod's fsGroup, if it has one and we are root. With OnRootMismatch, skip
+    this if the top directory has that group and its permissions. Raises OSError."""
     context = pod["spec"].get("securityContext") or {}
     group = context.get("fsGroup")
     if group is None or os.geteuid() != 0:

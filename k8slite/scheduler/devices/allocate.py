@@ -144,7 +144,7 @@ def alternatives(request: Obj) -> list[DeviceRequest]:
 
 
 def preference(claim: Obj, allocation: Obj) -> int:
-    """Higher if the claim got earlier alternatives."""
+    """Score an allocation of a claim: its first choices among alternatives score highest."""
     got = [result["request"] for result in allocation["devices"].get("results") or ()]
     return sum(
         ALTERNATIVES_MAX - i

@@ -62,7 +62,7 @@ class Progress:
 async def open_progress(
     planned_seconds: float, stream: TextIO | None = None
 ) -> AsyncIterator[Progress]:
-    """`planned_seconds`: for all steps together. `stream`: standard error by default."""
+    """Show a progress bar for all steps during the block, on `stream` or standard error."""
     stream = sys.stderr if stream is None else stream
     progress = Progress(planned_seconds, stream)
     try:
@@ -76,7 +76,7 @@ async def open_progress(
 
 
 def bar(share: float, spent: float, planned: float) -> str:
-    """`[######------]  50 %, 1:05 left`. At the beginning, the estimate is the planned time."""
+    """A line such as `[######------] 50%, 1:05 left`. At first, it relies on the planned time."""
     share = min(max(share, 0.0), 1.0)
     left = spent / share * (1 - share) if share > 0.05 else max(planned * (1 - share), 0.0)
     minutes, seconds = divmod(round(left), 60)
@@ -84,11 +84,11 @@ def bar(share: float, spent: float, planned: float) -> str:
 
 
 def meter(share: float) -> str:
-    """`[######------]`."""
+    """A bar such as `[######------]`, filled to a share from 0 to 1."""
     full = round(min(max(share, 0.0), 1.0) * WIDTH)
     return f"[{'#' * full:-<{WIDTH}}]"
 
 
 def status_line(text: str) -> str:
-    """What replaces the last line of a terminal by the text, cut so that it does not wrap."""
+    """Output that replaces a terminal's current line by the text, cut so that it does not wrap."""
     return f"\r\x1b[K{text[: shutil.get_terminal_size().columns - 1]}"

@@ -26,13 +26,13 @@ class Budget:
         return self._used < self._limit and not self._turn.locked()
 
     def add(self, size: int) -> None:
-        """A negative size gives bytes back."""
+        """Count these bytes as used. A negative size frees bytes."""
         self._used += size
         if size < 0:
             self._freed.set()
 
     async def wait_room(self) -> None:
-        """The caller must `add` its bytes before it waits for anything else."""
+        """Wait until there is room. The caller must `add` its bytes before it waits again."""
         if not self.has_room:
             async with self._turn:
                 while self._used >= self._limit:

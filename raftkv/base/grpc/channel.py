@@ -67,7 +67,7 @@ class _Dialling:
 
 
 class Channel:
-    """Created by `open_channel`."""
+    """Makes calls to one gRPC server. Created by `open_channel`."""
 
     def __init__(
         self,

@@ -71,7 +71,7 @@ RESETS: Final = {
 
 
 class _Machine(H2ConnectionStateMachine):
-    """After GOAWAY, servers complete running calls, but the library would end them."""
+    """h2's state machine, but ignoring GOAWAY: h2 would end calls that servers still complete."""
 
     def process_input(self, input_: ConnectionInputs) -> list[Event]:
         if input_ is ConnectionInputs.RECV_GOAWAY:
@@ -80,7 +80,7 @@ class _Machine(H2ConnectionStateMachine):
 
 
 class Connection:
-    """Accepts calls while `run` runs and `retired` is false."""
+    """One HTTP/2 connection of a client. It accepts calls during `run`, until it is `retired`."""
 
     def __init__(
         self, stream: trio.abc.Stream, *, authority: str, user_agent: str, answer_bytes_max: int

@@ -44,17 +44,17 @@ class Violation(Exception):
 
 
 class Receiver(Protocol):
-    """Is told what a client does, while `Http2Server.feed` runs."""
+    """The callbacks by which `Http2Server.feed` reports what a client does."""
 
     def opened(self, stream: int, headers: Mapping[bytes, bytes]) -> None: ...
 
     def received(self, stream: int, data: bytes, cost: int, ended: bool) -> None:
-        """Data of an open stream. Its `cost` must be given back by `acknowledge`."""
+        """Take data of an open stream. Pass its `cost` to `acknowledge` once it is consumed."""
 
     def cancelled(self, stream: int) -> None: ...
 
     def widened(self) -> None:
-        """More may be sent."""
+        """The client has extended a flow control window, so more may be sent."""
 
 
 def encode_headers(headers: list[tuple[bytes, bytes]]) -> bytes:
@@ -245,7 +245,7 @@ class Http2Server:
         self._receiver.widened()
 
     def acknowledge(self, stream: int, cost: int) -> None:
-        """Let the client send as much again; on that stream too, unless it is 0."""
+        """Extend the connection's window by `cost`, and also the stream's unless that is 0."""
         if stream and cost:
             self._frame(WINDOW_UPDATE, 0, stream, cost.to_bytes(4))
         self._acknowledged += cost

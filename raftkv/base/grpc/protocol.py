@@ -97,7 +97,7 @@ class NotSent(GrpcError):
 
 
 class Method(NamedTuple):
-    """`/package.Service/Name`, and the class of its responses."""
+    """A method to call: its path, `/package.Service/Name`, and the class of its responses."""
 
     path: str
     answer: Any
@@ -114,7 +114,7 @@ def frame_bytes(data: bytes) -> bytes:
 
 
 def decode(kind: Any, data: bytes) -> Any:
-    """Raises GrpcError."""
+    """Decode a message of the class `kind`. Raises GrpcError."""
     try:
         return kind.FromString(data)
     except DecodeError as error:

@@ -48,11 +48,11 @@ GATHERED_BYTES_MAX = 64 * 1024 * 1024
 UNSENT_BYTES_MAX = 1024 * 1024
 """While more bytes than this are not written to the socket, senders and reading wait."""
 UNREAD_BYTES_MAX = 16 * 1024 * 1024
-"""For unary calls, and as much for streams, so that unread streams do not hold up other calls."""
+"""The limit on unread responses of unary calls. Streams have a separate one of the same size."""
 QUIET_SECONDS = 60.0
 PING_SECONDS = 20.0
 MESSAGE_LENGTH_MAX = 1024
-"""Of an error's text. Even with every character escaped, its trailers fit into one frame."""
+"""The longest text of an error. Even with every character escaped, its trailers fit one frame."""
 ONE_REQUEST: Final = "grpc: a unary call has one request, and a whole one"
 DEADLINE: Final = "context deadline exceeded"
 ANSWER: Final = b"\x88\x0f\x10\x10application/grpc"
@@ -124,7 +124,7 @@ class Call:
             self.budget.add(-len(data))
 
     def charge(self, size: int) -> None:
-        """Set what the response of a unary call takes of the budget."""
+        """Set how many bytes this unary call's response counts against the connection's budget."""
         if size != self.charged:
             self.budget.add(size - self.charged)
             self.charged = size
@@ -137,7 +137,7 @@ class Call:
         self.connection.finish(self, error.status, error.message)
 
     def decode(self, message: bytes) -> Any:
-        """Raises GrpcError."""
+        """Decode a request of this call's method. Raises GrpcError."""
         try:
             return self.method.request.FromString(message)
         except DecodeError as error:
@@ -177,7 +177,7 @@ class GrpcConnection:
         self._heard = True
 
     async def run(self, first: bytes = b"") -> None:
-        """`first`: what has been read from the stream already."""
+        """Serve the connection until it ends. `first`: bytes that were read from it already."""
         try:
             async with trio.open_nursery() as self._nursery:
                 self._nursery.start_soon(self._write)
@@ -273,7 +273,7 @@ class GrpcConnection:
         return messages
 
     def _gather_unary(self, call: Call, data: bytes) -> None:
-        """Raises GrpcError."""
+        """Add data to a unary request, and begin the call once it is complete. Raises GrpcError."""
         buffer = self._gather(call, data)
         split_messages(buffer[: PREFIX.size])  # Refuses a large message before it has arrived.
         if not call.ended and len(buffer) <= PREFIX.size + MESSAGE_BYTES_MAX:
@@ -411,7 +411,7 @@ class GrpcConnection:
         return self._http2.unsent + len(self._rest or b"") > UNSENT_BYTES_MAX
 
     def _mark(self) -> None:
-        """See to it that the output is sent, together with all that is added until then."""
+        """Schedule a flush, which also sends whatever is added to the output until then."""
         if not self._marked:
             self._marked = True
             if self._flusher is None:

@@ -20,7 +20,7 @@ class Method(NamedTuple):
     A streaming method receives and sends messages in `handler(call)`.
 
     `start(call, request)` may begin a unary call without a task, which takes a fraction of the
-    time. If it returns True, it sees to `call.respond` or `call.fail`; otherwise `handler` runs.
+    time. If it returns True, it must call `call.respond` or `call.fail`; otherwise `handler` runs.
 
     `expects(request)` is the number of bytes to set aside for a unary response that may be large.
     Such a call begins only while the connection has room for responses.

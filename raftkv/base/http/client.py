@@ -30,7 +30,7 @@ __all__ = [
 ]
 
 HEAD_BYTES_MAX = 1024 * 1024
-"""Of a response without any body in between. The parser collects a header of any length."""
+"""The limit on a response's headers, or its trailers. The parser itself has none."""
 RECEIVE_BYTES = 64 * 1024
 IDLE_SECONDS_MAX = 25.0
 """Less than the shortest idle timeout of servers, so that they rarely close a reused connection."""
@@ -46,7 +46,7 @@ SINGLE_VALUED = frozenset(
         "set-cookie",
     )
 )
-"""Headers that are no lists. If one is repeated all the same, the last counts."""
+"""Headers that have a single value. If one is repeated anyway, the last counts."""
 STREAM_ERRORS = (trio.BrokenResourceError, trio.ClosedResourceError, OSError)
 
 

@@ -66,7 +66,7 @@ class Limits:
 
 KEEP_ALIVE = Limits()
 ONE_REQUEST = Limits(connections=64, request_seconds=5.0, request_bytes=16 * 1024, keep_alive=False)
-"""For health checks and metrics, whose clients ask rarely."""
+"""Limits that allow one request per connection: for health checks and metrics."""
 
 
 class Identity(NamedTuple):
@@ -99,7 +99,7 @@ class Request:
 
 @attrs.frozen
 class Answer:
-    """`body`: complete, or a generator of chunks."""
+    """A handler's response. `body`: complete, or a generator of chunks."""
 
     status: int = 200
     body: bytes | AsyncGenerator[bytes] = b""
@@ -132,7 +132,7 @@ Handler = Callable[[Request], Awaitable[Answer | Upgrade | Later]]
 
 
 class _Parser(Parser[tuple[Request, bool]]):
-    """Makes each request, with whether another one may follow it."""
+    """Parses a connection's data into pairs of a request and whether another may follow it."""
 
     def __init__(self, identity: Identity | None, limits: Limits) -> None:
         super().__init__(limits.request_bytes, min(limits.request_bytes, HEAD_BYTES_MAX))

@@ -7,7 +7,7 @@ the file system, where members on one disk block each other: 0.55 ms instead of 
 ext4. So the file is filled with zeros ahead of the data. After a crash it may end with zeros, which
 readers must distinguish from data. `close` cuts them off.
 
-Syncs are done by `os_sync`, with one exception: see `OsFile.sync`.
+Syncs are done by the module `fsync`, with one exception: see `OsFile.sync`.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ QUICK_SECONDS: Final = 0.002
 
 
 class OsFile:
-    """`size`: the initial size of the file plus everything appended."""
+    """A `File` of the operating system. `size`: its initial size plus everything appended."""
 
     def __init__(self, path: Path) -> None:
         self._fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -70,8 +70,8 @@ class OsFile:
         self._begun_at = time.perf_counter()
 
     async def sync(self) -> None:
-        """If the last sync was quick and this one was not begun, block the event loop for it:
-        handing it over would take as long as the sync itself."""
+        """Make the data durable. If the last sync was quick and this one was not begun, it blocks
+        the event loop, since handing it over would take as long as the sync itself."""
         if self._syncer is None:
             self._syncer = open_syncer(self._fd)
         begun_at = self._begun_at or time.perf_counter()

@@ -107,7 +107,7 @@ def _call(number: int, *arguments: object) -> int:
 
 
 class KernelSync:
-    """Raises OSError if the machine does not support it; `begin`, if the file system does not."""
+    """Syncs by asynchronous I/O. Creating it or `begin` raises OSError if that is unsupported."""
 
     def __init__(self, fd: int) -> None:
         calls = CALLS.get(platform.machine())

@@ -25,7 +25,7 @@ CALLS: Final = {  # numbers of sched_setattr, sched_getattr
 OTHER: Final = 0
 UNKNOWN: Final = 0xFFFFFFFF
 LONG_NANOSECONDS: Final = 100_000_000
-"""The maximum."""
+"""The longest time slice that Linux grants."""
 
 
 class Attributes(ctypes.Structure):

@@ -62,7 +62,7 @@ class Plan:
     prefix: str = ""
     tls: ssl.SSLContext | None = None
     watch: Sequence[Address] = ()
-    """A member for each watcher."""
+    """The address of the member that each watcher connects to."""
 
 
 @attrs.define
@@ -75,7 +75,7 @@ class Load:
     latencies: list[float] = attrs.field(factory=list)
     asked: int = 0
     answered: int | None = None
-    """On a schedule: the responses within the measured time."""
+    """The number of responses within the measured time; only for a load on a schedule."""
     errors: list[str] = attrs.field(factory=list)
     moments: list[float] = attrs.field(factory=list)
     acknowledged: dict[bytes, int] = attrs.field(factory=dict)
@@ -178,7 +178,7 @@ def generate(load: Load) -> None:
 
 
 def _closed_loop(load: Load, watchers: Sequence[LoadSocket], stack: contextlib.ExitStack) -> None:
-    """With `follow`, a connection that fails is opened to one member after the other."""
+    """Run the clients until the end. With `follow`, a failed connection tries the next member."""
     selector = stack.enter_context(selectors.DefaultSelector())
     for watcher in watchers:
         selector.register(watcher, selectors.EVENT_READ, watcher)

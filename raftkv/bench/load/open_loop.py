@@ -19,7 +19,7 @@ from raftkv.bench.load.sources import Source
 __all__ = ["Schedule"]
 
 IN_FLIGHT_MAX: Final = 512
-"""For each connection. Further requests wait, and their time runs."""
+"""The most requests in flight on one connection. Further ones wait, which counts as latency."""
 DRAIN_SECONDS: Final = 2.0
 
 
@@ -42,7 +42,7 @@ class _Lane:
 
 
 class Schedule:
-    """Counts the requests that are due from `begin` to `end`; the earlier ones warm up."""
+    """Sends requests at a fixed rate, and measures those that are due from `begin` to `end`."""
 
     def __init__(self, rate: float, begin: float, end: float) -> None:
         self.latencies: list[float] = []
@@ -52,7 +52,7 @@ class Schedule:
     def run(
         self, connections: Sequence[tuple[LoadSocket, Source]], watchers: Sequence[LoadSocket]
     ) -> None:
-        """Raises Refused, OSError."""
+        """Send the requests over these connections until the end. Raises Refused, OSError."""
         lanes = [_Lane(*each) for each in connections]
         # The timeout of epoll is in milliseconds, which would count as latency.
         with selectors.SelectSelector() as selector:

@@ -17,7 +17,7 @@ CONNECT_SECONDS: Final = 10.0
 
 
 class LoadSocket:
-    """All methods raise OSError."""
+    """A blocking connection to a member of raftkv or etcd. All methods raise OSError."""
 
     def __init__(self, address: Address, store: str, tls: ssl.SSLContext | None) -> None:
         self._socket = socket.create_connection(address, CONNECT_SECONDS)
@@ -55,7 +55,7 @@ class LoadSocket:
         return answered
 
     def _receive_secure(self) -> bytes | None:
-        """None if what has arrived is only a part of a record, or for TLS itself."""
+        """Read decrypted bytes. None if only part of a record has arrived, or one without data."""
         self._socket.setblocking(False)
         try:
             return self._socket.recv(CHUNK_BYTES)

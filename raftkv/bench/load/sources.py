@@ -44,7 +44,7 @@ class Source:
         prefix: bytes = b"",
         reads: float = 0.0,
     ) -> None:
-        """`number`: of the connection. Connections begin at different keys."""
+        """`number`: the connection's number, which decides at which key it begins."""
         self._op = op
         self._keys = keys
         self._values = values
@@ -76,7 +76,7 @@ class Source:
         return ("remove", self._created, b"") if self._writes % 20 == 0 else ("update", key, value)
 
     def answered(self, clients: Sequence[int], moment: float) -> None:
-        """Nothing to record."""
+        """Do nothing: only `CheckedSource` records answers."""
 
 
 class CheckedSource(Source):

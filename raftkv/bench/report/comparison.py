@@ -47,6 +47,6 @@ def _counterparts(results: Sequence[Row]) -> list[tuple[Row, Row]]:
 
 
 def _rounds(row: Row) -> list[float]:
-    """At a given rate, stores differ by their latency."""
+    """The figure to compare, for each round: the rate, or the median latency at a fixed rate."""
     found: list[float] = row["p50_ms_by_round" if row["rate"] else "per_second_by_round"]
     return found

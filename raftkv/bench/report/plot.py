@@ -71,7 +71,7 @@ class Series:
 
 @attrs.frozen
 class Panel:
-    """`heading`: quantity and unit of the vertical axis."""
+    """One plot of a picture. `heading`: quantity and unit of the vertical axis."""
 
     heading: str
     series: Sequence[Series]

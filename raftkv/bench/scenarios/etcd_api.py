@@ -83,7 +83,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 async def measure(seconds: float, rounds: int, directory: str | None = None) -> dict[str, Any]:
-    """Raises BenchFailed."""
+    """Measure both stores, and return a row for each target. Raises BenchFailed."""
     find_etcd()
     values: dict[tuple[str, str], list[float]] = defaultdict(list)
     each_store = FILL_SECONDS + (len(LOADS) + MEMBERS) * (seconds + WARM_UP_SECONDS)

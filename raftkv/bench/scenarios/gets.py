@@ -40,7 +40,7 @@ COLUMNS = {
 
 @attrs.frozen
 class Reads:
-    """Each cluster size is measured with each number of clients, on the same members."""
+    """The settings. Each size is measured with each number of clients, on the same members."""
 
     sizes: list[int]
     clients: list[int]

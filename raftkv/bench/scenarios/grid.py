@@ -30,7 +30,7 @@ START_SECONDS: Final = 2.0
 """Estimated time to start and stop members, for the progress bar."""
 READ_KEYS: Final = 10_000
 SATURATED: Final = 0.9
-"""With less than this share of the offered rate, higher rates are left out."""
+"""If a store answers less than this share of the offered rate, higher rates are left out."""
 
 
 @attrs.frozen
@@ -141,7 +141,7 @@ class Measurement:
         self._cells: list[tuple[Setup, list[Cell]]] = [(setup, []) for setup in grid.setups]
 
     async def run(self) -> dict[str, Any]:
-        """Raises BenchFailed, OSError."""
+        """Measure all rounds, and return the results. Raises BenchFailed, OSError."""
         grid = self._grid
         async with open_progress(grid.seconds) as progress:
             for number in range(1, grid.rounds + 1):
@@ -207,5 +207,5 @@ class Measurement:
 
 
 async def measure(grid: Grid) -> dict[str, Any]:
-    """Raises BenchFailed, OSError."""
+    """Measure every cell of the grid, and return the results. Raises BenchFailed, OSError."""
     return await Measurement(grid).run()

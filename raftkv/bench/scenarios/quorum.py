@@ -184,7 +184,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _grid(given: argparse.Namespace) -> Grid:
-    """Raises ValueError."""
+    """The cells that the command line asks for. Raises ValueError."""
     kubernetes = given.workload == "kubernetes"
     load = argparse.Namespace(**(KUBERNETES if kubernetes else PLAIN))
     vars(load).update(
@@ -228,7 +228,7 @@ def _grid(given: argparse.Namespace) -> Grid:
 
 
 def _remote(given: argparse.Namespace) -> Remote | None:
-    """Raises ValueError."""
+    """The running cluster that `--endpoints` names; None without it. Raises ValueError."""
     files = (given.tls_ca, given.tls_cert, given.tls_key)
     if given.endpoints is None and not any(files):
         return None

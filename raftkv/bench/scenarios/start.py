@@ -47,7 +47,7 @@ COLUMNS = {
 
 @attrs.frozen
 class Starts:
-    """`keys`: numbers of keys to measure. `runs`: restarts for each."""
+    """The settings. `keys`: the numbers of keys to measure. `runs`: restarts for each."""
 
     keys: list[int]
     members: int = attrs.field(default=1, validator=POSITIVE)

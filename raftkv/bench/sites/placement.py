@@ -14,7 +14,7 @@ __all__ = ["Member", "Placement", "place"]
 
 @attrs.frozen
 class Member:
-    """`name`: such as london-2. `slow_seconds`: by how much its syncs take longer than others."""
+    """A member in a site, named like london-2. `slow_seconds`: the extra time of its syncs."""
 
     name: str
     site: str
@@ -24,7 +24,7 @@ class Member:
 
 @attrs.frozen
 class Placement:
-    """The voters come first. A member's id is its position, from 1."""
+    """The members of a cluster in their sites, voters first. An id is a position, from 1."""
 
     members: tuple[Member, ...]
     round_trips: RoundTrips
@@ -60,7 +60,8 @@ def place(
     slow_disks: Mapping[str, float],
     round_trips: RoundTrips,
 ) -> Placement:
-    """`slow_disks` are by member or by site. Raises ValueError if a round trip is not known."""
+    """Make a placement from numbers of members by site. `slow_disks` are by member or by site.
+    Raises ValueError if a round trip is not known."""
     numbers: Counter[str] = Counter()
     members = []
     for counts, votes in ((voters, True), (learners, False)):

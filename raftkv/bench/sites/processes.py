@@ -26,7 +26,7 @@ from raftkv.errors import InvalidRequest, UnhealthyCluster
 __all__ = ["Placed", "make_leader", "open_placed"]
 
 RELAY_SECONDS: Final = 0.0002
-"""What passing a relay takes by itself. A shorter way has none."""
+"""The delay that a relay adds by itself. A link with a shorter delay gets no relay."""
 LOOK_AGAIN_SECONDS: Final = 0.05
 
 
@@ -57,7 +57,7 @@ class _Links:
     count: int = 0
 
     async def to(self, address: str, source: str, target: str, trips: int = 1) -> str:
-        """An address that leads there after the delay between two sites, in both directions."""
+        """An address that relays to `address`, with the delay between two sites either way."""
         one_way = trips * self.placement.round_trips.between(source, target) / 2 - RELAY_SECONDS
         if one_way <= 0:
             return address

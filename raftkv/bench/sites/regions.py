@@ -33,7 +33,7 @@ ESTIMATED: Final = "estimated from the distance"
 ZONES: Final = "assumed for zones of one region"
 ZONE_SECONDS: Final = 0.002
 BASE_SECONDS, SECONDS_PER_KM = 0.005, 0.000015
-"""A line through the published figures."""
+"""The straight line that estimates a round trip from a distance, fitted to the published ones."""
 EARTH_KM: Final = 6371
 
 # The latitude and longitude of a city or state, and the sites that are in or near it.
@@ -121,7 +121,7 @@ def region_of(site: str) -> str:
 
 @functools.cache
 def round_trip(a: str, b: str) -> RoundTrip | None:
-    """Between two different sites; None unless both are regions, or zones of regions."""
+    """The round trip between two different sites; None unless both are regions or their zones."""
     first, second = region_of(a), region_of(b)
     if not (first and second):
         return None

@@ -23,7 +23,7 @@ WITHIN_SITE_SECONDS: Final = 0.0001
 SECONDS_MAX: Final = 5.0
 WITHIN_SITE_SECONDS_MAX: Final = 0.01
 AROUND_THE_EARTH: Final = 0.4
-"""In seconds. A smaller number without a unit may be seconds as well as milliseconds."""
+"""A slow round trip, in seconds. A smaller number without a unit could mean seconds or ms."""
 DIRECTIONS_RATIO_MAX: Final = 5
 _REGIONS: Final = """\
 ,dallas,toronto,london,frankfurt,sao-paulo,tokyo,sydney
@@ -41,7 +41,7 @@ _TIME: Final = re.compile(rf"\+?((?:\d+\.?\d*|\.\d+)(?:e[-+]?\d+)?)({'|'.join(UN
 
 @attrs.frozen
 class RoundTrips:
-    """Seconds and their sources, by the set of the two sites.
+    """Round trips in seconds and their sources, by pair of sites.
 
     With `knows_regions`, the regions of clouds need not be listed.
     """
@@ -62,7 +62,7 @@ class RoundTrips:
         return attrs.evolve(self, seconds={**self.seconds, **own.seconds}, sources=sources)
 
     def between(self, a: str, b: str) -> float:
-        """Raises ValueError if it is not known."""
+        """The round trip between two sites, in seconds. Raises ValueError if it is not known."""
         found = self.seconds.get(frozenset((a, b)), WITHIN_SITE_SECONDS if a == b else None)
         if found is not None:
             return found
@@ -85,7 +85,7 @@ class _Value(NamedTuple):
     entry: Entry
     seconds: float
     has_unit: bool
-    """Whether the cell itself has one."""
+    """Whether the cell itself names a unit."""
 
     def __str__(self) -> str:
         where, source, target, text, _ = self.entry

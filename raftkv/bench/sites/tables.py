@@ -21,7 +21,7 @@ UNITS: Final = {
     **dict.fromkeys(("us", "µs", "μs", "usec", "microseconds"), 1e-6),
     **dict.fromkeys(("ns", "nanoseconds"), 1e-9),
 }
-"""In seconds."""
+"""The length of each unit, in seconds."""
 HEADER_ROWS_MAX: Final = 30
 _BLANK: Final = re.compile(r"[-–—−x×*?./\\]*|#?n[/.]?a\.?|nan|none|null|nil|~", re.IGNORECASE)
 _NUMBER: Final = re.compile(

@@ -33,7 +33,8 @@ def endpoints_of(text: str) -> list[str]:
 async def open_remote(
     endpoints: Sequence[str], protocol: str, tls: TlsFiles | None
 ) -> AsyncIterator[Running]:
-    """`protocol`: raftkv, etcd, or auto. Raises BenchFailed."""
+    """Use a running cluster during the block, and then delete the load's keys. `protocol`: raftkv,
+    etcd, or auto. Raises BenchFailed."""
     running = Running("etcd", list(endpoints), [], [], Path(), tls=tls)
     running.prefix = f"raftkv-bench-{secrets.token_hex(4)}/"
     if protocol != "etcd" and await _speaks_raftkv(running):

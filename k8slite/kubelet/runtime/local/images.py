@@ -69,7 +69,7 @@ class Images:
         return None if found and found.programs and self.uses_files and not found.layers else found
 
     def _why_not_pulled(self, image: str) -> str:
-        """Why an image that is built in is not even tried; "" if it is."""
+        """Why the built-in image is used without trying a pull; "" if a pull is tried."""
         if not self.uses_files:
             return "this runtime does not use the files of images"
         domain = parse_reference(image).repository.partition("/")[0]
