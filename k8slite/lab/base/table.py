@@ -24,7 +24,7 @@ _UNPROCESSED_OPTION: Final = type(attrs.field())
 
 class Named(Protocol):
     kind: ClassVar[str]
-    """The word for it in a scenario."""
+    """The name by which a scenario refers to the class."""
 
 
 T = TypeVar("T", bound=Named)
@@ -80,7 +80,7 @@ class Table(Mapping[str, type[T]]):
 
     @cached_property
     def _installed(self) -> list[type[T]]:
-        """A broken entry point is left out with a warning, so that everything else still works."""
+        """The classes of installed entry points. A broken one is left out with a warning."""
         from importlib.metadata import entry_points
 
         found: list[type[T]] = []
@@ -133,7 +133,7 @@ class Table(Mapping[str, type[T]]):
 
 
 def _words(cls: type[Any]) -> set[str]:
-    """The words of a class, in a form in which `power-loss` and `powerLoss` are the same."""
+    """The kind and aliases of a class, normalized so that `power-loss` equals `powerLoss`."""
     return {word.replace("-", "").lower() for word in (cls.kind, *getattr(cls, "aliases", ()))}
 
 

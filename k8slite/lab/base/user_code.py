@@ -48,9 +48,9 @@ def is_ours(cls: type) -> bool:
 
 
 def error_text(error: BaseException, place: str = "", module: str = "") -> str:
-    """Such as "KeyError: 'x' (my.py:12)", with the last line of a user's code that it has passed.
+    """An error with its last place in the user's code, such as "KeyError: 'x' (my.py:12)".
 
-    `module` counts as such code. `place` is given if there is no such line.
+    `module` counts as the user's code. `place` is shown if the traceback has no such line.
     """
     text = str(error)
     for frame, line in traceback.walk_tb(error.__traceback__):
@@ -72,7 +72,7 @@ def user_error(error: BaseException) -> str:
 
 
 def _is_mistake(error: BaseException) -> bool:
-    """SystemExit counts, since `sys.exit(0)` in a user's code would look like a pass."""
+    """Whether an error is the user's to fix. `sys.exit(0)` is, as it would look like a pass."""
     return isinstance(error, Exception | SystemExit) and not isinstance(error, Invalid)
 
 
