@@ -20,7 +20,7 @@ __all__ = ["READY_MADE", "ReadyMade", "command_of"]
 
 @attrs.frozen
 class ReadyMade:
-    """`library`: the module that the program imports. `package`: its name for pip."""
+    """A client program that ships, with the `library` it imports and that one's pip `package`."""
 
     file: str
     library: str
