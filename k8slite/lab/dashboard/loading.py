@@ -22,7 +22,7 @@ __all__ = ["Loading"]
 
 RETRY_SECONDS: Final = 5.0
 RECORDS_MAX: Final = 500_000
-"""A round with more is checked without being asked, so that memory stays limited."""
+"""A round with more records than this is checked unasked, so that memory stays limited."""
 JUDGED: Final = (
     r.LoadStarted, r.LoadEnded, r.Call, r.ClientStarted, r.HistoryDoubted, r.AppState,
     r.FaultStarted, r.FaultEvidence, r.FaultEnded, r.Observation,
@@ -42,7 +42,7 @@ class Loading:
         self._problem = "the clients have not started yet"
 
     async def run(self, loads: Sequence[Workload], scenario: Scenario) -> None:
-        """Keep trying, since a dashboard is also opened to look at a cluster that is broken."""
+        """Run round after round, also after errors: the cluster may be broken on purpose."""
         if scenario.apps:
             self._journal.listeners.append(self._keep)
         while True:
