@@ -53,7 +53,7 @@ class UsageProblem(Exception):
 class _Job:
     file: str
     variants: Sequence[Variant]
-    """Without --vary, there is only one."""
+    """The scenario with each combination of the varied values; only one without --vary."""
     report: Path | None
 
     @property
@@ -78,7 +78,7 @@ def _as_usage_problem(passwords: Passwords, remark: str = "") -> Iterator[None]:
 
 @attrs.frozen(kw_only=True)
 class Batch:
-    """The flags of the command."""
+    """Runs the scenario files of one `k8slite chaos run`. Its fields are the command's flags."""
 
     report: Path | None = None
     name: str | None = None

@@ -111,7 +111,7 @@ class Sweep:
         return self.experiment.with_seed(seed).run().verdict
 
     def _shrink(self, failure: Verdict) -> Shrunk:
-        """Ctrl-C ends the search, and what was found until then is written."""
+        """Shrink a failing seed's scenario, and write it. Ctrl-C keeps the best one so far."""
         assert failure.seed is not None
         assert failure.decisive is not None
         experiment, check = self.experiment.with_seed(failure.seed), failure.decisive.name

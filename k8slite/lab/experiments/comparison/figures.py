@@ -88,12 +88,12 @@ def figures_of(journal: Journal, verdict: Verdict) -> dict[Figure, float | None]
 
 
 def _measured(check: Check) -> dict[str, float]:
-    """Its values by name. What it could not measure is missing."""
+    """The measurements of a check by name, without those that it could not take."""
     return {each.name: each.value for each in check.measurements if not math.isnan(each.value)}
 
 
 def _lost(check: Check) -> float | None:
-    """A check also counts 0 if it could not look, so only a pass shows that nothing is lost."""
+    """The number of lost writes; None if it is 0 in a check that did not pass, so may not know."""
     lost = _measured(check).get("lost")
     return lost if lost or check.result is Result.PASS else None
 

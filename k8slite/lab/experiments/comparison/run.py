@@ -58,7 +58,7 @@ class _Task(NamedTuple):
     variant: Variant
     seed: int
     directory: str
-    """That of its report, within the comparison's."""
+    """The directory of the run's report, relative to that of the comparison."""
     configuration: Configuration
 
     @property
@@ -114,7 +114,7 @@ class Comparison:
         return results.result
 
     def _tasks(self, results: Results) -> list[_Task]:
-        """Seed by seed, so that a machine that gets busier slows all configurations alike."""
+        """All runs, seed by seed, so that a machine that gets busier slows all variants alike."""
         labels = [
             "_".join(map("-".join, each.settings.items())) or "runs" for each in self.variants
         ]
@@ -162,7 +162,7 @@ class Comparison:
                 done += 1
 
     def _run(self, task: _Task, series: Series | None = None) -> Run | None:
-        """None if it was interrupted. An error is a result, so that the others still run."""
+        """Do one run; None if it was interrupted. An error becomes its result, so others go on."""
         report = self.report and self.report / task.directory
         try:
             with task.variant.document.located():
