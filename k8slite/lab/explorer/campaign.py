@@ -42,7 +42,7 @@ RUN_BYTES: Final = 250 * 2**20
 
 
 def default_jobs() -> int:
-    """A plan waits for most of its time, so each processor serves several."""
+    """How many plans run at once by default: several per processor, as they mostly wait."""
     return 3 * len(os.sched_getaffinity(0))
 
 
@@ -84,7 +84,10 @@ class Campaign:
     """Whether each process of the operator has namespaces of its own."""
 
     async def learn(self) -> Reference:
-        """Raises NoBaseline, FailsWithoutFault, ValueError."""
+        """Make the reference from undisturbed runs.
+
+        Raises NoBaseline, FailsWithoutFault, ValueError.
+        """
         quiet = self.spec.settle
         reference = await self._learn_how_to_run(quiet)
         if reference.is_consistent and reference.longest_pause < 0.9 * quiet:
@@ -96,7 +99,7 @@ class Campaign:
         return await self._learn(quiet)
 
     async def _learn_how_to_run(self, quiet: float) -> Reference:
-        """The operator runs as any program of the machine, unless it turns out to need more."""
+        """Learn the reference, and isolate the operator only if it turns out to need that."""
         if webhook_services(setup_of(self.spec, self.files)):
             await self._isolate("a fixed port for its webhooks", shares_ports=True)
             return await self._learn(quiet)
@@ -209,9 +212,10 @@ class _Controls:
             await trial.run("a control run", steps)
 
     async def _settle(self, comparer: Comparer, step: int) -> None:
-        """A difference only counts as noise after the operator has made all writes of the step.
+        """Wait until a control run has done a step, and record its differences as noise.
 
-        Otherwise a control run that is slow or stuck would excuse the same fault in all plans.
+        They only count after the operator has made all writes of the step. Otherwise a control run
+        that is slow or stuck would excuse the same fault in all plans.
         """
         trial, reference = comparer.trial, self.reference
         writes = min(sum(bool(r.effect) for r in run) for run in reference.requests(step))

@@ -25,7 +25,7 @@ HOLD_SECONDS: Final = 0.15
 IDLE_SECONDS: Final = 2.5
 """A run that is wrong for so long asks for a control run. If it is also quiet, it is idle."""
 CONTROL_LAG: Final = 15.0
-"""A control run starts later than the plan that needs it, so it may have waited so much less."""
+"""By how many seconds a control run's wait may be shorter than a plan's, as it starts later."""
 POLLER_PATIENCE: Final = 15.0
 POLLER_LISTS: Final = 6
 """An operator that lists its objects so often in `POLLER_PATIENCE` gets no more time than that."""

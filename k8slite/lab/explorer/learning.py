@@ -91,7 +91,7 @@ async def learn(trial: Trial, number: int, quiet: float) -> Trace:
 
 
 def _error_of(trial: Trial, failure: str) -> Exception:
-    """Whose mistake it is that a manifest was not accepted."""
+    """The error for a refused manifest: NoBaseline if the operator is to blame, else ValueError."""
     if not is_webhook_failure(failure):
         return ValueError(failure)
     if not trial.world.replicas:
@@ -107,7 +107,7 @@ def _no_baseline(trial: Trial, why: str) -> NoBaseline:
 
 
 async def _comes_to_listen(trial: Trial, step: int) -> bool:
-    """A new process may have to make its certificate first."""
+    """Whether the operator listens for its webhooks. A new process gets some time for that."""
     is_start = trial.spec.steps[step].action in ("start", "restart")
     seconds = WEBHOOK_SECONDS * slowness() if is_start else 0.0
     return await trial.wait_until(lambda: not trial.webhook_problem, seconds)

@@ -50,7 +50,7 @@ _WITHOUT_FAULTS: Final = ("restart", "absence", "time-travel", "zombie-leader")
 
 
 def write_plan(path: Path, operator: OperatorSpec, plan: OperatorPlan, comment: str) -> None:
-    """Raises OSError."""
+    """Write the file that repeats a plan. Raises OSError."""
     path.write_text(plan_text(path.stem, operator, plan, comment), encoding="utf-8")
 
 
@@ -64,7 +64,10 @@ def plan_text(name: str, operator: OperatorSpec, plan: OperatorPlan, comment: st
 
 
 def read_plan(path: Path) -> tuple[OperatorSpec, OperatorPlan]:
-    """The directory in it may be relative to the file. Raises BadFile, OSError."""
+    """Read the operator and the plan of a file. Raises BadFile, OSError.
+
+    The operator's directory may be relative to the file.
+    """
     documents = read_documents(path)
     if len(documents) != 1:
         raise BadFile(f"{path}: must have exactly one {KIND}")

@@ -164,7 +164,7 @@ class PlanSteps:
             self._give_up("untriggered", NOT_FIRED)
 
     async def _wait_for_retry(self) -> None:
-        """Also cause an event for kopf, if it stalls since its new finalizer was not confirmed."""
+        """Wait for the retry of a failed write. Touch the object if kopf stalls on it."""
         trial, history = self._trial, self._history
         failed = [each for each in history.requests if each.faults][-1]
         ref, since = ref_of(failed), failed.time + 1e-6
@@ -192,7 +192,7 @@ class PlanSteps:
         yield from (Heal(), _action(self._recover))
 
     async def _tolerate_missed_step(self) -> None:
-        """An operator cannot report on a state that it never saw, or keep a record of it."""
+        """Excuse what the operator would have reported or recorded of a step that it missed."""
         views, plan = self._reference.views, self._plan
         before, missed = (views[step][0].objects for step in (plan.step - 1, plan.last_step - 1))
         records = (key for key in missed if len(missed[key]) > len(before.get(key, ())))

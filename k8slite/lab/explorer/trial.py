@@ -75,7 +75,7 @@ async def open_trial(
 
 
 class Trial:
-    """Has what the `Action`s of a run share. Every wait ends the run if an oracle is violated."""
+    """One run of the operator, shared by its `Action`s. A wait ends it if an oracle is violated."""
 
     def __init__(
         self,
