@@ -17,7 +17,7 @@ class AppState(NamedTuple):
     unknown: Sequence[str] = ()
     """The pods that could not be asked, for example because they are paused."""
     earliest: float | None = None
-    """Until when a pod that has begun to lead certainly did not."""
+    """The last time at which a pod that has begun to lead certainly did not lead yet."""
     settled: bool = False
     """Whether the runner has just waited for one leader after healing, with success."""
 

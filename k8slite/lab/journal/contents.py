@@ -58,7 +58,7 @@ class FaultSpan(NamedTuple):
     healed: bool
     evidence: Sequence[FaultEvidence]
     in_force: tuple[float, float] | None = None
-    """As in `FaultEnded`."""
+    """From when the fault was wholly injected until its healing began, if that is known."""
 
     @property
     def start(self) -> float:
@@ -71,7 +71,7 @@ class FaultSpan(NamedTuple):
 
     @property
     def text(self) -> str:
-        """Such as "kill raft-leader (raft-2)"."""
+        """The fault with its targets, such as "kill raft-leader (raft-2)"."""
         text, targets = self.fault.text, self.fault.targets
         if all(target in text for target in targets):
             return text
@@ -112,7 +112,7 @@ class Journal:
 
     @property
     def end(self) -> End | None:
-        """None if the journal was cut short."""
+        """The last record of the run; None if the journal was cut short."""
         return next(iter(self.of(End)), None)
 
     @property

@@ -41,13 +41,13 @@ class _Loss(NamedTuple):
 
     leader: str
     since: float
-    """When it began to lead."""
+    """When the former leader began to lead."""
     won: float
-    """When its successor did."""
+    """When its successor began to lead."""
     active: float
-    """A fault that was healed before this time is too old to have ended it."""
+    """A fault that was healed before this time is too old to have deposed the leader."""
     stalled: float
-    """From then on it was seen not to work. Infinity if nothing shows that."""
+    """From when the leader was seen not to work; infinity if nothing shows that."""
     members: int = 3
 
 

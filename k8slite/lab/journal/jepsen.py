@@ -128,7 +128,7 @@ def _operations(calls: Iterable[Call]) -> Iterator[tuple[Call, dict[str, Any]]]:
 
 
 def _completion(call: Call) -> Any:
-    """Jepsen repeats the value of the invocation unless there is a result."""
+    """The value of a call's completion: its result, or as in Jepsen that of its invocation."""
     has_result = call.outcome == "ok" and (
         call.result is not None or call.f not in {*STORING, "cas"}
     )

@@ -102,5 +102,5 @@ def first_write(journal: Journal, app: str, old: Tenure, new: Tenure, after: flo
 
 
 def _writes(call: Call) -> bool:
-    """Older journals do not say. Their workloads had `read` as the only function that cannot."""
+    """Whether a call writes. In older journals, which do not say, all but `read` do."""
     return call.f != "read" if call.writes is None else call.writes

@@ -18,7 +18,7 @@ class OperatorProcess(NamedTuple):
     replica: int = 1
     code: int = 0
     allowed: bool = False
-    """Of an exit: whether it is no fault of the operator."""
+    """For an exit: whether it is expected, and so not a bug of the operator."""
 
 
 class OperatorRequest(NamedTuple):

@@ -40,7 +40,7 @@ PLACES: Final = tuple(
         rf"""\b(?:curl|etcdctl){_LATER}(?:-u|--user)[ =]["']?[^\s:]+:([^\s"']+)""",
     )
 )
-"""The group that matches is the password."""
+"""The patterns of places with a password, which is the group that matches."""
 NEW_SECRET: Final = re.compile(r"\bsecret generic\b(?:\\\n|[^\n])*")
 LITERAL: Final = re.compile(rf"""--from-literal[ =]['"]?[\w.-]+={_VALUE}""")
 NO_PASSWORD: Final = re.compile(
