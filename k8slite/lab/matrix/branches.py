@@ -28,7 +28,7 @@ class BranchError(Exception):
 
 
 class Branches(Generic[T]):
-    """Enter this around the whole simulation: an error in any task of a branch ends up there."""
+    """Runs forks of a simulation. Enter it around the whole one, to catch a fork's errors."""
 
     def __init__(self) -> None:
         self._to_parent: int | None = None

@@ -29,7 +29,7 @@ FAULTS: Final = (*_KINDS, "partition-store")
 """Each kind of fault that can be simulated, with its defaults. `partition-store` cuts an API server
 off from the store only."""
 _OPTIONS: Final[Mapping[str, Mapping[str, Any]]] = {"bandwidth": {"rate": "1mbit"}}
-"""A leader keeps leading on a link that is narrower than its load, and then nothing is promised."""
+"""Options that replace a fault's example. No promise holds on a link narrower than its load."""
 REPLICAS: Final = 2
 CONTROL_PLANE: Final = ("raft", "apiserver", "scheduler", "controller-manager")
 
@@ -56,7 +56,7 @@ TARGETS: Final = {
 
 
 class Case(NamedTuple):
-    """Keys of TIMINGS and TARGETS, and one of FAULTS."""
+    """One cell of the matrix: a key of TIMINGS, a key of TARGETS, and one of FAULTS."""
 
     timings: str
     target: str
@@ -151,8 +151,7 @@ def cases() -> list[Case]:
 
 @frozen
 class Result:
-    """`gap_seconds`: see `checks.longest_wait`. `violations`:
-    the texts of the checks that did not pass."""
+    """The outcome of a case: its `checks.longest_wait`, and the texts of checks not passed."""
 
     case: Case
     gap_seconds: float
