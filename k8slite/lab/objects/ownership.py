@@ -56,7 +56,7 @@ class Footprint:
     """Whether others may have made objects meanwhile. Only then do the next fields matter."""
     manifests: Sequence[Obj] = ()
     namespaces: Collection[str] = ()
-    """Those of the applications, besides those of the manifests."""
+    """The namespaces of the applications, besides those of the manifests."""
     commands: Sequence[tuple[float, float]] = ()
     """From when to when the scenario's commands ran, in seconds since 1970."""
     _found: dict[Ref, bool] = attrs.Factory(dict)

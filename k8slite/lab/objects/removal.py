@@ -26,7 +26,7 @@ RETRY_SECONDS: Final = 0.25
 FINALIZE_SECONDS: Final = 10.0
 """For so long an operator stays, to finish the deletion of its custom objects."""
 NOT_LISTED: Final = ("Event", "IPAddress")
-"""Events expire, and addresses go with their Services."""
+"""The kinds that are not listed: Events expire, and addresses go with their Services."""
 AFTER_PODS: Final = ("PersistentVolumeClaim", "Namespace", "CustomResourceDefinition")
 LAST: Final = ("PersistentVolume", "StorageClass", "VolumeAttachment")
 PROVISIONED_BY: Final = "pv.kubernetes.io/provisioned-by"
@@ -34,7 +34,7 @@ PROVISIONED_BY: Final = "pv.kubernetes.io/provisioned-by"
 
 @attrs.define
 class Remover:
-    """Its methods retry while the API is away, so the caller limits the time."""
+    """Lists and deletes objects. It retries while the API is away, so callers limit the time."""
 
     _client: Client
     _is_on_node: Callable[[Obj], bool]

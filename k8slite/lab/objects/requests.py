@@ -111,7 +111,7 @@ def find_resource(resources: Iterable[Resource], name: str, api_version: str = "
 
 
 def label_of(obj: Mapping[str, Any]) -> str:
-    """Such as `deployment/web`."""
+    """An object's name as kubectl writes it, such as `deployment/web`."""
     metadata = obj["metadata"]
     return f"{obj['kind'].lower()}/{metadata.get('name') or metadata.get('generateName')}"
 

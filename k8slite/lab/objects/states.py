@@ -69,7 +69,7 @@ def why_not_started(pod: Obj) -> str:
 
 @attrs.frozen
 class Expectation:
-    """All parts that are given must hold; see `Cluster.wait_for`."""
+    """The state that `Cluster.wait_for` awaits. All parts that are given must hold."""
 
     condition: str = ""
     fields: Mapping[str, Any] = attrs.field(factory=dict)
