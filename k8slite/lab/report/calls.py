@@ -20,7 +20,7 @@ __all__ = ["Lanes"]
 EARLY_MAX: Final = 1000
 PROOF: Final = "proof"
 PROOFS_MAX: Final = 6
-"""For each check. More would push the rest of the picture off the screen."""
+"""The most calls shown as proof for each check. More would push the picture off the screen."""
 
 
 class Lanes:

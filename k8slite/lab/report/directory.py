@@ -59,7 +59,7 @@ def _recognized(directory: Path) -> Iterator[str]:
 
 
 def _histories(directory: Path) -> Iterator[str]:
-    """A history looks like that of any tool, so the journal beside it must name its load."""
+    """The names of the history files that are ours: the journal beside them names their loads."""
     names = {path.name for path in directory.glob("history-*.jsonl")}
     if names and re.match(_RUN, head_of(directory / JOURNAL)):
         with (directory / JOURNAL).open("rb") as journal:

@@ -11,7 +11,7 @@ __all__ = ["pods_section"]
 
 PODS_MAX: Final = 30
 LINES_MAX: Final = 400
-"""Of one pod. The latest are shown."""
+"""The most lines that are shown for one pod, which are its latest."""
 
 
 def pods_section(journal: Journal) -> Child:
