@@ -78,7 +78,7 @@ class _Steps:
     directory: str
     apps: Mapping[str, AppObserver]
     nursery: trio.Nursery
-    """Has the commands in the background. Cancelling it ends all steps."""
+    """Runs the background commands. Cancelling it ends all steps."""
 
     async def run(self, step: s.Step) -> None:
         match step:
@@ -140,7 +140,7 @@ class _Steps:
         return ""
 
     async def _wait_until(self, step: s.WaitUntil) -> tuple[str, str]:
-        """Returns why the wait failed and the kind of that error, or "" twice."""
+        """Wait for a step's condition. Returns the error and its cause, or ("", "") if none."""
         seen, cause = "no answer", Cause.TIMEOUT
         with trio.move_on_after(step.timeout):
             while True:

@@ -72,7 +72,10 @@ class _Workload(NamedTuple):
 
 
 class ApplicationObserver:
-    """Is told of each record. Call `begin` before the first step, and `recover` after healing."""
+    """Waits until the user's workloads and loads work again after healing.
+
+    It is told of each record. Call `begin` before the first step, and `recover` after healing.
+    """
 
     def __init__(
         self, client: Client, journal: JournalWriter, pods: PodObserver, expect: Sequence[Checker]

@@ -28,7 +28,7 @@ POLL_SECONDS: Final = 0.1
 ELECTION_SECONDS: Final = 30.0
 """How long a step waits for a leader to aim at."""
 FOLLOWERS_SECONDS: Final = 0.3
-"""How long it waits for the answers of the pods that did not lead so far."""
+"""How long a step waits for the answers of the pods that did not lead so far."""
 NOTE_SECONDS: Final = 10.0
 SILENT_SECONDS: Final = 3.0
 SILENT: Final = Answer(None, "no answer")
@@ -46,7 +46,7 @@ class _Member:
     asked: float = -1.0
     """When the question was sent that `answer` belongs to."""
     wanted: trio.Event = attrs.Factory(trio.Event)
-    """Set to have it asked before its time."""
+    """Set to have the pod asked before its next turn."""
 
 
 class AppObserver:
@@ -150,7 +150,7 @@ class AppObserver:
         return is_new, self.problem() or f"{leaders[-1].pod.name} still leads"
 
     def problem(self) -> str:
-        """What the application lacks to be settled: pods, or exactly one leader."""
+        """Why the application is not settled, with pods and one leader if it elects; else ""."""
         name, leaders = self.app.name, self._leaders()
         if not self._members:
             return f"no pod of {name} matches {self.app.pods}: see `kubectl get pods --show-labels`"
@@ -161,7 +161,7 @@ class AppObserver:
         return f"{count} ({'; '.join(answers)})"
 
     async def settle(self, seconds: float) -> str:
-        """Wait so long, but ten seconds at least, for the `problem` to end. Returns it."""
+        """Wait up to `seconds`, or ten if more, for the `problem` to end; return what is left."""
         note_at = trio.current_time() + NOTE_SECONDS
         with trio.move_on_after(max(seconds, NOTE_SECONDS)):
             await self._renew(self._members.values())
@@ -173,13 +173,13 @@ class AppObserver:
         return self.problem()
 
     async def begin(self, seconds: float) -> None:
-        """Wait until it is settled. Raises NotReady."""
+        """Wait until the application has pods and, if it elects, one leader. Raises NotReady."""
         if problem := await self.settle(seconds if self._members else 0):
             raise NotReady(problem)
         self._deposed = next(iter(self._leaders()), None)
 
     async def recover(self, seconds: float) -> None:
-        """After healing: wait until it is settled, and record that."""
+        """After healing, wait until the application has no `problem`, and record that."""
         if not await self.settle(seconds):
             self._journal.write(self._state()._replace(settled=True))
 

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 __all__ = ["Answer", "Questioner"]
 
 ANSWER_SECONDS: Final = 30.0
-"""Long, because giving up and connecting anew would make a busy machine slower still."""
+"""How long a pod may take to answer. Connecting anew would slow a busy machine further."""
 SEEN_MAX: Final = 200
 OUTPUT_MAX: Final = 64 * 1024
 LOOP: Final = 'while read -r _; do (eval "$1") </dev/null 2>&1; echo "k8slite-exit-code $?"; done'
@@ -63,7 +63,7 @@ class Questioner:
         return Answer(None, "no answer")
 
     async def _by_command(self, pod: PodInfo) -> Answer:
-        """Starting a process in a container is costly, so one shell runs a line again and again."""
+        """Ask a pod by a command. Starting one is costly, so one shell runs a line each time."""
         from k8slite.client.execution import Execution  # with WebSockets, which few runs need
 
         rule, shell, self._shell = self._rule, self._shell, None
@@ -95,7 +95,7 @@ class Questioner:
 
 
 async def _by_http(rule: LeaderRule, pod: PodInfo, client: Client) -> Answer:
-    """The request goes through the pod's kubelet, so that no partition of pods stops it."""
+    """Ask a pod by HTTP, through its kubelet, so that no partition of pods stops the request."""
     port, _, path = rule.http.partition("/")
     target = f"{PODS.path(pod.namespace, pod.name)}:{port}/proxy/{path}"
     # `Client.raw` would repeat the request after 503, which is the usual answer of a follower.

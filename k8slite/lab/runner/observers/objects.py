@@ -20,13 +20,13 @@ from k8slite.lab.runner.observers.pods import PodObserver
 __all__ = ["ObjectObserver"]
 
 RETRY_SECONDS: Final = 0.2
-"""An informer backs off for seconds, which would shift the times in the journal."""
+"""The pause before a retry. An informer's backoff of seconds would shift the journal's times."""
 WATCH_SECONDS: Final = 10
-"""Short, so that the observer soon leaves a server that is paused or cut off."""
+"""How long a watch lasts: briefly, so that the observer soon leaves a paused or cut-off server."""
 LIST_SECONDS: Final = 30.0
 GONE: Final = 410
 ACCOUNT_TOKEN: Final = "kubernetes.io/service-account-token"
-"""These also hold the name of their namespace, which is no secret."""
+"""The type of the Secrets that are not hidden, as they also hold their namespace's name."""
 ZONE: Final = "topology.kubernetes.io/zone"
 ELECTIONS: Final = {
     "labels": "!apiserver.kubernetes.io/identity",

@@ -218,8 +218,11 @@ class Observers:
             return status
 
     def _not_caught_up(self, status: Mapping[str, Any]) -> list[str]:
-        """A single status cannot tell a member that is stuck from one that trails a busy leader.
-        So after healing, each must reach what was committed before the status became healthy."""
+        """A sentence for each member of the store that has not caught up since the healing.
+
+        A single status cannot tell a member that is stuck from one that trails a busy leader. So
+        each must reach what was committed before the status became healthy.
+        """
         if self._catch_up_to is None and self._journal.now() >= self._recovering:
             self._catch_up_to = self._components.committed
         return members_behind(status, self._catch_up_to or 0)

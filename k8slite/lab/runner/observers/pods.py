@@ -42,7 +42,7 @@ def containers_of(pod: Obj) -> list[Obj]:
 
 
 class PodObserver:
-    """Is told of each change of a pod and of each record. `run` reads the logs meanwhile."""
+    """Follows pods. `run` reads the logs of those that were hit or have crashed."""
 
     def __init__(self, world: World, client: Client, journal: JournalWriter) -> None:
         self._world, self._client, self._journal = world, client, journal
@@ -148,7 +148,7 @@ class PodObserver:
             self._record_lines(key)
 
     def _record_exit(self, key: str, container: str, ended: Obj, times: list[float]) -> None:
-        """`ended` is the container's state `terminated`, and `times` are those of its lines."""
+        """Record a container's exit once, from its state `terminated` and its lines' times."""
         if (key, container, times[-1]) in self._exits:
             return
         self._exits.add((key, container, times[-1]))

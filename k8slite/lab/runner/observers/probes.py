@@ -28,7 +28,7 @@ REPEAT_SECONDS: Final = 1.0
 
 
 class Prober:
-    """Is told of each record, from which it knows the windows that may be open."""
+    """Probes the conditions of `expect`. The run's records tell it which windows may be open."""
 
     def __init__(
         self,
