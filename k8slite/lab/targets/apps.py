@@ -122,7 +122,7 @@ class AppPods(Pods):
     """Decides the order of RANKED."""
 
     def matches(self, pod: PodInfo) -> bool:
-        """A cluster knows no applications, so there it must not stand for any pod."""
+        """Always False: a cluster knows no applications, so there this matches no pod."""
         return False
 
     def written(self) -> str:

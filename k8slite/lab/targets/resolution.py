@@ -157,7 +157,7 @@ class Resolver:
     _drawn: set[str] = attrs.field(factory=set, init=False)
 
     def find(self, target: Target, besides: Hit | None = None) -> Hit:
-        """`besides` is left out of a role, so that `raft-all` as peers means the other members."""
+        """What a target stands for. A role omits `besides`, so that peers are the other members."""
         if isinstance(target, Several):
             return Hit.union([self.find(each, besides) for each in target.targets])
         if isinstance(target, Named | Host):
@@ -228,7 +228,7 @@ class Resolver:
         return Hit.union(chosen)
 
     def _draw(self, target: Role, units: list[Hit]) -> list[Hit]:
-        """One that runs, and that this fault does not mention yet."""
+        """Draw one running unit that this fault does not mention yet. Raises NotNow."""
         units = [unit for unit in units if self._drawn.isdisjoint(unit.components)]
         running = [unit for unit in units if any(process.running for process in unit.processes)]
         if units and not running:
