@@ -39,7 +39,7 @@ EVENTS: Final[Mapping[str, Any]] = {
 
 
 class LightWorld(ProcessWorld):
-    """Also runs the operator, and records its requests and all changes of objects at each `poll`.
+    """A light cluster that also runs the operator, and records requests and changes at each `poll`.
 
     `account` is the operator's service account, and `workload` has the user's objects.
     """
@@ -66,7 +66,7 @@ class LightWorld(ProcessWorld):
         self.webhooks: Sequence[str] = ()
         """The Services whose webhooks it serves."""
         self.namespace = account.partition("/")[0]
-        """That of its pod."""
+        """The namespace of the operator's pod."""
         self.revision = cluster.request("GET", f"/k8slite/changes?after={2**62}")["revision"]
         self._journal, self._account, self._workload = journal, account, workload
         self._polled_at = 0.0
@@ -219,7 +219,7 @@ class LightWorld(ProcessWorld):
 
 
 def _hide_values(secret: Obj) -> None:
-    """Journals are passed around. kubectl and kopf keep copies of the values in annotations."""
+    """Replace a Secret's values by digests, also the copies of kubectl and kopf in annotations."""
     data, notes = secret.get("data", {}), secret["metadata"].get("annotations", {})
     for values, keys in ((data, data), (notes, [k for k in notes if k.endswith("-configuration")])):
         for key in keys:

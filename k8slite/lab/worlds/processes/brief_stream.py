@@ -22,7 +22,7 @@ RECEIVE_BYTES: Final = 64 * 1024
 
 
 class _BriefStream(trio.abc.Stream):
-    """Raises OSError, also for a broken connection."""
+    """A stream over a non-blocking socket. It raises OSError, also for a broken connection."""
 
     def __init__(self, sock: socket.socket) -> None:
         self._socket = sock

@@ -26,7 +26,7 @@ from k8slite.kubelet.runtime.shim.kernel import Failure, check, libc, mount
 __all__ = ["VARIABLE"]
 
 VARIABLE: Final = "K8SLITE_CLIENT"
-"""Has the JSON that says what to run. Other users could read it in a command line."""
+"""The variable with the JSON that says what to run. Other users could read a command line."""
 CANNOT_RUN: Final = 126
 MS_REMOUNT: Final = 0x20
 MS_BIND: Final = 0x1000
@@ -39,13 +39,13 @@ KEYCTL: Final = {"x86_64": 250, "aarch64": 219}
 """The number of the system call, for which libc has no function."""
 KEYCTL_JOIN_SESSION_KEYRING: Final = 1
 OOM_SCORE_ADJ: Final = "1000"
-"""That of a pod without requests: short of memory, the kernel kills it before other programs."""
+"""The OOM score of a pod without requests, so the kernel kills a client before other programs."""
 KEPT_CAPABILITIES: Final = (0, 1, 3, 5, 6, 7)
-"""In an image: CHOWN, DAC_OVERRIDE, FOWNER, KILL, SETGID and SETUID."""
+"""The capabilities of a client in an image: CHOWN, DAC_OVERRIDE, FOWNER, KILL, SETGID, SETUID."""
 DEVICES: Final = ("null", "zero", "full", "random", "urandom")
 POD_FILES: Final = ("resolv.conf", "hosts")
 SCRATCH: Final = Path("/sys")
-"""An image is mounted below a directory that every machine has, and that cannot hide its layers."""
+"""Where an image is mounted: a directory that every machine has, and that hides no layer."""
 
 
 def _enter_pod(pid: int) -> None:

@@ -159,7 +159,7 @@ def open_new_cluster(
 
 
 def _delete(started: start.Started) -> None:
-    """Nothing of the cluster is kept, so it is killed instead of shut down, which takes seconds."""
+    """Kill a cluster and delete it. Nothing is kept, so a shutdown would only cost seconds."""
     with contextlib.suppress(OSError):  # the cleanup that follows says what is wrong
         disks.forget_all(disks.home_of(started.layout.volumes))
         if started.layout.is_running() and (supervisor := holder(started.layout.lock)):

@@ -31,7 +31,7 @@ class NodeSockets:
         self._spare: dict[bytes, list[int]] = {}
 
     def take(self, node: int, family: int) -> socket.socket:
-        """Blocks only while the child makes a batch. Raises OSError."""
+        """A new socket on a node. Blocks only while the child makes a batch. Raises OSError."""
         request = bytes((node, family))
         if not self._spare.get(request):
             self._channel.send(request)
@@ -50,7 +50,7 @@ class NodeSockets:
 
 @contextlib.contextmanager
 def open_node_sockets(pids: Sequence[int]) -> Iterator[NodeSockets]:
-    """`pids`: a process on each node. The child ends with the block, or with this process."""
+    """Run the child that makes sockets in the networks of `pids`, one process on each node."""
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     ours.settimeout(ANSWER_SECONDS)
     with contextlib.closing(NodeSockets(ours)) as sockets:

@@ -52,9 +52,9 @@ class _Cluster:
     before: Inventory = attrs.Factory(dict)
     """Its objects before the last run. Our own cluster returns to those that it began with."""
     footprint: Footprint | None = None
-    """That of the last run, until its objects are removed."""
+    """What the last run has brought about, until its objects are removed."""
     parameters: tuple[tuple[str, str], ...] = ()
-    """Those of the last run."""
+    """The parameters of the last run."""
     inherited: list[Obj] = attrs.Factory(list)
     """The user's claims, to which the last run has written."""
 
@@ -157,7 +157,7 @@ def _not_removed(cluster: _Cluster, problem: str) -> str:
 
 
 def _as_patient_as(cluster: _Cluster) -> contextlib.AbstractContextManager[object]:
-    """Our clients must be as patient as the cluster is starved, which its supervisor shows."""
+    """Stretch our clients' timeouts by as much as the cluster's supervisor is starved."""
     supervisor = holder(cluster.layout.lock)
     return stretching(Meter(lambda: times_of(supervisor)))
 

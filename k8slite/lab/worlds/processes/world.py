@@ -67,7 +67,7 @@ class ProcessWorld:
         return load_tls(ca=f"{ca}.crt", certificate=f"{own}.crt", key=f"{own}.key")
 
     def open_api(self, connections: int = 32) -> AbstractAsyncContextManager[Client]:
-        """Like a component, the client knows all API servers. Each begins with another one."""
+        """An administrator's client of all API servers. Each new client prefers another one."""
         count, turn = self.spec.control_planes, next(self._clients)
         config = ClientConfig(
             endpoints=tuple(self.place.apiserver((turn + n) % count + 1) for n in range(count)),
@@ -171,7 +171,7 @@ class ProcessWorld:
         return self._services[key]
 
     async def _from_nodes(self, address: Address, family: int) -> Connect:
-        """Connections come from the nodes in turn, except from those that a fault has hit."""
+        """A function that connects to an address from the nodes in turn, skipping those hit."""
         if self._node_sockets is None:
             rows = (await self.status())["components"].values()
             pids = {r["node"]: r["pid"] for r in rows if r["role"] == "kubelet" and r["pid"]}

@@ -63,7 +63,7 @@ class SimWorld:
         self._services: dict[tuple[str, str, str], Connect] = {}
 
     def open_api(self, connections: int = 32) -> AbstractAsyncContextManager[Client]:
-        """Like a component, the client knows all API servers. Each begins with another one."""
+        """An administrator's client of all API servers. Each new client prefers another one."""
         config = self.cluster.config.client(ADMIN, next(self._clients))
         return open_client(attrs.evolve(config, connections_max=connections), self.host)
 
@@ -86,8 +86,11 @@ class SimWorld:
         return self.cluster.status()
 
     async def inject(self, fault: Fault, seed: int) -> Injection:
-        """The choices depend on the run's seed, the fault and the time, instead of on `seed`. So
-        they stay the same when shrinking removes other faults."""
+        """Begin a fault, after waiting a while for its target. Raises CannotInject.
+
+        The choices depend on the run's seed, the fault and the time, instead of on `seed`. So they
+        stay the same when shrinking removes other faults.
+        """
         cluster = self.cluster
         own_seed = cluster.world.rng(f"{describe(fault)} {cluster.now():.3f}").getrandbits(32)
         deadline = trio.current_time() + TARGET_SECONDS
@@ -111,7 +114,7 @@ class SimWorld:
         return self.cluster.faults_since(since)
 
     async def reach_service(self, namespace: str, name: str, port: str) -> Connect:
-        """Connections come from the nodes in turn, except from those that a fault has hit."""
+        """A function that connects to a Service from the nodes in turn, skipping those hit."""
         if (namespace, name, port) in self._services:
             return self._services[namespace, name, port]
         address = await service_address(self, namespace, name, port)
