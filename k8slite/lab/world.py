@@ -92,7 +92,7 @@ class PodNetwork(NamedTuple):
     """The network of a pod. It changes when the pod or its sandbox is replaced."""
 
     pod: str
-    """NAMESPACE/NAME."""
+    """The pod, as NAMESPACE/NAME."""
     uid: str
     node: str
     ip: str
@@ -104,7 +104,7 @@ class Launcher(Protocol):
     """Starts one program in the networks of pods, so that each network fault treats it as a pod."""
 
     def network_of(self, pod: PodInfo) -> PodNetwork | None:
-        """None if the pod has none now."""
+        """The network of a pod; None if the pod has none now."""
         ...
 
     async def start(self, network: PodNetwork, environment: Mapping[str, str]) -> trio.Process:
