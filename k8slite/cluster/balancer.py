@@ -43,7 +43,7 @@ class Report(NamedTuple):
 
 
 class Rotation:
-    """Decides from consecutive reports (pure)."""
+    """Decides from consecutive reports which API servers take connections (pure)."""
 
     def __init__(self, withdrawal_seconds: float) -> None:
         self._withdrawal_seconds = withdrawal_seconds

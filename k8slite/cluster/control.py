@@ -65,7 +65,7 @@ def _short(path: Path) -> Iterator[str]:
 
 
 def listen(path: Path) -> trio.SocketListener:
-    """Raises OSError."""
+    """Listen on a control socket that only its owner can use. Raises OSError."""
     path.unlink(missing_ok=True)
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     with _short(path) as address:
@@ -123,7 +123,7 @@ async def _send_reply(stream: trio.SocketStream, reply: object) -> None:
 
 
 def _request(line: bytes) -> Json:
-    """Raises Refused."""
+    """Parse a line as a request. Raises Refused."""
     try:
         request = json.loads(line)
     except ValueError as error:
@@ -134,7 +134,7 @@ def _request(line: bytes) -> Json:
 
 
 async def _receive_line(stream: trio.SocketStream) -> bytes:
-    """Empty if the peer disconnects before the end of the line."""
+    """Receive one line; b"" if the peer disconnects before its end."""
     data = b""
     while not data.endswith(b"\n"):
         if len(data) > LINE_BYTES_MAX:

@@ -31,10 +31,13 @@ __all__ = [
 NOTICE_SECONDS: Final = 2.0
 """How long a terminating API server keeps serving, so that clients can switch to others."""
 COLLECTOR_DELAY_SECONDS: Final = 1.0
-"""The garbage collector watches every kind, and no pod waits for it. Its TLS handshakes would
-double the time that the other controllers need to start."""
+"""How much later than the other controllers the garbage collector starts.
+
+It watches every kind, and no pod waits for it. Its TLS handshakes would double the time that the
+other controllers need to start.
+"""
 METRICS: Final = Address("127.0.0.1", 0)
-"""Metrics use a free port, which `k8slite status -o json` shows."""
+"""The address for metrics: a free port, which `k8slite status -o json` shows."""
 
 
 @asynccontextmanager

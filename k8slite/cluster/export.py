@@ -65,7 +65,7 @@ COPY_SECONDS: Final = 2.0
 
 
 class CannotExport(Exception):
-    """The message is for the user."""
+    """The export cannot be written; the message is for the user."""
 
 
 def export(

@@ -202,7 +202,7 @@ class Layout:
             (self.root / name).mkdir(mode=0o700, exist_ok=True)
 
     def read(self) -> tuple[ClusterSpec, Place]:
-        """Raises NoSuchCluster, also if the file is invalid or has a newer format."""
+        """Read the cluster's spec and place. Raises NoSuchCluster, also for an unusable file."""
         try:
             stored: dict[str, Any] = json.loads(self.config.read_bytes())
             self._check_format(stored.get("format", 1))

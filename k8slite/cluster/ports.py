@@ -77,7 +77,7 @@ class Port(NamedTuple):
 
 
 def parse_port(text: str) -> Port:
-    """Raises ValueError."""
+    """Parse a published port in the notation above. Raises ValueError."""
     match = re.fullmatch(_NOTATION, text.strip().lower())
     if match is None:
         raise ValueError(

@@ -21,7 +21,7 @@ SYN_RETRY_SECONDS: Final = 1.0
 
 @attrs.frozen(kw_only=True)
 class Timings:
-    """`election`: (lease, renew, retry) of schedulers and controller managers."""
+    """The timings of a cluster. `election` is (lease, renew, retry) of leader elections."""
 
     election: tuple[float, float, float] = (15.0, 10.0, 2.0)
     node_lease_renew: float = 10.0
@@ -187,8 +187,10 @@ ALONE = attrs.evolve(
     store_silence=DEFAULT.store_silence,
     standbys=False,
 )
-"""With one control plane, a short Lease has no advantage: there is no standby. On a busy machine it
-would only expire and restart all controllers. Nor is there another member to try.
+"""The fast timings for a single control plane.
+
+A short Lease has no advantage there, since there is no standby. On a busy machine it would only
+expire and restart all controllers. Nor is there another member to try.
 """
 
 

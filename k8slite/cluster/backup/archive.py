@@ -211,7 +211,7 @@ class _Checker:
         return bool(self._types)
 
     def check(self, entry: tarfile.TarInfo) -> None:
-        """Raises BadBackup."""
+        """Check that the next entry is safe to unpack. Raises BadBackup."""
         if not self.has_begun and entry.name != MANIFEST:
             raise BadBackup(f"it is not a backup of k8slite: it does not begin with {MANIFEST}")
         is_tree = entry.name.partition("/")[0] in TREES

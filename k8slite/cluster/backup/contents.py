@@ -25,7 +25,7 @@ from raftkv.base.text_files import decode_text
 __all__ = ["Contents", "encryption_in", "read_contents", "unreadable"]
 
 NEEDED: Final = ("ca.crt", "ca.key", "service-accounts.key")
-"""Without these, certificates and tokens in the objects would be worthless."""
+"""The files of `pki/` that a backup needs, or the objects' certificates and tokens are void."""
 BLOCK_BYTES: Final = 4096
 
 

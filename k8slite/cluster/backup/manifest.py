@@ -22,10 +22,10 @@ T = TypeVar("T")
 
 @attrs.frozen(kw_only=True)
 class Manifest:
-    """In `spec`, the options that are paths of files hold names in the archive's `config/`."""
+    """Describes the cluster of a backup. File options in `spec` hold names below `config/`."""
 
     version: str
-    """Of the k8slite that wrote the backup."""
+    """The version of k8slite that wrote the backup."""
     created: str
     directory: str
     spec: ClusterSpec
@@ -41,7 +41,7 @@ class Manifest:
 
     @classmethod
     def from_bytes(cls, data: bytes) -> Manifest:
-        """Raises BadBackup."""
+        """Parse and check the manifest of a backup. Raises BadBackup."""
         try:
             stored = json.loads(data)
             if stored["format"] > FORMAT:
@@ -59,7 +59,7 @@ class Manifest:
         return manifest
 
     def _check(self) -> None:
-        """Raises ValueError, LookupError."""
+        """Check the values of the fields. Raises ValueError, LookupError."""
         if not 0 < self.revision < REVISION_MAX:
             raise ValueError(f"revision {self.revision} is out of range")
         if not all(isinstance(name, str) for name in self.deleted_machines):

@@ -21,7 +21,7 @@ __all__ = ["decode", "encode", "read_all"]
 PAGE_KEYS: Final = 200
 PAGE_SECONDS: Final = 10.0
 _FAULTS: Final = resource_prefix(*FAULTS_RESOURCE)
-"""Faults of the API are left out: a restored cluster is healed."""
+"""The key prefix of API faults, which are left out so that a restored cluster is healed."""
 
 
 async def read_all(store: Store) -> tuple[int, list[Item]]:

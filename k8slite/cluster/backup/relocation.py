@@ -142,7 +142,7 @@ class _Move:
             cidr["spec"]["cidrs"] = self._new.place.service_cidr.split(",")
 
     def lease(self, path: str, lease: Obj) -> bool:
-        """The Leases of API servers hold their addresses."""
+        """Keep a Lease, unless it is an API server's, which holds that server's address."""
         return "apiserver.kubernetes.io/identity" not in (lease["metadata"].get("labels") or {})
 
     def endpoints(self, path: str, endpoints: Obj) -> bool:

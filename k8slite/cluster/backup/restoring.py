@@ -37,7 +37,7 @@ __all__ = ["CannotRestore", "check_vacant", "on_raftkv", "restored"]
 
 
 class CannotRestore(Exception):
-    """The message is for the user."""
+    """A backup cannot be restored; the message is for the user."""
 
 
 def on_raftkv(spec: ClusterSpec) -> ClusterSpec:

@@ -41,7 +41,7 @@ TRANSIENT: Final = ("temporary", "locks", "used")
 
 
 class CannotSave(Exception):
-    """The message is for the user."""
+    """A backup cannot be written; the message is for the user."""
 
 
 @attrs.frozen
@@ -189,7 +189,7 @@ def _replacing(path: Path) -> Iterator[BinaryIO]:
 
 
 def _is_backup(path: Path) -> bool:
-    """Only its first entry is read, so a backup that is cut short counts too."""
+    """Whether a file begins like a backup. One that is cut short counts too."""
     with contextlib.suppress(archive.BadBackup), path.open("rb") as file:
         return next(archive.entries(file), None) is not None
     return False

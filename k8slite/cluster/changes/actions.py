@@ -202,7 +202,7 @@ class LiveCluster:
         self.evicted.append(pod)
 
     async def _delete_nodes(self, names: Iterable[str]) -> None:
-        """Pods that are left would stay until the garbage collector finds them, a minute later."""
+        """Delete Nodes, their Leases, and their pods, which would otherwise stay a minute."""
 
         async def delete_pod(pod: Obj) -> None:
             name, namespace = meta.name(pod), meta.namespace(pod)
@@ -252,7 +252,10 @@ async def _for_each(request: Callable[[T], Awaitable[object]], items: Iterable[T
 
 @asynccontextmanager
 async def open_cluster(layout: Layout, damage: Mapping[int, str]) -> AsyncIterator[LiveCluster]:
-    """`damage`: why members must be replaced, by id. Raises NoSuchCluster, OSError."""
+    """Connect to a running cluster in order to change it. Raises NoSuchCluster, OSError.
+
+    `damage` says why members must be replaced, by their ids.
+    """
     spec, place = layout.read()
     context = Context(Component("apiserver", 1), spec, place, layout, OsHost("k8slite"))
     config = attrs.evolve(context.client("admin"), endpoints=(place.api,), user_agent="k8slite")

@@ -28,7 +28,7 @@ from k8slite.cluster.changes.view import Node, View
 __all__ = ["DRAINING", "listed", "node_of", "plan_nodes", "pod_of"]
 
 DRAINING: Final = "k8slite.io/draining"
-"""The annotation. Its value says whether the node was `schedulable` or `unschedulable` before."""
+"""Marks a node that is being drained, with its former state: `schedulable` or `unschedulable`."""
 MIRROR: Final = "kubernetes.io/config.mirror"
 STARTUP_TAINTS: Final = (
     "node.kubernetes.io/not-ready",
@@ -49,7 +49,7 @@ def node_of(node: Obj) -> Node:
 
 
 def pod_of(pod: Obj) -> Pod | None:
-    """None for pods that belong to their node and end with it: static ones and DaemonSets'."""
+    """A pod as a drain sees it; None for static pods and DaemonSets', which end with the node."""
     controller = meta.controller_of(pod)
     if MIRROR in meta.annotations(pod) or (controller and controller["kind"] == "DaemonSet"):
         return None

@@ -57,7 +57,7 @@ class Runner:
         await self._converge(lambda view: plan_control_planes(view, wanted))
 
     async def scale_nodes(self, wanted: int | Collection[int], *, force: bool) -> None:
-        """If the drain times out, the nodes are uncordoned, or with `force` removed anyway."""
+        """Add or remove nodes. A drain that times out is undone, or with `force` cut short."""
         try:
             await self._converge(lambda view: plan_nodes(view, wanted), nodes=True)
         except _DrainTooSlow as error:

@@ -28,7 +28,7 @@ class Process:
     state: str = "running"
     status: Mapping[str, Any] = attrs.field(factory=dict)
     held: bool = False
-    """It is paused, or killed without a time limit, so it does not come back by itself."""
+    """Whether it is paused or killed without a time limit, and so does not come back by itself."""
     last_words: str = ""
     id: int = 0
     """The id of a member of the store."""
@@ -64,19 +64,22 @@ class Node:
     name: str
     ready: str = "True"
     tainted: bool = False
-    """It has a taint that Kubernetes removes when a new node can run pods."""
+    """Whether it has a taint that Kubernetes removes when a new node can run pods."""
     draining: bool = False
 
 
 @attrs.frozen(kw_only=True)
 class View:
-    """`nodes` and `pods` are only observed for `scale --nodes`, and pods only on draining nodes."""
+    """The observed state of a cluster.
+
+    `nodes` and `pods` are only observed for `scale --nodes`, and pods only on draining nodes.
+    """
 
     control_planes: int
     node_count: int
     processes: tuple[Process, ...]
     forcing: bool = False
-    """Forcing a new quorum was interrupted."""
+    """Whether forcing a new quorum was interrupted."""
     leaderless_seconds: float = 0.0
     """For how long the command has seen no leader of the store."""
     nodes: Mapping[str, Node] = attrs.field(factory=dict)

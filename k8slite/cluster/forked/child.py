@@ -186,7 +186,7 @@ class _Life:
 
 
 async def _release_memory() -> None:
-    """Workers of deleted pods and informers of deleted definitions leave cycles behind."""
+    """Free memory periodically: workers and informers that have ended leave cycles behind."""
     while True:
         await trio.sleep(RELEASE_SECONDS)
         release_memory()

@@ -77,7 +77,7 @@ MODULES: Final[Mapping[str, tuple[str, ...]]] = {
         "k8slite.network.routes",
     ),
 }
-"""An import after the fork costs each process about a megabyte, however small the module is."""
+"""The modules that the zygote imports for each role. A later import costs each process 1 MB."""
 
 
 def load(role: str) -> None:

@@ -134,7 +134,7 @@ def _first_taint(node: dict[str, Any], keys: tuple[str, ...]) -> str:
 
 READY_POLL_SECONDS: Final = 0.05
 QUIET_SECONDS: Final = 3.0
-"""Until then it is normal that nodes are not ready."""
+"""For how long after the start it is normal that nodes are not ready."""
 
 
 def _clean(context: Context, job: Clean) -> None:

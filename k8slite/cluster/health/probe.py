@@ -21,7 +21,7 @@ from raftkv.base.starvation import stretched
 __all__ = ["node_problem", "probe"]
 
 GIVE_UP_SECONDS: Final = 5.0
-"""The supervisor waits less long. This limit only ends probes that nobody waits for."""
+"""The limit for a probe. The supervisor waits less long, so it only ends abandoned probes."""
 RETRY_SECONDS: Final = 0.1
 CONDITIONS: Final = ("DiskPressure", "MemoryPressure", "PIDPressure", "NetworkUnavailable")
 TAINTS: Final = (
@@ -29,11 +29,15 @@ TAINTS: Final = (
     "node.kubernetes.io/unreachable",
     "node.cloudprovider.kubernetes.io/uninitialized",
 )
-"""Controllers remove these a moment after a node is ready. Until then it takes no pods."""
+"""The taints that keep pods off a new node until controllers remove them."""
 
 
 async def probe(server: Apiserver, spec: ClusterSpec) -> dict[str, Any]:
-    """`reads`: whether a linearizable read succeeded. `nodes`: names of nodes by their problem."""
+    """Probe an API server and, through its cache, the nodes.
+
+    In the result, `reads` says whether a linearizable read succeeded, and `nodes` has the names of
+    nodes by their problem.
+    """
     if server.core.leaving:
         return {"reads": False, "leaving": True}
     if not server.status().get("serving", True) or not await _reads(server):

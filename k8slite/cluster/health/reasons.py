@@ -48,7 +48,7 @@ def process_problem(row: Row) -> str:
 
 
 def fault_words(fault: Mapping[str, Any]) -> str:
-    """Describe a fault, given an entry of the status (`chaos/entries.py`)."""
+    """Describe a fault, given an entry of the status (`lab/injection/entries.py`)."""
     if "words" in fault:  # the supervisor of an earlier release has none
         return str(fault["words"])
     if fault.get("kind") in ("pause", "kill"):

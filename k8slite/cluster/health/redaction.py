@@ -19,7 +19,7 @@ __all__ = ["Redactor", "secret_values", "without_user_text"]
 
 REDACTED: Final = "[redacted]"
 SECRET_BYTES_MIN: Final = 6
-"""Shorter values would match all over a log."""
+"""The least length of a secret that is removed by value. Shorter ones would match all over."""
 PATTERNS: Final = (
     rb"()-----BEGIN [A-Z ]*PRIVATE KEY-----(?:[\w+/=\s:,]|\\[rn])*(?:-----END [A-Z ]*-----)?",
     rb"()\beyJ[\w-]{8,}\.[\w-]+\.[\w-]*",  # JSON web tokens
@@ -27,7 +27,7 @@ PATTERNS: Final = (
     rb"(://)[^/\s:@\"]+:[^/\s@\"]+(?=@)",  # user and password in a URL
     rb"(?i)((?:password|passwd|token|api[_-]?key|signature)=)[^\s&\"\\]+",
 )
-"""The first group of each is kept."""
+"""The patterns of credentials. The first group of a match is kept, and the rest is removed."""
 USER_TEXT: Final = frozenset(
     ("annotations", "args", "command", "httpHeaders", "options", "parameters", "volumeAttributes")
 )

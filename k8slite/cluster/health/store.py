@@ -15,7 +15,7 @@ __all__ = ["StoreHealth", "judge_store", "needs_repair", "quorum_is_possible"]
 Faults = Sequence[Mapping[str, Any]]
 
 LAG_ENTRIES: Final = 5000
-"""Members are asked one after the other, so under load a smaller difference means nothing."""
+"""How far a member may trail the leader. Under load, less is an artefact of asking in turn."""
 LOSSES: Final = {
     "DataLost": "has lost its data",
     "Corrupt": "has damaged data",
@@ -29,7 +29,10 @@ LOSSES: Final = {
 
 @attrs.frozen
 class StoreHealth:
-    """`outage`: why the store takes no writes; "" if it does. `lost`: members to be repaired."""
+    """The verdict on a store.
+
+    `outage` says why it takes no writes, and is "" if it does. `lost` has the members to repair.
+    """
 
     outage: str
     reasons: list[str]
@@ -118,7 +121,7 @@ def _problem(row: Row, leader: Mapping[str, Any]) -> str:
 
 
 def _can_write(member: str, faults: Faults) -> bool:
-    """A member whose disk is full or hangs works until its next write: its status cannot tell."""
+    """Whether no fault fills or hangs a member's disk, which its status would not show yet."""
     broken = (fault for fault in faults if fault["disk_full"] or fault.get("kind") == "hang-disk")
     return all(fault["host"] != member for fault in broken)
 

@@ -33,7 +33,7 @@ DELEGATE_CONTROLLERS: Final = (
 
 
 class Finding(NamedTuple):
-    """`status`: "missing" if clusters run without some feature, "error" if `up` would fail."""
+    """The result of one check: "missing" if clusters lack a feature, "error" if `up` would fail."""
 
     check: str
     status: Literal["ok", "missing", "error"]
@@ -42,7 +42,7 @@ class Finding(NamedTuple):
 
 
 class Report(NamedTuple):
-    """`runtime`: what `up` would choose; "" if it would fail."""
+    """All findings, and the runtime that `up` would choose; "" if it would fail."""
 
     runtime: str
     findings: list[Finding]
@@ -131,7 +131,7 @@ def _features() -> Iterator[Finding]:
 
 
 def _firewall() -> Finding:
-    """Only root's nodes connect through the machine's firewall."""
+    """Whether the firewall lets nodes connect to this machine. Only root's nodes pass it."""
     try:
         problem = firewall.probe_firewall()
     except OSError as error:
@@ -204,7 +204,7 @@ def _no_policies() -> Problem | None:
 
 
 def _no_bridge_filter() -> Problem | None:
-    """The kernel loads the module when it is needed, if it has it."""
+    """The problem if the kernel has br_netfilter neither loaded nor as a module to load."""
     modules = read_host_file(f"/lib/modules/{os.uname().release}/modules.dep")
     if os.path.exists("/proc/sys/net/bridge") or "/br_netfilter.ko" in modules:
         return None

@@ -12,8 +12,9 @@ __all__ = ["UMASK", "add_system_directories", "cluster_environment"]
 SYSTEM_DIRECTORIES: Final = ("/usr/local/sbin", "/usr/sbin", "/sbin")
 """Where iptables, nft and runc are. Debian leaves them out of an ordinary user's PATH."""
 UMASK: Final = 0o022
-"""Of all processes of a cluster, since containers of any user read what kubelets write. Other users
-of the machine are kept out by the mode of the cluster's directories.
+"""The umask of a cluster's processes, since containers of any user read what kubelets write.
+
+Other users of the machine are kept out by the mode of the cluster's directories.
 """
 
 

@@ -65,7 +65,7 @@ def why_unusable(directory: Path) -> str:
 
 
 class _Lacking(Exception):
-    """The text says what failed."""
+    """The file system lacks a feature; the text says what failed."""
 
 
 @contextlib.contextmanager

@@ -156,7 +156,7 @@ def _restriction() -> Problem | None:
 
 
 def _why_no_namespaces() -> str:
-    """Root in a restricted container may not be allowed to create namespaces."""
+    """Why root cannot create network namespaces, as in a restricted container; "" if it can."""
     name = f"k8slite.probe.{os.getpid()}"
     try:
         namespaces.create(name)
@@ -167,7 +167,7 @@ def _why_no_namespaces() -> str:
 
 
 def _why_no_cgroups() -> str:
-    """With version 1, CGROUPS itself is usually read-only, and the hierarchies are below it."""
+    """Why root cannot create cgroups; "" if it can. Version 1 has them below CGROUPS."""
     if any(os.access(path, os.W_OK) for path in (CGROUPS / "cgroup.procs", CGROUPS / "memory")):
         return ""
     if not user_namespace.is_machines_root():

@@ -56,7 +56,7 @@ FIRST_DESCRIPTORS: Final = 1024
 """More descriptors than a process has at its start."""
 RUN: Final = Path("/run")
 OURS: Final = ("netns", "xtables.lock")
-"""Created in a new /run, since root of a user namespace cannot write to the machine's."""
+"""The files made anew in the namespace's /run, as its root cannot write to the machine's."""
 NO_NAMESPACES: Final = "this machine does not allow ordinary users to create user namespaces"
 NO_PROC: Final = "/proc cannot be mounted for containers, because parts of it are hidden here"
 NO_OVERLAY: Final = "overlayfs does not work"

@@ -18,7 +18,7 @@ from raftkv.base.tls import unverified_context
 __all__ = ["allowed_groups", "use_p256"]
 
 P256: Final = 23
-"""Its number in TLS."""
+"""The number of the curve P-256 among the groups of TLS."""
 POST_QUANTUM: Final = frozenset((512, 513, 514, 4587, 4588, 4589))
 """The groups of ML-KEM, alone and with a curve. OpenSSL prefers X25519MLKEM768 from 3.5 on."""
 SUPPORTED_GROUPS: Final = 10
@@ -33,7 +33,7 @@ def use_p256(client: ssl.SSLContext) -> None:
 
 @functools.cache
 def allowed_groups() -> tuple[int, ...]:
-    """Python cannot read OpenSSL's settings, so they are taken from a ClientHello (RFC 8446)."""
+    """The TLS groups that OpenSSL offers, read from a ClientHello, as Python has no API for it."""
     sent = ssl.MemoryBIO()
     with contextlib.suppress(ssl.SSLWantReadError):
         unverified_context().wrap_bio(ssl.MemoryBIO(), sent).do_handshake()

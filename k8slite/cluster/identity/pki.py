@@ -158,7 +158,7 @@ def _is_current(certificate: x509.Certificate) -> bool:
 
 
 def _load_key(path: Path) -> ec.EllipticCurvePrivateKey:
-    """Raises OSError, or ValueError with a message for the user."""
+    """Read a private key. Raises OSError, or ValueError with a message for the user."""
     try:
         loaded = serialization.load_pem_private_key(path.read_bytes(), None)
     except (ValueError, TypeError, UnsupportedAlgorithm):

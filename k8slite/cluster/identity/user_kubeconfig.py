@@ -105,7 +105,7 @@ def _change_entries(lines: list[str], listed: Any, name: str, old: list[Any], ne
 
 
 def _last_line(node: Any) -> int:
-    """A block ends only where the next one begins, after comments that are not its own."""
+    """The last line of a YAML node's content. Its end mark would include later comments."""
     while not isinstance(node, yaml.ScalarNode) and not node.flow_style:
         node = node.value[-1][1] if isinstance(node, yaml.MappingNode) else node.value[-1]
     return int(node.end_mark.line - (node.end_mark.column == 0))
@@ -190,7 +190,7 @@ def _locked(path: Path) -> Iterator[None]:
 
 
 def _replace(path: Path, data: bytes) -> None:
-    """Readers take no lock, so they must never see half of it. Mode and owner stay."""
+    """Replace a file atomically, since readers take no lock. Its mode and owner stay."""
     temporary = path.with_name(f".{path.name}.{os.getpid()}")
     try:
         with open(temporary, "wb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:

@@ -116,7 +116,7 @@ def _others(layout: Layout) -> Iterator[dict[str, Place]]:
 
 
 def _hold_api_port(wanted: int, others: dict[str, Place]) -> socket.socket:
-    """Listen at once, since two bound sockets that do not listen may share a port."""
+    """Listen on the wanted port or a free one. A socket that is only bound would not reserve it."""
     if wanted:
         sock = _listen(wanted)
         if sock is None:
@@ -138,7 +138,7 @@ def _hold_former_port(port: int, others: dict[str, Place]) -> socket.socket:
 
 
 def _listen(port: int) -> socket.socket | None:
-    """None if the port is in use. Raises PortTaken if we may not use it."""
+    """Listen on a port; None if it is in use. Raises PortTaken if we may not use it."""
     sock = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
     try:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -185,7 +185,7 @@ def _first_port(slot: int) -> int:
 
 
 def _hold_block(slot: int) -> socket.socket | None:
-    """None if a port is in use. Without SO_REUSEADDR nobody else can bind the last one."""
+    """Reserve a slot's ports by binding the last one exclusively; None if one is in use."""
     *ports, sign = range(_first_port(slot), _first_port(slot) + PORTS_PER_CLUSTER)
     sock = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
     try:

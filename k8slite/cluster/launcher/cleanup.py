@@ -50,7 +50,7 @@ def _is_dead(pid: int) -> bool:
 
 
 def end_strays(layout: Layout) -> int:
-    """Kill them. Returns how many there were. Raises OSError if one cannot be killed."""
+    """Kill the cluster's processes, and return their number. Raises OSError if one stays."""
     ends_at = time.monotonic() + PATIENCE_SECONDS
     seen: set[int] = set()
     while pids := strays(layout):

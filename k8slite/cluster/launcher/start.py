@@ -2,6 +2,9 @@
 
 `start` claims the directory, finds ports, and starts the supervisor. Unless detached, the cluster
 ends with this process, however that ends. A failed start leaves only its logs.
+
+There is no template of a cluster, because most of a start goes into imports and handshakes, which a
+template would not save.
 """
 
 from __future__ import annotations
@@ -31,7 +34,7 @@ Step = Callable[[float, str], None]
 
 
 class CannotStart(Exception):
-    """The message is for the user."""
+    """A cluster cannot be started; the message is for the user."""
 
 
 def start(

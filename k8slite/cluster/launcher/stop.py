@@ -21,7 +21,7 @@ LOOK_AGAIN_SECONDS: Final = 0.02
 
 
 class CannotEnd(Exception):
-    """The message is for the user."""
+    """A cluster cannot be stopped or deleted; the message is for the user."""
 
 
 def delete(name: str, layout: Layout, *, etcd_data: bool = False) -> None:
@@ -80,7 +80,7 @@ def end(name: str, layout: Layout) -> tuple[lock.Lock, bool]:
 
 
 def _stop_supervisor(layout: Layout) -> bool:
-    """Returns whether there was a supervisor. Raises CannotEnd if it does not stop."""
+    """Stop the supervisor, and return whether there was one. Raises CannotEnd."""
     if not layout.is_running():
         return False
     from k8slite.cluster import control  # with an event loop, which most commands do without

@@ -114,7 +114,7 @@ def _kubelet_config(context: Context, root: Path, pod_cidr: str) -> KubeletConfi
 
 
 def _pod_network(context: Context, directory: Path, pod_cidr: str) -> PodNetwork:
-    """Raises ValueError, OSError."""
+    """The network of a node's pods: by CNI, a bridge, or loopback. Raises ValueError, OSError."""
     spec = context.spec
     if spec.cni_conf:
         return _cni_network(context, directory, pod_cidr)
@@ -153,7 +153,7 @@ class _GatedNetwork:
 
 
 def _cni_network(context: Context, directory: Path, pod_cidr: str) -> PodNetwork:
-    """Raises ValueError, OSError."""
+    """The network of a node's pods by the user's CNI plugins. Raises ValueError, OSError."""
     from k8slite.network.cni.files import load_conf
     from k8slite.network.cni.network import CniNetwork, make_room
 

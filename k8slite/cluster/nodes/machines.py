@@ -27,7 +27,7 @@ def node_names(spec: ClusterSpec) -> list[str]:
 
 
 def zone_of(spec: ClusterSpec, number: int) -> str:
-    """The node's own, or else zones in turn: `local-a`, `local-b`, ..."""
+    """The zone of a node: that of its settings, or else `local-a`, `local-b`, ... in turn."""
     settings = spec.settings_of(number)
     own = settings.all_labels.get("topology.kubernetes.io/zone") if settings else ""
     return own or f"local-{chr(ord('a') + (number - 1) % spec.zones)}"

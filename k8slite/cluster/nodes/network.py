@@ -36,10 +36,10 @@ __all__ = ["open_proxy"]
 log = logging.getLogger(__name__)
 
 PROXY_SYNC_SECONDS: Final = 0.1
-"""Short, since a sync is cheap here and users watch rollouts."""
+"""The least time between two syncs of the proxy. They are cheap, and users watch rollouts."""
 DNS_PORT: Final = 53
 HIGH_DNS_PORT: Final = 10053
-"""Used if nodes have loopback addresses, since ordinary users cannot listen on port 53."""
+"""The DNS port of nodes with loopback addresses, as ordinary users cannot listen on port 53."""
 RETRY_SECONDS: Final = 5.0
 
 
@@ -236,7 +236,7 @@ class _Names:
             await trio.sleep(RETRY_SECONDS)
 
     def _on_add_on(self, is_installed: bool) -> None:
-        """Our pod has the label of CoreDNS's pods, which avoid nodes with that label."""
+        """Hide our DNS pod while CoreDNS is installed, whose pods avoid nodes with its label."""
         from k8slite.kubelet.node.agent_records import withdraw
 
         node = self._context.component.node

@@ -115,7 +115,7 @@ def _service(port: Port, services: Sequence[Obj]) -> tuple[Obj | None, Obj]:
 
 
 def _serving(service: Obj, objects: Objects) -> set[str]:
-    """With the policy Local, nodes without a ready pod of the Service drop its packets."""
+    """The nodes that serve a Service: all, or with the policy Local those with a ready pod."""
     if service["spec"].get("externalTrafficPolicy") != "Local":
         return {meta.name(node) for node in objects.nodes}
     return {
@@ -145,7 +145,7 @@ async def relay_ports(context: Context) -> None:
 
 
 class _Relays:
-    """The API is watched only from the first port that needs it to find a node or an IP family."""
+    """The relays of all published ports. They watch the API only once a port needs it."""
 
     def __init__(self, context: Context, nursery: trio.Nursery) -> None:
         # As a node, it uses addresses of API servers that are in the nodes' network.

@@ -22,7 +22,7 @@ POD_NAMES: Final = {
     "scheduler": "kube-scheduler",
     "proxy": "kindnet",
 }
-"""By the role of the component."""
+"""The name of the system pod for each role of a component."""
 
 
 def pods_of(spec: ClusterSpec) -> dict[str, tuple[str, str]]:

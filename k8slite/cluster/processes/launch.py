@@ -38,7 +38,7 @@ class Progress:
 def start_supervisor(
     layout: Layout, lock: Lock, api: socket.socket, block: socket.socket
 ) -> tuple[subprocess.Popen[bytes], socket.socket]:
-    """Returns the process, and the socket on which it reports (see `reporter.py`). Raises OSError.
+    """Start the supervisor. Returns it, and the socket on which it reports. Raises OSError.
 
     It gets the lock, which is closed here, and the sockets that reserve the cluster's ports.
     """
@@ -64,7 +64,7 @@ def start_supervisor(
 def start_zygote(
     layout: Layout, spec: ClusterSpec
 ) -> tuple[subprocess.Popen[bytes], socket.socket]:
-    """Returns the process, and the socket for `link.Link`. Raises OSError."""
+    """Start the zygote. Returns it, and the socket for `link.Link`. Raises OSError."""
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     if spec.user_namespace:
         from k8slite.kubelet.runtime.local.oci.delegated import settle

@@ -129,7 +129,7 @@ class _Waiter:
 
 
 class Link:
-    """For a process started by `launch.start_zygote`. `run` must be running."""
+    """The connection to a zygote that `launch.start_zygote` started. `run` must be running."""
 
     def __init__(self, process: subprocess.Popen[bytes], sock: socket.socket) -> None:
         self._process = process

@@ -19,7 +19,7 @@ _by_time: Final = attrgetter("time")
 
 
 class Line(NamedTuple):
-    """A line without a time of its own, as in a stack trace, has that of the line before it."""
+    """A line of a log. One without a time, as in a stack trace, has that of the line before."""
 
     time: bytes
     log: str

@@ -34,7 +34,7 @@ SETTLED_SECONDS: Final = 30.0
 """After running for this long, a component that dies is restarted at once."""
 STATUS_SECONDS: Final = 1.0
 SHUTDOWN_SECONDS: Final = 90.0
-"""Components limit their own shutdown. This limit is for one that hangs."""
+"""The limit for the shutdown of a component that hangs. Others limit their own."""
 
 
 class StartFailed(Exception):
@@ -43,7 +43,7 @@ class StartFailed(Exception):
 
 @attrs.define(eq=False)
 class SupervisedProcess:
-    """All times are on trio's clock."""
+    """A component, its current process and its restarts. All times are on trio's clock."""
 
     component: Component
     netns: str = ""
@@ -58,12 +58,12 @@ class SupervisedProcess:
     ended_at: float = 0.0
     restarts: int = 0
     given_up: bool = False
-    """It died so often during the cluster's start that the start no longer waits for it."""
+    """Whether it died so often during the cluster's start that the start no longer waits for it."""
     last_code: int | None = None
     last_words: str = ""
     """The last error in its log before it ended; empty if it was killed."""
     dead_until: float | None = None
-    """Until then, chaos keeps it dead."""
+    """The time until which a fault keeps the component dead."""
     holds: int = 0
     """The number of callers that need it dead: see `held_dead`."""
     pause: float = 0.0
@@ -161,11 +161,11 @@ class SupervisedProcess:
                 await self.changed.wait()
 
     def begins(self) -> None:
-        """Called before it is forked."""
+        """Note that the component is about to be forked."""
         self.alive, self.started_at = True, trio.current_time()
 
     def is_ready(self) -> None:
-        """Called when it reports that it is ready."""
+        """Note that the component has reported that it is ready."""
         self.ready, self.given_up = True, False
         self.became_ready.set()
         self.settled.set()
@@ -175,7 +175,7 @@ class SupervisedProcess:
         self.settled.set()
 
     def ended(self, code: int | None, words: str) -> None:
-        """Called when its process has ended."""
+        """Note that the component's process has ended, with its exit code and last error."""
         self.pause = next_pause(self.pause, trio.current_time() - self.started_at)
         self.process, self.alive, self.ready, self.paused = None, False, False, False
         self.last_code, self.last_words = code, words
@@ -191,11 +191,11 @@ class SupervisedProcess:
             await self.status()
 
     async def status(self) -> Json:
-        """Its status; {} if it does not answer in time."""
+        """The component's status; {} if it does not answer in time."""
         return await self.ask(GetStatus()) or {}
 
     async def ask(self, request: Request[T]) -> T | None:
-        """Its answer to a request; None if it does not answer in time."""
+        """The component's answer to a request; None if it does not answer in time."""
         if self.process is None or not self.ready or self.paused:
             return None
         with trio.move_on_after(stretched(STATUS_SECONDS)):
@@ -223,9 +223,11 @@ def how_ended(code: int | None) -> str:
 
 
 def too_few(kept: Sequence[SupervisedProcess]) -> SupervisedProcess | None:
-    """A component that was given up and is indispensable: its role lacks a majority (store), or has
-    no other one left, or it belongs to a node. Members without data are judged by their directories
-    instead (`supervision/starting_store.py`).
+    """A failed component without which the cluster cannot run, or None.
+
+    That is one that was given up, if the store then lacks a majority, its role has no other left,
+    or it belongs to a node. Members without data are judged by their directories instead
+    (`supervision/starting_store.py`).
     """
     kept = [k for k in kept if not needs_repair(k.last_words)]
     lost = [k for k in kept if k.given_up]

@@ -45,7 +45,7 @@ FIRST_PID: Final = 1
 DESCRIPTORS_MAX: Final = 8
 HOLE_BYTES: Final = (4096, 512, 128, 24)
 HOLES_MAX: Final = 2000
-"""Ends the search if another allocator is preloaded, which never moves the end of the heap."""
+"""The most holes to fill, since with another allocator preloaded the heap never grows."""
 PR_SET_PDEATHSIG: Final = 1
 PR_SET_NAME: Final = 15
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -88,7 +88,7 @@ class Zygote:
                     return
 
     def _serve_one(self) -> bool:
-        """Returns False if the supervisor has ended."""
+        """Fork a process for the next request. Returns False if the supervisor has ended."""
         data, ancillary, _, _ = self._socket.recvmsg(
             PACKET_BYTES, socket.CMSG_SPACE(4 * DESCRIPTORS_MAX), socket.MSG_CMSG_CLOEXEC
         )
@@ -150,7 +150,7 @@ class Zygote:
             self._send({"ended": pid, "code": os.waitstatus_to_exitcode(status)})
 
     def _send(self, message: dict[str, Any], about: int = 0) -> None:
-        """`about`: a process whose pid the kernel translates for the receiver."""
+        """Send a message to the supervisor. The kernel translates the pid `about` for it."""
         ancillary = []
         if about and os.getpid() == FIRST_PID:
             credentials = CREDENTIALS.pack(about, os.getuid(), os.getgid())

@@ -34,7 +34,7 @@ __all__ = [
 ]
 
 ID_STEP: Final = 10
-"""More than the highest number of a member."""
+"""What a replacement adds to a member's id. It exceeds the highest number of a member."""
 
 
 def number_of(member_id: int) -> int:
@@ -96,7 +96,7 @@ def _damaged(layout: Layout, why: str) -> str:
 
 
 def save(layout: Layout, members: Members) -> None:
-    """Raises OSError."""
+    """Write `members.json` atomically. Raises OSError."""
     write_file(layout.members, json.dumps(attrs.asdict(members)).encode() + b"\n", 0o600)
 
 

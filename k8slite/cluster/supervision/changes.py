@@ -65,7 +65,7 @@ class Requests:
         return dict.fromkeys(get_args(Change), self._handle)
 
     async def _handle(self, request: Change) -> object:
-        """Raises control.Refused."""
+        """Carry out one request, after those before it. Raises control.Refused."""
         # Observing waits its turn too, so that no plan is made from half of a step.
         async with self._turn:
             if self._supervisor.stopping.is_set():
@@ -151,7 +151,7 @@ class Requests:
             await self._supervisor.faults.heal([kept.name])  # it stands for a new machine
 
     async def _force_quorum(self) -> Json:
-        """All components restart, since their caches may hold writes that are now lost."""
+        """Force a new quorum, and restart components whose caches may hold lost writes."""
         supervisor, store = self._supervisor, self._of("raftkv")
         others = [k for k in self._of(*CONTROL_ROLES, "kubelet", "fleet") if k not in store]
         running = [kept for kept in others if kept.alive and not kept.paused]
@@ -179,7 +179,9 @@ class Requests:
     # --- scale ----------------------------------------------------------------------------------
 
     async def _resize(self, new: ClusterSpec) -> None:
-        """Saving the spec decides: what comes before it is harmless, and a start of the cluster
+        """Save a new spec, and start or stop components to match it.
+
+        Saving is the commit point: what comes before it is harmless, and a start of the cluster
         does what comes after it.
         """
         supervisor = self._supervisor

@@ -122,5 +122,5 @@ def _row(kept: SupervisedProcess, status: dict[str, Any]) -> dict[str, Any]:
 
 
 async def _memory(pid: int) -> int:
-    """Measured in a thread, since the kernel walks all pages of the process."""
+    """The PSS of a process. It is read in a thread, since the kernel walks all its pages."""
     return await trio.to_thread.run_sync(pss_bytes, pid) if pid else 0

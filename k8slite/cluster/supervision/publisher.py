@@ -31,7 +31,7 @@ RELEASE_SECONDS: Final = 2.0
 
 
 class Publisher:
-    """`job`: the supervisor's method that runs one. A cluster without ports has no relay."""
+    """Holds the published ports, and runs their relay by `job` if there are any."""
 
     def __init__(
         self, job: Callable[[Publish, Sequence[int]], Awaitable[None]], nursery: trio.Nursery
@@ -102,7 +102,7 @@ class Publisher:
                 await trio.sleep(RETRY_SECONDS)
 
     async def _greet(self, channel: trio.socket.SocketType) -> None:
-        """A job is repeated when the zygote dies, so several relays may ask for all ports."""
+        """Send all ports to each relay that starts. The job is repeated when the zygote dies."""
         while await channel.recv(1):
             self._unsent = list(self._sockets)
             self._added.set()

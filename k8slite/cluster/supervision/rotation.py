@@ -30,7 +30,7 @@ __all__ = ["balance_apiservers"]
 log = logging.getLogger(__name__)
 
 SYS_PIDFD_GETFD: Final = 438
-"""The same number on all common architectures."""
+"""The number of the system call, which is the same on all common architectures."""
 
 
 async def balance_apiservers(
@@ -56,7 +56,7 @@ async def balance_apiservers(
 
 @attrs.define
 class _Server:
-    """The interface `balancer.Backend`."""
+    """The process of an API server as a `balancer.Backend`."""
 
     kept: SupervisedProcess
     port: int

@@ -31,7 +31,7 @@ def prepare_members(supervisor: Supervisor) -> None:
 
 
 async def watch_for_loss(supervisor: Supervisor) -> None:
-    """Raises StartFailed. Reading all logs is slow, so it waits until a member reports a loss."""
+    """Raise StartFailed once the store has lost its majority. Only a reported loss is checked."""
     store = [kept for kept in supervisor.kept.values() if kept.component.role == "raftkv"]
     reported: list[str] = []
     while store:

@@ -82,7 +82,7 @@ class _NoFaults:
 
 
 class Supervisor:
-    """Created by `open_supervisor`."""
+    """Keeps the components of one cluster running. Created by `open_supervisor`."""
 
     def __init__(
         self,
@@ -269,7 +269,7 @@ class Supervisor:
                 nursery.start_soon(wait, kept)
 
     async def wait_failed(self) -> None:
-        """Raises StartFailed when too many components were given up."""
+        """Wait until too many components were given up, and then raise StartFailed."""
         await self._failed.wait()
         raise StartFailed(self._failure)
 

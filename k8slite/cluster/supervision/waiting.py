@@ -14,11 +14,11 @@ __all__ = ["Waiting"]
 SHOWN: Final = 4
 """More components than this are only counted."""
 LEVELS: Final = ("warning", "error", "critical")
-"""Components log as a warning what they try again, such as a connection."""
+"""The log levels that may explain a wait. Components log as a warning what they try again."""
 
 
 class Waiting:
-    """Reads only what was logged after its creation, so nothing of earlier starts."""
+    """Explains a slow start from what was logged after this object's creation."""
 
     def __init__(self, layout: Layout, components: Collection[SupervisedProcess]) -> None:
         self._layout = layout
