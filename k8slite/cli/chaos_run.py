@@ -132,7 +132,8 @@ def add_commands(actions: Any) -> None:
     parser = add_output(add_command(actions, "scenarios", words, _scenarios))
     parser.add_argument("name", metavar="NAME", nargs="?", help="print this one, to start from")
     parser = add_command(actions, "client", "print a ready-made client, to start from", _client)
-    parser.add_argument("name", metavar="NAME", help="etcd, postgresql, redis or redis-sentinel")
+    clients = "etcd, mariadb, mysql, postgresql, redis or redis-sentinel"
+    parser.add_argument("name", metavar="NAME", help=clients)
     add_command(actions, "schema", "print the JSON Schema of scenario files, for editors", _schema)
 
 
