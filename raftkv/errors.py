@@ -74,6 +74,7 @@ class KvError(Exception):
 
     @classmethod
     def from_details(cls, message: str, details: Sequence[Any]) -> KvError:
+        """Make the error again from its message and the result of `details`."""
         return cls(message)
 
 
@@ -88,11 +89,15 @@ class NotApplied(KvError):
 
 
 class InvalidRequest(KvError):
+    """The request is malformed or not allowed. Sending it again does not help."""
+
     code = "InvalidRequest"
     text = "etcdserver: invalid request"
 
 
 class EmptyKey(InvalidRequest):
+    """The key is empty."""
+
     code = "EmptyKey"
     text = "etcdserver: key is not provided"
 
@@ -105,16 +110,22 @@ class KeyNotFound(InvalidRequest):
 
 
 class DuplicateKey(InvalidRequest):
+    """A transaction puts a key twice, or both puts and deletes it."""
+
     code = "DuplicateKey"
     text = "etcdserver: duplicate key given in txn request"
 
 
 class TooManyOps(InvalidRequest):
+    """A transaction has more than 128 comparisons, or operations in one branch."""
+
     code = "TooManyOps"
     text = "etcdserver: too many operations in txn request"
 
 
 class RequestTooLarge(InvalidRequest):
+    """A request exceeds 1.5 MiB, or a transaction's result would exceed 16 MiB."""
+
     code = "RequestTooLarge"
     text = "etcdserver: request is too large"
 
@@ -148,11 +159,15 @@ class Compacted(KvError):
 
 
 class FutureRevision(KvError):
+    """The store has not reached the requested revision yet."""
+
     code = "FutureRevision"
     text = "etcdserver: mvcc: required revision is a future revision"
 
 
 class NoSpace(KvError):
+    """The store exceeds its quota, and refuses writes that grow it. Delete keys, then compact."""
+
     code = "NoSpace"
     text = "etcdserver: mvcc: database space exceeded"
 
@@ -161,16 +176,22 @@ class NoSpace(KvError):
 
 
 class LeaseNotFound(KvError):
+    """The lease has expired, was revoked, or never existed."""
+
     code = "LeaseNotFound"
     text = "etcdserver: requested lease not found"
 
 
 class LeaseExists(KvError):
+    """A lease with the requested id exists already."""
+
     code = "LeaseExists"
     text = "etcdserver: lease already exists"
 
 
 class LeaseTtlTooLarge(KvError):
+    """The requested TTL exceeds etcd's limit of 9,000,000,000 seconds."""
+
     code = "LeaseTtlTooLarge"
     text = "etcdserver: too large lease TTL"
 

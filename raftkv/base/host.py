@@ -142,10 +142,14 @@ class Host(Protocol):
     """A machine, as a component sees it."""
 
     @property
-    def name(self) -> str: ...
+    def name(self) -> str:
+        """The machine's host name."""
+        ...
 
     @property
-    def net(self) -> Net: ...
+    def net(self) -> Net:
+        """The machine's network."""
+        ...
 
     @property
     def rng(self) -> random.Random:

@@ -238,6 +238,7 @@ class Router:
         await self.pause()
 
     async def pause(self) -> None:
+        """Sleep for a short, random time between two attempts."""
         await trio.sleep(stretched(PAUSE_SECONDS) * self._rng.uniform(0.5, 1.5))
 
     def avoid(self, connection: Connection) -> None:

@@ -55,6 +55,8 @@ class TxnResult(NamedTuple):
 
 
 class Event(NamedTuple):
+    """A change of one key. `prev_kv`: the pair before it, if there was one and the watch asks."""
+
     type: Literal["put", "delete"]
     kv: KeyValue
     prev_kv: KeyValue | None

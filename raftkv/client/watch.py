@@ -128,6 +128,7 @@ class Watch:
     # --- for the connection ---------------------------------------------------------------------
 
     def happened(self, batch: WatchBatch) -> None:
+        """Buffer events that the connection has received."""
         self._next = batch.revision + 1
         self._put(batch)
 
@@ -138,6 +139,7 @@ class Watch:
         self._put(WatchBatch(revision, []))
 
     def canceled(self, error: KvError) -> None:
+        """Record the error with which the server has ended the watch."""
         self._error = error
         if not isinstance(error, Compacted) and self._connection is not None:
             self._client.avoid(self._connection)
@@ -145,6 +147,7 @@ class Watch:
         self._news.set()
 
     def connection_lost(self) -> None:
+        """Note that the connection has ended, so that the watch resumes on another."""
         if self._connection is not None:
             self._client.avoid(self._connection)
         self._connection = None

@@ -124,7 +124,10 @@ def handle_heartbeat(core: Core, message: Heartbeat) -> None:
 
 
 def handle_install_snapshot(core: Core, message: InstallSnapshot) -> None:
-    """Install the snapshot, unless the log contains all its entries."""
+    """Install the snapshot, unless the log contains all its entries.
+
+    Its configuration may lack this member: it may be older than the entry that adds us.
+    """
     _heard(core, message.sender)
     log, meta = core.log, message.snapshot.meta
     if meta.index > log.commit:

@@ -150,6 +150,7 @@ class OsHost:
         self.processor_seconds = time.thread_time
 
     def disk(self, directory: str) -> Disk:
+        """The directory as a Disk. It is created if it does not exist."""
         return OsDisk(directory)
 
 
