@@ -28,11 +28,14 @@ class ObjList(NamedTuple):
 
 
 class Api(Protocol):
-    """Reads and writes objects."""
+    """Reads and writes objects, which are plain dicts in the shape of their JSON.
+
+    All calls raise ApiError for an error status, and Unreachable if no server answered. Writes
+    raise UnknownOutcome if their response was lost.
+    """
 
     def claiming(self, claim: Claim) -> Api:
-        """The same API, but its writes are refused (409 LeadershipLost) once the claim is no longer
-        true."""
+        """The same API, whose writes fail with 409 LeadershipLost once the claim has ended."""
         ...
 
     async def get(
@@ -44,8 +47,7 @@ class Api(Protocol):
         subresource: str = "",
         resource_version: str | None = None,
     ) -> Obj:
-        """One object, or one of its subresources. `resource_version` "0": possibly an older
-        state."""
+        """Return an object or its `subresource`. `resource_version="0"` allows an older state."""
 
     async def list(
         self,
@@ -74,13 +76,11 @@ class Api(Protocol):
         name: str = "",
         subresource: str = "",
     ) -> Obj:
-        """POST. The namespace defaults to the object's own. `name` is needed for subresources
-        only."""
+        """Create and return an object, by default in its namespace. A subresource needs `name`."""
         ...
 
     async def update(self, kind: Kind, obj: Obj, *, subresource: str = "") -> Obj:
-        """PUT. If the object has a resourceVersion that is no longer current, this fails with
-        409."""
+        """Replace an object, and return it as stored. A stale resourceVersion fails with 409."""
         ...
 
     async def patch(
@@ -93,7 +93,7 @@ class Api(Protocol):
         type: str = "merge",  # noqa: A002 - the API's own word
         subresource: str = "",
     ) -> Obj:
-        """PATCH. `type` is merge, strategic or json."""
+        """Patch an object, and return it as stored. `type` is merge, strategic or json."""
         ...
 
     async def delete(
@@ -107,8 +107,7 @@ class Api(Protocol):
         uid: str | None = None,
         resource_version: str | None = None,
     ) -> Obj:
-        """DELETE. If `uid` or `resource_version` are given and do not match, this fails with
-        409."""
+        """Delete an object. A `uid` or `resource_version` that does not match fails with 409."""
         ...
 
     async def delete_collection(
@@ -134,8 +133,7 @@ class Api(Protocol):
         bookmarks: bool = True,
         timeout_seconds: int = 0,
     ) -> AbstractAsyncContextManager[AsyncIterator[tuple[str, Obj]]]:
-        """Yield (type, object) for each change after `resource_version`; see `watch.Watch` for the
-        types.
+        """Yield (type, object) for each change after `resource_version`, as `Watch` does.
 
         The server ends the watch after `timeout_seconds` (0: whenever it likes).
         """

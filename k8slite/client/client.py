@@ -48,9 +48,7 @@ RETRY_AFTER_SECONDS_MAX = 5.0
 STREAMS_MAX = 256
 """Open watches and followed logs of one client; further ones wait."""
 SLOW_SECONDS = 1.0
-"""If a caller is cancelled after waiting this long for a response, the next request uses another
-endpoint.
-"""
+"""If a caller is cancelled after waiting this long, the next request uses another endpoint."""
 TRANSIENT_STATUSES = (502, 503, 504)
 REASONS = {
     401: "Unauthorized",
@@ -89,7 +87,7 @@ class ClientConfig:
 
 
 class Client:
-    """See `k8slite.client.api.Api` for the calls and their errors."""
+    """Reads and writes objects over HTTP. `Api` describes the arguments and errors in full."""
 
     def __init__(self, config: ClientConfig, host: Host) -> None:
         self._config = config
@@ -110,6 +108,7 @@ class Client:
         await self._endpoints.monitor(self._config.ping_seconds, self._headers(None, JSON, "*/*"))
 
     async def aclose(self) -> None:
+        """Close all connections. `open_client` does this at the end of its block."""
         for pool in (self._pool, self._leases, self._streams):
             await pool.aclose()
         await self._endpoints.aclose()
@@ -129,6 +128,7 @@ class Client:
         subresource: str = "",
         resource_version: str | None = None,
     ) -> Obj:
+        """Return one object, or its `subresource`. A missing one raises ApiError 404."""
         path = _path(kind, namespace, name, subresource)
         return await self._objects("GET", with_query(path, {"resourceVersion": resource_version}))
 
@@ -144,6 +144,7 @@ class Client:
         resource_version: str | None = None,
         query: Mapping[str, str] | None = None,
     ) -> ObjList:
+        """Return a page of at most `limit` objects (0: all) that match the selectors."""
         parameters: dict[str, str | int | None] = {
             "labelSelector": labels,
             "fieldSelector": fields,
@@ -169,11 +170,13 @@ class Client:
         name: str = "",
         subresource: str = "",
     ) -> Obj:
+        """Create an object, by default in its own namespace, and return it as stored."""
         where = namespace or obj.get("metadata", {}).get("namespace")
         path = _path(kind, where, name, subresource)
         return await self._objects("POST", path, obj)
 
     async def update(self, kind: Kind, obj: Obj, *, subresource: str = "") -> Obj:
+        """Replace an object, and return it as stored. A stale one raises ApiError 409."""
         path = _path(kind, namespace(obj), name(obj), subresource)
         return await self._objects("PUT", path, obj)
 
@@ -187,6 +190,7 @@ class Client:
         type: str = "merge",  # noqa: A002 - the API's own word
         subresource: str = "",
     ) -> Obj:
+        """Patch an object, and return it as stored. `type` is merge, strategic or json."""
         path = _path(kind, namespace, name, subresource)
         return await self._objects("PATCH", path, patch, content_type=PATCH_TYPES[type])
 
@@ -201,6 +205,7 @@ class Client:
         uid: str | None = None,
         resource_version: str | None = None,
     ) -> Obj:
+        """Delete an object, and return the server's answer. Finalizers are not awaited."""
         options = _delete_options(grace_period_seconds, propagation, uid, resource_version)
         return await self._objects("DELETE", _path(kind, namespace, name), options)
 
@@ -214,6 +219,7 @@ class Client:
         grace_period_seconds: int | None = None,
         propagation: str | None = None,
     ) -> Obj:
+        """Delete the objects that match the selectors, and return the server's answer."""
         path = with_query(
             _path(kind, namespace), {"labelSelector": labels, "fieldSelector": fields}
         )
@@ -232,6 +238,7 @@ class Client:
         bookmarks: bool = True,
         timeout_seconds: int = 0,
     ) -> AsyncIterator[Watch]:
+        """Open a `Watch` of the changes after `resource_version`, for the length of the block."""
         query: dict[str, str | int] = {
             "watch": True,
             "resourceVersion": resource_version,
@@ -304,10 +311,7 @@ class Client:
                 await self._streams.release(connection)
 
     async def dial(self) -> tuple[Connection, Sequence[tuple[str, str]]]:
-        """A new connection, which the caller closes, and the headers for requests on it.
-
-        Raises Unreachable.
-        """
+        """A new connection for the caller to close, and its headers. Raises Unreachable."""
         return await self._endpoints.connect(), self._headers(None, JSON, "*/*")
 
     async def _open_stream(
@@ -341,10 +345,7 @@ class Client:
     async def _round(
         self, method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None
     ) -> Response:
-        """Try each endpoint once, plus once more for a reused connection that had died.
-
-        Raises Unreachable or UnknownOutcome.
-        """
+        """Try each endpoint once, and again if a reused connection had died. Raises ClientError."""
         reasons, refusal = [], None
         pool = self._leases if "/leases/" in target else self._pool
         for attempt in range(len(self._config.endpoints) + 1):

@@ -27,4 +27,4 @@ class UnknownOutcome(ClientError):
 
 
 REQUEST_ERRORS = (ApiError, ClientError)
-"""Errors after which a key, a watch or a renewal is logged and retried."""
+"""All errors that a request can raise, for an `except` that logs them and retries."""

@@ -216,6 +216,7 @@ class WorkQueue(Generic[K]):
         self.add_after(key, self._limiter.when(key))
 
     def failures(self, key: K) -> int:
+        """How often handling the key has failed since the last `forget`."""
         return self._limiter.failures(key)
 
     def forget(self, key: K) -> None:
