@@ -40,6 +40,8 @@ class Subresource:
 
 @frozen
 class Kind:
+    """A kind of object in one API version, as in `Kind("batch", "v1", "Job", "jobs")`."""
+
     group: str
     version: str
     kind: str
@@ -76,7 +78,7 @@ class Kind:
 
     @property
     def persisted(self) -> bool:
-        """False for reviews and bindings, which are not stored."""
+        """Whether objects of this kind are stored, unlike reviews and bindings."""
         return "list" in self.verbs and self.plural != "componentstatuses"
 
     def path(self, namespace: str | None = None, name: str = "", subresource: str = "") -> str:

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from k8slite.api.kinds import Kind
 
 Obj = dict[str, Any]
+"""An object of the API, as a plain dict in the shape of its JSON."""
 T = TypeVar("T")
 
 _TIME = re.compile(

@@ -184,6 +184,7 @@ class ApiError(Exception):
         return f"ApiError({self.code}, {self.reason!r}, {self.message!r})"
 
     def to_status(self) -> Obj:
+        """The error as a `Status` object, as an API server sends it."""
         status: Obj = {
             "kind": "Status",
             "apiVersion": "v1",
