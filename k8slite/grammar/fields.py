@@ -148,22 +148,24 @@ def _read_percent(value: Any) -> float:
 DURATION_PATTERN: Final = f"(?=[0-9.]){PATTERN}"
 
 TEXT: Final = Type(_read_text, {"type": "string"})
+"""The type of an option that is a string."""
 BOOLEAN: Final = Type(_read_boolean, {"type": "boolean"})
+"""The type of an option that is true or false."""
 DURATION: Final = Type(
     _read_duration, {"type": "string", "pattern": f"^{DURATION_PATTERN}$"}, duration_text, "s"
 )
-"""Seconds, written with a unit."""
+"""The type of a duration: seconds in Python, and written with a unit, such as `2s`."""
 POSITIVE_DURATION: Final = attrs.evolve(DURATION, read=_read_positive_duration)
 PERCENT: Final = Type(
     _read_percent,
     {"type": "string", "pattern": r"^\d+(\.\d+)? ?%$"},
     lambda share: f"{share * 100:.10g}%",
 )
-"""A share from 0 to 1, written as `20%`."""
+"""The type of a share: from 0 to 1 in Python, and written as `20%`."""
 
 
 def integer(low: int, high: int) -> Type:
-    """A whole number from `low` to `high`."""
+    """The type of an option that is a whole number from `low` to `high`."""
 
     def read(value: Any) -> int:
         if type(value) is not int or not low <= value <= high:
@@ -174,7 +176,7 @@ def integer(low: int, high: int) -> Type:
 
 
 def number(low: float, high: float) -> Type:
-    """A number from `low` to `high`."""
+    """The type of an option that is a number from `low` to `high`."""
 
     def read(value: Any) -> float:
         if type(value) not in (int, float) or math.isnan(value) or not low <= value <= high:
@@ -188,7 +190,7 @@ def number(low: float, high: float) -> Type:
 
 
 def choice(*words: str) -> Type:
-    """One of these words."""
+    """The type of an option that is one of these words."""
 
     def read(value: Any) -> str:
         if not isinstance(value, str) or value not in words:
@@ -246,7 +248,7 @@ def list_of(item: Type, *, at_least: int = 0) -> Type:
 def option(
     kind: Type | None, description: str, default: Any = attrs.NOTHING, *, key: str = ""
 ) -> Any:
-    """Declare a field of a class for `record`. Its `key` defaults to its name in camel case."""
+    """Declare an option's type, help and default. `key` defaults to its name in camel case."""
     return attrs.field(default=default, metadata={"type": kind, "help": description, "key": key})
 
 
