@@ -42,46 +42,57 @@ __all__ = [
 
 
 class Plugin(Protocol):
+    """What every plugin has. It adds the methods of the extension points that it uses."""
+
     @property
-    def name(self) -> str: ...
+    def name(self) -> str:
+        """The name by which a configuration enables the plugin."""
+        ...
 
 
 @runtime_checkable
 class PreEnqueue(Plugin, Protocol):
+    """A plugin that decides whether a pod may enter the scheduling queue."""
+
     def pre_enqueue(self, pod: PodInfo) -> Rejection | None:
-        """A rejected pod stays out of the queue until one of the plugin's `wakes` occurs."""
+        """Return None to admit the pod, or a Rejection to hold it until one of `wakes`."""
         ...
 
 
 @runtime_checkable
 class QueueSort(Plugin, Protocol):
+    """A plugin that orders the scheduling queue."""
+
     def sort_key(self, pod: PodInfo) -> tuple[Any, ...]:
-        """Pods with smaller keys are scheduled first; among equal ones, the oldest."""
+        """The pod's key. Smaller keys are scheduled first; among equal ones, the oldest pod."""
         ...
 
 
 @runtime_checkable
 class PreFilter(Plugin, Protocol):
+    """A plugin that examines a pod once, before the nodes are filtered."""
+
     def pre_filter(self, pod: PodInfo, snapshot: Snapshot) -> Any:
-        """Return the state for `filter`, or a PreFilterResult, or SKIP, or a Rejection if no node
-        is possible."""
+        """Return the state for `filter`, a PreFilterResult, SKIP, or a Rejection of all nodes."""
         ...
 
 
 @runtime_checkable
 class Filter(Plugin, Protocol):
-    """Whether a node is possible for a pod.
+    """A plugin that decides whether a pod can run on a node.
 
     The class attribute `local = True` says that the result depends only on the pod's shape
     (`PodInfo.shape`) and the node. It is then cached until the node changes.
     """
 
     def filter(self, state: Any, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        """Return None if the pod can run on the node."""
+        """Return None if the pod fits the node, else a Rejection. `state` is `pre_filter`'s."""
 
 
 @runtime_checkable
 class PostFilter(Plugin, Protocol):
+    """A plugin that acts when no node fits a pod, as preemption does."""
+
     def post_filter(
         self, pod: PodInfo, failure: Decision
     ) -> PostFilterResult | Awaitable[PostFilterResult]:
@@ -90,6 +101,8 @@ class PostFilter(Plugin, Protocol):
 
 @runtime_checkable
 class PreScore(Plugin, Protocol):
+    """A plugin that examines a pod and its feasible nodes once, before they are scored."""
+
     def pre_score(self, pod: PodInfo, snapshot: Snapshot, nodes: Sequence[NodeInfo]) -> Any:
         """Return the state for `score`, or SKIP."""
         ...
@@ -97,7 +110,7 @@ class PreScore(Plugin, Protocol):
 
 @runtime_checkable
 class Score(Plugin, Protocol):
-    """How good a node is for a pod, from 0 to SCORE_MAX.
+    """A plugin that rates how good a node is for a pod, from 0 to SCORE_MAX.
 
     A method `normalize(scores)` may map raw scores of all nodes to this range. The class attribute
     `absolute = True` says that scores are within the range and depend only on the pod's shape and
@@ -108,39 +121,48 @@ class Score(Plugin, Protocol):
     looking at the others. `score_all(state, pod, nodes) -> list[int]` scores all nodes at once.
     """
 
-    def score(self, state: Any, pod: PodInfo, node: NodeInfo) -> int: ...
+    def score(self, state: Any, pod: PodInfo, node: NodeInfo) -> int:
+        """The node's score for the pod; higher is better. `state` is `pre_score`'s."""
+        ...
 
 
 @runtime_checkable
 class Reserve(Plugin, Protocol):
+    """A plugin that reserves resources on the chosen node before the pod is bound."""
+
     def reserve(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        """The pod is going to this node: reserve what it needs there."""
+        """Reserve what the pod needs on the node. Return None, or a Rejection if that fails."""
 
     def unreserve(self, pod: PodInfo, node_name: str) -> None:
-        """The pod does not go to this node. Also called if `reserve` was not."""
+        """Undo `reserve`, as the pod does not go to this node. Called even without `reserve`."""
         ...
 
 
 @runtime_checkable
 class Permit(Plugin, Protocol):
+    """A plugin that allows, delays or refuses the binding of a pod."""
+
     def permit(self, pod: PodInfo, node_name: str) -> Rejection | Wait | None:
-        """Return None to allow the binding, or let it wait."""
+        """Return None to allow the binding, Wait to delay it, or a Rejection to refuse it."""
 
 
 @runtime_checkable
 class PreBind(Plugin, Protocol):
+    """A plugin that prepares the binding of a pod, and may do I/O for that."""
+
     def needs_pre_bind(self, pod: PodInfo) -> bool:
         """Whether `pre_bind` has anything to do for this pod. It may take long."""
         ...
 
     async def pre_bind(self, pod: PodInfo, node_name: str) -> None:
-        """Prepare the binding, for instance provision volumes. Raises BindFailed,
-        REQUEST_ERRORS."""
+        """Prepare the binding, as by provisioning volumes. Raises BindFailed, REQUEST_ERRORS."""
         ...
 
 
 @runtime_checkable
 class Bind(Plugin, Protocol):
+    """A plugin that binds a pod to its node."""
+
     async def bind(self, pod: PodInfo, node_name: str) -> bool:
         """Bind the pod. False: another plugin must do it. Raises BindFailed, REQUEST_ERRORS."""
         ...
@@ -148,8 +170,10 @@ class Bind(Plugin, Protocol):
 
 @runtime_checkable
 class PostBind(Plugin, Protocol):
+    """A plugin that is told of each binding."""
+
     def post_bind(self, pod: PodInfo, node_name: str) -> None:
-        """The pod is bound."""
+        """Take note that the pod has been bound to this node."""
 
 
 EXTENSION_POINTS: Final[dict[str, type]] = {
@@ -166,7 +190,7 @@ EXTENSION_POINTS: Final[dict[str, type]] = {
     "bind": Bind,
     "postBind": PostBind,
 }
-"""By the names that a configuration uses."""
+"""The protocol of each extension point, by the name that a configuration uses."""
 
 
 def wakes_of(plugin: Plugin) -> tuple[QueueingHint, ...] | None:

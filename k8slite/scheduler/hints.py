@@ -78,6 +78,7 @@ class QueueingHint(NamedTuple):
     hint: Hint | None = None
 
     def matches(self, pod: PodInfo, change: Change) -> bool:
+        """Whether this change may help the pod, so that it is worth another try."""
         if self.resource != change.resource or not self.action & change.action:
             return False
         return self.hint is None or self.hint(pod, change)

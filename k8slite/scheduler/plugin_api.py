@@ -69,6 +69,7 @@ class Services:
 
     @property
     def rng(self) -> random.Random:
+        """The scheduler's source of random numbers, which is seeded in a simulation."""
         return self._host.rng
 
     def use(self, profiles: Mapping[str, Profile]) -> None:
@@ -76,6 +77,7 @@ class Services:
         self._profiles = profiles
 
     def profile(self, scheduler_name: str) -> Profile:
+        """The profile with this scheduler name. Raises KeyError."""
         return self._profiles[scheduler_name]
 
     async def bind(self, pod: PodInfo, node: str) -> None:

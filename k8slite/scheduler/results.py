@@ -19,6 +19,7 @@ __all__ = [
 ]
 
 SCORE_MAX = 100
+"""The highest score that a plugin gives a node."""
 
 
 class Skip(Enum):
@@ -26,6 +27,7 @@ class Skip(Enum):
 
 
 SKIP: Final = Skip.SKIP
+"""Returned by `pre_filter` or `pre_score` if the plugin is irrelevant for a pod."""
 
 
 class InvalidArgs(ValueError):
@@ -69,6 +71,7 @@ class PostFilterResult(NamedTuple):
 
     @property
     def made_room(self) -> bool:
+        """Whether the result nominates a node for the pod."""
         return bool(self.node)
 
 

@@ -81,6 +81,7 @@ class NodeInfo:
         self._log.append(self.name)
 
     def set_node(self, node: Obj) -> None:
+        """Update the labels, taints and resources from a new version of the Node."""
         spec, status = node.get("spec") or {}, node.get("status") or {}
         old = self.node
         self.node = node
@@ -124,6 +125,7 @@ class NodeInfo:
         return tuple(self.labels.get(label, "") for label in (REGION, ZONE))
 
     def add_pod(self, info: PodInfo) -> None:
+        """Count a pod, with its requests, ports and claims, as being on this node."""
         assert info.uid not in self.pods, f"{info.key} is on {self.name} already"
         self.pods[info.uid] = info
         add_to(self.requested, info.requests)
@@ -139,6 +141,7 @@ class NodeInfo:
             self._counters.changed(self, info, 1)
 
     def remove_pod(self, info: PodInfo) -> None:
+        """Stop counting a pod that `add_pod` has added."""
         del self.pods[info.uid]
         for resource, amount in info.requests.items():
             self.requested[resource] -= amount

@@ -90,9 +90,11 @@ class Snapshot:
 
     @property
     def has_promises(self) -> bool:
+        """Whether any waiting pod is nominated for a node."""
         return bool(self._nominated)
 
     def nominated_on(self, node_name: str) -> Iterable[PodInfo]:
+        """The waiting pods that are nominated for this node."""
         return self._nominated.get(node_name, {}).values()
 
     def ahead_of(self, pod: PodInfo, node_name: str) -> list[PodInfo]:
@@ -132,6 +134,7 @@ class Snapshot:
         self._memos.clear()
 
     def node(self, node_name: str) -> NodeInfo | None:
+        """The node with this name; None if it does not exist."""
         info = self._infos.get(node_name)
         return info if info is not None and info.node is not None else None
 
@@ -141,9 +144,11 @@ class Snapshot:
         return self._index[node.name]
 
     def pod(self, pod_uid: str) -> PodInfo | None:
+        """The bound or assumed pod with this uid, or None."""
         return self._pods.get(pod_uid)
 
     def put_node(self, node: Obj) -> None:
+        """Add or update a node from its Node object."""
         info = self._info(name(node))
         before = None if info.node is None else info.zone
         info.set_node(node)
@@ -151,6 +156,7 @@ class Snapshot:
             self._nodes = None
 
     def remove_node(self, node_name: str) -> None:
+        """Remove a node that was deleted. It need not exist."""
         info = self._infos.get(node_name)
         if info is None:
             return
@@ -203,6 +209,7 @@ class Snapshot:
             info.node = ""
 
     def is_assumed(self, pod_uid: str) -> bool:
+        """Whether the pod is counted on a node although its binding is not confirmed yet."""
         return pod_uid in self._assumed
 
     def _put(self, info: PodInfo) -> None:
