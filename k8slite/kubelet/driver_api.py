@@ -15,10 +15,14 @@ __all__ = [
 ]  # fmt: skip
 
 CSI = csi_messages.MESSAGES
+"""The classes of the messages of the Container Storage Interface, by name."""
 DRA = claim_messages.MESSAGES
+"""The classes of the messages of Dynamic Resource Allocation, by name."""
 REGISTRATION = registration_messages.MESSAGES
-"""How CSI and DRA drivers register."""
+"""The classes of the messages by which CSI and DRA drivers register, by name."""
 DEVICE_PLUGIN = device_messages.MESSAGES
+"""The classes of the messages of device plugins, by name."""
 DEVICE_PLUGIN_REGISTER = device_messages.REGISTER.path
 """The path of the method by which a device plugin registers."""
 DEVICE_PLUGIN_VERSION = device_messages.VERSION
+"""The version of the API that a device plugin names when it registers."""
