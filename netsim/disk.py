@@ -129,12 +129,15 @@ class SimDisk:
     # The Disk protocol, for one incarnation of the process
 
     def opened_by(self, life: Incarnation) -> LifeDisk:
+        """The directory as one incarnation of a process uses it."""
         return LifeDisk(self, life)
 
     def names(self) -> list[str]:
+        """The names of the files, sorted."""
         return sorted(self._names)
 
     def read(self, name: str) -> bytes:
+        """The current contents of a file, synced or not. Raises FileNotFoundError."""
         return bytes(self._inode(name).content)
 
     def _inode(self, name: str) -> _Inode:
@@ -144,6 +147,7 @@ class SimDisk:
         return inode
 
     def open_inode(self, name: str) -> _Inode:
+        """The inode of a file, which is created if it does not exist."""
         inode = self._names.get(name)
         if inode is None:
             self._inodes += 1
@@ -152,11 +156,13 @@ class SimDisk:
         return inode
 
     def rename(self, old: str, new: str) -> None:
+        """Rename a file, replacing any that has the new name. Raises FileNotFoundError."""
         inode = self._inode(old)
         if old != new:
             self._change([(new, inode), (old, None)])
 
     def delete(self, name: str) -> None:
+        """Delete a file if it exists."""
         if name in self._names:
             self._change([(name, None)])
 
@@ -165,6 +171,7 @@ class SimDisk:
         self._journal.append(changes)
 
     def append(self, inode: _Inode, data: bytes | bytearray | memoryview) -> None:
+        """Append to a file. A full disk takes what fits, and raises OSError (ENOSPC)."""
         room = min(self.limits) - self.used if self.limits else math.inf
         if len(data) > room:
             self.refused += 1

@@ -75,6 +75,7 @@ class SimHost:
 
     @property
     def name(self) -> str:
+        """The name of the host in its world."""
         return self._machine.name
 
     def disk(self, directory: str) -> LifeDisk:
@@ -85,13 +86,14 @@ class SimHost:
         return self.platter(directory).opened_by(life)
 
     def now(self) -> float:
+        """The host's wall clock in seconds since 1970, with its offset and drift."""
         if self._parent is not None:
             return self._parent.now() + self.clock_offset
         elapsed = self._world.time()
         return self._world.epoch + elapsed * self.clock_rate + self.clock_offset
 
     def processor_seconds(self) -> float:
-        """Computing takes no time here."""
+        """Always 0, since computing takes no simulated time."""
         return 0.0
 
     # For scenarios
@@ -102,7 +104,7 @@ class SimHost:
         return self._machine.life
 
     def platter(self, directory: str) -> SimDisk:
-        """The directory itself, independent of incarnations. Used to set faults."""
+        """The `SimDisk` of a directory, which outlives crashes, for injecting faults."""
         disk = self._disks.get(directory)
         if disk is None:
             disk = self._disks[directory] = SimDisk(
@@ -115,6 +117,7 @@ class SimHost:
         return list(self._disks.values())
 
     def neighbour(self, name: str) -> SimHost:
+        """Another host of the same world, by name. Raises KeyError."""
         return self._world.hosts[name]
 
     @property
@@ -124,10 +127,12 @@ class SimHost:
 
     @property
     def powered(self) -> bool:
+        """Whether the machine has power, even if its process has crashed."""
         return self._machine.powered
 
     @property
     def paused(self) -> bool:
+        """Whether the host's tasks are stopped by `World.pause`."""
         return self._machine.paused
 
     def start(self, program: Callable[..., Awaitable[object]], *args: Any) -> None:

@@ -81,6 +81,7 @@ class World(Faults):
 
     @property
     def trace_hash(self) -> str:
+        """A hash of the trace so far. Equal hashes mean that two runs went the same way."""
         return self.trace.hash()
 
     def host(self, name: str, *addresses: str) -> SimHost:
@@ -253,7 +254,7 @@ class World(Faults):
 async def open_world(
     seed: int, links: LinkSettings = DEFAULT_LINKS, *, keep_trace: bool = False
 ) -> AsyncIterator[World]:
-    """A running world."""
+    """Run a new world during the block. `links` has the default latency and loss of links."""
     world = World(seed, links, keep_trace=keep_trace)
     with _explained(world):
         async with world.running():
@@ -277,7 +278,7 @@ def _explained(world: World) -> Iterator[None]:
 
 
 class Outcome(NamedTuple, Generic[T]):
-    """The result of a run."""
+    """What the scenario of a run has returned, and the hash of the run's trace."""
 
     result: T
     trace_hash: str
