@@ -36,7 +36,7 @@ FAULT_LINGERS: Final = 60.0
 
 @without_collector()
 def judge(journal: Journal, checkers: Iterable[type[Checker]] = ()) -> Verdict:
-    """The verdict on a run, which may have used your own `checkers`. It is always the same."""
+    """The verdict on a recorded run. `checkers` are your own classes, if it has used any."""
     with extended(checkers):
         return _judge(journal)
 

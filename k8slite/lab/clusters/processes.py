@@ -90,7 +90,7 @@ class ServedCluster(Cluster, BasicFaultMethods):
         return recorded_requests(self.layout, user)
 
     def diagnose(self) -> dict[str, str]:
-        """As for any cluster, and the requests that faults of the API have hit."""
+        """Texts by title that explain a failure, with the requests that API faults have hit."""
         parts = super().diagnose()
         for user in self._recorded if self.layout.is_running() else ():
             if hit := [str(each) for each in self.api_requests(user) if each.faults]:

@@ -159,6 +159,7 @@ class Fault(abc.ABC):
         return [(each, value) for each, value in values if self.is_written(each, value)]
 
     def is_written(self, option: Option, value: Any) -> bool:
+        """Whether a step must spell out an option's value, as it differs from the default."""
         return bool(value != option.default)
 
     def label(self) -> str:

@@ -214,3 +214,4 @@ TARGET: Final = Type(
     {"anyOf": [*_ONE, {"type": "array", "minItems": 1, "items": {"anyOf": _ONE}}]},
     write_target,
 )
+"""The type of an option that is a target, such as `raft-leader`."""

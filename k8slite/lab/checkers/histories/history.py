@@ -252,7 +252,7 @@ def shown(value: Any) -> str:
 def proof(
     text: str, label: str, culprit: Call, calls: Iterable[Call] = (), cause: Cause | None = None
 ) -> Proof:
-    """A violation at the end of `culprit`, which lists it and `calls` in order of invocation.
+    """The `Proof` of a violation with this text, which `culprit` commits and `calls` show.
 
     The picture marks the culprit with the `label`. A label of `CAUSES` also gives the `cause`.
     """

@@ -237,7 +237,7 @@ class SimCluster(FaultMethods):
         b: Hosts | None = None,
         **options: Any,
     ) -> ActiveFault:
-        """See `FaultMethods.partition`. `a` and `b` are former names of `target` and `peers`."""
+        """Cut the target off from its peers, or all others. `a` and `b` are former names."""
         target, peers = target or a, peers or b
         if isinstance(peers, list | tuple):  # such as "all hosts"
             near = target if isinstance(target, list | tuple) else [target]

@@ -97,6 +97,7 @@ class ClusterConfig:
 
     @property
     def store_endpoints(self) -> tuple[Address, ...]:
+        """The client addresses of the store's members."""
         return tuple(Address(name, STORE_PORT) for name in self.hosts_of("raft"))
 
     def client(self, user: str, number: int = 1) -> ClientConfig:

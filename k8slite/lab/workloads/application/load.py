@@ -230,7 +230,7 @@ class Driver(w.LoadClient):
         """Take note of a call that has ended."""
 
     async def read_final_state(self) -> None:
-        """After the recovery. Raises Failed."""
+        """After the recovery, make the calls that show what has survived. Raises Failed."""
 
     # What a workload uses
 
@@ -266,15 +266,18 @@ class Driver(w.LoadClient):
             await trio.sleep(2 * RETRY_SECONDS)
 
     def one_for_each_pod(self) -> list[Client]:
+        """One client beside each pod, preferring those whose last operation was served."""
         by_pod = {each.pod: each for each in sorted(self.pool.clients, key=lambda c: c.works)}
         return [by_pod[pod] for pod in sorted(by_pod)]
 
     def note(self, text: str) -> None:
+        """Write a sentence for the reader into the journal."""
         self.pool.journal.write(Note(self.pool.journal.now(), text))
 
     # The load
 
     def saw_record(self, record: Record) -> None:
+        """Take note of a record of the run. A subclass that overrides this calls it too."""
         if type(record) is FaultStarted:
             self.pool.is_strict = False
         elif type(record) is AppState and record.app == self.app:
