@@ -6,7 +6,7 @@ WITH_VENV := PATH="$(CURDIR)/.venv/bin:$$PATH:/usr/sbin:/sbin"
 WORKERS := $(shell echo $$(($$(nproc) + 1)))
 PYTEST := $(WITH_VENV) python -m pytest -q -n $(WORKERS)
 
-.PHONY: setup test test-long quick lint docs demo soak lock clean
+.PHONY: setup test test-long quick lint docs site demo soak lock clean
 
 setup:
 	@.ci/setup
@@ -22,6 +22,9 @@ quick: lint
 
 docs: setup
 	.venv/bin/python -m k8slite.codegen.pages
+
+site: setup
+	.venv/bin/python -m k8slite.codegen.site
 
 lint: setup
 	.venv/bin/ruff check $(PACKAGES) tests
