@@ -20,17 +20,16 @@ from k8slite.cli.output import CommandFailed, pluralize
 from k8slite.cluster.launcher import start as starting
 from k8slite.cluster.layout import Layout, locate
 from k8slite.cluster.options.flags import add_flags, flag_of
-from k8slite.cluster.options.reading import absolute, check_store, new_spec, parse_options
+from k8slite.cluster.options.reading import (
+    absolute,
+    check_store,
+    given_options,
+    new_spec,
+    parse_options,
+)
 from k8slite.cluster.ports import with_ports
 from k8slite.cluster.publishing import PortTaken, held, published, target_of
-from k8slite.cluster.spec import (
-    ADMISSION_PLUGINS,
-    APISERVER_FILES,
-    ETCD_FILES,
-    ClusterSpec,
-    InvalidSpec,
-    Place,
-)
+from k8slite.cluster.spec import ClusterSpec, InvalidSpec, Place
 from raftkv.base.cli.colour import colour
 
 if TYPE_CHECKING:
@@ -58,6 +57,10 @@ examples:
   k8slite up --detach --config cluster.yaml        as `k8slite describe` prints it, or kind's
 """
 SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+CHANGEABLE: Final = ("publish", "node_cidr", "etcd_compaction_interval")
+"""The flags that may differ from those of a cluster that exists."""
+LEFT_OPEN: Final = (("runtime", "auto"), ("proxy", "auto"), ("port", 0))
+"""The values that leave a choice to k8slite, and so fit any cluster."""
 
 
 def add_commands(commands: Any) -> None:
@@ -146,7 +149,7 @@ def _up_again(
 
 
 def _with_ports(spec: ClusterSpec, added: str) -> ClusterSpec:
-    """Raises InvalidSpec."""
+    """The spec with the ports of --publish added. Raises InvalidSpec."""
     if not added:
         return spec
     from k8slite.cluster.options.settling import settled
@@ -178,9 +181,11 @@ def _start(arguments: argparse.Namespace) -> int:
 
 
 def _moved(arguments: argparse.Namespace, spec: ClusterSpec) -> ClusterSpec:
-    """The spec with the flags given now that may change: the nodes' range, as the machine's routes
-    change, and those of etcd, as members come and go and certificates expire. That it is still the
-    same etcd is checked at the start. Raises InvalidSpec."""
+    """The spec of a stopped cluster with a new --node-cidr, and with new flags for its etcd.
+
+    These may change because the machine's routes do, members of etcd come and go, and certificates
+    expire. The start checks that it is still the same etcd. Raises InvalidSpec.
+    """
     spec = attrs.evolve(spec, node_cidr=arguments.node_cidr or spec.node_cidr)
     store, _, servers = (arguments.store or "").partition("=")
     if spec.store != "etcd" or store not in ("", "etcd"):
@@ -201,47 +206,16 @@ def _moved(arguments: argparse.Namespace, spec: ClusterSpec) -> ClusterSpec:
 
 def _check_same(arguments: argparse.Namespace, spec: ClusterSpec, place: Place) -> None:
     """Refuse flags that would change an existing cluster. Raises CommandFailed."""
-    wanted = {
-        "--control-planes": (arguments.control_planes, spec.control_planes),
-        "--nodes": (arguments.nodes, spec.nodes),
-        "--api-only": (arguments.api_only, spec.api_only),
-        "--zones": (arguments.zones, spec.zones),
-        "--runtime": (_unless_auto(arguments.runtime), spec.runtime_flag),
-        "--proxy": (_unless_auto(arguments.proxy), spec.proxy),
-        "--cni-conf": (absolute(arguments.cni_conf) or None, spec.cni_conf),
-        "--cni-bin-dir": (arguments.cni_bin_dir, spec.cni_bin_dir),
-        "--ipvs-scheduler": (arguments.ipvs_scheduler, spec.ipvs_scheduler),
-        "--ip-families": (arguments.ip_families, spec.ip_families),
-        "--pod-cidr": (arguments.pod_cidr, spec.pod_cidr),
-        "--service-cidr": (arguments.service_cidr, spec.service_cidr),
-        "--store": (arguments.store, spec.kept_in),
-        "--etcd-prefix": (arguments.etcd_prefix, spec.etcd_prefix),
-        "--fast": (arguments.fast, spec.fast),
-        "--port": (arguments.port or None, place.port),
-        "--token-auth-file": (absolute(arguments.token_auth_file) or None, spec.token_auth_file),
-        "--scheduler-config": (
-            absolute(arguments.scheduler_config) or None,
-            spec.scheduler_config,
-        ),
-    }
-    lists = ("controllers", "feature_gates", "registry_mirrors", "cert_sans")
-    for setting in (*lists, "service_node_port_range", *ADMISSION_PLUGINS):
-        wanted[flag_of(setting)] = (getattr(arguments, setting), getattr(spec, setting))
-    for setting in (*APISERVER_FILES, *ETCD_FILES):
-        given = absolute(getattr(arguments, setting)) or None
-        wanted[flag_of(setting)] = (given, getattr(spec, setting))
-    for flag, (given, is_now) in wanted.items():
-        if given is not None and given != is_now:
+    stored = {"runtime": spec.runtime_flag, "store": spec.kept_in, "port": place.port}
+    for option, given in given_options(arguments).items():
+        flag, is_now = flag_of(option), stored.get(option, getattr(spec, option))
+        if given != is_now and option not in CHANGEABLE and (option, given) not in LEFT_OPEN:
             has = f"with {flag} {is_now}" if not isinstance(is_now, bool) else f"without {flag}"
             raise CommandFailed(
                 f"cluster {arguments.name!r} exists already, "
                 f"{has if is_now != '' else 'without ' + flag}: start it without this flag, or "
                 f"delete it first with `k8slite down --name {arguments.name}`"
             )
-
-
-def _unless_auto(value: str | None) -> str | None:
-    return None if value == "auto" else value
 
 
 # --- start ---------------------------------------------------------------------------------------
@@ -256,9 +230,9 @@ def _run(
     started: float,
     then: Callable[[], object] | None = None,
 ) -> int:
-    """Start the cluster `new`, or (None) the one that exists; stay until it ends if `attached`.
+    """Start the cluster `new`, or the existing one if that is None, and return the exit code.
 
-    `then` is called once it is ready.
+    `then` is called once it is ready. If `attached`, this returns only when the cluster ends.
     """
     with _Interrupts() as interrupts:
         try:
@@ -285,7 +259,7 @@ def _run(
 
 
 def _stay(cluster: starting.Started, interrupts: _Interrupts) -> int:
-    """Until Ctrl-C, SIGTERM, or the cluster's end."""
+    """Wait for Ctrl-C or SIGTERM, then stop the cluster. Raises CommandFailed if it ends first."""
     try:
         with interrupts.raised():
             cluster.wait_end()

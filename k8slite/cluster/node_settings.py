@@ -1,4 +1,4 @@
-"""What sets one node apart from the others, as a cluster's description has it. Pure."""
+"""The settings of a single node in a cluster's description, such as its name and labels. Pure."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import Any, Final
 import attrs
 
 from k8slite.api.values import names, quantity
+from k8slite.cluster.option_types import PATH, PORTS, SCALAR, joined, pairs
 from k8slite.cluster.ports import parse_port
 from k8slite.grammar.fields import (
     BOOLEAN,
@@ -17,10 +18,8 @@ from k8slite.grammar.fields import (
     TEXT,
     Invalid,
     Type,
-    at,
     choice,
     list_of,
-    mapping,
     matching,
     option,
     record,
@@ -36,20 +35,9 @@ SIGNALS: Final = ("memory.available", "nodefs.available", "nodefs.inodesFree", "
 ZONE: Final = "topology.kubernetes.io/zone"
 
 
-def _read_scalar(value: Any) -> str:
-    if isinstance(value, bool | int):
-        return str(value).lower()
-    text: str = TEXT.read("" if value is None else value)  # 1.10 would become 1.1
-    return text
-
-
-SCALAR: Final = Type(_read_scalar, {"type": ["string", "boolean", "integer", "null"]})
-"""Text, for which YAML's `true` and whole numbers need no quotes."""
-
-
 def _checked(check: Callable[[str], list[str]]) -> Type:
     def read(value: Any) -> str:
-        text = _read_scalar(value)
+        text: str = SCALAR.read(value)
         if problems := check(text):
             raise Invalid(f"{shown(text)} is not valid: {problems[0]}")
         return text
@@ -59,39 +47,6 @@ def _checked(check: Callable[[str], list[str]]) -> Type:
 
 _KEY: Final = _checked(names.check_qualified_name)
 _VALUE: Final = _checked(names.check_label_value)
-
-
-def pairs(key: Type, value: Type) -> Type:
-    """A mapping, which is read as a sorted tuple of pairs."""
-
-    def read(given: Any) -> tuple[tuple[Any, Any], ...]:
-        found = []
-        for name, each in mapping(given).items():
-            with at(name):
-                found.append((key.read(name), value.read(each)))
-        return tuple(sorted(found))
-
-    schema = {"type": ["object", "null"], "additionalProperties": value.schema}
-    return Type(read, schema, lambda found: {name: value.write(each) for name, each in found})
-
-
-def joined(item: Type) -> Type:
-    """A list that is read as its flag has it, with commas. The file may have that form too."""
-    items = list_of(item)
-
-    def read(value: Any) -> str:
-        listed = value.split(",") if isinstance(value, str) else value
-        return ",".join(items.read([value] if type(value) is int else listed or ()))
-
-    schema = {"anyOf": [items.schema, item.schema]}
-    return Type(read, schema, lambda text: text.split(",") if text else [])
-
-
-def _read_port(value: Any) -> str:
-    return str(parse_port(str(value) if type(value) is int else TEXT.read(value)))
-
-
-PORTS: Final = joined(Type(_read_port, {"type": ["string", "integer"]}))
 
 
 def taint_of(text: str) -> dict[str, str]:
@@ -108,7 +63,7 @@ def taint_of(text: str) -> dict[str, str]:
 
 def _read_taint(value: Any) -> str:
     if isinstance(value, Mapping) and {"key", "effect"} <= {*value} <= {"key", "value", "effect"}:
-        value = f"{value['key']}={_read_scalar(value.get('value'))}:{value['effect']}"
+        value = f"{value['key']}={SCALAR.read(value.get('value'))}:{value['effect']}"
     text: str = TEXT.read(value)
     taint_of(text)
     return text.replace("=:", ":")
@@ -121,7 +76,7 @@ def _read_resource(name: Any) -> str:
 
 
 def _read_quantity(value: Any) -> str:
-    text = str(value) if type(value) is float else _read_scalar(value)
+    text = str(value) if type(value) is float else SCALAR.read(value)
     if not re.match(r"[.0-9]", text):
         raise Invalid(f"must be a quantity such as 4, 500m or 8Gi, not {shown(value)}")
     return quantity.canonical(text)
@@ -142,7 +97,7 @@ def _read_node_path(value: Any) -> str:
 class Mount:
     """A directory or file of the machine that the node's `hostPath` volumes find elsewhere."""
 
-    host_path: str = option(matching(r"[^\x00]+", "a path"), "where it is on the machine")
+    host_path: str = option(PATH, "where it is on the machine")
     node_path: str = option(Type(_read_node_path, TEXT.schema), "where it is on the node")
     read_only: bool = option(BOOLEAN, "whether pods can only read it (default: false)", False)
     create: bool = option(BOOLEAN, "create a directory if it is missing (default: false)", False)

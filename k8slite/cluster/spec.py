@@ -17,6 +17,17 @@ from k8slite.api.values.cidrs import first_range
 from k8slite.cluster import address_ranges
 from k8slite.cluster.address_ranges import DEFAULT_PODS, DEFAULT_SERVICES, in_families
 from k8slite.cluster.node_numbers import gaps_in, numbers_of, without_twins
+from k8slite.cluster.up_options import (
+    CONTROL_PLANES_MAX,
+    FAKE_NODES_MAX,
+    IP_FAMILIES,
+    IPVS_SCHEDULERS,
+    PROXIES,
+    STORES,
+    ZONES_MAX,
+    UpOptions,
+    options_in,
+)
 from k8slite.network.addresses import second_subnet
 from raftkv.base.host import Address
 
@@ -26,25 +37,18 @@ if TYPE_CHECKING:
 __all__ = [
     "LEADERS", "ADMISSION_PLUGINS", "CONTROL_ROLES", "ETCD_FILES", "IPVS_SCHEDULERS", "IP_FAMILIES",
     "NODE_ROLES", "PROXIES", "ROLES", "RUNTIMES", "STORES", "ClusterSpec", "Component",
-    "InvalidSpec", "Place", "check_name", "components",
+    "InvalidSpec", "Place", "check_name", "components", "CONTROL_PLANES_MAX",
 ]  # fmt: skip
 
 RUNTIMES: Final = ("oci", "cri", "process", "fake")
 CONTAINERS: Final = ("oci", "cri")
 """Runtimes whose pods have their own IP addresses."""
-PROXIES: Final = ("iptables", "nftables", "ipvs", "userspace", "none")
-IPVS_SCHEDULERS: Final = ("rr", "wrr", "lc", "wlc", "sh", "dh", "mh", "sed", "nq", "lblc", "lblcr")
-IP_FAMILIES: Final = ("ipv4", "ipv4,ipv6")
-STORES: Final = ("raftkv", "memory", "etcd")
-CONTROL_PLANES_MAX: Final = 9
 NODES_MAX: Final = 100
-FAKE_NODES_MAX: Final = 5000
 FAST_NODES_MAX: Final = 500
-"""The limit with --fast, as one machine cannot renew more Leases every second."""
+"""The most nodes with --fast, as one machine cannot renew more Leases every second."""
 FLEET_FROM: Final = 20
-"""From this number on, fake nodes share one process."""
+"""The number of fake nodes from which on they share one process."""
 NAME_LENGTH: Final = 32
-ZONES_MAX: Final = 26
 PORTS_PER_CLUSTER: Final = 3 * CONTROL_PLANES_MAX + 1
 """The size of the port block of a `Place`: two for each raftkv member, one for each API server, and
 the last one, which is only bound to reserve the block.
@@ -72,7 +76,7 @@ class InvalidSpec(ValueError):
 
 
 def check_name(name: str) -> None:
-    """Raises InvalidSpec for invalid names."""
+    """Raise InvalidSpec if a cluster cannot have this name."""
     if not _NAME.fullmatch(name) or len(name) > NAME_LENGTH:
         raise InvalidSpec(
             f"--name {name!r}: must have at most {NAME_LENGTH} lower-case letters, digits and "
@@ -85,91 +89,34 @@ def _at_most(value: int, low: int, high: int, flag: str) -> None:
         raise InvalidSpec(f"{flag} {value}: must be from {low} to {high}")
 
 
-APISERVER_FILES: Final = {
-    "admission_control_config_file": "an AdmissionConfiguration: Pod Security, event rate limits",
-    "audit_policy_file": "an audit Policy; logs are logs/*-audit.log in the cluster's directory",
-    "encryption_provider_config": "an EncryptionConfiguration: which kinds are stored encrypted",
-    "authentication_config": "an AuthenticationConfiguration: OpenID Connect, anonymous requests",
-    "authentication_token_webhook_config_file": "kubeconfig of a webhook that checks tokens",
-    "authorization_config": "an AuthorizationConfiguration: authorizers and their order",
-}
-"""Flags of `up` that are also flags of kube-apiserver, with their help. All are files."""
-ADMISSION_PLUGINS: Final = {
-    "enable_admission_plugins": "admission plugins to enable besides the default ones: A,B",
-    "disable_admission_plugins": "default admission plugins to disable",
-}
-"""The same, for lists of plugins."""
-
-ETCD_FILES: Final = {
-    "etcd_cafile": "CA of etcd's certificates (default: the CAs that this machine trusts)",
-    "etcd_certfile": "client certificate for etcd",
-    "etcd_keyfile": "private key of that certificate",
-}
-"""The same, for --store etcd=https://..."""
+APISERVER_FILES: Final = options_in("apiserver files")
+"""The options that name files for the API server, as kube-apiserver's flags do, with their help."""
+ADMISSION_PLUGINS: Final = options_in("admission plugins")
+"""The options that list admission plugins, with their help."""
+ETCD_FILES: Final = options_in("etcd files")
+"""The options that name the TLS files for --store etcd=https://..., with their help."""
 
 
 @attrs.frozen(kw_only=True)
-class ClusterSpec:
-    """`runtime` and `proxy` are never "auto" here (see `machine.choose`)."""
+class ClusterSpec(UpOptions):
+    """A cluster as it is stored: the options of `up`, with nothing left for the machine to choose.
+
+    Paths are absolute. `runtime` and `proxy` are never "auto" (see `host/capabilities.py`).
+    """
 
     name: str = "local"
     control_planes: int = 3
     nodes: int = 2
     runtime: str = "process"
     runtime_endpoint: str = ""
-    """The socket of an existing container runtime; "": each node starts its own containerd."""
+    """The URL of --runtime cri=URL. If it is empty, each node starts its own containerd."""
     proxy: str = "userspace"
-    store: str = "raftkv"
     etcd_servers: str = ""
-    """Comma-separated URLs of etcd. The following options are also those of kube-apiserver."""
-    etcd_cafile: str = ""
-    etcd_certfile: str = ""
-    etcd_keyfile: str = ""
-    etcd_prefix: str = "/registry"
-    etcd_compaction_interval: str = "5m"
-    fast: bool = False
-    api_only: bool = False
-    """Whether it has only a store and API servers, so that nothing but clients changes objects."""
-    port: int = 0
-    """The API servers' port on loopback; 0: chosen when the cluster is created."""
-    token_auth_file: str = ""
-    admission_control_config_file: str = ""
-    enable_admission_plugins: str = ""
-    disable_admission_plugins: str = ""
-    """Comma-separated names."""
-    feature_gates: str = ""
-    audit_policy_file: str = ""
-    """The audit policy of API servers. Events are in logs/NAME-audit.log. "": no audit log."""
-    encryption_provider_config: str = ""
-    authentication_config: str = ""
-    authentication_token_webhook_config_file: str = ""
-    authorization_config: str = ""
+    """The URLs of --store etcd=URL,... `store` is then just "etcd"."""
     user_namespace: bool = False
     """Whether the nodes are in a user namespace, for ordinary users (`user_namespace.py`)."""
-    cni_conf: str = ""
-    """A CNI configuration file or directory for the pod network; "": the built-in network."""
-    cni_bin_dir: str = ""
-    """Where the CNI plugins are, like PATH."""
-    ipvs_scheduler: str = "rr"
-    """The kernel's IPVS scheduler for --proxy ipvs."""
-    scheduler_config: str = ""
-    """The path of a KubeSchedulerConfiguration; "": defaults."""
-    ip_families: str = "ipv4"
-    """Or "ipv4,ipv6": pods have an address of each family, and Services can."""
-    controllers: str = ""
-    """The controllers to run, as in --controllers; "": the defaults."""
-    zones: int = 1
-    """The number of zones to which the local cloud assigns nodes, in turn."""
-    node_cidr: str = ""
-    pod_cidr: str = ""
-    service_cidr: str = ""
-    """The three address ranges as in their flags; "": the defaults of `address_ranges.py`."""
-    service_node_port_range: str = ""
-    publish: str = ""
-    registry_mirrors: str = ""
-    cert_sans: str = ""
     node_settings: tuple[NodeSettings, ...] = ()
-    """Those of node 1, 2, ... There may be fewer or, after `scale`, more than there are nodes."""
+    """The settings of node 1, 2, ... There may be fewer than nodes, or after `scale` more."""
     vacant: tuple[int, ...] = ()
     """The numbers that no node has, since nodes keep theirs when others leave."""
 
@@ -259,7 +206,7 @@ class ClusterSpec:
 
     @property
     def dual_stack(self) -> bool:
-        """Whether it has IPv6 in addition to IPv4."""
+        """Whether the cluster has IPv6 in addition to IPv4."""
         return self.ip_families != "ipv4"
 
     @property
@@ -300,12 +247,14 @@ class ClusterSpec:
         return Component(role, number, settings.name if settings else "")
 
     def to_json(self) -> dict[str, Any]:
-        stored = {**attrs.asdict(self, recurse=False), "vacant": list(self.vacant)}
-        return {**stored, "node_settings": [each.to_json() for each in self.node_settings]}
+        # The name comes first, since `Layout.is_ours` recognises the file by its beginning.
+        stored = {"name": self.name, **attrs.asdict(self, recurse=False)}
+        nodes = [each.to_json() for each in self.node_settings]
+        return {**stored, "node_settings": nodes, "vacant": list(self.vacant)}
 
     @classmethod
     def from_json(cls, stored: dict[str, Any]) -> ClusterSpec:
-        """Ignores fields of later versions, and repairs nodes that share a name."""
+        """Read a stored spec, ignoring fields of later versions. Names of nodes become unique."""
         known = {field.name for field in attrs.fields(cls)} - {"node_settings", "vacant"}
         values = {key: value for key, value in stored.items() if key in known}
         spec = cls(**values, vacant=tuple(map(int, stored.get("vacant", ()))))
@@ -332,7 +281,7 @@ class Component:
 
     @property
     def program(self) -> str:
-        """Its name in Kubernetes, by which tools recognise its entries in managedFields."""
+        """The component's name in Kubernetes, by which tools recognise it in managedFields."""
         return "kubelet" if self.role in ("kubelet", "fleet") else f"kube-{self.role}"
 
     @property
@@ -370,8 +319,8 @@ class Place:
     first_port: int
     relayed: bool = True
     user_namespace: bool = False
-    """The machine cannot reach the switch. So nodes and load balancers also have loopback
-    addresses, which are relayed.
+    """Whether the nodes are in a user namespace. The machine then cannot reach their switch, so
+    nodes and load balancers also have loopback addresses, which are relayed.
     """
     bridge: str = ""
     subnet: str = ""
@@ -445,7 +394,7 @@ class Place:
         return f"127.{16 + slot}.0.0/17"
 
     def moved(self, slot: int, first_port: int) -> Place:
-        """The place with another slot."""
+        """This place with another slot and port block. Services keep their addresses."""
         service_slot = self.slot if self.service_slot is None else self.service_slot
         return attrs.evolve(self, slot=slot, first_port=first_port, service_slot=service_slot)
 

@@ -9,8 +9,12 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+import attrs
+
+from k8slite.cluster.option_types import FILE
 from k8slite.cluster.options.flags import PLUGIN_DIRECTORIES, flag_of
-from k8slite.cluster.spec import ADMISSION_PLUGINS, APISERVER_FILES, ETCD_FILES
+from k8slite.cluster.spec import ADMISSION_PLUGINS, APISERVER_FILES
+from k8slite.cluster.up_options import UpOptions
 from k8slite.text_files import read_config
 
 __all__ = ["BadConfiguration", "check_configuration"]
@@ -24,10 +28,10 @@ class BadConfiguration(Exception):
 
 def check_configuration(arguments: argparse.Namespace) -> None:
     """Refuse at once what the components would refuse later. Raises BadConfiguration."""
-    for setting in ("token_auth_file", "scheduler_config", *APISERVER_FILES, *ETCD_FILES):
-        path = getattr(arguments, setting)
+    for field in attrs.fields(UpOptions):
+        path = getattr(arguments, field.name) if field.metadata["type"] is FILE else None
         if path is not None and (why := _why_unreadable(path)):
-            raise BadConfiguration(f"{flag_of(setting)} {path}: the file {why}")
+            raise BadConfiguration(f"{flag_of(field.name)} {path}: the file {why}")
     with _warnings_shown():
         _check_contents(arguments)
 

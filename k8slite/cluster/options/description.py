@@ -1,33 +1,30 @@
 """The description of a cluster, for `up --config`, scenarios and fixtures. Pure.
 
-Its fields are the flags of `k8slite up`, whose help they share, and have the same values. Only
+Its fields are the options of `cluster/up_options.py`, and take the same values as their flags. Only
 `nodes` says more than its flag: it may be a list, with the settings of each node.
 """
 
 from __future__ import annotations
 
-import argparse
 from collections.abc import Mapping
 from typing import Any, Final
 
 import attrs
 
-from k8slite.cluster import spec as limits
-from k8slite.cluster.node_settings import NODE, PORTS, SCALAR, NodeSettings, joined, pairs
-from k8slite.cluster.options.flags import add_flags
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.node_settings import NODE, NodeSettings
+from k8slite.cluster.option_types import FILE, PATH
+from k8slite.cluster.options.flags import DIRECTORY_HELP
+from k8slite.cluster.spec import ClusterSpec, check_name
+from k8slite.cluster.up_options import FAKE_NODES_MAX, UpOptions
 from k8slite.grammar.fields import (
-    BOOLEAN,
     TEXT,
     Invalid,
     Type,
     at,
-    choice,
     integer,
     key_of,
     list_of,
     mapping,
-    matching,
     option,
     record,
     unknown,
@@ -43,107 +40,20 @@ KIND: Final = "Cluster"
 ANCHORS: Final = "x-"
 """Keys with this prefix are ignored, as a place for YAML's anchors."""
 
-_COUNT: Final = integer(0, limits.FAKE_NODES_MAX)
+_COUNT: Final = integer(0, FAKE_NODES_MAX)
 _LISTED: Final = list_of(NODE)
 NODES: Final = Type(
     lambda value: (_LISTED if isinstance(value, list | tuple) else _COUNT).read(value),
     {"anyOf": [_COUNT.schema, {**_LISTED.schema, "type": "array"}]},
     lambda value: value if isinstance(value, int) else _LISTED.write(value),
 )
-_PATH: Final = matching(r"[^\x00]+", "a path")
-_WORD: Final = matching(r" *[^,\s]+ *", "one word")
-_WORDS: Final = joined(attrs.evolve(_WORD, read=lambda value: _WORD.read(value).strip()))
 
 
-def _assignments(value: Type) -> Type:
-    """A mapping that is read as its flag has it: A=1,B=2. A list of values repeats its key."""
-    entries = pairs(_WORD, value)
-
-    def read(given: Any) -> str:
-        if isinstance(given, str):
-            return given
-        found = entries.read(given)
-        return ",".join(f"{key}={each}" for key, text in found for each in text.split(","))
-
-    def write(text: str) -> dict[str, Any]:
-        found: dict[str, list[str]] = {}
-        for key, _, each in (pair.strip().partition("=") for pair in text.split(",") if pair):
-            found.setdefault(key, []).append(each)
-        return {key: value.write(",".join(values)) for key, values in found.items()}
-
-    return Type(read, {"anyOf": [entries.schema, TEXT.schema]}, write)
-
-
-_SWITCH: Final = Type(
-    lambda value: str(BOOLEAN.read(value)).lower(), BOOLEAN.schema, lambda text: text == "true"
-)
-
-
-def _flag(kind: Type, default: Any = "") -> Any:
-    return option(kind, "", default)
-
-
-def _with_help(_: type, fields: list[Any]) -> list[Any]:
-    parser = argparse.ArgumentParser(add_help=False)
-    add_flags(parser)
-    words = {action.dest: action.help for action in parser._actions}
-    return [
-        field.evolve(
-            metadata={**field.metadata, "help": field.metadata["help"] or words[field.name]}
-        )
-        for field in fields
-    ]
-
-
-@attrs.frozen(kw_only=True, field_transformer=_with_help)
-class Description:
+@attrs.frozen(kw_only=True)
+class Description(UpOptions):
     """A cluster. The fields are the flags of `k8slite up`."""
 
-    control_planes: int | None = _flag(integer(1, limits.CONTROL_PLANES_MAX), None)
-    nodes: int | tuple[NodeSettings, ...] | None = option(
-        NODES, "the number of nodes, or a list with the settings of each (default: 2)", None
-    )
-    zones: int = _flag(integer(1, limits.ZONES_MAX), 1)
-    fast: bool = _flag(BOOLEAN, False)
-    api_only: bool = _flag(BOOLEAN, False)
-    dir: str = _flag(_PATH)
-    port: int = _flag(integer(0, 65535), 0)
-    publish: str = _flag(PORTS)
-    runtime: str = _flag(
-        matching("auto|oci|cri(=.+)?|process|fake", "auto, oci, cri, cri=URL, process or fake"),
-        "auto",
-    )
-    proxy: str = _flag(choice("auto", *limits.PROXIES), "auto")
-    ipvs_scheduler: str = _flag(choice(*limits.IPVS_SCHEDULERS), "rr")
-    ip_families: str = _flag(choice(*limits.IP_FAMILIES), "ipv4")
-    cni_conf: str = _flag(_PATH)
-    cni_bin_dir: str = _flag(TEXT)
-    registry_mirrors: str = _flag(_assignments(_WORDS))
-    node_cidr: str = _flag(TEXT)
-    pod_cidr: str = _flag(TEXT)
-    service_cidr: str = _flag(TEXT)
-    service_node_port_range: str = _flag(TEXT)
-    store: str = _flag(
-        matching("raftkv|memory|etcd=.+", "raftkv, memory or etcd=URL[,URL...]"), "raftkv"
-    )
-    etcd_cafile: str = _flag(_PATH)
-    etcd_certfile: str = _flag(_PATH)
-    etcd_keyfile: str = _flag(_PATH)
-    etcd_prefix: str = _flag(TEXT, "/registry")
-    etcd_compaction_interval: str = _flag(SCALAR, "5m")
-    cert_sans: str = _flag(_WORDS)
-    token_auth_file: str = _flag(_PATH)
-    admission_control_config_file: str = _flag(_PATH)
-    audit_policy_file: str = _flag(_PATH)
-    encryption_provider_config: str = _flag(_PATH)
-    authentication_config: str = _flag(_PATH)
-    authentication_token_webhook_config_file: str = _flag(_PATH)
-    authorization_config: str = _flag(_PATH)
-    enable_admission_plugins: str = _flag(_WORDS)
-    disable_admission_plugins: str = _flag(_WORDS)
-    feature_gates: str = _flag(_assignments(_SWITCH))
-    scheduler_config: str = _flag(_PATH)
-    controllers: str = _flag(_WORDS)
+    dir: str = option(PATH, DIRECTORY_HELP, "")
 
     @property
     def options(self) -> dict[str, Any]:
@@ -152,12 +62,13 @@ class Description:
         return {f.name: value for f in fields if (value := getattr(self, f.name)) != f.default}
 
 
-_SPEC: Final = record(Description)
+_SPEC: Final = record(Description, nodes=NODES)
 KEYS: Final = {field.name: key_of(field) for field in attrs.fields(Description)}
-"""The key in files of each option."""
+"""For each option, its key in a file: controlPlanes for control_planes."""
 PATHS: Final = {
-    field.name for field in attrs.fields(Description) if field.metadata["type"] is _PATH
+    field.name for field in attrs.fields(Description) if field.metadata["type"] in (PATH, FILE)
 }
+"""The options whose values are paths."""
 
 
 def options_from(data: Any) -> dict[str, Any]:
@@ -173,7 +84,7 @@ def options_from(data: Any) -> dict[str, Any]:
         metadata = _only(document.get("metadata"), "name", "labels", "annotations")
         named = {"name": metadata["name"]} if "name" in metadata else {}
         with at("name"):
-            limits.check_name(TEXT.read(named.get("name", "local")))
+            check_name(TEXT.read(named.get("name", "local")))
     with at("spec"):
         given = _only(document.get("spec"), *KEYS.values())
         described = _SPEC.read(given)
@@ -191,7 +102,7 @@ def _only(value: Any, *keys: str) -> dict[str, Any]:
 
 
 def document_of(spec: ClusterSpec, directory: str = "") -> dict[str, Any]:
-    """The description of an existing cluster. `directory`: its own, if the user has chosen it."""
+    """The description of an existing cluster. `directory` is the --dir that it was given, or ""."""
     listed = []
     for place, number in enumerate(spec.node_numbers, 1):
         node = spec.settings_of(number) or NodeSettings()

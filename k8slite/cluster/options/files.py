@@ -28,7 +28,7 @@ __all__ = ["Config", "merged", "read_config", "with_paths_from"]
 
 @attrs.frozen
 class Config:
-    """`options`: those of `up` that the file gives. `notes`: for the user."""
+    """The contents of a --config file: `options` of `up`, and `notes` to show to the user."""
 
     options: Mapping[str, Any]
     name: str = ""
@@ -60,7 +60,7 @@ class Config:
 def read_config(source: str | os.PathLike[str] | Mapping[str, Any], name: str = "") -> Config:
     """Read a file, `-` for standard input, or the data of one. Raises InvalidSpec.
 
-    `name`: that of the cluster if the user has given it, after which kind names its nodes.
+    `name` is the cluster's name if the user has given one. Kind names the nodes after it.
     """
     try:
         if isinstance(source, Mapping):
@@ -109,7 +109,7 @@ def _document(file: str) -> Document:
 
 
 def _config(data: Any, name: str, directory: str, document: Document | None) -> Config:
-    """Relative paths start at the file, but those of kind at the working directory."""
+    """Read a file's data. Relative paths start at `directory`, but kind's at the working one."""
     if of_kind := is_of_kind(data):
         options, notes = translate(data, name)
     else:
@@ -141,7 +141,7 @@ def with_paths_from(directory: str, options: Mapping[str, Any]) -> dict[str, Any
 
 
 def merged(described: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
-    """The given options over the described ones, with a list of `nodes` made `node_settings`.
+    """A file's options, overridden by the given ones. A list of `nodes` becomes `node_settings`.
 
     A number of nodes keeps their settings, and a port replaces only that with its number. Raises
     InvalidSpec.

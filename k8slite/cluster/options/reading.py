@@ -9,11 +9,17 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NoReturn
 
+import attrs
+
 from k8slite.cluster.options.checks import BadConfiguration, check_configuration
 from k8slite.cluster.options.flags import PLUGIN_DIRECTORIES, add_flags, flag_of
-from k8slite.cluster.spec import APISERVER_FILES, ETCD_FILES, ClusterSpec, InvalidSpec
+from k8slite.cluster.spec import ClusterSpec, InvalidSpec
+from k8slite.cluster.up_options import UpOptions
 
-__all__ = ["absolute", "check_store", "new_spec", "parse_flags", "parse_options", "with_config"]
+__all__ = [
+    "absolute", "check_store", "given_options", "new_spec", "parse_flags", "parse_options",
+    "with_config",
+]  # fmt: skip
 
 
 class _Parser(argparse.ArgumentParser):
@@ -53,7 +59,7 @@ def parse_options(name: str | None, options: Mapping[str, Any]) -> argparse.Name
 
 
 def with_config(options: Mapping[str, Any]) -> dict[str, Any]:
-    """The options over those of their `config`, which is a path or the data of such a file.
+    """The options, completed from their `config`: the path of a description, or its data.
 
     If `nodes` is a list, as in a file, it becomes its length and `node_settings`. Raises
     InvalidSpec.
@@ -76,8 +82,9 @@ def _text_of(value: object) -> str:
 def new_spec(
     arguments: argparse.Namespace, directory: Path, before: ClusterSpec | None = None
 ) -> tuple[ClusterSpec, str]:
-    """The spec of a new cluster, and a notice for the user or "". `before`: see `settled`.
+    """The spec of a new cluster, and a notice for the user or "".
 
+    `before` is the cluster that the spec is to change, whose chosen ports and nodes it keeps.
     Raises InvalidSpec, and UnsupportedOption for what this machine or a file does not allow.
     """
     from k8slite.cluster.host.capabilities import UnsupportedOption, choose, why_no_cri, why_no_ipvs
@@ -89,43 +96,22 @@ def new_spec(
     default = "fake" if arguments.api_only else "auto"  # needs no network
     runtime, _, endpoint = (arguments.runtime or default).partition("=")
     choice = choose(runtime, arguments.proxy or "auto", directory)
-    settings = (*APISERVER_FILES, *ETCD_FILES)
-    files: Any = {setting: absolute(getattr(arguments, setting)) for setting in settings}
     store, _, etcd_servers = (arguments.store or "raftkv").partition("=")
+    decided = {
+        "control_planes": _or(arguments.control_planes, 1 if store == "memory" else 3),
+        "nodes": _or(arguments.nodes, 0 if arguments.api_only else 2),
+        "runtime": choice.runtime,
+        "proxy": choice.proxy,
+        "store": store,
+        "cni_bin_dir": (arguments.cni_bin_dir or PLUGIN_DIRECTORIES) if arguments.cni_conf else "",
+    }
+    given = {option: value for option, value in given_options(arguments).items() if value != ""}
     spec = ClusterSpec(
+        **(given | decided),
         name=arguments.name,
-        control_planes=_or(arguments.control_planes, 1 if store == "memory" else 3),
-        nodes=_or(arguments.nodes, 0 if arguments.api_only else 2),
-        api_only=bool(arguments.api_only),
-        zones=_or(arguments.zones, 1),
-        runtime=choice.runtime,
         runtime_endpoint=endpoint,
-        proxy=choice.proxy,
-        store=store,
         etcd_servers=etcd_servers,
-        etcd_prefix=arguments.etcd_prefix or "/registry",
-        etcd_compaction_interval=arguments.etcd_compaction_interval or "5m",
-        fast=bool(arguments.fast),
-        port=_or(arguments.port, 0),
-        token_auth_file=absolute(arguments.token_auth_file),
         user_namespace=choice.user_namespace,
-        **files,
-        cni_conf=absolute(arguments.cni_conf),
-        cni_bin_dir=(arguments.cni_bin_dir or PLUGIN_DIRECTORIES) if arguments.cni_conf else "",
-        ipvs_scheduler=arguments.ipvs_scheduler or "rr",
-        ip_families=arguments.ip_families or "ipv4",
-        node_cidr=arguments.node_cidr or "",
-        pod_cidr=arguments.pod_cidr or "",
-        service_cidr=arguments.service_cidr or "",
-        scheduler_config=absolute(arguments.scheduler_config),
-        controllers=arguments.controllers or "",
-        feature_gates=arguments.feature_gates or "",
-        enable_admission_plugins=arguments.enable_admission_plugins or "",
-        disable_admission_plugins=arguments.disable_admission_plugins or "",
-        service_node_port_range=arguments.service_node_port_range or "",
-        publish=arguments.publish or "",
-        registry_mirrors=arguments.registry_mirrors or "",
-        cert_sans=arguments.cert_sans or "",
         node_settings=getattr(arguments, "node_settings", None) or (),
     )
     check_store(spec)
@@ -143,12 +129,21 @@ def new_spec(
     return spec, choice.notice if spec.nodes else ""
 
 
+def given_options(arguments: argparse.Namespace) -> dict[str, Any]:
+    """The values of the stored options that the flags give, by name. Paths are made absolute."""
+    return {
+        option: absolute(value) if isinstance(value, Path) else value
+        for option in attrs.fields_dict(UpOptions)
+        if (value := getattr(arguments, option, None)) is not None
+    }
+
+
 def _or(value: int | None, default: int) -> int:
     return default if value is None else value
 
 
 def absolute(path: Path | None) -> str:
-    """The value of a flag that names a file, as the spec has it."""
+    """The absolute path as text, as a spec stores it; "" for a flag that was not given."""
     return "" if path is None else str(path.absolute())
 
 

@@ -22,7 +22,7 @@ from k8slite.cluster.spec import ROLES, ClusterSpec, InvalidSpec
 __all__ = ["mirrors_of", "settled", "with_numbered_nodes", "without_taken_ports"]
 
 SPEC_BYTES_MAX: Final = 56 * 1024
-"""Every process of a cluster gets the spec in one packet."""
+"""The largest spec, since every process of a cluster gets it in one packet."""
 FREE_PORTS_FROM: Final = 32768
 """Where the range begins in which Linux chooses free ports, by default."""
 _HOST: Final = r"[A-Za-z0-9][-_.A-Za-z0-9]*(:[0-9]+)?"
@@ -30,10 +30,10 @@ _RESERVED: Final = rf"switch|machine|({'|'.join(ROLES)}|node|control-plane)(-[0-
 
 
 def with_numbered_nodes(spec: ClusterSpec, before: ClusterSpec | None = None) -> ClusterSpec:
-    """The spec whose nodes are listed as in a description, with each at its number instead.
+    """Give each node of a description's list a number, and order the spec's settings by those.
 
-    `before` is the cluster that it changes. If there is no list, that keeps its nodes, as with
-    `scale`. Raises InvalidSpec.
+    `before` is the cluster that the spec changes, whose nodes keep their numbers. Without a list,
+    they also keep their names, as with `scale`. Raises InvalidSpec.
     """
     if not spec.node_settings:
         if before is None:
@@ -57,8 +57,9 @@ def with_numbered_nodes(spec: ClusterSpec, before: ClusterSpec | None = None) ->
 
 
 def settled(spec: ClusterSpec, before: ClusterSpec | None = None) -> ClusterSpec:
-    """The spec with a free port for each that is 0, or with the one that it had `before`.
+    """Check a spec's nodes, lists and ports, and return it with a number for each published port 0.
 
+    That is the number which the port had `before`, or else a free one.
     Raises InvalidSpec, whose message starts with the flag.
     """
     _check_nodes(spec)
@@ -82,7 +83,10 @@ def settled(spec: ClusterSpec, before: ClusterSpec | None = None) -> ClusterSpec
 
 
 def without_taken_ports(spec: ClusterSpec) -> tuple[ClusterSpec, list[str]]:
-    """The spec of a copy, whose original may still have its ports, and a note for each of those."""
+    """The spec without the published ports that are in use, and a note for each of those.
+
+    A restored cluster needs this, since its original may still run.
+    """
     notes = []
 
     def free(ports: list[Port], node: int) -> Iterator[Port]:
@@ -119,7 +123,7 @@ def _listed_ports(spec: ClusterSpec) -> list[Port]:
 
 
 def _with_chosen_ports(spec: ClusterSpec, former: list[Port]) -> ClusterSpec:
-    """A port 0 gets a former number with its target, unless the spec names that number itself."""
+    """Give each port 0 the number of a former port with its target, or else an unused one."""
     taken = {each.host for port in _listed_ports(spec) for each in port.each()} | {spec.port}
     # If a fixed port with the same target has left the file, the chosen one is the one to keep.
     former = sorted(former, key=lambda old: old.host < FREE_PORTS_FROM)

@@ -168,7 +168,7 @@ def test_a_changed_file_is_divided_into_what_can_change_and_what_cannot(spec_of)
     old = spec_of(WHOLE)
     changed = WHOLE.replace("fast: true", "zones: 2").replace("0.5", "2")
     wanted = spec_of(changed.replace("tier: db", "tier: web").replace("8080:30080, ", ""))
-    assert unchangeable(old, wanted) == [("fast", True, False), ("zones", 1, 2)]
+    assert unchangeable(old, wanted) == [("zones", 1, 2), ("fast", True, False)]
     new = with_changeable(old, wanted)
     assert (new.fast, new.node_name(1), new.publish) == (True, "big", wanted.publish)
     assert marks_of(new, 1)["labels"]["tier"] == "web"

@@ -1,4 +1,4 @@
-"""Translates a whole configuration: its nodes, ports, mounts and networking."""
+"""Translates a whole configuration of kind: its nodes, ports, mounts and networking."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ OF_THE_NODE: Final = (
     "/usr/local/share/ca-certificates", "/var/lib/containerd", "/var/lib/etcd",
     "/var/local-path-provisioner",
 )  # fmt: skip
-"""What is mounted here is meant for programs of kind's node image, and would reach nobody."""
+"""Paths of a node that only the programs of kind's node image read, so a mount has no effect."""
 
 
 def is_of_kind(data: Any) -> bool:
@@ -122,7 +122,7 @@ def _networking(wanted: Networking, plan: Plan) -> None:
 
 
 def _address(text: str) -> str:
-    """Raises ValueError."""
+    """The IP address on which a port listens; loopback by default. Raises ValueError."""
     return LOOPBACK if text in ("", "localhost") else str(ipaddress.ip_address(text))
 
 
@@ -172,7 +172,7 @@ def _port(mapping: PortMapping) -> Port:
 
 
 def _append(ports: list[Port], port: Port) -> None:
-    """kind has no ranges, so some files list thousands of ports in a row."""
+    """Add a port, or extend the last range by it: kind has no ranges, so files list thousands."""
     if ports and (last := ports[-1]).host:
         following = last._replace(
             host=last.host + last.size, target=last.target + last.size, size=1

@@ -19,7 +19,10 @@ LOCAL: Final = ("localhost", "127.0.0.1")
 
 
 def apply_patch(text: str, plan: Plan, where: tuple[Key, ...] = ()) -> None:
-    """`where`: the path of the patch, for the plan's refusals. Raises Invalid if it is no TOML."""
+    """Add a patch of containerd's configuration to the plan. Raises Invalid if it is no TOML.
+
+    `where` is the patch's path in the file, which refusals name.
+    """
     try:
         document = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
@@ -64,7 +67,10 @@ def _leaves(path: tuple[str, ...], value: Any) -> Iterator[tuple[tuple[str, ...]
 
 
 def _add_mirror(registry: str, url: str, plan: Plan) -> None:
-    """In kind, localhost is the node, so its recipe gives the machine's registry a second name."""
+    """Add a registry's mirror to the plan, unless it is Docker's name for a local registry.
+
+    In kind, localhost is the node, so its recipe gives the machine's registry a second name.
+    """
     host = urlsplit(url if "://" in url else f"//{url}").hostname or ""
     is_of_docker = host not in LOCAL and ("." not in host or host.endswith(".docker.internal"))
     if is_of_docker and registry.partition(":")[0] in LOCAL:

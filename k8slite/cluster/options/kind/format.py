@@ -45,7 +45,7 @@ def _field(kind: Type, default: Any = "", key: str = "") -> Any:
 
 
 def _record(cls: type) -> Type:
-    """As in Go, a field without a value has its default."""
+    """The type of a class of kind's format. As in Go, a field without a value has its default."""
     plain = record(cls)
 
     def read(value: Any) -> Any:
@@ -126,6 +126,6 @@ class Cluster:
 
 
 def read_cluster(data: Any) -> Cluster:
-    """Raises Invalid."""
+    """Read the data of a kind configuration. Raises Invalid."""
     cluster: Cluster = _record(Cluster).read(data)
     return cluster

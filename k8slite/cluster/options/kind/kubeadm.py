@@ -65,7 +65,7 @@ class Setting(NamedTuple):
 
     @property
     def name(self) -> str:
-        """Its path without the key of arguments, such as `apiServer.audit-log-path`."""
+        """The setting's path without the key of arguments, such as `apiServer.audit-log-path`."""
         return ".".join(key for key in self.path if not key.lower().endswith("extraargs"))
 
     @property
@@ -82,7 +82,7 @@ class Setting(NamedTuple):
 
 
 def apply_patches(cluster: Cluster, plan: Plan) -> None:
-    """Patches of the cluster come before those of a node, as in kind. Refusals go to the plan."""
+    """Add kubeadm's patches, or their refusals, to the plan: the cluster's before each node's."""
     shared = list(_settings(cluster, (), plan))
     own = [list(_settings(node, ("nodes", n), plan)) for n, node in enumerate(cluster.nodes)]
     # The first control plane's configuration of the kubelet becomes that of all nodes.
@@ -207,7 +207,7 @@ def _apply_to_cluster(setting: Setting, plan: Plan, others: list[Setting]) -> No
 
 
 def _apply_to_any(setting: Setting, plan: Plan) -> None:
-    """Settings that every component has."""
+    """Add a setting to the plan that any component may have, such as its feature gates."""
     if setting.path[0] == "featureGates" and setting.kind != CLUSTER:
         plan.set_gate(setting.path[-1], BOOLEAN.read(setting.value))
     elif setting.path[-1] == "feature-gates":

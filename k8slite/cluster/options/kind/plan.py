@@ -1,4 +1,4 @@
-"""The options of `up` as the settings of a configuration add up to them."""
+"""Collects the options of `up` while the settings of a kind configuration are translated."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ __all__ = ["Plan"]
 
 @attrs.define
 class Plan:
-    """`first`: the index of the first control plane, on which kind runs `kubeadm init`."""
+    """The options, nodes and notes that a configuration of kind has been translated into so far.
+
+    `first` is the index of the first control plane, on which kind runs `kubeadm init`.
+    """
 
     nodes: list[NodeSettings]
     first: int
@@ -44,7 +47,7 @@ class Plan:
             self.options[option] = text
 
     def set_gate(self, gate: str, wanted: bool) -> None:
-        """Raises Invalid."""
+        """Set a feature gate, or ignore one that only tunes. Raises Invalid if it cannot be so."""
         if gate in GATES:
             self.ignored.append(gate)
         elif is_settable(gate, wanted):

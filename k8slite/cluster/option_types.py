@@ -1,0 +1,85 @@
+"""The types of values in a cluster's description. Lists are read into the text of flags. Pure."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import attrs
+
+from k8slite.cluster.ports import parse_port
+from k8slite.grammar.fields import BOOLEAN, TEXT, Type, at, list_of, mapping, matching
+
+__all__ = ["FILE", "PATH", "PORTS", "SCALAR", "SWITCH", "WORDS", "assignments", "joined", "pairs"]
+
+
+def _read_scalar(value: Any) -> str:
+    if isinstance(value, bool | int):
+        return str(value).lower()
+    text: str = TEXT.read("" if value is None else value)  # 1.10 would become 1.1
+    return text
+
+
+SCALAR: Final = Type(_read_scalar, {"type": ["string", "boolean", "integer", "null"]})
+"""Text, for which YAML's `true` and whole numbers need no quotes."""
+
+
+def pairs(key: Type, value: Type) -> Type:
+    """A mapping, which is read as a sorted tuple of pairs."""
+
+    def read(given: Any) -> tuple[tuple[Any, Any], ...]:
+        found = []
+        for name, each in mapping(given).items():
+            with at(name):
+                found.append((key.read(name), value.read(each)))
+        return tuple(sorted(found))
+
+    schema = {"type": ["object", "null"], "additionalProperties": value.schema}
+    return Type(read, schema, lambda found: {name: value.write(each) for name, each in found})
+
+
+def joined(item: Type) -> Type:
+    """A list that is read as its flag has it, with commas. The file may have that form too."""
+    items = list_of(item)
+
+    def read(value: Any) -> str:
+        listed = value.split(",") if isinstance(value, str) else value
+        return ",".join(items.read([value] if type(value) is int else listed or ()))
+
+    schema = {"anyOf": [items.schema, item.schema]}
+    return Type(read, schema, lambda text: text.split(",") if text else [])
+
+
+def _read_port(value: Any) -> str:
+    return str(parse_port(str(value) if type(value) is int else TEXT.read(value)))
+
+
+PORTS: Final = joined(Type(_read_port, {"type": ["string", "integer"]}))
+PATH: Final = matching(r"[^\x00]+", "a path")
+FILE: Final = attrs.evolve(PATH)
+"""The path of a file, which `up` checks to be readable."""
+_WORD: Final = matching(r" *[^,\s]+ *", "one word")
+WORDS: Final = joined(attrs.evolve(_WORD, read=lambda value: _WORD.read(value).strip()))
+
+
+def assignments(value: Type) -> Type:
+    """A mapping that is read as its flag has it: A=1,B=2. A list of values repeats its key."""
+    entries = pairs(_WORD, value)
+
+    def read(given: Any) -> str:
+        if isinstance(given, str):
+            return given
+        found = entries.read(given)
+        return ",".join(f"{key}={each}" for key, text in found for each in text.split(","))
+
+    def write(text: str) -> dict[str, Any]:
+        found: dict[str, list[str]] = {}
+        for key, _, each in (pair.strip().partition("=") for pair in text.split(",") if pair):
+            found.setdefault(key, []).append(each)
+        return {key: value.write(",".join(values)) for key, values in found.items()}
+
+    return Type(read, {"anyOf": [entries.schema, TEXT.schema]}, write)
+
+
+SWITCH: Final = Type(
+    lambda value: str(BOOLEAN.read(value)).lower(), BOOLEAN.schema, lambda text: text == "true"
+)

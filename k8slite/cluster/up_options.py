@@ -1,0 +1,275 @@
+"""The options of `k8slite up`, each declared once as a field of `UpOptions`. Pure.
+
+A declaration gives the flag with its help (`options/flags.py`), the field of a description with its
+schema (`options/description.py`), and the stored field of `ClusterSpec`, which `options/reading.py`
+fills. Clusters that were stored before an option existed get its default.
+"""
+
+from __future__ import annotations
+
+import argparse
+from typing import TYPE_CHECKING, Any, Final
+
+import attrs
+
+from k8slite.cluster.address_ranges import DEFAULT_PODS, DEFAULT_SERVICES, NODE_POOLS
+from k8slite.cluster.option_types import FILE, PATH, PORTS, SCALAR, SWITCH, WORDS, assignments
+from k8slite.grammar.fields import BOOLEAN, TEXT, Type, choice, integer, matching
+
+if TYPE_CHECKING:
+    from k8slite.cluster.node_settings import NodeSettings
+
+__all__ = [
+    "CONTROL_PLANES_MAX", "FAKE_NODES_MAX", "IPVS_SCHEDULERS", "IP_FAMILIES", "PLUGIN_DIRECTORIES",
+    "PROXIES", "STORES", "ZONES_MAX", "UpOptions", "options_in",
+]  # fmt: skip
+
+PROXIES: Final = ("iptables", "nftables", "ipvs", "userspace", "none")
+IPVS_SCHEDULERS: Final = ("rr", "wrr", "lc", "wlc", "sh", "dh", "mh", "sed", "nq", "lblc", "lblcr")
+IP_FAMILIES: Final = ("ipv4", "ipv4,ipv6")
+STORES: Final = ("raftkv", "memory", "etcd")
+CONTROL_PLANES_MAX: Final = 9
+FAKE_NODES_MAX: Final = 5000
+ZONES_MAX: Final = 26
+PLUGIN_DIRECTORIES: Final = "/usr/lib/cni:/opt/cni/bin"
+
+# The titles of the groups in `up --help`.
+SIZE, PODS, RANGES = "size and timing", "pods and services", "address ranges"
+STORE, CONFIGURATION = "store", "configuration"
+
+
+def flag(
+    group: str,
+    kind: Type | None,
+    words: str,
+    default: Any = "",
+    *,
+    family: str = "",
+    described: str = "",
+    **argument: Any,
+) -> Any:
+    """Declare an option whose values have the type `kind`, and whose help in `group` is `words`.
+
+    `family` names options that are handled alike (see `options_in`). `described` is the help in
+    descriptions, if it differs. Other keywords, such as `metavar`, go to argparse's `add_argument`.
+    """
+    in_files = {"type": kind, "help": described or words, "key": ""}  # as `grammar.fields.option`
+    of_flag = {"group": group, "family": family, "argument": {"help": words, **argument}}
+    return attrs.field(default=default, metadata=in_files | of_flag)
+
+
+def _apiserver_file(words: str) -> Any:
+    return flag(CONFIGURATION, FILE, words, family="apiserver files")
+
+
+def _admission_plugins(words: str) -> Any:
+    return flag(CONFIGURATION, WORDS, words, family="admission plugins", metavar="LIST")
+
+
+def _etcd_file(words: str) -> Any:
+    return flag(STORE, FILE, words, family="etcd files")
+
+
+def _range(what: str, default: tuple[str, str]) -> Any:
+    words = f"addresses of {what}: IPv4, then optionally IPv6 (default: {','.join(default)})"
+    return flag(RANGES, TEXT, words, metavar="CIDR[,CIDR]")
+
+
+def _store(text: str) -> str:
+    name, equals, servers = text.partition("=")
+    if name not in STORES or (name == "etcd") != bool(equals and servers):
+        raise argparse.ArgumentTypeError(f"{text!r}: must be raftkv, memory or etcd=URL[,URL...]")
+    return text
+
+
+class _Joined(argparse.Action):
+    """A comma-separated list, to which the flag adds each time that it is given."""
+
+    def __call__(self, parser: Any, namespace: Any, values: Any, option_string: Any = None) -> None:
+        before = getattr(namespace, self.dest)
+        setattr(namespace, self.dest, f"{before},{values}" if before else values)
+
+
+# Only its subclasses have instances, and each generated method would delay every command.
+@attrs.frozen(kw_only=True, eq=False, repr=False, getstate_setstate=False)
+class UpOptions:
+    """The options of a cluster, in the order of `up --help`. Lists are comma-separated text."""
+
+    control_planes: int | None = flag(
+        SIZE,
+        integer(1, CONTROL_PLANES_MAX),
+        "number of store members, API servers, schedulers and controllers (default: 3)",
+        None,
+    )
+    nodes: int | tuple[NodeSettings, ...] | None = flag(
+        SIZE,
+        None,  # The grammar of a list is slow to import, so `options/description.py` adds it.
+        "number of nodes (default: 2)",
+        None,
+        described="the number of nodes, or a list with the settings of each (default: 2)",
+    )
+    zones: int = flag(SIZE, integer(1, ZONES_MAX), "spread the nodes over N zones (default: 1)", 1)
+    fast: bool = flag(
+        SIZE,
+        BOOLEAN,
+        "short leases and timeouts, so that failures are noticed after seconds, not minutes",
+        False,
+    )
+    api_only: bool = flag(
+        SIZE,
+        BOOLEAN,
+        "only the store and API servers, like envtest: no controllers, scheduler or nodes",
+        False,
+    )
+
+    port: int = flag(
+        "",
+        integer(0, 65535),
+        "port of the API server on 127.0.0.1 (default: 6443, or a free one)",
+        0,
+        metavar="PORT",
+    )
+    publish: str = flag(
+        "",
+        PORTS,
+        "let a port of 127.0.0.1 lead to a node port, host port or load balancer: 8080:30080, "
+        "0.0.0.0:5353:53/udp, 8080:NAMESPACE/SERVICE:80; may be repeated",
+        action=_Joined,
+        metavar="PORT:TARGET",
+    )
+
+    runtime: str = flag(
+        PODS,
+        matching("auto|oci|cri(=.+)?|process|fake", "auto, oci, cri, cri=URL, process or fake"),
+        "what runs pods: oci (containers by runc or crun), cri (containerd), "
+        "cri=unix:///PATH (a container runtime that runs already), process (plain processes), or "
+        "fake (nothing, for thousands of nodes) (default: oci if possible, else process)",
+        "auto",
+        metavar="KIND",
+    )
+    proxy: str = flag(
+        PODS,
+        choice("auto", *PROXIES),
+        f"what implements Services: {', '.join(PROXIES)} (default: what suits the runtime)",
+        "auto",
+        metavar="MODE",
+    )
+    ipvs_scheduler: str = flag(
+        PODS,
+        choice(*IPVS_SCHEDULERS),
+        "load balancing algorithm for --proxy ipvs, such as rr, lc or sh (default: rr)",
+        "rr",
+        metavar="NAME",
+    )
+    ip_families: str = flag(
+        PODS,
+        choice(*IP_FAMILIES),
+        f"{' or '.join(IP_FAMILIES)} (default: ipv4)",
+        "ipv4",
+        metavar="FAMILIES",
+    )
+    cni_conf: str = flag(
+        PODS,
+        PATH,
+        "connect pods by CNI plugins: a .conflist or .conf file, or a directory with some, of "
+        "which the first is used; {{.PodCIDR}} stands for the pod range of each node",
+    )
+    cni_bin_dir: str = flag(
+        PODS, TEXT, f"directories of these plugins (default: {PLUGIN_DIRECTORIES})", metavar="DIRS"
+    )
+    registry_mirrors: str = flag(
+        PODS,
+        assignments(WORDS),
+        "where nodes try to pull images first, such as docker.io=https://mirror.example.com",
+        action=_Joined,
+        metavar="LIST",
+    )
+
+    node_cidr: str = flag(
+        RANGES,
+        TEXT,
+        "where nodes and load balancers get their /24; a stopped cluster can be given another "
+        f"one (default: the first of {', '.join(NODE_POOLS)} that this machine does not route)",
+        metavar="CIDR",
+    )
+    pod_cidr: str = _range("pods", DEFAULT_PODS)
+    service_cidr: str = _range("services", DEFAULT_SERVICES)
+    service_node_port_range: str = flag(
+        RANGES, TEXT, "node ports (default: 30000-32767)", metavar="FIRST-LAST"
+    )
+
+    store: str = flag(
+        STORE,
+        matching("raftkv|memory|etcd=.+", "raftkv, memory or etcd=URL[,URL...]"),
+        "where objects are stored: raftkv (replicated, on disk), memory (lost when the API "
+        "server stops), or etcd=URL[,URL...] (an etcd cluster of your own) (default: raftkv)",
+        "raftkv",
+        type=_store,
+    )
+    etcd_cafile: str = _etcd_file(
+        "CA of etcd's certificates (default: the CAs that this machine trusts)"
+    )
+    etcd_certfile: str = _etcd_file("client certificate for etcd")
+    etcd_keyfile: str = _etcd_file("private key of that certificate")
+    etcd_prefix: str = flag(
+        STORE,
+        TEXT,
+        "prefix of all keys in etcd (default: /registry)",
+        "/registry",
+        metavar="PREFIX",
+    )
+    etcd_compaction_interval: str = flag(
+        STORE,
+        SCALAR,
+        "compact etcd's history of this age; 0 if something else does (default: 5m)",
+        "5m",
+        metavar="TIME",
+    )
+
+    cert_sans: str = flag(
+        CONFIGURATION, WORDS, "more names and addresses for the API's certificate", metavar="LIST"
+    )
+    token_auth_file: str = flag(
+        CONFIGURATION, FILE, 'bearer tokens, one on a line: token,user,uid,"group,group"'
+    )
+    admission_control_config_file: str = _apiserver_file(
+        "an AdmissionConfiguration: Pod Security, event rate limits"
+    )
+    audit_policy_file: str = _apiserver_file(
+        "an audit Policy; logs are logs/*-audit.log in the cluster's directory"
+    )
+    encryption_provider_config: str = _apiserver_file(
+        "an EncryptionConfiguration: which kinds are stored encrypted"
+    )
+    authentication_config: str = _apiserver_file(
+        "an AuthenticationConfiguration: OpenID Connect, anonymous requests"
+    )
+    authentication_token_webhook_config_file: str = _apiserver_file(
+        "kubeconfig of a webhook that checks tokens"
+    )
+    authorization_config: str = _apiserver_file(
+        "an AuthorizationConfiguration: authorizers and their order"
+    )
+    enable_admission_plugins: str = _admission_plugins(
+        "admission plugins to enable besides the default ones: A,B"
+    )
+    disable_admission_plugins: str = _admission_plugins("default admission plugins to disable")
+    feature_gates: str = flag(
+        CONFIGURATION, assignments(SWITCH), "such as MaxUnavailableStatefulSet=true", metavar="LIST"
+    )
+    scheduler_config: str = flag(
+        CONFIGURATION, FILE, "a KubeSchedulerConfiguration: profiles, plugins, extenders"
+    )
+    controllers: str = flag(
+        CONFIGURATION,
+        WORDS,
+        "which controllers run: '*' for the default ones, 'foo' to enable one, '-foo' to "
+        "disable one (default: *)",
+        metavar="LIST",
+    )
+
+
+def options_in(family: str) -> dict[str, str]:
+    """The help of each option of a family, by the option's name."""
+    fields = attrs.fields(UpOptions)
+    return {f.name: f.metadata["help"] for f in fields if f.metadata["family"] == family}
