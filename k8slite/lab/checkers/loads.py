@@ -91,7 +91,7 @@ def op_text(op: Op) -> str:
 
 
 def errors_text(ops: Sequence[Op]) -> str:
-    """Such as "265 of 304 failed (250 Connection refused; 15 timeout)". Empty without errors."""
+    """A summary of the failures, such as "15 of 304 failed (15 timeout)"; "" without any."""
     errors = Counter(op.error or op.outcome for op in ops if op.outcome != "ok")
     common = [f"{count:,} {error[:60]}" for error, count in errors.most_common(3)]
     if len(errors) == 1:

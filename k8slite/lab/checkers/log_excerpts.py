@@ -15,7 +15,7 @@ __all__ = ["log_excerpt"]
 
 LINES: Final = 16
 LAST_LINES: Final = 8
-"""So many of a crashed program's last lines are shown, whatever they say."""
+"""How many of a crashed program's last lines are shown, whatever they say."""
 SECONDS_BEFORE: Final = 10.0
 SECONDS_AFTER: Final = 2.0
 STOP_SIGNALS: Final = (137, 143)

@@ -69,7 +69,7 @@ class Expectation(Checker):
 
 
 class Interval(NamedTuple):
-    """From `start` until just before `stop`."""
+    """A span of time, from `start` until just before `stop`."""
 
     start: float
     stop: float
@@ -148,7 +148,7 @@ def due_in(ops: Sequence[Op], parts: Iterable[Interval]) -> list[Op]:
 
 
 def window_text(window: Window) -> str:
-    """Such as " during the faults", to end a sentence with. Empty for the whole run."""
+    """A window as the end of a sentence, such as " during the faults"; "" for the whole run."""
     if isinstance(window, str):
         return "" if window == "always" else f" {window} the faults"
     if window.fault:

@@ -19,7 +19,7 @@ RECORDS_MAX: Final = 20_000
 REQUESTS_MAX: Final = 200_000
 """The most requests kept. At this limit or that of records, the older half is forgotten."""
 SETTLE_SECONDS: Final = 15.0
-"""For so long after a change of leader, new records can complete the phases of its failover."""
+"""For how long after a change of leader new records can complete the phases of its failover."""
 RECENT_SECONDS: Final = 120.0
 
 

@@ -84,10 +84,7 @@ class Campaign:
     """Whether each process of the operator has namespaces of its own."""
 
     async def learn(self) -> Reference:
-        """Make the reference from undisturbed runs.
-
-        Raises NoBaseline, FailsWithoutFault, ValueError.
-        """
+        """Learn from undisturbed runs. Raises NoBaseline, FailsWithoutFault, ValueError."""
         quiet = self.spec.settle
         reference = await self._learn_how_to_run(quiet)
         if reference.is_consistent and reference.longest_pause < 0.9 * quiet:

@@ -64,10 +64,7 @@ def plan_text(name: str, operator: OperatorSpec, plan: OperatorPlan, comment: st
 
 
 def read_plan(path: Path) -> tuple[OperatorSpec, OperatorPlan]:
-    """Read the operator and the plan of a file. Raises BadFile, OSError.
-
-    The operator's directory may be relative to the file.
-    """
+    """Read an operator, whose directory may be relative, and its plan. Raises BadFile, OSError."""
     documents = read_documents(path)
     if len(documents) != 1:
         raise BadFile(f"{path}: must have exactly one {KIND}")

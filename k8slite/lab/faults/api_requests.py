@@ -35,7 +35,7 @@ class ApiRequest:
     verb: str = ""
     path: str = ""
     resource: str = ""
-    """With its group, such as `deployments.apps`. Empty for paths such as /version."""
+    """The resource with its group, such as `deployments.apps`; empty for paths such as /version."""
     namespace: str = ""
     name: str = ""
     generate_name: str = ""

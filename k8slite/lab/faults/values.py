@@ -137,7 +137,7 @@ class Fault(abc.ABC):
         )
 
     def resolve(self, resolver: Resolver) -> Resolved:
-        """Decide what it hits. Raises NoTarget."""
+        """Resolve the fault's targets to components, nodes and pods. Raises NoTarget."""
         return Resolved(self, Hit.union([resolver.find(each) for each in self.targets()]))
 
     # Notation
@@ -201,7 +201,7 @@ class Resolved:
     fault: Fault
     hit: Hit = attrs.field(factory=Hit)
     peers: Hit = attrs.field(factory=Hit)
-    """Empty if a network fault is between the target and all others."""
+    """The other end of a network fault; empty if that is all others."""
     flows: tuple[Flow, ...] = ()
     """The traffic that a network fault affects."""
     choices: tuple[tuple[str, tuple[str, ...]], ...] = ()

@@ -49,7 +49,7 @@ class Injected(_Answer):
     seconds: float = math.inf
     notes: tuple[str, ...] = ()
     injection: Injection | None = None
-    """None from the supervisor of a release without ids."""
+    """The fault's record; None from the supervisor of a release whose faults had no ids."""
 
 
 @attrs.frozen

@@ -8,20 +8,20 @@ from typing import Any, Final, Literal, NamedTuple
 __all__ = ["Anomaly", "Dependency", "Participant"]
 
 OPERATIONS_MAX: Final = 5
-"""Of a longer transaction, only the operations that prove the anomaly are shown."""
+"""The most operations shown in full. Of more, only those that prove the anomaly are shown."""
 
 
 class Participant(NamedTuple):
     """A transaction that takes part in an anomaly, and that ran from `t` to `end`."""
 
     name: str
-    """Such as `T1`."""
+    """The transaction's name in the explanation, such as `T1`."""
     process: str
     outcome: Literal["ok", "fail", "info"]
     t: float
     end: float
     operations: Sequence[str]
-    """Such as "append 9 to key 5"."""
+    """Its operations in words, such as "append 9 to key 5"."""
     involved: Sequence[int]
     """The indexes of the operations that prove the anomaly."""
 

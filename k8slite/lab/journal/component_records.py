@@ -44,7 +44,7 @@ class LeaseHeld(NamedTuple):
 
     t: float
     lease: str
-    """NAMESPACE/NAME."""
+    """The Lease, as NAMESPACE/NAME."""
     holder: str
     revision: int
     component: str = ""

@@ -17,7 +17,7 @@ class Tenure(NamedTuple):
 
     pod: str
     earliest: float
-    """Until then it certainly did not lead. It was seen to lead at `start`."""
+    """The last time at which the pod certainly did not lead. It was seen to lead at `start`."""
     start: float
     end: float = math.inf
 

@@ -28,7 +28,7 @@ MANAGER: Final = "k8slite-chaos"
 RETRY_SECONDS: Final = 0.25
 ATTEMPT_SECONDS: Final = 10.0
 SETTLE_SECONDS: Final = 5.0
-"""For so long 403 and 404 are retried: a new kind, or the account of a new namespace, may come."""
+"""How long 403 and 404 are retried, since a new kind or a new namespace's account may come."""
 FIRST: Final = ("Namespace", "CustomResourceDefinition")
 
 

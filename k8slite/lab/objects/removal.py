@@ -24,7 +24,7 @@ __all__ = ["Remover"]
 POLL_SECONDS: Final = 0.05
 RETRY_SECONDS: Final = 0.25
 FINALIZE_SECONDS: Final = 10.0
-"""For so long an operator stays, to finish the deletion of its custom objects."""
+"""How long an operator is kept, so that it can finish the deletion of its custom objects."""
 NOT_LISTED: Final = ("Event", "IPAddress")
 """The kinds that are not listed: Events expire, and addresses go with their Services."""
 AFTER_PODS: Final = ("PersistentVolumeClaim", "Namespace", "CustomResourceDefinition")
@@ -40,7 +40,7 @@ class Remover:
     _is_on_node: Callable[[Obj], bool]
     """Whether a node still has containers or volumes of a pod."""
     _has_controllers: bool = True
-    """Without them, an object with a finalizer never goes."""
+    """Whether controllers run. Without them, an object with a finalizer never goes."""
     problem: str = "the API does not answer"
     """Why the method that runs has not returned yet."""
     _kinds: dict[tuple[str, str], Kind] = attrs.Factory(dict)

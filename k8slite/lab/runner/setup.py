@@ -28,7 +28,7 @@ __all__ = ["Setup", "set_up"]
 
 POLL_SECONDS: Final = 0.2
 REAL_POLL_SECONDS: Final = 0.05
-"""On real time the user waits too, so the first seconds are polled more often."""
+"""The pause between the first polls on real time, which is shorter as the user waits too."""
 NOTE_SECONDS: Final = 10.0
 
 

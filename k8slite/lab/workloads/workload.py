@@ -82,7 +82,7 @@ class LoadContext:
     directory: str
     """The directory of the scenario's file."""
     stack: AsyncExitStack
-    """Is closed after the load, also if the run is interrupted."""
+    """An exit stack that is closed after the load, also if the run is interrupted."""
     apps: Mapping[str, App] = attrs.field(factory=dict)
     """The applications of the scenario, by name."""
 
@@ -101,7 +101,7 @@ class LoadClient(ABC):
     """The number of connections or programs that take turns; `Op.process` says whose turn it is.
     They share the workload's `concurrency` equally, so one that hangs holds up no other."""
     together: int = 1
-    """So many requests are due at the same moment, for a load whose requests must overlap."""
+    """How many requests are due at the same moment, for a load whose requests must overlap."""
     keeps_time: bool = False
     """Whether its methods limit their own time. The runner then neither does, nor repeats them."""
     app: str = ""

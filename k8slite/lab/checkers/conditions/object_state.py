@@ -76,7 +76,7 @@ class ObjectState(Condition):
             raise Invalid("an absent object has no condition, field or count", "absent")
 
     def check_references(self, loads: Collection[str], faults: Collection[str]) -> None:
-        """Also refuse a name or field that cannot exist, since it would be absent or zero."""
+        """Check the references, and refuse an object name or field that cannot exist."""
         super().check_references(loads, faults)
         word, _, name = self.ref.partition("/")
         if (kind := by_name(word)) is None:

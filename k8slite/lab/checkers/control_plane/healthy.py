@@ -11,7 +11,7 @@ from k8slite.lab.journal.causes import cause_of
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation, seconds
 
 WRITES_MIN: Final = 10
-"""So many writes must fail in a row to show that a cluster which looks healthy is not."""
+"""How many writes must fail in a row to show that a cluster which looks healthy is not."""
 RELAPSE_SECONDS: Final = 5.0
 """A problem that begins this close to the end of a run is ignored: it may be one late answer."""
 

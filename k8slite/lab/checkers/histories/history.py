@@ -275,7 +275,7 @@ def _described(call: Call, cited: Sequence[Call]) -> str:
 
 
 def call_text(call: Call, cited: Sequence[Call] = ()) -> str:
-    """Such as "write 3 (key 1) -> ok". A long read tells which of the `cited` adds it lacks."""
+    """A call in words, such as "write 3 -> ok". A long read tells which `cited` adds it lacks."""
     value = "" if call.value is None else f" {shown(call.value)}"
     key = f" (key {call.key})" if call.key else ""
     news = call.outcome == "ok" and (call.result not in (None, call.value) or call.value is None)

@@ -35,7 +35,7 @@ from k8slite.lab.checkers.transactions.unread import GaveUp, write_conflict
 
 Cycle = list[Step]
 Edge = tuple[int, int, int]
-"""Its source, its target and its kind."""
+"""An edge of the graph: its source, its target and its kind."""
 
 EFFORT_MAX: Final = 300_000
 """How many edges one round of a search may look at, after its first try."""

@@ -16,7 +16,7 @@ from k8slite.lab.journal import Call
 from k8slite.lab.journal.anomaly import Anomaly, Dependency, Participant
 
 ELEMENTS_MAX: Final = 6
-"""Of a longer list, only the end is shown, where lists differ."""
+"""The most elements shown of a list. They are its last ones, since that is where lists differ."""
 EDGES: Final = {
     WW: "ww", SUPPOSED_WW: "ww", WR: "wr", RW: "rw", PROCESS: "process", REALTIME: "realtime",
 }  # fmt: skip

@@ -99,4 +99,4 @@ PLAINEST_FIRST: Final = (
     LOST_UPDATE, G_SINGLE, INTERNAL, G_NONADJACENT, G_SI, G2_ITEM,
 )  # fmt: skip
 KINDS: Final = tuple(kind.needing(order) for order in Order for kind in PLAINEST_FIRST)
-"""Of equally short examples, a failure shows the first: later ones often follow from it."""
+"""All kinds of anomalies, in the order in which a failure prefers equally short examples."""

@@ -41,7 +41,7 @@ class Versions:
         self.followers: dict[Atom, Atom] = {}
         """For each element, the next one that the same transaction appended."""
         self.reads: list[Read] = []
-        """In the order of invocation, and without the elements that are anomalies themselves."""
+        """The list's reads by invocation, without the elements that are anomalies themselves."""
         self.updates: list[Read] = []
         """The reads after which their transactions appended for the first time."""
         self.order: Sequence[Atom] = ()

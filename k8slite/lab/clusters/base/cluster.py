@@ -49,7 +49,7 @@ CONFLICT: Final = 409
 WEBHOOK_SECONDS: Final = 15.0
 """An operator that does not listen so long after its first request may have webhooks turned off."""
 IN_CLUSTER: Final = ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT")
-"""With these variables, clients would talk to the cluster in which the tests themselves run."""
+"""The variables that would lead clients to the cluster in which the tests themselves run."""
 
 
 class CommandError(subprocess.CalledProcessError):

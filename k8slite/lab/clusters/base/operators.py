@@ -41,7 +41,7 @@ class Request(NamedTuple):
     uri: str
     code: int
     resource: str = ""
-    """With the subresource, such as `pods/status`; empty for discovery."""
+    """The resource with its subresource, such as `pods/status`; empty for discovery."""
     namespace: str = ""
     name: str = ""
     message: str = ""

@@ -41,7 +41,7 @@ INNER_API: Final = Address("apiserver", 80)
 """Where the components reach the API server, in memory."""
 
 LONG_SECONDS: Final = 10**9
-"""Longer than any jump of the clock."""
+"""A duration that is longer than any jump of the clock."""
 
 TIMINGS: Final = Timings(
     election=(2 * LONG_SECONDS, LONG_SECONDS, 300.0),
@@ -181,4 +181,4 @@ OPENERS: Final[dict[str, Callable[[Context], AbstractAsyncContextManager[Running
     "kubelet": _open_node,
     "fleet": parts.open_fake_nodes,
 }
-"""By role. The API server is opened by `open_server`."""
+"""The function that opens a component, by role. The API server has `open_server` instead."""

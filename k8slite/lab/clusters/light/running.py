@@ -83,7 +83,7 @@ class Members:
         self.layout, self.spec, self.place, self.clock = layout, spec, place, clock
         self.by_name = {each.name: Member(each) for each in components(spec)}
         self.server: Apiserver | None = None
-        """None while the API server is killed."""
+        """The API server; None while it is killed."""
         self.served = trio.Event()
         self.started_at = time.time()
         self._store = store

@@ -43,7 +43,7 @@ PACKET_BYTES: Final = 1 << 16
 SEEDS_MAX: Final = 16
 SETTLE_STEP_SECONDS: Final = 0.1
 SETTLE_STEPS_MAX: Final = 50
-"""Without some controllers, a cluster never looks ready. It is then taken as it is."""
+"""The most steps to wait for a cluster to look ready. Without some controllers it never does."""
 CERTIFICATES: Final = ("admin", "apiserver", "apiserver-kubelet-client", pki.FRONT_PROXY)
 
 

@@ -90,8 +90,7 @@ class SimCluster(FaultMethods):
 
     @asynccontextmanager
     async def open_client_as(self, user: str) -> AsyncIterator[Client]:
-        """A client of another user: one of `ClusterConfig.users`, or the name of a component's
-        host."""
+        """A client of one of `ClusterConfig.users`, or of the component on the host `user`."""
         async with open_client(self.client_config(user), self.world.host(USER_HOST)) as client:
             yield client
 
@@ -283,8 +282,7 @@ class SimCluster(FaultMethods):
     # Hosts
 
     def leader(self, role: Role) -> str | None:
-        """The host of the current leader, as far as the components know; None between two
-        leaders."""
+        """The host of the leader, as far as the components know; None between two leaders."""
         for name in self.config.hosts_of(role):
             component = self.running.get(name) if self.world.hosts[name].alive else None
             if component and (component.is_leader if role == "raft" else component.leading):

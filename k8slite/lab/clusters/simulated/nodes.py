@@ -64,7 +64,7 @@ class SimNode:
         self.host = world.host(self.name, self.ip)
         self.networked = networked
         self.pods: dict[str, SimPod] = {}
-        """By the id of their sandbox."""
+        """The node's pods, by the id of their sandbox."""
         self.table: Table | None = None
         """The rules that its proxy wrote last. Like those of a kernel, they outlive the proxy."""
         self.pod_hosts: dict[str, PodInfo] = {}

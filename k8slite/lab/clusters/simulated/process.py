@@ -39,7 +39,7 @@ class SimProcess:
     world: World
     host: SimHost
     open: Opener | None
-    """None for a host on which the user has started programs directly."""
+    """Opens the component; None for a host on which the user has started programs directly."""
     node: str = ""
     zone: str = ""
     leave: Callable[[Any], Awaitable[None]] | None = None
@@ -80,16 +80,16 @@ class SimProcess:
         return "starting" if self._handle is None and self.role != "host" else "running"
 
     def start(self) -> None:
-        """Run it now, and after each restart of its host."""
+        """Run the component now, and after each restart of its host."""
         self.host.start(self._supervise)
 
     def kill(self, *, power: bool = False) -> None:
-        """End it at once. It stays down until `release`."""
+        """End the process at once. It stays down until `release`."""
         self.holds += 1
         self.world.crash(self.host, power=power)
 
     def terminate(self) -> None:
-        """Ask it to shut down; a paused process is killed. It stays down until `release`."""
+        """Shut the process down, or kill it if it is paused. It stays down until `release`."""
         self.holds += 1
         if self.host.paused:
             self.world.crash(self.host, power=False)
@@ -105,7 +105,7 @@ class SimProcess:
                 self.world.restart_nowait(self.host)
 
     def pause(self) -> None:
-        """Stop it until `resume`, as SIGSTOP does."""
+        """Stop the process until `resume`, as SIGSTOP does."""
         self.pauses += 1
         self.world.pause(self.host)
 

@@ -93,7 +93,7 @@ def _measured(check: Check) -> dict[str, float]:
 
 
 def _lost(check: Check) -> float | None:
-    """The number of lost writes; None if it is 0 in a check that did not pass, so may not know."""
+    """The number of lost writes. None for 0 in a check that did not pass: it may be blind."""
     lost = _measured(check).get("lost")
     return lost if lost or check.result is Result.PASS else None
 

@@ -22,7 +22,7 @@ NO_PROGRAMS: Final = (
 
 
 def check_skew(seconds: float, key: str) -> None:
-    """Raises Invalid for the option with this key unless a clock can be off by so much."""
+    """Check that a clock can be off by so many seconds. Raises Invalid for the option `key`."""
     if not 0 < abs(seconds) <= SKEW_SECONDS_MAX:
         raise Invalid("must not be 0, and at most ten years", key)
 

@@ -199,7 +199,7 @@ class Delay(NetworkFault):
 
     @property
     def _default_direction(self) -> str:
-        """As with netem, only what pods send is delayed."""
+        """The default direction: `to` for pods, whose outgoing packets netem would delay."""
         return "to" if all(isinstance(part, Pods) for part in parts_of(self.target)) else "both"
 
     @classmethod

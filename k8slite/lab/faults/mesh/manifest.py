@@ -46,7 +46,7 @@ class Manifest:
     """A manifest that was found to be valid."""
 
     name: str
-    """Such as `NetworkChaos default/slow-web`."""
+    """The manifest's kind, namespace and name, such as `NetworkChaos default/slow-web`."""
     fault: PodFault
     duration: float | None
     text: str = attrs.field(repr=False)

@@ -41,7 +41,7 @@ class Gate:
         self.request = request
         self.opened = opened
         self.user: User | None = None
-        """Only looked up when there are faults."""
+        """The user who watches. It is only looked up when there are faults."""
         self.scope = trio.CancelScope()
         self.ending = ""
         """How a fault has ended the watch: `close`, `expire` or `reset`."""

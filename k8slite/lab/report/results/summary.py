@@ -33,7 +33,7 @@ UNPRINTABLE: Final = re.compile(
 TROUBLES: Final = (Result.FAIL, Result.ERROR, Result.INCONCLUSIVE)
 FAILOVERS_MAX: Final = 8
 CHECKS_MAX: Final = 30
-"""Of more checks, those that passed are only counted."""
+"""The most checks that are all listed. Of more, those that passed are only counted."""
 LINE_MAX: Final = 200
 
 

@@ -50,7 +50,7 @@ POLL_SECONDS: Final = 0.5
 NOTE_SECONDS: Final = 15.0
 LIST_SECONDS: Final = 10.0
 STEADY_SECONDS: Final = 5.0
-"""For so long a workload that was disturbed must stay ready."""
+"""How long a workload that was disturbed must stay ready."""
 STEADY_SECONDS_MAX: Final = 30.0
 KILLED: Final = 137
 BROKEN: Final = ("CrashLoopBackOff", "ImagePullBackOff", "ErrImagePull", "ErrImageNeverPull")

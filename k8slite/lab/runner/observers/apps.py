@@ -161,7 +161,7 @@ class AppObserver:
         return f"{count} ({'; '.join(answers)})"
 
     async def settle(self, seconds: float) -> str:
-        """Wait up to `seconds`, or ten if more, for the `problem` to end; return what is left."""
+        """Wait `seconds`, but at least ten, for the `problem` to end. Returns it if it stays."""
         note_at = trio.current_time() + NOTE_SECONDS
         with trio.move_on_after(max(seconds, NOTE_SECONDS)):
             await self._renew(self._members.values())

@@ -25,7 +25,7 @@ from k8slite.lab.world import Report
 __all__ = ["Components", "is_broken", "members_behind"]
 
 LOG_LINES_MAX: Final = 50
-"""Of one component in one second. A line says how many more there were."""
+"""The most log lines recorded of one component in a second. A line says how many more came."""
 TEXT_MAX: Final = 500
 MEMBER_SECONDS: Final = 0.9
 """The least time between two records of a member whose role and term stay the same."""

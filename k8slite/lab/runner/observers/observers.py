@@ -55,7 +55,7 @@ RELAPSE_SECONDS: Final = 30.0
 """How long to wait for a cluster that was healthy after healing, and is no longer."""
 SURVEY_SECONDS: Final = 60.0
 INSTANT: Final = 0.001
-"""On virtual time, this tells a probe before the first step from one after it."""
+"""A tiny pause, which on virtual time parts a probe before the first step from one after it."""
 
 
 class Observers:

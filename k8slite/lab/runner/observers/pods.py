@@ -27,7 +27,7 @@ from k8slite.lab.world import World
 __all__ = ["PodObserver", "containers_of"]
 
 PODS_MAX: Final = 30
-"""Only so many pods have their logs read, since reading them is load on the cluster."""
+"""The most pods whose logs are read, since reading them is load on the cluster."""
 TAIL_LINES: Final = 200
 TEXT_MAX: Final = 500
 READ_SECONDS: Final = 3.0

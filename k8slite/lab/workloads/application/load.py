@@ -41,15 +41,15 @@ PODS_SECONDS: Final = 0.5
 LIST_SECONDS: Final = 5.0
 RETRY_SECONDS: Final = 0.25
 READY_SECONDS: Final = 30.0
-"""For so long an application may refuse all clients, as it may still be electing its leader."""
+"""How long an application may refuse all clients, as it may still be electing its leader."""
 SILENT_SECONDS: Final = 10.0
-"""For so long a client may crash or be silent at the start."""
+"""How long a client may crash or be silent at the start."""
 FOLLOWER_SECONDS: Final = 2.0
 """A client that is refused this long while others are served is taken to be beside a follower."""
 FINAL_SECONDS: Final = 60.0
-"""For so long the final state is read again, if that fails or writes are missing."""
+"""How long the final state is read again, if that fails or writes are missing."""
 SURPLUS_SECONDS: Final = 0.05
-"""For so long a client gets to answer its last operation a second time."""
+"""How long to wait for a second answer to a client's last operation, which would be a mistake."""
 NOT_SIMULATED: Final = "its clients are real programs, so it cannot be part of a simulation"
 NO_PODS: Final = "its clients need pods that really run, and this cluster has none"
 UNREACHABLE: Final = (

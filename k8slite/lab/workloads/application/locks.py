@@ -35,14 +35,14 @@ LINGER_SECONDS: Final = 2.0
 ANNOUNCED_SECONDS: Final = 5.0
 """A fault that was announced begins within this time, or never."""
 HOLDER_SECONDS: Final = 1.0
-"""For so long a fault waits for the lock to get a holder."""
+"""How long a fault waits for the lock to get a holder."""
 ORPHAN_SECONDS: Final = 30.0
-"""For so long the lock may stay with a client that is gone, if its lease is not known."""
+"""How long the lock may stay with a client that is gone, if its lease is not known."""
 POLL_SECONDS: Final = 0.01
 EXPIRY_JITTER_SECONDS: Final = 1.0
 """Many services count leases in whole seconds, so one can end so much sooner than another."""
 FINAL_TURNS: Final = 6
-"""So often the lock changes hands in the end, as a run full of faults has few such changes."""
+"""How often the lock is passed on at the end, as a run full of faults has few such changes."""
 
 
 @attrs.frozen(kw_only=True)

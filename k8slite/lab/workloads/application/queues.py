@@ -30,7 +30,7 @@ DEQUEUE: Final = Operation("dequeue", returns=protocol.number_or_null)
 ENQUEUES: Final = 0.6
 """The share of enqueues. It is more than half, so that there are messages to lose."""
 REPEATS_MAX: Final = 100
-"""After so many deliveries in a row that are no progress, the queue will never be empty."""
+"""The most deliveries in a row without progress, after which the queue is taken never to empty."""
 DELIVERIES_MAX: Final = 10
 """A queue may deliver its whole backlog again after a fault, but not more often than this."""
 

@@ -40,7 +40,7 @@ class SettlingDriver(Driver):
     write: ClassVar[str]
     """The name of the operation that writes a number."""
     steady_seconds: ClassVar[float]
-    """For so long nothing must arrive before anything is called lost."""
+    """How long nothing must arrive before a write is called lost."""
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)

@@ -37,7 +37,7 @@ PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 @attrs.define
 class ProcessLauncher:
-    """Implements `Launcher`. `wanted` is what the keeper needs to know of the program."""
+    """Starts a client program in the networks of pods. `wanted` describes it to the keeper."""
 
     _layout: Layout
     _spec: ClusterSpec
@@ -132,7 +132,7 @@ async def open_launcher(
     image: str,
     directory: str,
 ) -> ProcessLauncher:
-    """As `RunsClients.launcher`. `environment` is that of the user's commands."""
+    """A launcher of a client's command or image. `environment` is that of the user's commands."""
     spec, _ = layout.read()
     wanted: dict[str, Any]
     wanted = {"command": command, "directory": directory, "environment": {}, "layers": ()}

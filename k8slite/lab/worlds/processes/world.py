@@ -43,7 +43,7 @@ CLIENT_NODES_MAX: Final = 8
 
 
 class ProcessWorld:
-    """Implements `World`. Made by `open_process_world`."""
+    """A running cluster of real processes as a `World`. Made by `open_process_world`."""
 
     kind = "processes"
 

@@ -52,7 +52,7 @@ FRAMES_SHOWN: Final = 8
 
 
 class SimWorld:
-    """Implements `World`."""
+    """A simulated cluster as a `World`."""
 
     kind = "simulation"
 

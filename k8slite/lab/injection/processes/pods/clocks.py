@@ -71,7 +71,7 @@ class PodClocks(PodMechanism[ClockOffset]):
         super().__init__(cluster)
         self._runtime = cluster.context.spec.runtime
         self._tracers: dict[str, _Tracer] = {}
-        """By the uid of their pods."""
+        """The tracers, by the uid of their pods."""
 
     async def check(self, part: Part[ClockOffset]) -> list[str]:
         try:
@@ -136,7 +136,7 @@ class PodClocks(PodMechanism[ClockOffset]):
         return [(p, self._tracers[p.uid].answer) for p in part.pods if p.uid in self._tracers]
 
     def _count(self, part: Part[ClockOffset]) -> None:
-        """Only a skew that a process of the container has read counts as evidence."""
+        """Count as evidence the skews that a process of their container has read."""
         observed = [text for text in self.ledger.observed[part.id] if not text.startswith(MISSED)]
         lacks = []
         for pod, answer in self._answers(part):

@@ -56,7 +56,7 @@ class PodDisks:
         self._pods, self._counters = pods, counters
         self._home = disks.home_of(context.layout.volumes)
         self._volumes: dict[str, Volumes] = {}
-        """By the pod's uid. They never change, so later faults need no API."""
+        """The volumes of each pod, by its uid. They never change, so later faults need no API."""
         self._seen: dict[tuple[int, Disk], tuple[int, int]] = {}
         """The counters of each disk that a fault applies to, as last read."""
         self._faulty: set[Disk] = set()

@@ -33,7 +33,7 @@ class VolumeFile(NamedTuple):
 
     volume: Path
     names: tuple[str, ...]
-    """Those of the directories below the volume, and its own."""
+    """The file's path below the volume, split into names."""
 
 
 class FilesOfPod:

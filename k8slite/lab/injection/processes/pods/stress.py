@@ -68,7 +68,7 @@ class Stressors:
     ) -> None:
         self._list_processes, self._counters = list_processes, counters
         self._stressors: dict[tuple[int, str], list[_Stressor]] = {}
-        """By the ids of the fault and the container."""
+        """The stressors, by the ids of their fault and their container."""
         self._ending: list[subprocess.Popen[bytes]] = []
 
     def apply(self, hits: Sequence[tuple[int, PodFault, PodInfo]]) -> None:

@@ -143,7 +143,7 @@ class PacketVerdict(NamedTuple):
     """What happens to a packet. `held_by` has the ids of the faults that delay it."""
 
     delay: float | None = 0.0
-    """None if it is dropped."""
+    """The seconds for which the packet is held; None if it is dropped."""
     held_by: frozenset[int] = frozenset()
     replacement: bytes = b""
     """A packet to send in its place."""
