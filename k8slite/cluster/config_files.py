@@ -55,7 +55,7 @@ REFERENCES: Final[Mapping[str, Mapping[str, str]]] = {
 
 @attrs.frozen
 class ConfigFile:
-    """`named`: the files that it refers to, by the paths that it gives for them."""
+    """A configuration file. `named` has the files that it refers to, by its paths for them."""
 
     name: str
     data: bytes = attrs.field(repr=False)

@@ -49,8 +49,9 @@ def _owner(spec: ClusterSpec, layout: Layout) -> str:
 
 
 def claim_objects(spec: ClusterSpec, layout: Layout) -> None:
-    """Raises CannotUse if etcd is unreachable or another cluster owns the objects, InvalidSpec,
-    OSError.
+    """Make the cluster the owner of its objects in etcd. Raises CannotUse, InvalidSpec, OSError.
+
+    CannotUse means that etcd is unreachable, or that another cluster owns the objects.
     """
     from k8slite.apiserver.store.etcd.ownership import claim
 

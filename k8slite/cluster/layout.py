@@ -117,7 +117,7 @@ class Layout:
 
     @property
     def local_webhooks(self) -> Path:
-        """Has a file for each process of a test that serves webhooks."""
+        """The directory with a file for each process of a test that serves webhooks."""
         return self.root / "run" / "webhooks"
 
     @property
@@ -233,9 +233,7 @@ class Layout:
         write_file(self.config, text.encode(), 0o600)
 
     def delete(self, *, keep_logs: bool = False) -> None:
-        """Delete our files, and the directory if it is then empty. Can be repeated after an
-        OSError.
-        """
+        """Delete our files, and the directory if it is then empty. Repeatable after an OSError."""
         assert self.is_ours(), f"{self.root} is not ours to delete"
         for name in OURS:
             if not (keep_logs and name == "logs"):

@@ -110,7 +110,7 @@ def _header(entry: tarfile.TarInfo) -> bytes:
 
 
 class Writer:
-    """Created by `open_writer`. Its methods raise OSError."""
+    """Adds entries to an archive. Created by `open_writer`; its methods raise OSError."""
 
     def __init__(self, tar: tarfile.TarFile) -> None:
         self._tar = tar

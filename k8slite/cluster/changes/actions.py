@@ -143,10 +143,7 @@ class LiveCluster:
     # --- nodes ----------------------------------------------------------------------------------
 
     async def configure(self, old: ClusterSpec, new: ClusterSpec) -> None:
-        """Apply what `with_changeable` has changed, and wait until Nodes show it.
-
-        Raises NotChanged.
-        """
+        """Apply the changes of `with_changeable`, until Nodes show them. Raises NotChanged."""
         await self._ask(requests.Configure(new))
         with trio.move_on_after(stretched(CONFIGURE_SECONDS)):
             while True:

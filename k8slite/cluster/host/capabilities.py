@@ -81,7 +81,7 @@ def choose(runtime: str, proxy: str, directory: Path) -> Choice:
 
 
 def _seclusion() -> str:
-    """That pods cannot reach other machines, and why; "" if they can."""
+    """The notice that pods cannot reach other machines, and why; "" if they can."""
     from k8slite.network.egress import egress_unavailable_reason
 
     closed = egress_unavailable_reason()

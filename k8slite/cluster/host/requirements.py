@@ -86,7 +86,7 @@ def why_no_start(layout: Layout, new: ClusterSpec | None) -> str:
 
 
 def loopback_problem() -> Problem | None:
-    """Whether the components can connect to each other."""
+    """The problem if the components cannot connect to each other; else None."""
     why = firewall.why_no_loopback()
     if not why:
         return None
@@ -97,7 +97,7 @@ def loopback_problem() -> Problem | None:
 
 
 def directory_problem(directory: Path, *, programs: bool) -> Problem | None:
-    """Whether a cluster can be kept in the directory. `programs`: pods must run from it."""
+    """The problem if no cluster can be kept in the directory. `programs`: pods must run from it."""
     there = file_systems.nearest_directory(directory)
     if why := file_systems.why_unusable(there):
         kind = file_systems.file_system_of(there)
@@ -129,7 +129,7 @@ def iptables_problem() -> Problem | None:
 
 
 def kernel_problem(directory: Path) -> Problem | None:
-    """Whether this user may create the namespaces and mounts of nodes and containers."""
+    """The problem if this user may not create the namespaces and mounts of nodes and containers."""
     if os.geteuid() == 0:
         why = _why_no_namespaces() or _why_no_cgroups() or user_namespace.why_no_overlay(directory)
     else:

@@ -99,7 +99,7 @@ class SupervisedProcess:
         return max(0.0, until - now)
 
     def set_dead_until(self, when: float | None) -> None:
-        """Keep it dead until then. None: restart it at once if it is dead."""
+        """Keep the component dead until then. With None, restart it at once if it is dead."""
         self.dead_until = when
         if when is None:
             self.starts_at = 0.0
@@ -115,7 +115,7 @@ class SupervisedProcess:
 
     @contextmanager
     def held_dead(self) -> Iterator[None]:
-        """Within the context it is not started. A running process is not affected."""
+        """Keep the component from starting during the block. A running process is not affected."""
         self.holds += 1
         try:
             yield

@@ -113,7 +113,7 @@ class Requests:
     async def _stopped(
         self, group: Sequence[SupervisedProcess], *, graceful: bool
     ) -> AsyncIterator[None]:
-        """Within the context these components do not run. Afterwards they start at once."""
+        """Keep these components stopped during the block. Afterwards they start at once."""
         with ExitStack() as held:
             for kept in group:
                 held.enter_context(kept.held_dead())
