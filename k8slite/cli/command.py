@@ -36,6 +36,7 @@ from k8slite.cli.output import CommandFailed, Parser, UsageError, error_message
 from k8slite.cluster.host.environment import add_system_directories
 from k8slite.cluster.layout import NoSuchCluster
 from k8slite.cluster.spec import InvalidSpec
+from raftkv.base.cli import completion
 
 __all__ = ["main"]
 
@@ -78,6 +79,7 @@ def parser(called: str = "bench") -> argparse.ArgumentParser:
     for group in (dashboard, cloud, images, proxy, kind_launcher, envtest, doctor, demo, version):
         group.add_commands(commands)
     bench.add_commands(commands, called=called == "bench")
+    completion.add_command(commands, "k8slite")
     return made
 
 
@@ -96,6 +98,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run one command; return its exit code. `main.py` handles KeyboardInterrupt."""
     _open_standard_streams()
     add_system_directories()
+    if completion.is_asked():
+        from k8slite.cli.completion import values
+
+        completion.answer(parser(completion.typed_command()), values)
     words = sys.argv[1:] if arguments is None else arguments
     made = parser(words[0] if words else "")
     parsed = made.parse_args(words)
