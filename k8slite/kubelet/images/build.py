@@ -153,7 +153,7 @@ class _Builder:
     def collect(self) -> _Collected:
         """Find the files of the programs, which takes hundreds of runs of the dynamic loader."""
         recipe, files = self._recipe, HostFiles()
-        programs = Programs(files, self._provided, recipe.packages, recipe.uses)
+        programs = Programs(files, self._provided, recipe.packages, uses=recipe.uses)
         for name, path in zip(recipe.programs, self._programs, strict=True):
             self._report(f"collecting the files of {name}")
             programs.add(path)

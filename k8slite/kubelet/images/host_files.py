@@ -41,7 +41,7 @@ class HostFiles:
     path: list[str] = attrs.field(factory=list)
     library_path: list[str] = attrs.field(factory=list)
     env: dict[str, str] = attrs.field(factory=dict)
-    consulted: set[str] = attrs.field(factory=set)
+    consulted: set[str] = attrs.field(factory=set, kw_only=True)
     _files: set[str] = attrs.field(factory=set)
     _links: dict[str, str] = attrs.field(factory=dict)
     _directories: set[str] = attrs.field(factory=set)

@@ -97,10 +97,10 @@ class Programs:
     files: HostFiles
     provided: Collection[str] = ()
     packages: Sequence[str] = ()
-    uses: Uses | None = None
-    notes: list[str] = attrs.field(factory=list)
+    uses: Uses | None = attrs.field(default=None, kw_only=True)
+    notes: list[str] = attrs.field(factory=list, kw_only=True)
     """Sentences for the user about what the image lacks."""
-    interpreters: list[tuple[str, str, str]] = attrs.field(factory=list)
+    interpreters: list[tuple[str, str, str]] = attrs.field(factory=list, kw_only=True)
     """The arguments and the result of each search for an interpreter by `find_program`."""
     _pythons: set[str] = attrs.field(factory=set)
     _loader: str = ""

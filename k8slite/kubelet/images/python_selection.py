@@ -9,7 +9,8 @@
 | a taken package loads modules by name, and names it or has it as an extra | drivers |
 | it runs code at each start of Python | a `.pth` file with an import |
 
-Files that are no modules and belong to no package always stay.
+Files that are no modules and belong to no package always stay. If the user names packages, so do
+such modules.
 """
 
 from __future__ import annotations
@@ -107,8 +108,11 @@ def choose(uses: Uses, wanted: Sequence[str], sites: list[str], others: list[str
     `wanted`: more packages, perhaps with extras as for pip. Raises CannotBuild, OSError.
     """
     packages = [package for site in sites for package in _packages_in(site)]
+    loose = [each for each in packages if not each.info]
     packages += _attach_editable(others, packages)
     chooser = _Chooser(packages)
+    if wanted:  # `--package` cannot name these, and has always kept them
+        chooser.take(loose)
     for name, extra in (need for text in wanted for need in needs_of(text)):
         if not chooser.take_named(name, extra):
             raise CannotBuild(f"the package {name!r} is not installed in the Python environment")

@@ -69,6 +69,12 @@ def test_more_packages_can_be_asked_for(site):
         taken(site, "", "plian")
 
 
+def test_naming_packages_keeps_all_that_it_once_did(site):
+    """`--package` took the named ones, their requirements, and modules of no package."""
+    source = "import importlib, os\nimportlib.import_module(os.environ['PLUGIN'])"
+    assert taken(site, source, "Plain[gpu]") == {"plain", "large", "loose", "base"}
+
+
 def test_a_package_that_runs_at_each_start_stays(site):
     install(site, "hook", "import base", files=["hook.pth"])
     (site / "hook.pth").write_text("import hook")

@@ -43,7 +43,7 @@ class Client:
     """The network of the pod in which the program runs."""
     process: str = ""
     started: float = -math.inf
-    early_among: Sequence[PodNetwork] = ()
+    early_among: Sequence[PodNetwork] = attrs.field(default=(), kw_only=True)
     """If its program started before the application was ready: the pods that it was told of."""
     works: bool = False
     """Whether the application served its latest operation."""
