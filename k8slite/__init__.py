@@ -5,4 +5,4 @@ from raftkv.base import aliases
 
 __all__: list[str] = []
 
-aliases.install(moved.MODULES, moved.NAMES)
+aliases.install(moved.MODULES, moved.NAMES, moved.GONE)

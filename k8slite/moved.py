@@ -1,9 +1,9 @@
-"""Former names of modules, classes and functions, which stay importable."""
+"""Former names of modules, classes and functions, which stay importable, and those that are gone."""
 # ruff: noqa: E501  # Each entry has one line.
 
 from typing import Final
 
-__all__ = ["MODULES", "NAMES"]
+__all__ = ["GONE", "MODULES", "NAMES"]
 
 MODULES: Final[dict[str, str]] = {
     "k8slite.api.cel.policy_checks": "k8slite.api.policy_checks",
@@ -484,7 +484,41 @@ NAMES: Final[dict[str, dict[str, str]]] = {
         "lost_update": "_lost_update",
         "violated_by": "_violated_by",
     },
+    "k8slite.lab.checkers.control_plane": {
+        "check_cluster": "k8slite.lab.former.checks:check_cluster",
+    },
+    "k8slite.lab.checkers.run": {
+        "check_baseline": "k8slite.lab.former.checks:check_baseline",
+        "check_faults": "k8slite.lab.former.checks:check_faults",
+        "check_load": "k8slite.lab.former.checks:check_load",
+        "check_run": "k8slite.lab.former.checks:check_run",
+    },
+    "k8slite.lab.workloads.api": {
+        "open_api_registers": "k8slite.lab.former.loads:open_api_registers",
+    },
+    "k8slite.lab.workloads.http": {
+        "RequestWorkload": "k8slite.lab.former.loads:RequestWorkload",
+        "command_workload": "k8slite.lab.former.loads:command_workload",
+        "http_workload": "k8slite.lab.former.loads:http_workload",
+    },
+    "k8slite.lab.workloads.registers": {
+        "RegisterWorkload": "k8slite.lab.former.loads:RegisterWorkload",
+    },
+    "k8slite.lab.workloads.schedule": {
+        "send_on_schedule": "k8slite.lab.former.loads:send_on_schedule",
+        "take_turn": "k8slite.lab.former.loads:take_turn",
+    },
+    "k8slite.lab.workloads.store": {
+        "open_store_registers": "k8slite.lab.former.loads:open_store_registers",
+    },
+    "k8slite.lab.matrix.checks": {
+        "Checks": "k8slite.lab.former.matrix:Checks",
+        "open_checks": "k8slite.lab.former.matrix:open_checks",
+    },
     "k8slite.lab.checkers.limits": {
+        "LIMITS": "k8slite.lab.former.checks:LIMITS",
+        "check_failover": "k8slite.lab.former.checks:check_failover",
+        "excused": "k8slite.lab.former.checks:excused",
         "LEASES": "k8slite.lab.checkers.limits.failover:LEASES",
         "Scope": "k8slite.lab.checkers.loads:Scope",
         "loads_named": "k8slite.lab.checkers.loads:loads_named",
@@ -497,6 +531,8 @@ NAMES: Final[dict[str, dict[str, str]]] = {
         "make_namespace": "k8slite.apiserver.registry.auto_provision:make_namespace"
     },
     "k8slite.lab.checkers.table": {
+        "EXPECTATIONS": "k8slite.lab.former.checks:EXPECTATIONS",
+        "check_expectations": "k8slite.lab.former.checks:check_expectations",
         "Condition": "k8slite.lab.checkers.conditions.condition:Condition",
         "Expectation": "k8slite.lab.checkers.windows:Expectation",
         "Limit": "k8slite.lab.checkers.limits.limit:Limit",
@@ -638,3 +674,54 @@ NAMES: Final[dict[str, dict[str, str]]] = {
     "k8slite.scheduler.hints": {"Wakes": "QueueingHint"},
 }
 """By present module, the present name for each former one."""
+
+_CEL: Final = "k8slite.api.cel.compile_expression, whose evaluator needs no rewrites"
+_DEMO: Final = "k8slite.experiments.run_scenario, since the demo is a scenario"
+_PLANS: Final = "k8slite.experiments.explore_operator, which runs each plan as a scenario"
+
+GONE: Final[dict[str, str]] = {
+    "k8slite.api.cel.guards": _CEL,
+    "k8slite.api.cel.rewrites": _CEL,
+    "k8slite.api.cel.unordered": _CEL,
+    "k8slite.chaos.effects:combine": "k8slite.lab.faults.states.combine, which takes LinkStates",
+    "k8slite.chaos.vocabulary:POSITIONAL": "k8slite.lab.faults.options.Option.is_positional",
+    "k8slite.chaos.vocabulary:flag_of": "k8slite.lab.faults.options.Option.flag",
+    "k8slite.cluster.changes.requests:OPERATIONS": "the classes of k8slite.cluster.requests",
+    "k8slite.cluster.chaos.delegates:Delegate": "k8slite.lab.injection.processes.delegates.OnPods",
+    "k8slite.cluster.chaos.delegates:Delegated": "k8slite.lab.injection.processes.delegates.OnPods",
+    "k8slite.cluster.chaos.links:carries": "k8slite.lab.faults.values.Resolved.carries",
+    "k8slite.cluster.chaos.remote:request_for": "k8slite.lab.injection.requests.InjectFault",
+    "k8slite.cluster.chaos.targets:OnPods": "k8slite.lab.faults.pod_faults.PodFault",
+    "k8slite.cluster.processes.components:make_context": "k8slite.cluster.context.Context",
+    "k8slite.cluster.supervision.operations:Operations": "k8slite.cluster.supervision.operations.handler_of",
+    "k8slite.demo.load": _DEMO,
+    "k8slite.demo.requests": _DEMO,
+    "k8slite.demo.show": _DEMO,
+    "k8slite.demo.tools": _DEMO,
+    "k8slite.demo.victims": _DEMO,
+    "k8slite.experiments.dashboard.injector": "k8slite.lab.runner.nemesis.open_nemesis",
+    "k8slite.experiments.explorer.controls:Controls": _PLANS,
+    "k8slite.experiments.explorer.differences:differences": "k8slite.lab.checkers.operators.differences.compare",
+    "k8slite.experiments.explorer.differences:extra_effects": "k8slite.lab.checkers.operators.differences.compare",
+    "k8slite.experiments.explorer.frameworks:excuse_lost_status": _PLANS,
+    "k8slite.experiments.explorer.frameworks:wake_if_stalled": _PLANS,
+    "k8slite.experiments.explorer.judged:JudgedRun": _PLANS,
+    "k8slite.experiments.explorer.judged:Slot": _PLANS,
+    "k8slite.experiments.explorer.perturbations:NoEffect": _PLANS,
+    "k8slite.experiments.explorer.perturbations:NotTriggered": _PLANS,
+    "k8slite.experiments.explorer.perturbations:carry_out": _PLANS,
+    "k8slite.experiments.explorer.trial:Cancelled": _PLANS,
+    "k8slite.experiments.explorer.trial:Refused": "k8slite.lab.objects.client.ManifestRefused",
+    "k8slite.experiments.explorer.trial:Setting": _PLANS,
+    "k8slite.testing.light.kills:Kills": "k8slite.lab.clusters.light.kills.LightInjector",
+    "k8slite.testing.simulated.effects:EFFECTS": "k8slite.lab.clusters.simulated.effects.Effects.of",
+    "k8slite.testing.simulated.effects:Effect": "k8slite.lab.clusters.simulated.effects.Effects.of",
+    "k8slite.testing.simulated.effects:TOO_FEW_MEMBERS": "k8slite.lab.faults.kinds.disks.LoseDisk.why_not",
+    "k8slite.testing.simulated.effects:shape": "k8slite.lab.clusters.simulated.links.Links.shaped",
+    "k8slite.testing.simulated.injector:why_not": "k8slite.lab.faults.values.Fault.why_not",
+    "k8slite.testing.simulated.links:ShapedLinks": "k8slite.lab.clusters.simulated.links.Links.shaped",
+    "k8slite.testing.simulated.links:pods_of": "k8slite.lab.clusters.simulated.links.carries_of",
+    "k8slite.testing.simulated.mesh:choose": "k8slite.lab.clusters.simulated.mesh.aim",
+    "k8slite.testing.simulated.mesh:lacking": "k8slite.lab.faults.values.Fault.why_not",
+}
+"""What replaces each `module` or `module:name` that went before 1.0.0. It takes no new entries."""

@@ -1,112 +1,182 @@
-"""What the releases offered can still be imported, unless it is listed as gone.
+"""What releases offered still works: see tests/release, and the promise in docs/api.md."""
 
-`python -m tests.test_released` prints what is missing. If it has moved or has a new name, add it to
-k8slite/moved.py or raftkv/moved.py. Only what no document or example mentions may be added to GONE.
-"""
-
+import argparse
+import re
 import sys
-from importlib import import_module
-from importlib.util import find_spec
-from pathlib import Path
+from abc import ABC, abstractmethod
+from pkgutil import resolve_name
+from types import ModuleType
 
+import attrs
 import pytest
 
-RELEASED = Path(__file__).with_name("released.txt").read_text()
-
-GONE = """
-# Rewrites for the CEL library, which our own evaluator does not need.
-k8slite.api.cel.guards
-k8slite.api.cel.rewrites
-k8slite.api.cel.unordered
-# The demo is a scenario, and has no loads and checks of its own.
-k8slite.demo.load
-k8slite.demo.requests
-k8slite.demo.show
-k8slite.demo.tools
-k8slite.demo.victims
-# Each checker is a class.
-k8slite.chaos.expectations EXPECTATIONS
-k8slite.chaos.judging.cluster check_cluster
-k8slite.chaos.judging.expected check_expectations
-k8slite.chaos.judging.limits LIMITS check_failover excused
-k8slite.chaos.judging.trust check_baseline check_faults check_load check_run
-# Each workload is a class, and all share one sender.
-k8slite.experiments.load.api open_api_registers
-k8slite.experiments.load.registers RegisterWorkload
-k8slite.experiments.load.requests RequestWorkload command_workload http_workload
-k8slite.experiments.load.schedule send_on_schedule take_turn
-k8slite.experiments.load.store open_store_registers
-# Each fault describes itself, and all clusters share one injector.
-k8slite.chaos.effects combine
-k8slite.chaos.vocabulary POSITIONAL flag_of
-k8slite.cluster.chaos.delegates Delegate Delegated
-k8slite.cluster.chaos.links carries
-k8slite.cluster.chaos.targets OnPods
-k8slite.experiments.dashboard.injector
-k8slite.testing.light.kills Kills
-k8slite.testing.simulated.effects EFFECTS Effect TOO_FEW_MEMBERS shape
-k8slite.testing.simulated.injector why_not
-k8slite.testing.simulated.links ShapedLinks pods_of
-k8slite.testing.simulated.mesh choose lacking
-# The supervisor's requests are typed values.
-k8slite.cluster.changes.requests OPERATIONS
-k8slite.cluster.chaos.remote request_for
-k8slite.cluster.processes.components make_context
-k8slite.cluster.supervision.operations Operations
-# The explorer and the matrix generate scenarios, and have no runners of their own.
-k8slite.experiments.explorer.controls Controls
-k8slite.experiments.explorer.differences differences extra_effects
-k8slite.experiments.explorer.frameworks excuse_lost_status wake_if_stalled
-k8slite.experiments.explorer.judged JudgedRun Slot
-k8slite.experiments.explorer.perturbations NoEffect NotTriggered carry_out
-k8slite.experiments.explorer.trial Cancelled Refused Setting
-k8slite.testing.matrix.checks Checks open_checks
-"""
-"""A module alone on its line is gone as a whole. Otherwise the names after it are."""
+from k8slite.moved import GONE
+from raftkv.base.version import VERSION
+from tests.release import commands, names, probes, record
+from tests.release.check import RECORD, broken, entry_of, promised
+from tests.release.record import Fact
 
 
-def entries(listing):
-    """`module` for each line with only a module, and `module:name` for the names of the others."""
-    lines = [words for line in listing.splitlines() if (words := line.partition("#")[0].split())]
-    return {
-        entry for module, *names in lines for entry in [f"{module}:{n}" for n in names] or [module]
-    }
-
-
-def lack_of(entry):
-    """The module if it cannot be imported, the entry if its name is missing, or else None."""
-    module, _, name = entry.partition(":")
-    try:
-        # Importing a `__main__` may run its program.
-        is_program = module.endswith(".__main__") and not name
-        found = find_spec(module) if is_program else import_module(module)
-        return None if found and (not name or hasattr(found, name)) else entry
-    except ImportError:
-        return module
-
-
-def differences(released, gone):
-    missing = {lack for entry in entries(released) if (lack := lack_of(entry))}
-    return [
-        *(f"missing: {entry}" for entry in sorted(missing - entries(gone))),
-        *(f"listed as gone, but not missing: {entry}" for entry in sorted(entries(gone) - missing)),
-    ]
-
-
-@pytest.mark.slow
-def test_what_was_released_is_there_or_listed_as_gone():
-    found = differences(RELEASED, GONE)
+def assert_kept(kind, seen=()):
+    facts = [fact for fact in promised() if fact.kind == kind]
+    assert facts
+    found = broken(facts, seen)
     assert not found, "\n".join(found)
 
 
-def test_a_removal_and_an_outdated_list_are_found():
-    released = "raftkv.errors KvError Lost Dropped\nraftkv.lost Name\nraftkv.dropped\nraftkv.tls"
-    assert differences(released, "raftkv.errors Dropped KvError\nraftkv.dropped  # why") == [
-        "missing: raftkv.errors:Lost",
-        "missing: raftkv.lost",
-        "listed as gone, but not missing: raftkv.errors:KvError",
+@pytest.mark.slow
+def test_released_names_take_their_arguments():
+    """If one has moved or has a new name, add it to k8slite/moved.py or raftkv/moved.py."""
+    assert_kept("module")
+
+
+@pytest.mark.slow
+def test_released_commands_take_their_flags():
+    assert_kept("command", commands.offered())
+
+
+@pytest.mark.long
+@pytest.mark.machine
+def test_released_commands_have_their_exit_codes_and_json_fields():
+    assert_kept("probe", probes.offered())
+
+
+def test_the_record_was_renewed_for_this_version():
+    assert VERSION in record.read(RECORD.read_text()), "run `python -m tests.release --renew`"
+
+
+def test_the_list_of_what_is_gone_takes_no_new_entries():
+    earliest, *later = record.read(RECORD.read_text()).values()
+    assert GONE.keys() <= {*map(entry_of, earliest)} - {*map(entry_of, set().union(*later))}
+    assert len(GONE) <= 43
+
+
+@pytest.mark.parametrize("entry", GONE)
+def test_the_import_of_what_is_gone_names_a_replacement_that_exists(entry):
+    module, _, name = entry.partition(":")
+    statements = [f"from {module} import {name or 'anything'}"]
+    if not name:
+        statements += [f"import {module}", "from {} import {}".format(*module.rsplit(".", 1))]
+    for statement in statements:
+        with pytest.raises(ImportError, match=f"was removed; use {re.escape(GONE[entry])}"):
+            exec(statement, {})
+    assert resolve_name(re.search(r"k8slite[\w.]+", GONE[entry])[0]) is not None
+
+
+@pytest.fixture
+def breaks(monkeypatch):
+    """The breaks between two sources of a module, found through the record's text."""
+
+    def load(source):
+        module = ModuleType("tests.sample")
+        vars(module).update(attrs=attrs, ABC=ABC, abstractmethod=abstractmethod)
+        monkeypatch.setitem(sys.modules, module.__name__, module)
+        exec(source, vars(module))
+
+    def compare(before, now):
+        load(before)
+        text = record.section("1", names.facts_of("tests.sample", "x"))
+        load(now)
+        return broken(fact for fact in record.read(text)["1"] if fact.name)
+
+    return compare
+
+
+def function(parameters):
+    return f"def x({parameters}): ..."
+
+
+def fields(*lines):
+    return "\n    ".join(["@attrs.define\nclass x:", *lines])
+
+
+def members(*lines):
+    return "\n    ".join(["class x(ABC):", *lines])
+
+
+ABSTRACT = "@abstractmethod\n    def {}(self): ..."
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "problem"),
+    [
+        ("x = 1", "y = 1", "x is gone"),
+        (function("a, b=1"), function("a"), "no longer takes the argument `b`"),
+        (function("a"), function("b"), "no longer takes the argument `a`"),
+        (function("a"), function("b, **more"), "newly requires the argument `b`"),
+        (function("a=1"), function("b=1, **more"), "takes `b` at position 1, instead of `a`"),
+        (function("a=1"), function("**more"), "no longer takes `a` at position 1"),
+        (function("a, b"), function("b, a"), "takes `b` at position 1, instead of `a`"),
+        (function("a, b=1"), function("a, c=1, b=1"), "takes `c` at position 2"),
+        (function("a"), function("a, *, b"), "newly requires the argument `b`"),
+        (function("a=1"), function("a"), "newly requires the argument `a`"),
+        (function("a"), function("*, a"), "no longer takes `a` at position 1"),
+        (function("a"), function("a, /"), "no longer takes the argument `a`"),
+        (function("a, b, /"), function("a, /"), "no longer takes `b` at position 2"),
+        (function("*a"), function(""), "further arguments"),
+        (function("*a"), function("b=1, *a"), "further arguments"),
+        (function("**a"), function(""), "further keywords"),
+        (function(""), "async " + function(""), "was `def`, and is `async`"),
+        (function(""), "x = 1", "is `a plain value`"),
+        (fields("a: int = 0"), fields("b: int = 0", "a: int = 0"), "takes `b` at position 1"),
+        (fields("a: int"), fields("_a: int"), "x.a is gone"),
+        (members("def f(self, a): ..."), members("def f(self): ..."), "x.f no longer takes"),
+        (members("def __init__(self): self.a = 1"), members("..."), "x.a is gone"),
+        (members("def __len__(self): ..."), members("..."), "x.__len__ is gone"),
+        (members("a = property(id)"), members("def a(self): ..."), "x.a was a plain value"),
+        (members(ABSTRACT.format("f")), members(*map(ABSTRACT.format, "fg")), "newly requires g"),
+    ],
+)
+def test_a_break_of_a_name_is_found(breaks, before, now, problem):
+    assert problem in "\n".join(breaks(before, now))
+
+
+@pytest.mark.parametrize(
+    ("before", "now"),
+    [
+        (function("a"), function("a=1, b=2, *, c=3")),
+        (function("*, a, b"), function("b, a")),
+        (function("a, /"), function("b")),
+        (function("*, a=1"), function("**more")),
+        (fields("a: int"), fields("b: int = attrs.field(default=0, kw_only=True)", "a: int")),
+        (members("def __init__(self): self.a = 1"), members("a = property(id)")),
+    ],
+)
+def test_an_addition_is_no_break(breaks, before, now):
+    assert breaks(before, now) == []
+
+
+def command(arguments):
+    parser = argparse.ArgumentParser()
+    inner = parser.add_subparsers().add_parser("get")
+    for flags, options in arguments.items():
+        inner.add_argument(*flags.split(), **options)
+    return set(commands.facts_of("> kv", parser))
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "problem"),
+    [
+        ({"-o --output": {}}, {"--output": {}}, "> kv get: -o is gone"),
+        ({}, {"--in": {"required": True}}, "newly requires --in"),
+        ({"key": {"nargs": "?"}}, {"key": {}}, "newly requires 1"),
+        ({"key": {"nargs": "+"}}, {"key": {}}, "took 1..inf values, and takes 1..1"),
+        ({"--all": {"action": "store_true"}}, {"--all": {}}, "took 0..0 values"),
+        ({"-o": {"choices": "ab"}}, {"-o": {"choices": "ac"}}, "no longer takes `b`"),
+        ({"-o": {}}, {"-o": {"choices": "a"}}, "now takes only a"),
+    ],
+)
+def test_a_break_of_a_command_is_found(before, now, problem):
+    assert problem in "\n".join(broken(command(before), command(now)))
+    assert broken(command(before), command({**before, "--new": {}})) == []
+
+
+def test_another_exit_code_and_a_missing_field_are_found():
+    def facts(code, printed):
+        found = [Fact("$ kv", field) for field in probes.fields_of(printed)]
+        return [Fact("$ kv", "(exit)", f"code {code}"), *found]
+
+    assert broken(facts(0, {"a": [{"b": 1}]}), facts(1, {"a": [{"c": 1}]})) == [
+        "$ kv: (exit) was `code 0`, and is `code 1`",
+        "$ kv: .a[].b is gone",
     ]
-
-
-if __name__ == "__main__":
-    sys.exit("\n".join(differences(RELEASED, GONE)) or 0)

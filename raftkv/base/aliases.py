@@ -1,8 +1,7 @@
 """Keeps the former names of modules, classes and functions importable.
 
-Each package lists its former names in its module `moved`. A table and an import hook cost nothing
-until a former name is used. Only bench/ has files that `forward`: it has no `__init__.py` that
-could install a hook, because that would hide a user's own folder of that name.
+Each package lists its former names in its module `moved`, and bench in its `__init__.py`. A table
+and an import hook cost nothing until a former name is used.
 """
 
 from __future__ import annotations
@@ -19,15 +18,20 @@ from types import CodeType, ModuleType
 __all__ = ["forward", "install"]
 
 
-def install(modules: Mapping[str, str], names: Mapping[str, Mapping[str, str]]) -> None:
+def install(
+    modules: Mapping[str, str],
+    names: Mapping[str, Mapping[str, str]],
+    gone: Mapping[str, str] | None = None,
+) -> None:
     """Make former names importable.
 
     `modules` maps a former module to the present one, or to "" for a package that only held other
     modules. `names` maps a present module to its former names, and each of those to the present
     name: `name`, or `module:name` if it has moved away.
     A former method or attribute is written `Class.name`.
+    `gone` says what replaces a former `module` or `module:name`, for the error of its import.
     """
-    sys.meta_path.insert(0, _Finder(modules, names))
+    sys.meta_path.insert(0, _Finder(modules, names, gone or {}))
 
 
 def forward(name: str, module: str) -> None:
@@ -41,13 +45,31 @@ def forward(name: str, module: str) -> None:
 
 
 class _Finder:
-    def __init__(self, modules: Mapping[str, str], names: Mapping[str, Mapping[str, str]]) -> None:
+    def __init__(
+        self,
+        modules: Mapping[str, str],
+        names: Mapping[str, Mapping[str, str]],
+        gone: Mapping[str, str],
+    ) -> None:
         self._modules = modules
         self._names = names
+        self._errors: dict[str, dict[str, str]] = {}
+        """By present module, the message for each name that is gone, or for "" if all is."""
+        for entry, replacement in gone.items():
+            module, _, name = entry.partition(":")
+            message = f"{entry.replace(':', '.')} was removed; use {replacement}"
+            self._errors.setdefault(modules.get(module, module), {})[name] = message
+            if not name:  # `from package import module` looks in the present package
+                package, _, last = module.rpartition(".")
+                self._errors[f"{modules.get(package, package)}.{last}"] = {"": message}
 
     def find_spec(
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
+        errors = self._errors.get(name, {})
+        if "" in errors:
+            # With a `name`, `from package import module` would replace the message by its own.
+            raise ModuleNotFoundError(errors[""])
         if self._modules.get(name) == "":
             return ModuleSpec(name, None, is_package=True)
         if name in self._modules:
@@ -55,10 +77,10 @@ class _Finder:
             assert present is not None
             assert present.origin is not None
             return ModuleSpec(name, _Moved(present.name, present.origin), origin=present.origin)
-        if name in self._names:
+        if errors or name in self._names:
             spec = PathFinder.find_spec(name, path)
             if spec is not None and isinstance(spec.loader, SourceFileLoader):
-                spec.loader = _Renamed(name, spec.loader.path, self._names[name])
+                spec.loader = _Renamed(name, spec.loader.path, self._names.get(name, {}), errors)
             return spec
         return None
 
@@ -77,8 +99,11 @@ class _Moved(SourceFileLoader):
 class _Renamed(SourceFileLoader):
     """Loads a module and adds its former names."""
 
-    def __init__(self, name: str, path: str, names: Mapping[str, str]) -> None:
+    def __init__(
+        self, name: str, path: str, names: Mapping[str, str], errors: Mapping[str, str]
+    ) -> None:
         super().__init__(name, path)
+        self._errors = errors
         self._names = names
 
     def exec_module(self, module: ModuleType) -> None:
@@ -90,6 +115,9 @@ class _Renamed(SourceFileLoader):
         vars(module)["__getattr__"] = partial(self._resolve, module)
 
     def _resolve(self, module: ModuleType, former: str) -> object:
+        if former in self._errors:
+            # `from module import name` would replace the message of an AttributeError.
+            raise ImportError(self._errors[former], name=self.name)
         if former not in self._names:
             raise AttributeError(f"module {self.name!r} has no attribute {former!r}")
         home, _, present = self._names[former].rpartition(":")

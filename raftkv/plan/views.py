@@ -185,7 +185,7 @@ def as_text(assessments: Sequence[Assessment], conditions: Conditions) -> str:
 
 
 def as_json(assessments: Sequence[Assessment], conditions: Conditions) -> dict[str, Any]:
-    """All times are in seconds."""
+    """The plan as values for JSON. All times are in seconds."""
     best = _recommended(assessments)
     return {
         "version": JSON_VERSION,

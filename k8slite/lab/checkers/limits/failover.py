@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from attrs import evolve, frozen
@@ -36,8 +36,12 @@ class FailoverTime(Expectation):
     )
 
     def check(self, journal: Journal) -> Check:
+        return self.check_among(journal, journal.derived(failovers))
+
+    def check_among(self, journal: Journal, known: Iterable[Failover]) -> Check:
+        """Judge those of the `known` failovers that this entry is about."""
         role, parts = LEASES.get(self.of, self.of), intervals(journal, self.window)
-        all_ = [each for each in journal.derived(failovers) if each.role == role]
+        all_ = [each for each in known if each.role == role]
         seen = [f for f in all_ if any(a <= f.start < b for a, b in parts)]
         faults = [f for f in journal.faults if any(a <= f.start < b for a, b in parts)]
         slow = [f for f in seen if f.total - f.uncertainty > self.longest]
