@@ -78,6 +78,7 @@ class Outcome:
 
     @property
     def is_interrupted(self) -> bool:
+        """Whether a signal such as Ctrl-C has ended the run early."""
         return self.journal.end is not None and self.journal.end.reason == "interrupted"
 
 
@@ -90,7 +91,7 @@ class Experiment:
     command: str
     """The command that repeats it."""
     spec: ClusterSpec | None
-    """None: it is simulated."""
+    """The cluster of real processes to run on; None for a simulation."""
     is_new: bool
     keep: bool
 
@@ -171,7 +172,7 @@ def _open_journal(
 async def _cancel_at_signal(
     scope: trio.CancelScope, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
 ) -> None:
-    """Only the first signal is caught. A second one ends the process, whose faults end with it."""
+    """Cancel the scope at the first signal. A second one ends the process, and so its faults."""
     signals = [signal.SIGINT, signal.SIGTERM]
     if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # as under nohup
         signals.append(signal.SIGHUP)

@@ -122,7 +122,10 @@ def _read_files(spec: OperatorSpec) -> Manifests:
 
 
 def explore(subject: OperatorSpec, options: Options) -> Exploration:
-    """Raises ValueError for the user's mistakes, and OSError, CannotStart or WorldError."""
+    """Explore an operator, and return the bugs found.
+
+    Raises ValueError for the user's mistakes, and OSError, CannotStart or WorldError.
+    """
     spec = attrs.evolve(subject, directory=os.path.abspath(subject.directory))
     campaign = Campaign(spec, _read_files(spec), options.jobs, options.say)
     content, folder = io.BytesIO(), options.report
@@ -154,7 +157,7 @@ def explore(subject: OperatorSpec, options: Options) -> Exploration:
 
 
 def _write_journal(folder: Path, name: str, content: bytes) -> None:
-    """The subfolder keeps `k8slite chaos report` from overwriting the exploration's report."""
+    """Write a plan's journal to a subfolder, where `chaos report` overwrites no other report."""
     if content:
         report_files(folder).write(f"journals/{name}.jsonl", content)
 

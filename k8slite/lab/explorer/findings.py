@@ -58,7 +58,7 @@ class Bug:
     sentence: str
     diff: Sequence[str]
     outcomes: Sequence[PlanResult] = ()
-    """The first one is described. There is none if the undisturbed operator fails."""
+    """The plans that showed it, the described one first; none if it needs no fault."""
     file: Path | None = None
     """The file that repeats it."""
     journal: bytes = attrs.field(default=b"", repr=False)
@@ -66,6 +66,7 @@ class Bug:
 
     @property
     def repeat(self) -> str:
+        """The command that repeats the bug; "" if it has no file."""
         return shlex.join(["k8slite", "chaos", "run", str(self.file)]) if self.file else ""
 
     @property
@@ -219,7 +220,7 @@ def findings_of(
 
 
 def _triggered(t: float, outcomes: Sequence[PlanResult]) -> j.Finding:
-    """A few faults may fail to fire. Any other reason for an untriggered plan is suspicious."""
+    """The finding on how many plans took effect. It passes if only a few faults failed to fire."""
     ran = sum(each.result in ("pass", "fail") for each in outcomes)
     missed = [each for each in outcomes if each.result == "untriggered"]
     skipped = Counter(each.reason for each in outcomes if each.result == "skipped")

@@ -49,7 +49,10 @@ class JournalWriter:
         return self._clock() - self.origin
 
     def write(self, record: Record) -> None:
-        """Raises OSError. Only records of load stay in the buffer, so a killed run loses little."""
+        """Pass a record to the file and the listeners. Raises OSError.
+
+        Only records of load stay in the buffer, so a killed run loses little.
+        """
         record = self.passwords.hide_record(record)
         if self._file is not None:
             self._file.write(encode(record))

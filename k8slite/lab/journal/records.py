@@ -137,9 +137,9 @@ class FaultEvidence(NamedTuple):
     pods: Sequence[str] = ()
     """All pods that it has hit, also those that started after it."""
     peers: Sequence[str] = ()
-    """The same for the other end of a fault of the network."""
+    """All pods that were at the other end of a network fault."""
     sides: Sequence[Sequence[Sequence[str]]] = ()
-    """For each part of a fault between pods, those at its one end and those at the other."""
+    """For each part of a fault between pods, the pods at one end and the pods at the other."""
 
 
 class FaultEnded(NamedTuple):
@@ -161,13 +161,13 @@ class LoadStarted(NamedTuple):
     load: str
     """Its name, unique in the run."""
     kind: str
-    """The word of its workload, such as `api` or `http`."""
+    """The kind of its workload, such as `api` or `http`."""
     rate: float = 0.0
     """Operations that are due per second."""
     app: str = ""
     """The application whose data it checks, if it does."""
     checker: str = ""
-    """The word of the checker that judges its `Call`s. By default it follows from `kind`."""
+    """The kind of the checker that judges its `Call`s. By default it follows from `kind`."""
     options: Mapping[str, Any] = NOTHING
     """The options of that checker, as a scenario file has them."""
 
@@ -215,6 +215,7 @@ class Op(NamedTuple):
 
     @property
     def is_write(self) -> bool:
+        """Whether the request is a put, a compare-and-set or a deletion."""
         return self.kind != "get" and self.kind != "request"
 
     @property
@@ -239,7 +240,7 @@ class Call(NamedTuple):
     completed: int = 0
     """The line of its completion, or 0 if it has none."""
     key: str = ""
-    """As JSON. Empty if the load has only one."""
+    """The key that the call is about, as JSON. Empty if the load has only one."""
     value: Any = None
     """The value of its invocation."""
     result: Any = None
@@ -256,7 +257,7 @@ class Unsent(NamedTuple):
     load: str
     error: str = ""
     cause: str | None = None
-    """As in `Step`."""
+    """The kind of the reason: a `Cause`, or "" for any other. Read it with `cause_of`."""
 
 
 class Listing(NamedTuple):
@@ -317,7 +318,7 @@ class Readiness(NamedTuple):
     t: float
     kind: Literal["node", "pod", "component"]
     name: str
-    """Of a pod: NAMESPACE/NAME."""
+    """The name of the node or component, or NAMESPACE/NAME of the pod."""
     state: Literal["ready", "unready", "gone"]
     reason: str = ""
     place: str = ""
@@ -329,7 +330,7 @@ class PodEvent(NamedTuple):
 
     t: float
     pod: str
-    """NAMESPACE/NAME."""
+    """The pod, as NAMESPACE/NAME."""
     reason: str
     """`Restarted`, or the reason of the Event."""
     text: str
@@ -354,7 +355,7 @@ class JobRunning(NamedTuple):
 
     t: float
     job: str
-    """NAMESPACE/NAME."""
+    """The Job, as NAMESPACE/NAME."""
 
 
 class WorkloadState(NamedTuple):
@@ -362,12 +363,12 @@ class WorkloadState(NamedTuple):
 
     t: float
     name: str
-    """Such as `deployment/web`, followed by its namespace unless that is `default`."""
+    """The workload, such as `deployment/web`, with its namespace unless that is `default`."""
     state: Literal["unknown", "unready", "settling", "ready"]
     """`settling`: it is ready, but has not been so for long enough to rule out a crash loop."""
     problem: str = ""
     cause: str | None = None
-    """As in `Step`."""
+    """The kind of the problem: a `Cause`, or "" for any other. Read it with `cause_of`."""
 
 
 class Health(NamedTuple):
@@ -376,7 +377,7 @@ class Health(NamedTuple):
     t: float
     problems: Sequence[str] = ()
     cause: str | None = None
-    """As in `Step`."""
+    """The kind of the problems: a `Cause`, or "" for any other. Read it with `cause_of`."""
 
 
 class ProcessorTime(NamedTuple):
@@ -387,7 +388,7 @@ class ProcessorTime(NamedTuple):
     group: Literal["cluster", "runner"]
     ran: float
     waited: float
-    """Like `ran`, the sum over the group's processes."""
+    """The seconds spent waiting, summed like `ran` over the group's processes."""
     longest: float
     """The wait of the one process that waited longest."""
 

@@ -30,6 +30,7 @@ class Result(StrEnum):
 
     @property
     def exit_code(self) -> int:
+        """The exit code of a command: 1 for fail, 3 for inconclusive, 4 for error, else 0."""
         return {"fail": 1, "inconclusive": 3, "error": 4}.get(self.value, 0)
 
 
@@ -111,6 +112,7 @@ class Measurement:
 
     @property
     def holds(self) -> bool:
+        """Whether the value keeps its limit. True without a limit."""
         if self.limit is None:
             return True
         return self.value >= self.limit if self.at_least else self.value <= self.limit
@@ -174,7 +176,7 @@ class Check:
     measurements: Sequence[Measurement] = ()
     violation: Violation | None = None
     group: Literal["always", "expect", "run"] = "always"
-    """`run`: a condition for trusting the others, such as enough load."""
+    """The check's group. Those of `run` are conditions for trusting the others, such as load."""
     subject: Subject = Subject.APPLICATION
     timed: bool = False
     """Whether it limits a time, so that a machine without free processors can make it fail."""
@@ -205,9 +207,9 @@ class Failover:
     an application, where it is part of `election`."""
     election: float
     first_commit: float | None
-    """Until the new leader's first commit. None: there was none, or this is a Lease."""
+    """The seconds until the new leader's first commit; None without one, or for a Lease."""
     recovery: float | None
-    """Until a client's write was acknowledged again. None: no load shows it."""
+    """The seconds until a client's write was acknowledged again; None if no load shows it."""
     uncertainty: float = 0.0
     """By how much it may have been shorter, since pods are asked only now and then."""
 
@@ -246,6 +248,7 @@ class Verdict:
 
     @property
     def exit_code(self) -> int:
+        """The exit code of `k8slite chaos run` for this verdict; 0 for a pass."""
         return self.result.exit_code
 
     @property

@@ -20,7 +20,7 @@ INTERRUPTED: Final = 130
 
 
 def label_of(settings: Mapping[str, str]) -> str:
-    """Such as `replicas=3 sync=on`."""
+    """The label of a configuration, such as `replicas=3 sync=on`."""
     return " ".join(map("=".join, settings.items()))
 
 
@@ -46,7 +46,7 @@ class Spread(NamedTuple):
     """One figure over the runs that measured it."""
 
     median: float
-    """Of an even number, the worse of the middle two, so that it is always a measured value."""
+    """The median. Of an even number of runs, it is the worse of the middle two."""
     low: float
     high: float
     measured: int
@@ -58,7 +58,7 @@ class Configuration:
 
     settings: Mapping[str, str]
     seeds: Sequence[int]
-    """Those of all its planned runs."""
+    """The seeds of all its planned runs."""
     runs: list[Run] = attrs.field(factory=list)
 
     @property
@@ -83,7 +83,7 @@ class Configuration:
         return [first[each] for each in GRAVEST_FIRST if each in first and each is not Result.PASS]
 
     def spread(self, figure: Figure) -> Spread | None:
-        """None if no run measured the figure."""
+        """The median and the range of a figure; None if no run measured it."""
         values = [value for run in self.runs if (value := run.figures.get(figure)) is not None]
         if not values:
             return None
@@ -92,7 +92,7 @@ class Configuration:
         return Spread(median(values), min(values), max(values), len(values))
 
     def spread_text(self, figure: Figure) -> str:
-        """Such as "120ms to 160ms, in 2 of 3 runs". Empty if all runs have the same value."""
+        """A figure's range, such as "120ms to 160ms, in 2 of 3 runs"; "" if all runs agree."""
         if (spread := self.spread(figure)) is None:
             return ""
         low, high = figure.show(spread.low), figure.show(spread.high)
@@ -126,7 +126,7 @@ class Results:
 
     @property
     def figures(self) -> list[Figure]:
-        """All that any run has, those of the application first."""
+        """The figures that any run has, those of the application first."""
         return sorted(
             {figure for run in self.runs for figure in run.figures},
             key=lambda f: (
@@ -168,7 +168,7 @@ class Results:
         ]
 
     def verdicts(self) -> Iterator[Verdict]:
-        """One for each planned run, under a name of its own, for JUnit."""
+        """A verdict for each planned run, under a name of its own, for JUnit."""
         for each in self.configurations:
             missing = [
                 without_verdict(self.name, seed, Result.INCONCLUSIVE, "it was not finished")

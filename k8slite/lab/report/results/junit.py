@@ -47,7 +47,7 @@ def junit_xml(verdicts: Sequence[Verdict]) -> bytes:
 
 
 def _case(verdict: Verdict, check: Check) -> Element:
-    """A check takes no time of its own, but some readers need the attribute."""
+    """The `testcase` element of a check. Its time is 0, but some readers need the attribute."""
     group = f"{printable(verdict.name)}.{check.subject}"
     case = Element("testcase", classname=group, name=printable(check.name), time="0")
     lines = [printable(check.text), *(printable(str(each)) for each in check.measurements)]
