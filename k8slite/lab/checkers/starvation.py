@@ -21,11 +21,11 @@ from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Subje
 __all__ = ["unless_starved", "was_starved"]
 
 WORK_SECONDS: Final = 1.0
-"""Queues grow while processes are starved, so shorter limits get the allowance of this one."""
+"""The least limit that the slowdown multiplies, since queues grow while processes are starved."""
 SHARE_MIN: Final = 0.1
 """The share of a time span that must be starved before starvation explains a failure."""
 BEFORE_SECONDS: Final = 10.0
-"""Starvation in this time before a timeout can have caused it."""
+"""How far before a timeout starvation is looked for as its cause."""
 PATIENCE_SECONDS: Final = 30.0
 """A cluster that has not done something in this time is broken, and not just slow."""
 

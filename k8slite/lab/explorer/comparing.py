@@ -23,12 +23,12 @@ __all__ = ["Comparer"]
 HOLD_SECONDS: Final = 0.15
 """How long the objects must stay right, at least."""
 IDLE_SECONDS: Final = 2.5
-"""A run that is wrong for so long asks for a control run. If it is also quiet, it is idle."""
+"""How long a run may differ before a control run starts, and be quiet before it counts as idle."""
 CONTROL_LAG: Final = 15.0
 """By how many seconds a control run's wait may be shorter than a plan's, as it starts later."""
 POLLER_PATIENCE: Final = 15.0
 POLLER_LISTS: Final = 6
-"""An operator that lists its objects so often in `POLLER_PATIENCE` gets no more time than that."""
+"""An operator with this many lists in `POLLER_PATIENCE` polls, and gets only that much patience."""
 
 
 @attrs.define

@@ -17,7 +17,7 @@ from k8slite.lab.scenario import steps as s
 __all__ = ["FailsWithoutFault", "NoBaseline", "learn"]
 
 PATIENT_FACTOR: Final = 6
-"""One run waits so much longer after the first manifest, to notice what happens late."""
+"""The factor on one run's wait after the first manifest, to notice what happens late."""
 LOOP_PATIENCE: Final = 10.0
 """For how many seconds the operator may write in a loop."""
 REVISIONS_APART: Final = 7

@@ -157,4 +157,4 @@ RATE: Final = Type(
     lambda rate: f"{rate / 1000:.0f}kB/s" if rate % 1000 == 0 else f"{_decimal(rate)}B/s",
     "B/s",
 )
-"""Bytes per second."""
+"""The type of a rate, which is read as bytes per second."""

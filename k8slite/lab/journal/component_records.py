@@ -54,7 +54,7 @@ class LeaseHeld(NamedTuple):
     silence: float = 0.0
     """The time since the Lease was last seen to change."""
     early: float = 0.0
-    """How long before the end of the former holder's time it was taken, by the Lease's fields."""
+    """By how many seconds the Lease was taken before it expired, according to its own fields."""
 
 
 class LeaseSought(NamedTuple):

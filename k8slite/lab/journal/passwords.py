@@ -46,7 +46,7 @@ LITERAL: Final = re.compile(rf"""--from-literal[ =]['"]?[\w.-]+={_VALUE}""")
 NO_PASSWORD: Final = re.compile(
     r"\$[({].*|\$[A-Z_]+|(?:/[a-z0-9_.-]+){2,}|true|false|yes|no|on|off|\[hidden.*|"
 )
-"""References to variables, paths of files, and switches such as ALLOW_EMPTY_PASSWORD."""
+"""Matches values that are not passwords: references to variables, paths, and switches."""
 NAMING_KEYS: Final = (
     "name", "namespace", "kind", "apiVersion", "image", "labels", "matchLabels", "selector", "app",
     "pods", "target", "peers", "load", "use", "ref", "window", "role", "service", "serviceName",
@@ -71,7 +71,7 @@ def _spans(text: str) -> list[tuple[int, int]]:
 
 
 def replace_in_text(text: str, replace: Replace) -> str:
-    """The text with each password replaced that its surroundings show to be one."""
+    """Apply `replace` to each password in a text that is recognized by its surroundings."""
     for start, end in reversed(_spans(text)):
         text = text[:start] + replace(text[start:end]) + text[end:]
     return text

@@ -13,7 +13,7 @@ from raftkv.base.page import Child, Html, tag
 __all__ = ["card"]
 
 DRAWN_MAX: Final = 8
-"""A cycle of more transactions is only told."""
+"""The most transactions in a cycle that is drawn. A longer one is only described in words."""
 FITTED_MAX: Final = 4
 """A cycle of more transactions scrolls, instead of shrinking to the width of the page."""
 TOLD_MAX: Final = 100

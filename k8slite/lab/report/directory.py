@@ -31,7 +31,7 @@ BEGINNINGS_OF_EDITABLE: Final = {
     "shrunk.yaml": rb"# With --simulate, this fails: ",
     "bug-[0-9]*.yaml": rb"# .*\napiVersion: k8slite.io/v1\nkind: OperatorPlan\n",
 }
-"""Users copy and edit these, so they are only recognized in a directory without a list."""
+"""Like BEGINNINGS, for files that users copy and edit. They count only where there is no list."""
 
 
 def report_files(directory: str | Path) -> OwnFiles:

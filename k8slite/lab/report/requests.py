@@ -20,7 +20,7 @@ __all__ = ["Requests"]
 TICKS_PER_SECOND: Final = 100_000
 TICKS_MAX: Final = 2**31 - 1
 KINDS_MAX: Final = 4000
-"""Errors that name a port or an object are all different. Beyond so many, their text is dropped."""
+"""The most kinds of requests, since errors with a port or name all differ. More lose their text."""
 ERROR_LENGTH_MAX: Final = 300
 
 

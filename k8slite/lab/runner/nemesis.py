@@ -38,7 +38,7 @@ HEAL_SECONDS: Final = 150.0
 UPDATE_SECONDS: Final = 0.25
 ANSWER_SECONDS: Final = 30.0
 OVERLAP_SECONDS: Final = 5.0
-"""Each update reaches so far behind the last one, in case the machine's clock was set back."""
+"""By how much an update overlaps the last one, in case the machine's clock was set back."""
 RECORDED_MAX: Final = 5000
 
 

@@ -150,7 +150,7 @@ class Setup:
 
 
 def _is_scheduled(job: Obj) -> bool:
-    """Whether a CronJob has made it, so that it is no part of setting something up."""
+    """Whether a CronJob has made the Job, which is then no part of the setup."""
     return any(each["kind"] == "CronJob" for each in job["metadata"].get("ownerReferences", ()))
 
 

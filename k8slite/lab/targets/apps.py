@@ -43,7 +43,7 @@ OTHER_SELECTIONS: Final = ("any", "minority", "majority", "hit")
 """A minority includes the leader, and a majority leaves it out. `hit` names a step instead of an
 application, and stands for the pods that it has hit."""
 RANKED: Final = "ranked"
-"""Asks an application's observer for all its pods: the leader first, and the others shuffled."""
+"""The selection of all pods of an application: the leader first, and the others shuffled."""
 _WAYS: Final = ("exec", "label", "lease", "http")
 _PORT_AND_PATH: Final = matching(r"[0-9]{1,5}(/[!-~]*)?", "a port and a path, such as 8008/primary")
 _LEASE: Final = matching(r"([-a-z0-9]+/)?[-.a-z0-9]+", "NAME or NAMESPACE/NAME of a Lease")

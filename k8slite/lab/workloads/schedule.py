@@ -27,7 +27,7 @@ __all__ = ["TIMEOUT", "Sender", "due_times"]
 WAKEUPS_MAX: Final = 100
 """How often a second the sender wakes. At higher rates, several requests are due at once."""
 HELD_SECONDS_MIN: Final = 0.01
-"""A shorter delay is the ordinary cost of starting a task."""
+"""The least delay that is recorded as held back. Less is the ordinary cost of starting a task."""
 TIMEOUT: Final = "no answer in time"
 
 

@@ -32,7 +32,7 @@ T = TypeVar("T")
 
 CERTIFICATE_NAME_MAX: Final = 64
 ONLY_SIGNALS: Final = ("absence", "zombie-leader")
-"""These faults leave the API alone, since another replica with the same identity may need it."""
+"""The faults that only signal the operator: another replica with its identity may need the API."""
 EVENTS: Final[Mapping[str, Any]] = {
     "start": "started", "kill": "killed", "pause": "paused", "resume": "resumed",
 }  # fmt: skip

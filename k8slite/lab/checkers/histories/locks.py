@@ -31,7 +31,7 @@ from k8slite.lab.journal.verdict import Cause, Check, Measurement, seconds
 LEASE_TOPIC: Final = "lockLease"
 """The `Observation` of a lease that the scenario does not state, and that the run has measured."""
 WHOLE_LEASE_SHARE: Final = 0.7
-"""A hold of this share of the lease is as long as a client can safely make it."""
+"""The share of its lease after which a hold counts as the longest that a client can risk."""
 
 
 @attrs.frozen(kw_only=True)

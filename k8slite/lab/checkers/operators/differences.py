@@ -31,7 +31,7 @@ _LAST_ACTION_FLAG: Final = re.compile(r"\.(created|updated|changed|existed|adopt
 KOPF_RECORD: Final = re.compile(r"metadata\.annotations\.(kopf\..*|.*/last-handled-configuration)")
 """The fields in which kopf notes which changes it has handled."""
 EFFECTS: Final = "<effects>"
-"""Stands in place of a field for the number of creations and deletions of an object."""
+"""The pseudo-field that stands for the number of creations and deletions of an object."""
 
 
 class Expected(NamedTuple):

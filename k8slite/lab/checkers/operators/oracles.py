@@ -40,7 +40,7 @@ RESTLESS_WRITES: Final = 20
 RENEWAL_SECONDS: Final = 3.0
 """A replica that has written the Lease so recently counts as the leader."""
 _RETAINED: Final = ("persistentvolumeclaims", "persistentvolumes")
-"""Operators keep these after a deletion on purpose, since they hold data."""
+"""The resources that operators keep after a deletion on purpose, since they hold data."""
 _ONLY_AT: Final = {"clean-deletion": "delete", "idempotent": "restart"}
 
 

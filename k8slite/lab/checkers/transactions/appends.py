@@ -26,7 +26,7 @@ ENOUGH: Final = 100
 SHARE_MIN: Final = 0.1
 """A count below `ENOUGH` is negligible if it is also at most this share of the whole."""
 SMALL: Final = 20
-"""A history with fewer commits is taken for an example, in which one dependency suffices."""
+"""The number of commits below which a history is an example, in which one dependency suffices."""
 
 
 @attrs.frozen(kw_only=True)

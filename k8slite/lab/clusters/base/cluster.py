@@ -47,7 +47,7 @@ MASTERS: Final = ("system:masters",)
 TOKEN_SECONDS: Final = 10 * 365 * 86_400
 CONFLICT: Final = 409
 WEBHOOK_SECONDS: Final = 15.0
-"""An operator that does not listen so long after its first request may have webhooks turned off."""
+"""How long after its first request an operator may take to listen; it may have no webhooks."""
 IN_CLUSTER: Final = ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT")
 """The variables that would lead clients to the cluster in which the tests themselves run."""
 

@@ -30,7 +30,7 @@ START_SECONDS: Final = 120.0
 """How long an operator may take until its first request: it may have to be compiled."""
 LOOK_AGAIN_SECONDS: Final = 0.02
 GUARD: Final = 'read _; kill -s KILL -- "-$0"'
-"""Kills the operator's process group when its input ends, also if the test itself is killed."""
+"""A script that kills the operator's process group when its input ends, as when the test dies."""
 
 
 class Request(NamedTuple):

@@ -25,7 +25,7 @@ __all__ = ["Resource", "Rest", "UnknownResource"]
 __tracebackhide__ = True  # pytest then shows the line of the test that has failed
 
 REQUEST_SECONDS: Final = 70.0
-"""A little longer than the API server's own limit."""
+"""The timeout of a request, which is a little longer than the API server's own."""
 
 
 class Rest:

@@ -72,7 +72,7 @@ class MovableClock(trio.abc.Clock):
 
 
 def default_step(seconds: float) -> float:
-    """How late timers may be: not at all in an advance of up to an hour (pure)."""
+    """How late timers may be in an advance: 0 up to an hour, else a hundredth of it (pure)."""
     return 0.0 if seconds <= EXACT_SECONDS_MAX else seconds / STEPS
 
 

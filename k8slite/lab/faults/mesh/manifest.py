@@ -34,7 +34,7 @@ REMEDIES: Final = {
     "StatusCheck": "write it as an `http` entry of `expect`",
 }
 TOP_FIELDS: Final = ("apiVersion", "kind", "metadata", "spec", "status")
-"""`status` is what `kubectl get` adds. It asks for nothing."""
+"""The top-level fields of a manifest. `status`, which `kubectl get` adds, has no effect."""
 METADATA_FIELDS: Final = (
     "name", "namespace", "labels", "annotations", "generateName", "creationTimestamp", "uid",
     "resourceVersion", "generation", "finalizers", "managedFields", "ownerReferences",

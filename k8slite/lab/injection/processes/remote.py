@@ -24,7 +24,7 @@ __all__ = ["RemoteFaults", "is_unknown_target", "no_such_target"]
 T = TypeVar("T")
 
 ASK_SECONDS: Final = 150.0
-"""Ending a restart waits for the component, which may take 90 s to shut down."""
+"""The timeout of a request. Ending a restart waits for a shutdown, which may take 90 s."""
 
 
 def is_unknown_target(error: Invalid) -> bool:

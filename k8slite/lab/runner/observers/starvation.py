@@ -25,7 +25,7 @@ NOTE_SAMPLES: Final = 3
 
 
 async def observe_starvation(journal: JournalWriter, supervisor: int) -> None:
-    """Write a sample each second, until cancelled. `supervisor` is the pid of the cluster's."""
+    """Record the waits for a processor each second, until cancelled. `supervisor` is a pid."""
 
     def read() -> dict[Literal["cluster", "runner"], dict[int, Times]]:
         cluster = {pid: times_of(pid) for pid in _session(supervisor)}

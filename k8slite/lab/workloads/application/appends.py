@@ -29,7 +29,7 @@ STEPS_MAX: Final = 4
 APPENDS_MAX: Final = 16
 """The most appends to one key. New keys keep reads short, and test inserts as well as updates."""
 GROUPS_PER_SECOND: Final = 10
-"""Transactions start in groups, since short ones would otherwise hardly ever overlap."""
+"""The rate of groups of transactions. They start together, as short ones would rarely overlap."""
 KEYS_PER_READ: Final = 50
 """How many keys one final read covers. etcd allows 128 operations in a transaction."""
 KEYS_PER_RUN: Final = 1_000_000

@@ -33,14 +33,14 @@ LEASE_SHARE: Final = 0.8
 LINGER_SECONDS: Final = 2.0
 """The lock is held for so long after a fault, as a killed pod is not seen to be down at once."""
 ANNOUNCED_SECONDS: Final = 5.0
-"""A fault that was announced begins within this time, or never."""
+"""How long after its announcement a fault can still begin."""
 HOLDER_SECONDS: Final = 1.0
 """How long a fault waits for the lock to get a holder."""
 ORPHAN_SECONDS: Final = 30.0
 """How long the lock may stay with a client that is gone, if its lease is not known."""
 POLL_SECONDS: Final = 0.01
 EXPIRY_JITTER_SECONDS: Final = 1.0
-"""Many services count leases in whole seconds, so one can end so much sooner than another."""
+"""How much leases may differ in length, since many services count them in whole seconds."""
 FINAL_TURNS: Final = 6
 """How often the lock is passed on at the end, as a run full of faults has few such changes."""
 

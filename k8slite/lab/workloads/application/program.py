@@ -16,12 +16,12 @@ __all__ = ["Crash", "Misbehaviour", "Program", "Silence", "Stray", "Surplus"]
 
 LINE_BYTES_MAX: Final = 1 << 16
 VALUE_BYTES_MAX: Final = 48 << 20
-"""A line of the journal holds the final read of a set, and may have 64 MiB."""
+"""The longest answer with a value. It must fit a line of the journal, which may have 64 MiB."""
 CHUNK_BYTES: Final = 1 << 16
 ERRORS_BYTES_MAX: Final = 4096
 ERRORS_LINES_MAX: Final = 15
 ERRORS_PAUSE_SECONDS: Final = 0.005
-"""A program that floods its standard error is slowed down, rather than the runner."""
+"""The pause between reads of standard error, so a flood slows the program and not the runner."""
 QUOTE_LENGTH_MAX: Final = 120
 EXIT_SECONDS: Final = 1.0
 STOP_SECONDS: Final = 5.0

@@ -29,7 +29,7 @@ WRITES: Final = 0.3
 """The shares of reads and of writes among the operations. The rest are compare-and-set."""
 CALLS_PER_KEY: Final = 100
 UNKNOWN_WEIGHT: Final = 20
-"""A write that may take effect at any time makes the search as hard as so many calls do."""
+"""How many calls a write with an unknown outcome counts for, as it makes the search harder."""
 
 
 @attrs.frozen(kw_only=True)

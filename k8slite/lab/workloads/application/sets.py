@@ -24,7 +24,7 @@ __all__ = ["SetLoad"]
 
 READ: Final = Operation("read", returns=protocol.elements)
 READ_SECONDS: Final = 15.0
-"""Reading the whole set may take longer than adding to it."""
+"""The time allowed for reading the whole set, which may take longer than adding to it."""
 SERVED_SECONDS: Final = 3.0
 ROUND_SECONDS: Final = 1.0
 FIRST_ROUND_SECONDS: Final = 0.25

@@ -38,7 +38,7 @@ Tell = Callable[[str], None]
 REMOVE_SECONDS: Final = 30.0
 HEALTHY_SECONDS: Final = 10.0
 RUNS_PER_CLUSTER_MAX: Final = 100
-"""A new cluster after so many runs keeps its logs and the images of variants from piling up."""
+"""The most runs on one cluster, so that its logs and the images of variants do not pile up."""
 
 
 @attrs.define

@@ -43,7 +43,7 @@ ROUNDS_MAX: Final = 5
 STOPS_MAX: Final = 500
 """How many stops are handled in a row, so that requests and renewals get their turn."""
 ERROR_NANOSECONDS_MAX: Final = 200_000
-"""A greater error means that a thread lost the processor between its two readings."""
+"""The largest error of a measured skew. With more, the thread was preempted between readings."""
 PROGRAMS_MAX: Final = 10
 NO_PTRACE: Final = (
     "the kernel does not allow ptrace on it: that needs CAP_SYS_PTRACE or "

@@ -25,7 +25,7 @@ __all__ = ["FilesOfPod", "VolumeFile"]
 DEPTH_MAX: Final = 64
 CHUNK_BYTES: Final = 1 << 20
 ONLY_NAME: Final = os.O_PATH | os.O_NOFOLLOW
-"""Opens what a name is, also a link, without effect on a device or a pipe."""
+"""The flags that open only a name: no link is followed, and no device or pipe is affected."""
 
 
 class VolumeFile(NamedTuple):

@@ -31,7 +31,7 @@ __all__ = ["Restarts"]
 
 PING_SECONDS: Final = 5.0
 WAIT_SECONDS: Final = 34.0
-"""More than the default grace period, and less than the supervisor waits for a fault to begin."""
+"""The wait for a shutdown: more than the default grace period, less than the supervisor waits."""
 
 
 class Restarts(PodMechanism[ShutDown]):

@@ -13,7 +13,7 @@ QUEUE_SECONDS: Final = 0.5
 QUEUE_BYTES_MIN: Final = 16 * 1024
 """By default, a limited link queues what it carries in QUEUE_SECONDS, but at least this."""
 MTU: Final = 1500
-"""A larger packet stands for several, which the kernel has not yet split."""
+"""The size of a packet on the link. A larger one stands for several that are not split yet."""
 
 
 class PacketShaper:
