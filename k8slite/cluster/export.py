@@ -61,7 +61,7 @@ BEGINNINGS: Final = {
 }
 """How the files of an export begin, by their names."""
 COPY_SECONDS: Final = 2.0
-"""A copy of a directory gives its files new times, in any order."""
+"""The tolerance for the times of an export's files, which a copy renews in any order."""
 
 
 class CannotExport(Exception):

@@ -41,7 +41,7 @@ __all__ = ["LiveCluster", "open_cluster"]
 T = TypeVar("T")
 
 SUPERVISOR_SECONDS: Final = 300.0
-"""An API server may take a minute to finish its requests before it stops."""
+"""The timeout of a step. An API server may take a minute to finish its requests and stop."""
 STORE_SECONDS: Final = 5.0
 API_SECONDS: Final = 15.0
 CONFIGURE_SECONDS: Final = 60.0

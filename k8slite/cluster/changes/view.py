@@ -16,7 +16,7 @@ from k8slite.cluster.store.advice import cause_of
 __all__ = ["Node", "Process", "View", "view_of"]
 
 LAG_ENTRIES_MAX: Final = 500
-"""A member that is this close to the leader has caught up. Their answers are not simultaneous."""
+"""How far a member may trail the leader and count as caught up, as they are not asked at once."""
 
 
 @attrs.frozen(kw_only=True)

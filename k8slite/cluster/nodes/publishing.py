@@ -34,7 +34,7 @@ from raftkv.base.host import Address
 __all__ = ["Objects", "destinations", "relay_ports"]
 
 PAUSE_SECONDS: Final = 0.1
-"""Changes of objects gather for this long."""
+"""The least pause between two updates of the relays, in which changes of objects gather."""
 MESSAGE_BYTES: Final = 1024
 
 
