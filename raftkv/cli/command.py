@@ -16,6 +16,7 @@ import trio
 from raftkv.base.version import VERSION
 from raftkv.cli import (
     bench,
+    completion,
     data,
     hashing,
     locks,
@@ -87,13 +88,16 @@ def build_parser() -> argparse.ArgumentParser:
     recovery.add_command(commands)
     plan.add_command(commands)
     bench.add_command(commands)
+    completion.add_command(commands)
     return parser
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run one command. Returns the exit code."""
     try:
-        arguments = build_parser().parse_args(argv)
+        parser = build_parser()
+        completion.answer_if_asked(parser)
+        arguments = parser.parse_args(argv)
         code: int = arguments.run(arguments)
         sys.stdout.flush()
         return code
