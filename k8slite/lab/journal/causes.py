@@ -1,14 +1,14 @@
-"""Tells the typed cause of a record, also in journals from before records had one. Pure."""
+"""Tells the typed cause or kind of a record, also in journals from before it had one. Pure."""
 
 from __future__ import annotations
 
 import re
 from typing import Final
 
-from k8slite.lab.journal.records import Health, Step, Unsent, WorkloadState
+from k8slite.lab.journal.records import FaultStarted, Health, Record, Step, Unsent, WorkloadState
 from k8slite.lab.journal.verdict import Cause
 
-__all__ = ["cause_of"]
+__all__ = ["cause_of", "up_to_date"]
 
 _FORMER_WORDS: Final = {
     Cause.BAD_CLIENT: r"the client of \S+ beside \S+ (answered|printed|cannot be started)",
@@ -28,3 +28,15 @@ def cause_of(record: Step | Health | WorkloadState | Unsent) -> Cause | None:
     else:
         text = record.problem if isinstance(record, WorkloadState) else record.error
     return next((cause for cause, words in _FORMER_WORDS.items() if re.search(words, text)), None)
+
+
+def up_to_date(record: Record) -> Record:
+    """The record as a run would write it today, for views.
+
+    Older journals have no `kind` for a wait, and say "for inf" of a fault without an end.
+    """
+    if isinstance(record, Step) and not record.kind and record.text.startswith("wait "):
+        return record._replace(kind="sleep" if re.match(r"wait \d", record.text) else "wait")
+    if isinstance(record, FaultStarted):
+        return record._replace(text=re.sub(r" for inf\b", "", record.text))
+    return record

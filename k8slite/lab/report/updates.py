@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from k8slite.lab import journal as records
 from k8slite.lab.journal import Journal, LogLine, Member, Record
+from k8slite.lab.journal.causes import up_to_date
 from k8slite.lab.journal.verdict import Failover, Verdict
 from k8slite.lab.report.calls import Lanes
 from k8slite.lab.report.requests import Requests
@@ -46,7 +47,7 @@ def record_json(record: Record) -> dict[str, Any]:
     """Encode a record as the journal does, without what no view shows."""
     return {
         name: value[:TEXT_LENGTH_MAX] if isinstance(value, str) else value
-        for name, value in records.to_json(record).items()
+        for name, value in records.to_json(up_to_date(record)).items()
         if name not in _UNUSED_FIELDS
     }
 

@@ -1,0 +1,110 @@
+"""Files that commit 464416b3 wrote open, and mean what they did.
+
+| In the archive | From |
+|---|---|
+| `old/`, `description.yaml`, `backup-2.tar` | a cluster with a token file and a node `big` |
+| `report/` | a run with six loads, of which `lossy` and `stale` had a broken client |
+| `joined` | a member that joined a store |
+
+The keys in the backup protect nothing. Its certificate authority expires in 2036.
+"""
+
+import json
+import shutil
+import tarfile
+from pathlib import Path
+
+import pytest
+import yaml
+
+from k8slite.cli.main import main
+from k8slite.cluster import config_files
+from k8slite.cluster.layout import Layout
+from k8slite.cluster.options.description import document_of
+from k8slite.lab.checkers import judge
+from k8slite.lab.journal import read_journal
+from k8slite.lab.report.updates import whole_run
+from raftkv.cli.joining import read_joined
+from tests.k8slite.cluster.real import cluster
+from tests.ports import free_port
+
+
+@pytest.fixture(scope="module")
+def old(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("released")
+    with tarfile.open(Path(__file__).parent / "release/data-of-464416b3.tar.xz") as archive:
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)
+        archive.extractall(directory)
+    return directory
+
+
+def results_then(old):
+    checks = json.loads((old / "report/verdict.json").read_text())["checks"]
+    return {check["name"]: check["result"] for check in checks}
+
+
+@pytest.mark.parametrize(
+    ("load", "workload"),
+    [
+        ("stale", "register"),
+        ("lossy", "set"),
+        *((k, k) for k in ("register", "set", "queue", "lock")),
+    ],
+)
+def test_an_exported_history_has_the_result_of_its_run(old, capsys, load, workload):
+    file = str(old / f"report/history-{load}.jsonl")
+    main(["chaos", "check", "--workload", workload, file, "-o", "json"])
+    assert json.loads(capsys.readouterr().out)["result"] == results_then(old)[load]
+
+
+def test_a_journal_keeps_its_results_and_is_drawn_as_a_new_one(old):
+    journal = read_journal(old / "report/journal.jsonl")
+    verdict = judge(journal)
+    assert not journal.holes
+    assert {check.name: check.result for check in verdict.checks} == results_then(old)
+    drawn = {each.get("text"): each.get("kind") for each in whole_run(journal, verdict)["records"]}
+    assert drawn["wait 3s"] == "sleep"
+    assert drawn["wait until pod/db Ready"] == "wait"
+    assert drawn["pause scheduler-1"] == "pause"
+
+
+def test_a_member_knows_what_it_has_joined(old):
+    assert read_joined(str(old)) == ("raftkv", 2, "m2", "127.0.0.1:2381")
+
+
+def test_a_directory_has_its_description_and_its_saved_configuration(old):
+    layout = Layout(old / "old")
+    spec, _ = layout.read()
+    assert document_of(spec) == yaml.safe_load((old / "description.yaml").read_text())
+    saved = config_files.in_use(layout, spec)["token_auth_file"]["apiserver-1"]
+    assert saved.data.startswith(b"not-a-secret,ada,")
+
+
+def assert_whole(made):
+    assert made.get("/api/v1/namespaces/default/configmaps/from-format-2")["kind"] == "ConfigMap"
+    assert made.get("/api/v1/nodes/big")["status"]["capacity"]["cpu"] == "16"
+
+
+@pytest.mark.long
+@pytest.mark.machine
+def test_a_directory_starts_and_takes_its_description(old, tmp_path):
+    (tokens := tmp_path / "tokens.csv").write_text("not-a-secret,ada,1\n")
+    with cluster(tmp_path, "old") as made:
+        shutil.copytree(old / "old", made.layout.root, dirs_exist_ok=True)
+        # The token file and the port were those of another machine.
+        stored = json.loads((file := made.layout.root / "cluster.json").read_text())
+        stored["spec"]["token_auth_file"], stored["place"]["port"] = str(tokens), free_port()
+        file.write_text(json.dumps(stored))
+        made.must("start")
+        description = str(old / "description.yaml")
+        made.must("up", "--detach", "--config", description, "--token-auth-file", str(tokens))
+        assert_whole(made)
+
+
+@pytest.mark.long
+@pytest.mark.machine
+def test_a_backup_is_restored(old, tmp_path):
+    with cluster(tmp_path, "restored") as made:
+        made.must("restore", str(old / "backup-2.tar"))
+        assert_whole(made)
+        assert Path(made.layout.read()[0].token_auth_file).read_text().startswith("not-a-secret")
