@@ -1,0 +1,56 @@
+# Chaos tests in GitHub Actions: a scenario for each change, and a search every night.
+# Copy this file to .github/workflows/chaos.yaml, and set the first two values under `env`.
+name: chaos
+on:
+  push: {branches: [main]}
+  pull_request:
+  schedule: [{cron: "17 2 * * *"}]
+  workflow_dispatch:
+permissions: {contents: read}
+env:
+  # k8slite is not on PyPI: give the URL of its repository with a tag, or that of a wheel.
+  K8SLITE_URL: git+https://github.com/OWNER/k8slite@v1.0.0
+  # A file of your repository, such as chaos/app.yaml, or a scenario that ships with k8slite.
+  SCENARIO: leader-kill
+  SEARCH_FOR: 30m
+jobs:
+  chaos:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+    - uses: actions/checkout@v5
+    - uses: actions/setup-python@v6
+      with: {python-version: "3.12"}
+    - name: Install what containers need
+      run: |
+        sudo apt-get update
+        sudo apt-get install -y iptables nftables busybox-static
+        # Docker brings runc, and its package conflicts with Ubuntu's.
+        command -v runc || sudo apt-get install -y runc
+    - name: Install k8slite
+      run: python -m pip install "k8slite[kubectl,clients] @ $K8SLITE_URL"
+    # As root, since Ubuntu restricts the user namespaces in which others would get containers.
+    # With --simulate, neither sudo nor the packages are needed. Any verdict but a pass fails the
+    # step. Runners are shared machines, so leave room in a scenario's limits on time.
+    - name: Run the scenario
+      id: scenario
+      run: sudo env "PATH=$PATH" k8slite chaos run "$SCENARIO" --report reports/scenario
+    - name: Search for a failure
+      if: >-
+        !cancelled() && steps.scenario.outcome != 'skipped' &&
+        (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch')
+      run: >-
+        sudo env "PATH=$PATH" k8slite chaos search "$SCENARIO"
+        --for "$SEARCH_FOR" --seed "$GITHUB_RUN_NUMBER" --report reports/search
+    - name: Hand the reports to the runner's user
+      if: always()
+      run: if [ -d reports ]; then sudo chown -R "$(id -u):$(id -g)" reports; fi
+    # Each has a report.html. `k8slite chaos run search/failure.yaml` repeats a finding.
+    - name: Keep the reports
+      if: always()
+      uses: actions/upload-artifact@v6
+      with: {name: chaos-reports, path: reports}
+    - name: Show the checks in the job's summary
+      if: always() && hashFiles('reports/*/junit.xml') != ''
+      uses: test-summary/action@v2
+      with: {paths: reports/*/junit.xml}
