@@ -53,7 +53,7 @@ class World(Protocol):
 
     @property
     def kind(self) -> str:
-        """`processes` or `simulation`."""
+        """The kind of the cluster: `processes`, `light` or `simulation`."""
         ...
 
     @property

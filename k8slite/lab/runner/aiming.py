@@ -68,7 +68,7 @@ def aimed(
 
 
 def _divided(fault: Fault) -> AppPods | None:
-    """The application that a shape divides by its leader. In a ring, all pods are alike."""
+    """The application if a `majority` or `bridge` partition divides it by its leader."""
     if not isinstance(fault, Partition) or fault.shape not in ("majority", "bridge"):
         return None
     target = fault.target

@@ -67,7 +67,7 @@ class LightCluster(ServedCluster):
     if not TYPE_CHECKING:
 
         def __getattr__(self, name: str) -> Any:
-            """Calling a fault that only real processes have tells the caller how to get them."""
+            """For a fault that needs real processes, a method whose error says how to get them."""
             is_method = not name.startswith("_") and name in vars(FaultMethods)
             return (
                 vars(FaultMethods)[name].__get__(self) if is_method else super().__getattr__(name)

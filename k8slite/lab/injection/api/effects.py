@@ -131,7 +131,7 @@ async def answered(
 
 
 def _is_effect(event: Event, seen: ApiRequest, answered_with: Obj) -> bool:
-    """Whether an event during a write is its effect, and not that of another client's."""
+    """Whether an event that came during a write was caused by that write, and no other."""
     entry = event.entry
     if entry.namespace != seen.namespace or seen.name not in ("", entry.name):
         return False

@@ -238,7 +238,7 @@ def _reset(sock: socket.socket) -> None:
 
 @contextlib.contextmanager
 def _mount_point(path: str) -> Iterator[None]:
-    """Keep an empty directory on the machine. The last program that needs it removes it."""
+    """Keep an empty directory to mount on during the block. Its last user removes it."""
     while True:
         with contextlib.suppress(FileExistsError):
             os.mkdir(path)
