@@ -105,7 +105,7 @@ class View:
 
     @property
     def leader(self) -> Process | None:
-        """The leader of the store. One that was just deposed has a lower term."""
+        """The member that leads the store in the highest term, or None."""
         leaders = [member for member in self.members if member.leads]
         return max(leaders, key=lambda member: member.status["term"], default=None)
 
