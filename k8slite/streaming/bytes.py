@@ -45,9 +45,11 @@ class ByteStream:
         self,
         receive: Callable[[], Awaitable[bytes]],
         send: Callable[[bytes], Awaitable[None]],
+        send_eof: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
         self._receive = receive
         self._send = send
+        self._send_eof = send_eof
         self._turn = trio.StrictFIFOLock()
         self.used_at = trio.current_time()
 
@@ -62,7 +64,9 @@ class ByteStream:
                 return data
             return bytes(await stream.receive_some(READ_BYTES))
 
-        return ByteStream(receive, stream.send_all)
+        # TLS in trio cannot close one direction, but the connection below it can.
+        transport = getattr(stream, "transport_stream", stream)
+        return ByteStream(receive, stream.send_all, getattr(transport, "send_eof", None))
 
     async def receive(self) -> bytes:
         """Receive data; b"" if the peer has closed the connection."""
@@ -78,6 +82,13 @@ class ByteStream:
                 await self._send(data)
             except BROKEN as error:
                 raise HangUp(str(error)) from None
+
+    async def send_eof(self) -> None:
+        """Tell the peer that no more data will come, if the connection can do that."""
+        if self._send_eof is not None:
+            async with self._turn:
+                with contextlib.suppress(*BROKEN):
+                    await self._send_eof()
 
     def touch(self) -> None:
         """Reset the idle timer (keepalives do not)."""
@@ -112,6 +123,7 @@ async def relay(client: ByteStream, server: ByteStream) -> None:
         try:
             while data := await server.receive():
                 await client.send(data)
+            await client.send_eof()  # an HTTP response without a length ends only with this
             nursery.cancel_scope.deadline = trio.current_time() + LINGER_SECONDS
         except HangUp:
             nursery.cancel_scope.cancel()
