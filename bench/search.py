@@ -65,7 +65,7 @@ def measure(name: str, searches: int, place: Path) -> list[str]:
     return [
         name,
         f"{len(failing)} of {len(results)}",
-        ", ".join(f"{sum(each.seconds for each in part.trials):.0f}s" for part in failing),
+        ", ".join(f"{sum(each.elapsed for each in part.trials):.0f}s" for part in failing),
         ", ".join(str(len(each.best.schedule.faults)) for each in failures),
         ", ".join("{}/{}".format(*each.rate()) for each in failures),
         f"{statistics.mean(each.trials_per_minute for each in results):.1f}",

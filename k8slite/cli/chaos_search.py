@@ -71,6 +71,8 @@ def add_commands(actions: Any) -> None:
     add("--spare-none", action="store_true", help=words)
     words = "run part K of N; `chaos report` merges their directories"
     add("--shard", metavar="K/N", type=shard_of, default=(1, 1), help=words)
+    words = "trials at once, each on its own cluster (default: as many as the machine bears)"
+    add("-j", "--jobs", metavar="N", type=whole_number, help=words)
     where = parser.add_mutually_exclusive_group()
     where.add_argument("--simulate", action="store_true", help="run on virtual time")
     where.add_argument("--name", metavar="CLUSTER", help="use this running cluster")
@@ -95,6 +97,7 @@ def _run(arguments: argparse.Namespace) -> int:
             faults=arguments.faults,
             spare_majority=not arguments.spare_none,
             shard=arguments.shard,
+            jobs=arguments.jobs,
             simulate=arguments.simulate,
             name=arguments.name,
             parameters=dict(arguments.set or ()),

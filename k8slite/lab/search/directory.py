@@ -17,16 +17,17 @@ from k8slite.lab.report.directory import report_files
 from k8slite.lab.report.results import write_junit
 from k8slite.lab.search.page import search_page
 from k8slite.lab.search.results import Part, SearchResult
+from raftkv.base.version import VERSION
 
 __all__ = ["STATE", "merge", "parts_in", "read_part", "save_part", "write_reports"]
 
 STATE: Final = "search.json"
-VERSION: Final = 1
+FORMAT: Final = 1
 
 
 def save_part(part: Part, directory: Path) -> None:
     """Replace the state as a whole. Raises OSError."""
-    state = {"kind": "Search", "version": VERSION, **attrs.asdict(part)}
+    state = {"kind": "Search", "version": FORMAT, "k8slite": VERSION, **attrs.asdict(part)}
     report_files(directory).write(STATE, json.dumps(state, separators=(",", ":")) + "\n")
 
 
@@ -35,7 +36,7 @@ def read_part(directory: Path) -> Part:
     path = directory / STATE
     try:
         state = json.loads(path.read_bytes())
-        if (state["kind"], state["version"]) == ("Search", VERSION):
+        if (state["kind"], state["version"]) == ("Search", FORMAT):
             part: Part = _read(Part, state)
             return part
     except OSError as error:

@@ -141,8 +141,10 @@ class Experience:
         return times[(len(times) - 1) // 2] if times else None
 
 
-def generate(space: Space, experience: Experience, rng: random.Random) -> Schedule:
-    """The next schedule. It has no faults if none can hit anything."""
+def generate(
+    space: Space, experience: Experience, rng: random.Random, pending: Sequence[Schedule] = ()
+) -> Schedule:
+    """The schedule to run beside the `pending` ones. It has no faults if none can hit anything."""
     futile = experience.futile()
     groups = [
         attrs.evolve(group, size=experience.sizes.get(group.name, group.size))
@@ -156,10 +158,13 @@ def generate(space: Space, experience: Experience, rng: random.Random) -> Schedu
     ]
     swarm = _swarm(dict.fromkeys(kind for kind, _ in choices), rng)
     choices = [(kind, group) for kind, group in choices if kind in swarm]
-    count = experience.trials
+    count = experience.trials + len(pending)
     length = LENGTHS[count] if count < len(LENGTHS) else rng.randint(LENGTHS[-1], LENGTH_MAX)
     faults: list[PlannedFault] = []
     tried, seconds = Counter(experience.tried), 0.0
+    for others in (each.faults for each in pending):
+        for index, fault in enumerate(others):
+            tried.update(feature for feature, _ in _features(others[:index], fault))
 
     def longer(kind: str, group: Group) -> list[PlannedFault]:
         """The schedule with one more fault, which begins at a time that is drawn too."""

@@ -46,7 +46,7 @@ def _banner(result: SearchResult) -> Html:
         (f"{first.unit.capitalize()}s", f"{len(result.trials):,}"),
         ("Without a result", f"{counts[Result.INCONCLUSIVE] + counts[Result.ERROR]:,}"),
         ("Changes of leaders", f"{result.elections:,}"),
-        ("Time", seconds(sum(each.seconds for part in result.parts for each in part.trials))),
+        ("Time", seconds(result.seconds)),
     ]
     known += [("Seed", str(first.seed))] * (first.unit == "trial")
     known += [("Shards", f"{len(result.parts)} of {first.shard[1]}")] * (first.shard[1] > 1)

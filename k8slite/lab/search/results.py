@@ -15,6 +15,7 @@ from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict, Violati
 from k8slite.lab.search.schedule import WORDS_FAULTS_MAX
 from k8slite.lab.search.shrinker import Failure
 from k8slite.lab.search.trials import Trial
+from raftkv.base.version import VERSION
 
 __all__ = ["Part", "SearchResult", "finding_words"]
 
@@ -181,9 +182,14 @@ class SearchResult:
         return list(dict.fromkeys(text for part in self.parts for text in part.left_out))
 
     @property
+    def seconds(self) -> float:
+        """How long the parts have searched in all, without shrinking."""
+        return sum(trial.elapsed for part in self.parts for trial in part.trials)
+
+    @property
     def trials_per_minute(self) -> float:
-        """For one process."""
-        return 60 * len(self.trials) / (sum(each.seconds for each in self.trials) or 1.0)
+        """The speed of one shard."""
+        return 60 * len(self.trials) / (sum(each.elapsed for each in self.trials) or 1.0)
 
     def verdict(self) -> Verdict:
         """The search as the verdict of one run, for JUnit. Only the whole can be inconclusive."""
@@ -195,14 +201,14 @@ class SearchResult:
             text = "; ".join(filter(None, (trial.reason, trial.schedule.words(trial.pods))))
             result = trial.result if is_clear else Result.SKIPPED
             checks.append(Check(f"{unit} {trial.number}", result, text))
-        seconds = sum(trial.seconds for part in self.parts for trial in part.trials)
         world = "simulation" if self.parts[0].is_simulated else "processes"
-        return Verdict(self.name, checks, (), seconds, world, self.parts[0].seed)
+        return Verdict(self.name, checks, (), self.seconds, world, self.parts[0].seed)
 
     def to_json(self) -> dict[str, Any]:
         """What `-o json` prints."""
         failure = self.failing[0].failure if self.failing else None
         return {
+            "k8slite": VERSION,
             "name": self.name,
             "result": self.result.value,
             "exitCode": self.exit_code,

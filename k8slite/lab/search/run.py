@@ -5,12 +5,12 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import io
+import itertools
 import json
 import math
 import random
 import secrets
 import shlex
-import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
@@ -21,7 +21,7 @@ from k8slite.grammar.documents import BadFile
 from k8slite.grammar.fields import Invalid, unknown
 from k8slite.lab.base.table import extended
 from k8slite.lab.checkers import judge
-from k8slite.lab.experiments.experiment import Experiment, directory_names, plan, problem_of
+from k8slite.lab.experiments.experiment import Experiment, directory_names, plan
 from k8slite.lab.experiments.progress import several
 from k8slite.lab.journal import Record, read_journal
 from k8slite.lab.journal.codec import encode
@@ -38,10 +38,16 @@ from k8slite.lab.search.failure_file import failure_file, secret_parameters
 from k8slite.lab.search.generator import FAIR, KINDS, Experience, generate
 from k8slite.lab.search.results import Part, SearchResult, finding_words
 from k8slite.lab.search.schedule import WORDS_FAULTS_MAX, Schedule
-from k8slite.lab.search.shrinker import Failure, shrink
-from k8slite.lab.search.subject import Subject, holds_under_any_faults, limits_of, subject_of
+from k8slite.lab.search.shrinker import Failure, Shrinker
+from k8slite.lab.search.subject import (
+    Subject,
+    holds_under_any_faults,
+    jobs_of,
+    limits_of,
+    subject_of,
+)
 from k8slite.lab.search.trials import Trial, trial_of
-from k8slite.lab.world import WorldError
+from k8slite.lab.search.workers import Workers
 from k8slite.lab.worlds.processes.series import Series
 
 __all__ = ["Progress", "Search", "identity_of", "plan_search", "search_scenario"]
@@ -61,11 +67,8 @@ class Progress:
     def say(self, text: str) -> None:
         """Something has happened."""
 
-    def begin(self, text: str) -> None:
-        """A run begins."""
-
-    def __call__(self, record: Record) -> None:
-        """The run has written a record."""
+    def waiting(self, runs: Sequence[str]) -> None:
+        """These runs go on. It is called about twice a second."""
 
 
 def identity_of(scenario: Scenario, *flags: object) -> str:
@@ -86,6 +89,8 @@ class Search:
     base: str
     """How `failure.yaml` names the user's scenario."""
     has_cut_expect: bool
+    jobs: tuple[int, int]
+    """How many trials run at once, at least and at most."""
     directory: Path
     part: Part
     _progress: Progress = attrs.field(factory=Progress, init=False)
@@ -117,10 +122,15 @@ class Search:
             from k8slite.lab.worlds.simulation.world import warm_up
 
             warm_up()
-        with Series(disks=self.subject.needs_disks) as series:
+        least, most = self.jobs
+        workers = Workers(
+            self._perform, least, most, self.subject.needs_disks, self.part.is_simulated
+        )
+        with contextlib.closing(workers):
             try:
-                self._search(series, seconds, trials)
-                self._shrink(series, shrink_seconds)
+                self._search(workers, seconds, trials)
+                workers.cancel()
+                self._shrink(workers, shrink_seconds)
             except KeyboardInterrupt:
                 if self.part.failure is None:
                     self._save()
@@ -130,104 +140,113 @@ class Search:
             write_reports(self.result, self.directory)
         return self.result
 
-    def _search(self, series: Series, seconds: float, most: float) -> None:
-        (shard, shards), seed = self.part.shard, self.part.seed
+    def _search(self, workers: Workers, seconds: float, most: float) -> None:
+        def label(trial: Trial) -> str:
+            return f"trial {trial.number}" if trial.number else "the run without faults"
+
         while not (self.part.failure or self.part.problem):
-            done, count = self.part.trials, self._experience.trials
-            if done and (sum(each.seconds for each in done) >= seconds or count >= most):
+            while len(pending := workers.pending) < workers.width:
+                if (planned := self._next(pending, seconds, most)) is None:
+                    break
+                workers.start(planned, frozenset(self._states))
+            if not workers.pending:
                 return
-            # The system must first show that it works without any fault.
-            is_proven = any(each.pods or each.result is Result.PASS for each in done)
-            number = count * shards + shard if is_proven else 0
-            rng = random.Random(f"search {seed} {number}")
-            schedule = generate(self.subject.space, self._experience, rng) if number else NO_FAULTS
-            if number and not schedule.faults:
-                self._save(problem="no fault can hit it; see what is left out")
-                return
-            label = f"trial {number}" if number else "the run without faults"
-            planned = Trial(
-                number=number, seed=rng.randrange(10**6), schedule=schedule, result=Result.ERROR
-            )
-            trial = self._run(series, planned, label)
+            trial = self._wait(workers, label)
             self._learn(trial)
-            self._save(trials=(*done, trial), problem=_problem((*done, trial)))
+            done = (*self.part.trials, trial)
+            self._save(trials=done, problem=_problem(done))
             if trial.result is Result.FAIL:
                 self._keep(Failure(trial, trial))
 
-    def _shrink(self, series: Series, seconds: float) -> None:
+    def _next(self, pending: Sequence[Trial], seconds: float, most: float) -> Trial | None:
+        """The trial to run beside the pending ones, or None if no other may begin."""
+        done, (shard, shards) = self.part.trials, self.part.shard
+        count = self._experience.trials + len(pending)
+        if done and (self.result.seconds >= seconds or count >= most):
+            return None
+        # The system must first show that it works without any fault.
+        is_proven = any(each.pods or each.result is Result.PASS for each in done)
+        if pending and not is_proven:
+            return None
+        taken = {each.number for each in (*done, *pending)}
+        number = next(n for n in itertools.count(shard, shards) if n not in taken) * is_proven
+        rng, schedule = random.Random(f"search {self.part.seed} {number}"), NO_FAULTS
+        if number:
+            others = [each.schedule for each in pending]
+            schedule = generate(self.subject.space, self._experience, rng, others)
+            if not schedule.faults:
+                self._save(problem="" if pending else "no fault can hit it; see what is left out")
+                return None
+        seed = rng.randrange(10**6)
+        return Trial(number=number, seed=seed, schedule=schedule, result=Result.ERROR)
+
+    def _shrink(self, workers: Workers, seconds: float) -> None:
         if (failure := self.part.failure) is None:
             return
         elects = {group.name: group.has_leader for group in self.subject.space.groups}
-
-        def run(schedule: Schedule) -> Trial:
-            planned = Trial(
-                number=failure.first.number,
-                seed=failure.first.seed,
-                schedule=schedule,
-                result=Result.ERROR,
-            )
-            is_best = self.part.failure is not None and schedule == self.part.failure.best.schedule
-            count = several(len(schedule.faults), "fault")
-            return self._run(series, planned, f"  {'again' if is_best else 'a try'} with {count}")
-
-        simulated = self.part.is_simulated
-        done = shrink(
-            failure,
-            run,
-            seconds,
-            elects=elects.__getitem__,
-            is_repeatable=simulated,
-            tell=self._keep,
+        shrinker = Shrinker(seconds, elects.__getitem__)
+        if self.part.is_simulated:
+            shrinker = attrs.evolve(shrinker, confirmations=1)
+        first = failure.first
+        planned = Trial(
+            number=first.number, seed=first.seed, schedule=NO_FAULTS, result=Result.ERROR
         )
-        self._keep(done)
-        before, after = (len(each.schedule.faults) for each in (done.first, done.best))
+
+        def label(trial: Trial) -> str:
+            is_best = trial.schedule == failure.best.schedule
+            count = several(len(trial.schedule.faults), "fault")
+            return f"  {'again' if is_best else 'a try'} with {count}"
+
+        while True:
+            while len(pending := [each.schedule for each in workers.pending]) < workers.width:
+                if (schedule := shrinker.next(failure, pending, workers.width)) is None:
+                    break
+                workers.start(attrs.evolve(planned, schedule=schedule), frozenset())
+            if not workers.pending:
+                break
+            failure = self._keep(shrinker.after(failure, self._wait(workers, label)))
+        before, after = (len(each.schedule.faults) for each in (first, failure.best))
         self._progress.say(f"shrinking: {several(before, 'fault')} -> {after}")
 
     def _learn(self, trial: Trial) -> None:
         self._experience.learn(trial)
         self._states.update(trial.states[: max(0, STATES_MAX - len(self._states))])
 
-    def _run(self, series: Series, planned: Trial, label: str) -> Trial:
-        """Run one schedule. Raises KeyboardInterrupt, and Invalid for a mistake in the scenario."""
-        words = planned.schedule.words(self._experience.sizes.items())
-        if len(planned.schedule.faults) > WORDS_FAULTS_MAX:
-            kinds = dict.fromkeys(each.kind for each in planned.schedule.faults)
-            words = f"{len(planned.schedule.faults)} faults ({', '.join(kinds)})"
-        self._progress.begin(f"{label}: {words}".removesuffix(": "))
-        began, self._journal = time.monotonic(), b""
-        try:
-            if self.part.is_simulated:
-                from k8slite.lab.worlds.simulation.workers import in_parallel
+    def _wait(self, workers: Workers, label: Callable[[Trial], str]) -> Trial:
+        """The next run that ends. Raises Invalid for a mistake in the scenario."""
 
-                (done,) = in_parallel(lambda each: self._perform(series, each), [planned])
-            else:
-                done = self._perform(series, planned)
-            trial, self._journal = done
-        except (Invalid, BrokenPipeError):
-            raise
-        except Exception as error:  # a night's search must outlast one cluster that fails
-            trial = attrs.evolve(planned, reason=problem_of(error))
-            with contextlib.suppress(WorldError):
-                series.close()
-        trial = attrs.evolve(trial, seconds=round(time.monotonic() - began, 1))
+        def words(trial: Trial) -> str:
+            if len(faults := trial.schedule.faults) <= WORDS_FAULTS_MAX:
+                return trial.schedule.words(self._experience.sizes.items())
+            return f"{len(faults)} faults ({', '.join(dict.fromkeys(f.kind for f in faults))})"
+
+        running = [f"{label(e).strip()}: {words(e)}".removesuffix(": ") for e in workers.pending]
+        trial, self._journal = workers.wait(lambda: self._progress.waiting(running))
         verb = {"pass": "passes", "fail": "fails"}.get(trial.result, "shows nothing")
-        self._progress.say(f"{label} {verb}: {trial.reason or words}".removesuffix(": "))
+        line = f"{label(trial)} {verb}: {trial.reason or words(trial)}"
+        self._progress.say(line.removesuffix(": "))
         return trial
 
-    def _perform(self, series: Series, planned: Trial) -> tuple[Trial, bytes]:
-        """The trial, and its journal if it has failed."""
+    def _perform(
+        self, series: Series, planned: Trial, known: frozenset[int]
+    ) -> tuple[Trial, bytes]:
+        """In a worker: the trial, and its journal if it has failed."""
+        if not series.cluster_for(self.experiment.scenario):
+            self.experiment = self.experiment.with_seed(planned.seed)  # a new cluster, a new name
         scenario = attrs.evolve(self.experiment.scenario, steps=planned.schedule.steps())
         experiment = attrs.evolve(self.experiment, scenario=scenario, seed=planned.seed)
         journal = io.BytesIO()
-        listeners: list[Callable[[Record], object]] = [lambda each: journal.write(encode(each))]
-        listeners += [] if self.part.is_simulated else [self._progress]
-        outcome = experiment.run(None, listeners, series)  # type: ignore[arg-type]
+
+        def keep(record: Record) -> None:
+            journal.write(encode(record))
+
+        outcome = experiment.run(None, [keep], series)
         if outcome.is_interrupted:
             raise KeyboardInterrupt
-        trial = trial_of(planned, outcome.journal, outcome.verdict, self._states)
+        trial = trial_of(planned, outcome.journal, outcome.verdict, known)
         return trial, journal.getvalue() if trial.result is Result.FAIL else b""
 
-    def _keep(self, failure: Failure) -> None:
+    def _keep(self, failure: Failure) -> Failure:
         """Save a failure with its scenario, and with its report if the latest run is the best."""
         scenario, before = self.experiment.scenario, self.part.failure
         if before is None or before.best.schedule != failure.best.schedule:
@@ -238,6 +257,7 @@ class Search:
         text = failure_file(scenario, self.base, failure, sentence, self.has_cut_expect)
         report_files(self.directory).write(FILE, text)
         self._save(failure=failure, file=FILE)
+        return failure
 
     def _write_run(self) -> None:
         journal, place = read_journal(io.BytesIO(self._journal)), self.directory / RUN
@@ -274,6 +294,7 @@ def plan_search(
     faults: Sequence[str] = ("fair",),
     spare_majority: bool = True,
     shard: tuple[int, int] = (1, 1),
+    jobs: int | None = None,
     simulate: bool = False,
     name: str | None = None,
     parameters: Mapping[str, object] | None = None,
@@ -287,6 +308,8 @@ def plan_search(
             raise Invalid(unknown("fault", word, ["fair", *KINDS]))
     if not 1 <= shard[0] <= shard[1]:
         raise Invalid(f"there is no shard {shard[0]} of {shard[1]}: they count from 1")
+    if jobs is not None and (jobs < 1 or (name and jobs > 1)):
+        raise Invalid(f"--jobs must be {'1 with --name' if name else 'at least 1'}, not {jobs}")
     kinds = [kind for kind in KINDS if kind in faults or ("fair" in faults and kind in FAIR)]
     settings = {key: text_of(value) for key, value in (parameters or {}).items()}
     (written, document), *others = read_scenarios(file, settings=settings)
@@ -324,6 +347,7 @@ def plan_search(
         subject=subject._replace(left_out=(*subject.left_out, *notes)),
         base=path.stem if shipped().get(path.stem) == path else str(path.absolute()),
         has_cut_expect=bool(cut),
+        jobs=(jobs, jobs) if jobs else (1, jobs_of(experiment)),
         directory=directory,
         part=_continued(part, directory, seed is None, [load.name for load in scenario.loads]),
     )
@@ -356,6 +380,7 @@ def search_scenario(
     faults: Sequence[str] = ("fair",),
     spare_majority: bool = True,
     shard: tuple[int, int] = (1, 1),
+    jobs: int | None = None,
     simulate: bool = False,
     name: str | None = None,
     parameters: Mapping[str, object] | None = None,
@@ -374,6 +399,7 @@ def search_scenario(
         faults=faults,
         spare_majority=spare_majority,
         shard=shard,
+        jobs=jobs,
         simulate=simulate,
         name=name,
         parameters=parameters,

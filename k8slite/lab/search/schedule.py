@@ -119,6 +119,11 @@ class Schedule:
     lead: float
     faults: tuple[PlannedFault, ...] = ()
 
+    @property
+    def seconds(self) -> float:
+        """How long it lasts, without the waits for failovers."""
+        return self.lead + sum(each.gap for each in self.faults)
+
     def steps(self) -> tuple[s.Step, ...]:
         """The steps of an ordinary scenario."""
         referred = {each.same_as for each in self.faults}

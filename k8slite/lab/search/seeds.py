@@ -47,6 +47,7 @@ def run_shard(
             result=each.result,
             reason="" if each.result is Result.PASS else each.reason,
             seconds=each.duration,
+            elapsed=each.duration,
             failovers=tuple((change.role, change.total) for change in each.failovers),
         )
         for each in verdicts

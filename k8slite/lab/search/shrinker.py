@@ -6,20 +6,19 @@ is tried again as often as the rate of failures requires.
 
 from __future__ import annotations
 
-import contextlib
 import math
-from collections.abc import Callable, Iterator
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 import attrs
 
 from k8slite.lab.journal.verdict import Result
-from k8slite.lab.scenario.steps import planned_seconds
 from k8slite.lab.search.schedule import SHAPES, PlannedFault, Schedule
 from k8slite.lab.search.trials import Trial
 from k8slite.lab.worlds.simulation.shrinking import removals
 
-__all__ = ["Failure", "shrink", "tries_needed"]
+__all__ = ["Failure", "Shrinker", "tries_needed"]
 
 CONFIRMATIONS: Final = 5
 """So many runs of the result tell how often it fails."""
@@ -69,82 +68,67 @@ def tries_needed(failed: int, runs: int) -> int:
     return min(TRIES_MAX, math.ceil(math.log(MISS_CHANCE) / math.log(1 - failed / runs)))
 
 
-class _OutOfTime(Exception):
-    pass
+@attrs.frozen
+class Shrinker:
+    """Decides which schedule to run next, and what a run means. Several may run at once."""
 
-
-def shrink(
-    failure: Failure,
-    run: Callable[[Schedule], Trial],
-    seconds: float,
-    *,
-    elects: Callable[[str], bool] = lambda group: True,
-    is_repeatable: bool = False,
-    tell: Callable[[Failure], None] = lambda failure: None,
-) -> Failure:
-    """The failure with the smallest schedule that was found in this time, and its rate.
-
-    `elects` says whether a group has a leader. `tell` gets the state after each run.
-    """
-    shrinker = _Shrinker(failure, run, seconds, elects, 1 if is_repeatable else CONFIRMATIONS, tell)
-    with contextlib.suppress(_OutOfTime):
-        shrinker.reduce()
-    with contextlib.suppress(_OutOfTime):
-        shrinker.confirm()
-    return shrinker.failure
-
-
-@attrs.define
-class _Shrinker:
-    failure: Failure
-    run: Callable[[Schedule], Trial]
     seconds: float
-    elects: Callable[[str], bool]
-    confirmations: int
-    tell: Callable[[Failure], None]
+    """The time for all runs."""
+    elects: Callable[[str], bool] = lambda group: True
+    """Whether a group has a leader."""
+    confirmations: int = CONFIRMATIONS
 
-    def reduce(self) -> None:
-        tries = 1
-        while True:
-            smaller = (each for each in self._smaller() if self._runs_of(each) < tries)
-            if any(self._fails(each) for each in smaller):
-                continue
-            self.confirm()
-            if tries >= tries_needed(*self.failure.rate()):
-                break
-            tries += 1
-        self.failure = attrs.evolve(self.failure, is_minimal=True)
+    def next(self, failure: Failure, pending: Sequence[Schedule], width: int) -> Schedule | None:
+        """What to run beside the `pending` schedules, if `width` run at once. None: nothing."""
+        best = failure.best
+        left = self.seconds - sum(each.elapsed for each in failure.attempts)
+        rounds = math.ceil((self.confirmations - 1) / width)
+        reserve = min(rounds * best.seconds, CONFIRMING_SHARE * self.seconds)
+        for schedule in self._wanted(failure, pending):
+            saved = best.schedule.seconds - schedule.seconds
+            if left - reserve * (schedule != best.schedule) > max(best.seconds - saved, 0.0) / 2:
+                return schedule
+        return None
+
+    def after(self, failure: Failure, trial: Trial) -> Failure:
+        """The failure with one more run, which becomes the best if it fails and is no larger."""
+        failure = attrs.evolve(failure, attempts=(*failure.attempts, trial))
+        new, old = trial.schedule, failure.best.schedule
         # Shorter times are a comfort, and must not cost the failure its reliability.
-        while (shorter := _shortened(self.failure.best.schedule)) and not self._runs_of(shorter):
-            needed = min(2, self.confirmations)
-            if not all(self._fails(shorter, accept=n == needed) for n in range(1, needed + 1)):
-                return
+        is_reliable = new == _shortened(old) and failure.rate(new) == (self._twice,) * 2
+        if failure.repeats(trial) and (new == old or _size(new) < _size(old) or is_reliable):
+            failure = attrs.evolve(failure, best=trial)
+        is_known = failure.rate()[1] >= self.confirmations
+        needed, tries = tries_needed(*failure.rate()), _tries(failure)
+        is_minimal = all(tries(each) >= needed for each in self._smaller(failure))
+        return attrs.evolve(failure, is_minimal=is_known and is_minimal)
 
-    def confirm(self) -> None:
-        while self._runs_of(self.failure.best.schedule) < self.confirmations:
-            self._fails(self.failure.best.schedule)
+    @property
+    def _twice(self) -> int:
+        return min(2, self.confirmations)
 
-    def _runs_of(self, schedule: Schedule) -> int:
-        return sum(e.schedule == schedule for e in (self.failure.first, *self.failure.attempts))
+    def _wanted(self, failure: Failure, pending: Sequence[Schedule]) -> Iterator[Schedule]:
+        """The schedules that need another run, the most urgent first."""
+        best, smaller = failure.best.schedule, list(self._smaller(failure))
+        ended, begun = _tries(failure), _tries(failure, pending)
 
-    def _fails(self, schedule: Schedule, accept: bool = True) -> bool:
-        """Run a schedule, which becomes the best if it fails. Raises _OutOfTime."""
-        failure, best = self.failure, self.failure.best
-        left = self.seconds - sum(each.seconds for each in failure.attempts)
-        if schedule != best.schedule:
-            left -= min((self.confirmations - 1) * best.seconds, CONFIRMING_SHARE * self.seconds)
-        saved = planned_seconds(best.schedule.steps()) - planned_seconds(schedule.steps())
-        if left < max(best.seconds - saved, 0.0) / 2:
-            raise _OutOfTime
-        trial = self.run(schedule)
-        best = trial if accept and failure.repeats(trial) else best
-        self.failure = attrs.evolve(failure, best=best, attempts=(*failure.attempts, trial))
-        self.tell(self.failure)
-        return failure.repeats(trial)
+        def runs_of(schedule: Schedule) -> int:
+            known = (each.schedule for each in (failure.first, *failure.attempts))
+            return [*known, *pending].count(schedule)
 
-    def _smaller(self) -> Iterator[Schedule]:
+        yield from (each for each in smaller if not begun(each))
+        if (shorter := _shortened(best)) and all(map(ended, smaller)):
+            failed, runs = failure.rate(shorter)
+            yield from [shorter] * (failed == runs and runs_of(shorter) < self._twice)
+        runs = runs_of(best)
+        unclear = runs - pending.count(best) - failure.rate()[1]
+        yield from [best] * (runs < self.confirmations + min(unclear, self.confirmations))
+        for tries in range(1, tries_needed(*failure.rate()) + 1):
+            yield from (each for each in smaller if begun(each) < tries)
+
+    def _smaller(self, failure: Failure) -> Iterator[Schedule]:
         """Schedules with fewer faults or narrower targets, the most promising first."""
-        best = self.failure.best
+        best = failure.best
         schedule, ids = best.schedule, [each.id for each in best.schedule.faults]
         if idle := [i for i, seen in zip(ids, best.seen, strict=False) if not seen.took_effect]:
             yield schedule.without(idle)
@@ -159,11 +143,34 @@ class _Shrinker:
                 yield schedule.without(ids[span.start : span.stop])
         if len(ids) > 1:
             yield schedule.without(ids[:1], keep_lead=True)
-        sizes = dict(self.failure.first.pods)
+        sizes = dict(failure.first.pods)
         for fault in schedule.faults:
             if fault.aim in NARROWER and sizes.get(fault.group) != 1:
                 role = NARROWER[fault.role][0 if self.elects(fault.group) else -1]
                 yield _with_role(schedule, fault, role)
+
+
+def _size(schedule: Schedule) -> tuple[int, int]:
+    """The number of faults, and of those that hit several members."""
+    return len(schedule.faults), sum(each.aim in NARROWER for each in schedule.faults)
+
+
+def _tries(failure: Failure, pending: Sequence[Schedule] = ()) -> Callable[[Schedule], float]:
+    """A function that counts how often the faults of a schedule were run, whatever their times.
+
+    A run that showed nothing counts half, so that it is repeated, but not for ever.
+    """
+
+    def key(schedule: Schedule) -> object:
+        is_late = schedule.lead > failure.first.schedule.lead
+        return is_late, *((fault.id, fault.role) for fault in schedule.faults)
+
+    counts = defaultdict[object, float](float)
+    for trial in failure.attempts:
+        counts[key(trial.schedule)] += 1 if trial.result in (Result.PASS, Result.FAIL) else 0.5
+    for schedule in pending:
+        counts[key(schedule)] += 1
+    return lambda schedule: counts[key(schedule)]
 
 
 def _with_role(schedule: Schedule, fault: PlannedFault, role: str) -> Schedule:
@@ -182,5 +189,4 @@ def _shortened(schedule: Schedule) -> Schedule | None:
 
     faults = (attrs.evolve(f, hold=half(f.hold), gap=half(f.gap)) for f in schedule.faults)
     shorter = Schedule(half(schedule.lead), tuple(faults)).without(())
-    saved = planned_seconds(schedule.steps()) - planned_seconds(shorter.steps())
-    return shorter if schedule.faults and saved >= 1.5 else None
+    return shorter if schedule.faults and schedule.seconds - shorter.seconds >= 1.5 else None

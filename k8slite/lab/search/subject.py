@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import attrs
 
@@ -17,8 +18,13 @@ from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.search.generator import KINDS, Group, Space, roles_of
 from k8slite.lab.search.schedule import PlannedFault
 from k8slite.lab.worlds.processes import clusters
+from k8slite.lab.worlds.simulation.workers import cores
 
-__all__ = ["Subject", "holds_under_any_faults", "subject_of"]
+__all__ = ["Subject", "holds_under_any_faults", "jobs_of", "limits_of", "subject_of"]
+
+JOBS_MAX: Final = 4
+"""Each cluster takes about half a gigabyte, so more are the user's decision."""
+SHARED: Final = re.compile("hostPath|hostPort|hostNetwork")
 
 
 class Subject(NamedTuple):
@@ -61,6 +67,17 @@ def subject_of(experiment: Experiment, kinds: Sequence[str], spares_majority: bo
     loaded = [app.name for app in scenario.apps if _is_loaded(scenario, app.name)]
     name = " and ".join(loaded or [app.name for app in scenario.apps]) or "the application"
     return Subject(Space(tuple(groups), spares_majority), name, needs_disks, tuple(left_out))
+
+
+def jobs_of(experiment: Experiment) -> int:
+    """How many trials may run at once. One, if they could meet in this machine's files or ports."""
+    spec, scenario = experiment.spec, experiment.scenario
+    if spec is None or not experiment.is_new or spec.publish or spec.etcd_servers:
+        return 1
+    is_confined = spec.runtime == "oci" or not scenario.setup
+    if not is_confined or scenario.cluster.options.get("port") or SHARED.search(str(scenario)):
+        return 1
+    return min(cores() + 1, JOBS_MAX)
 
 
 def limits_of(space: Space, sizes: dict[str, int]) -> Iterator[str]:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import sys
 import time
+from collections.abc import Sequence
 from typing import Final
 
 from k8slite.lab.experiments.progress import say, several, show
-from k8slite.lab.journal import Record
 from k8slite.lab.report.results.summary import COLOURS, printable
 from k8slite.lab.search.results import SearchResult
 from k8slite.lab.search.run import Progress
@@ -16,28 +16,27 @@ from raftkv.base.cli.colour import colour
 __all__ = ["TerminalProgress", "summary"]
 
 QUIET_SECONDS: Final = 30.0
-"""In a log, a run that takes longer gets a line of its own."""
+"""In a log, the runs that go on get a line after so long without any."""
 
 
 class TerminalProgress(Progress):
-    """Writes to standard error. On a terminal, the last line has the current run and its time."""
+    """Writes to standard error. On a terminal, the last line has the time and the current runs."""
 
     def __init__(self) -> None:
-        self._text, self._began, self._shown = "", 0.0, 0.0
-        self._every = 0.5 if sys.stderr.isatty() else QUIET_SECONDS
+        self._began = self._said = time.monotonic()
 
     def say(self, text: str) -> None:
+        self._said = time.monotonic()
         say(text)
 
-    def begin(self, text: str) -> None:
-        self._text = printable(text)
-        self._began = self._shown = time.monotonic()
-        show(self._text)
-
-    def __call__(self, record: Record) -> None:
-        if (now := time.monotonic()) > self._shown + self._every:
-            self._shown = now
-            (show if sys.stderr.isatty() else say)(f"{now - self._began:3.0f}s {self._text}")
+    def waiting(self, runs: Sequence[str]) -> None:
+        minutes, seconds = divmod(int(time.monotonic() - self._began), 60)
+        names = runs if len(runs) == 1 else [each.partition(":")[0] for each in runs]
+        text = printable(f"{minutes}:{seconds:02} running {', '.join(names)}")
+        if sys.stderr.isatty():
+            show(text)
+        elif time.monotonic() > self._said + QUIET_SECONDS:
+            self.say(text)
 
 
 def summary(result: SearchResult) -> str:

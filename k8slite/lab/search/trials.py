@@ -10,7 +10,7 @@ from typing import Final
 
 import attrs
 
-from k8slite.lab.journal import AppState, Call, Journal, LogLine, RoleChanged
+from k8slite.lab.journal import AppState, Call, Journal, LogLine, ProcessorTime, RoleChanged
 from k8slite.lab.journal.verdict import Cause, Check, Result, Subject, Verdict
 from k8slite.lab.search.schedule import Schedule
 
@@ -86,6 +86,10 @@ class Trial:
     reason: str = ""
     seconds: float = 0.0
     """How long it took, with its setup."""
+    elapsed: float = 0.0
+    """The time since the run before it ended. Runs overlap, so only these times add up."""
+    starved: float = 0.0
+    """The share of its time after the setup in which it lacked processors."""
     kinds: tuple[Kind, ...] = ()
     """Its violations, the gravest first."""
     at: float = 0.0
@@ -122,8 +126,10 @@ def trial_of(
     result, reason = _result(verdict, failed, any(each.took_effect for each in seen))
     baseline = next((each for each in verdict.checks if each.name == "baseline"), None)
     is_unwell = baseline is not None and baseline.result is not Result.PASS
+    starved = [each.starved for each in journal.of(ProcessorTime) if each.t >= begin]
     return attrs.evolve(
         planned,
+        starved=round(sum(starved) / max(1, len(starved)), 2),
         result=result,
         reason=reason,
         kinds=tuple(dict.fromkeys(map(Kind.of, failed))),

@@ -7,6 +7,7 @@ import attrs
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.scenario.steps import planned_seconds
 from k8slite.lab.search.generator import FAIR, Experience, Group, Space, generate
+from k8slite.lab.search.shrinker import Failure, Shrinker
 from k8slite.lab.search.trials import Kind, Seen, Trial
 
 DB = Space((Group("db", FAIR, 3, has_leader=True),))
@@ -43,6 +44,48 @@ def trials(seed, count, space=DB):
         found.append(attrs.evolve(trial(schedule, number=number), pods=()))
         experience.learn(found[-1])
     return found
+
+
+class VirtualWorkers:
+    """Like Workers, but on virtual time. `run` makes the trial of a planned one."""
+
+    def __init__(self, run, width=1):
+        self.run, self.width, self.now, self.running = run, width, 0.0, []
+
+    @property
+    def pending(self):
+        return [planned for _, planned, _ in self.running]
+
+    def start(self, planned, known=()):
+        done = self.run(planned)
+        self.running.append((self.now + done.seconds, planned, done))
+
+    def wait(self, tick=None):
+        self.running.remove(first := min(self.running, key=lambda each: each[0]))
+        elapsed, self.now = first[0] - self.now, first[0]
+        return attrs.evolve(first[2], elapsed=round(elapsed, 1)), b""
+
+    def cancel(self):
+        self.running.clear()
+
+    close = cancel
+
+
+def shrunk(first, run, seconds=1e6, width=1):
+    """The failure of a trial after shrinking. `run` makes the trial of a schedule."""
+    failure, shrinker, workers = (
+        Failure(first, first),
+        Shrinker(seconds),
+        VirtualWorkers(run, width),
+    )
+    while True:
+        while len(workers.pending) < width:
+            if (schedule := shrinker.next(failure, workers.pending, width)) is None:
+                break
+            workers.start(schedule)
+        if not workers.pending:
+            return failure
+        failure = shrinker.after(failure, workers.wait()[0])
 
 
 def in_order(schedule, *wanted):

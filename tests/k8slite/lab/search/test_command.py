@@ -16,7 +16,7 @@ from k8slite.lab.search.results import Part
 from k8slite.lab.search.shrinker import Failure
 from netsim.life import CURRENT_LIFE
 from raftkv.mvcc.store import Store
-from tests.k8slite.lab.search.models import in_order, trial, trials
+from tests.k8slite.lab.search.models import VirtualWorkers, in_order, trial, trials
 
 SCENARIO = """\
 apiVersion: k8slite.io/v1
@@ -50,11 +50,11 @@ def modelled(monkeypatch):
     """Trials are not run, and fail if the function in the list says so."""
     fails = [lambda planned: False]
 
-    def run_one(search, series, planned, label):
+    def run_one(planned):
         made = trial(planned.schedule, fails[0](planned), planned.number)
         return attrs.evolve(made, seed=planned.seed, pods=())
 
-    monkeypatch.setattr(run.Search, "_run", run_one)
+    monkeypatch.setattr(run, "Workers", lambda _, least, *rest: VirtualWorkers(run_one, least))
     monkeypatch.setattr(run.Search, "_write_run", lambda search: None)
     return fails
 
@@ -125,6 +125,20 @@ def test_an_interrupted_search_continues_with_the_same_trials(chaos, modelled):
     modelled[0] = lambda planned: bool(numbers.append(planned.number))
     continued = chaos("search ours.yaml --simulate --trials 6 --report out", "-o json")[1]
     assert (numbers, continued["trials"]) == ([4, 5, 6], whole["trials"])
+
+
+def test_trials_that_ran_at_once_are_continued_without_a_gap(chaos, modelled):
+    def interrupt(planned):
+        if planned.number == 8:
+            raise KeyboardInterrupt
+        return False
+
+    modelled[0] = interrupt
+    assert chaos(SEARCH, "--trials 9 --jobs 3 --report out")[0] == 130
+    modelled[0] = lambda planned: False
+    found = chaos(SEARCH, "--trials 9 --jobs 2 --report out", "-o json")[1]
+    assert [each["number"] for each in found["trials"]] == [*range(1, 10)]
+    assert [len(each["faults"]) for each in found["trials"][:3]] == [1, 2, 4]
 
 
 def test_ctrl_c_while_shrinking_keeps_the_best_so_far(chaos, modelled, tmp_path):

@@ -2,12 +2,15 @@
 
 import random
 
+import attrs
 import pytest
 
+from k8slite.lab.journal.verdict import Result
 from k8slite.lab.search.results import finding_words
 from k8slite.lab.search.schedule import PlannedFault, Schedule
-from k8slite.lab.search.shrinker import Failure, shrink, tries_needed
+from k8slite.lab.search.shrinker import tries_needed
 from k8slite.lab.search.trials import Kind
+from tests.k8slite.lab.search import models
 from tests.k8slite.lab.search.models import in_order, trial, trials
 
 LONG = [each.schedule for seed in range(20) for each in trials(seed, 7)[4:]]
@@ -15,13 +18,17 @@ NEEDS = ((["pause", "partition"], ["follower", "followers", "majority"]), (["kil
 FAILING = [schedule for schedule in LONG if in_order(schedule, *NEEDS)]
 
 
-def shrunk(schedule, fails, seconds=1e6):
-    first = trial(schedule, True)
-    return shrink(Failure(first, first), lambda each: trial(each, fails(each)), seconds)
+@pytest.fixture(params=[1, 3], ids=["alone", "three at once"])
+def shrunk(request):
+    def shrink(schedule, fails, seconds=1e6):
+        first = trial(schedule, True)
+        return models.shrunk(first, lambda each: trial(each, fails(each)), seconds, request.param)
+
+    return shrink
 
 
 @pytest.mark.parametrize("chance", [1.0, 0.5])
-def test_only_the_faults_that_matter_are_left(chance):
+def test_only_the_faults_that_matter_are_left(chance, shrunk):
     rng, sizes = random.Random(0), []
     for schedule in FAILING:
         failure = shrunk(schedule, lambda s: in_order(s, *NEEDS) and rng.random() < chance)
@@ -33,7 +40,7 @@ def test_only_the_faults_that_matter_are_left(chance):
     assert sizes.count(2) >= len(sizes) * (1 if chance == 1 else 0.7)
 
 
-def test_targets_are_narrowed_and_times_shortened():
+def test_targets_are_narrowed_and_times_shortened(shrunk):
     wide = PlannedFault(id=1, kind="pause", group="db", role="all", hold=16, gap=17)
     failure = shrunk(Schedule(2, (wide,)), lambda s: any(each.hold > 3 for each in s.faults))
     (fault,) = failure.best.schedule.faults
@@ -50,20 +57,33 @@ def test_another_kind_of_violation_does_not_count():
             schedule, True, kind=first.kinds[0] if in_order(schedule, *NEEDS) else Kind("x")
         )
 
-    assert in_order(shrink(Failure(first, first), run, 1e6).best.schedule, *NEEDS)
+    assert in_order(models.shrunk(first, run).best.schedule, *NEEDS)
 
 
-def test_a_failure_that_never_comes_again_is_kept_and_called_so():
+def test_a_failure_that_never_comes_again_is_kept_and_called_so(shrunk):
     failure = shrunk(FAILING[0], lambda schedule: False, 900)
     assert failure.best == failure.first
     assert "This failed 1 of 5 runs, so see its journal" in finding_words("db", failure, False)
 
 
-def test_the_limit_holds_and_leaves_time_to_measure_the_rate():
+def test_the_limit_holds_and_leaves_time_to_measure_the_rate(shrunk):
     for schedule in FAILING:
         failure = shrunk(schedule, lambda s: in_order(s, *NEEDS), 300)
-        assert sum(each.seconds for each in failure.attempts[:-1]) <= 300
+        assert sum(each.elapsed for each in failure.attempts[:-3]) <= 300
         assert failure.rate()[1] >= 3
+
+
+def test_a_run_that_shows_nothing_does_not_clear_a_schedule():
+    seen = set()
+
+    def run(schedule):
+        is_new = schedule not in seen
+        seen.add(schedule)
+        done = trial(schedule, in_order(schedule, *NEEDS) and not is_new)
+        return attrs.evolve(done, result=Result.INCONCLUSIVE) if is_new else done
+
+    failure = models.shrunk(trial(FAILING[0], True), run)
+    assert (len(failure.best.schedule.faults), failure.rate()) == (2, (5, 5))
 
 
 def test_rare_failures_need_more_passes():

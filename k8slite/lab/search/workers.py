@@ -1,0 +1,161 @@
+"""Runs trials at the same time, each in a process that keeps a cluster of its own.
+
+A trial mostly waits for timeouts and elections, so even two processors have room for several.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import multiprocessing
+import os
+import signal
+import time
+import warnings
+from collections.abc import Callable
+from multiprocessing.connection import Connection, wait
+from multiprocessing.process import BaseProcess
+from typing import Any, Final
+
+import attrs
+
+from k8slite.grammar.fields import Invalid
+from k8slite.kubelet.runtime.shim import kernel
+from k8slite.lab.experiments.experiment import problem_of
+from k8slite.lab.experiments.progress import say
+from k8slite.lab.journal.verdict import Result
+from k8slite.lab.search.trials import Trial
+from k8slite.lab.world import WorldError
+from k8slite.lab.worlds.processes.series import Series
+
+__all__ = ["Workers"]
+
+Perform = Callable[[Series, Trial, frozenset[int]], tuple[Trial, bytes]]
+"""Runs a planned trial, given the known states. Returns the trial and its journal."""
+
+TICK_SECONDS: Final = 0.5
+CALM: Final = 0.05
+CROWDED: Final = 0.2
+"""If a trial was starved for less of its time than CALM, one more may run beside it. If for more
+than CROWDED, one fewer."""
+
+
+@attrs.define
+class Workers:
+    """Starts trials and returns them as they end. The caller closes it.
+
+    Between `least` and `most` run at once, as many as the machine bears. If `is_simulated`, each
+    gets a new process, and they are returned in order, so that the whole search is repeatable.
+    """
+
+    perform: Perform
+    least: int
+    most: int
+    disks: bool = False
+    is_simulated: bool = False
+    width: int = attrs.field(default=attrs.Factory(lambda self: self.least, takes_self=True))
+    """How many may run at once now."""
+    _processes: dict[Connection, BaseProcess] = attrs.Factory(dict)
+    _busy: dict[Connection, tuple[Trial, float]] = attrs.Factory(dict)
+    """The planned trial of each worker that has one, and when it began."""
+    _ending: list[BaseProcess] = attrs.Factory(list)
+    _last_ended: float = attrs.Factory(time.monotonic)
+
+    @property
+    def pending(self) -> list[Trial]:
+        """The planned trials that are running, the oldest first."""
+        return [planned for planned, _ in self._busy.values()]
+
+    def start(self, planned: Trial, known: frozenset[int]) -> None:
+        idle = (each for each in self._processes if each not in self._busy)
+        connection = next(idle, None) or self._fork()
+        self._busy[connection] = planned, time.monotonic()
+        with contextlib.suppress(OSError):  # `wait` finds out that it has died
+            connection.send((planned, known))
+
+    def wait(self, tick: Callable[[], None]) -> tuple[Trial, bytes]:
+        """The next trial that ends, and its journal. Raises Invalid for a mistake in the scenario.
+
+        Meanwhile it calls `tick` now and then.
+        """
+        ready: list[Any] = []
+        while not (ready := wait(list(self._busy)[: self.is_simulated or None], TICK_SECONDS)):
+            tick()
+        connection = ready[0]
+        planned, began = self._busy.pop(connection)
+        try:
+            answer = connection.recv()
+        except (EOFError, OSError):
+            answer = attrs.evolve(planned, reason="its process was killed"), b""
+        if isinstance(answer, Invalid):
+            raise answer
+        trial, journal = answer
+        if trial.result is Result.ERROR or trial.is_unfit or trial.starved > CROWDED:
+            self.width = max(self.least, self.width - 1)
+        elif trial.starved < CALM and len(self._busy) + 1 >= self.width:
+            self.width = min(self.most, self.width + 1)
+        # An error may have left the cluster in any state, and an idle cluster is not free.
+        if trial.result is Result.ERROR or self.is_simulated or len(self._processes) > self.width:
+            self._dismiss(connection)
+        now, before = time.monotonic(), self._last_ended
+        self._last_ended = now
+        times = {"seconds": round(now - began, 1), "elapsed": round(now - before, 1)}
+        return attrs.evolve(trial, **times), journal
+
+    def cancel(self) -> None:
+        """Give up the trials that are running."""
+        for connection in list(self._busy):
+            if (process := self._processes[connection]).pid and process.is_alive():
+                os.kill(process.pid, signal.SIGINT)
+            self._dismiss(connection)
+
+    def close(self) -> None:
+        """End all workers, and wait until they have deleted their clusters."""
+        self.cancel()
+        for connection in list(self._processes):
+            self._dismiss(connection)
+        for process in self._ending:
+            process.join()
+
+    def _dismiss(self, connection: Connection) -> None:
+        self._busy.pop(connection, None)
+        self._ending = [each for each in self._ending if each.is_alive()]
+        self._ending.append(self._processes.pop(connection))
+        connection.close()
+
+    def _fork(self) -> Connection:
+        if self.most == 1:  # the clusters of this scenario must not exist side by side
+            self.close()
+        context = multiprocessing.get_context("fork")
+        ours, theirs = context.Pipe()
+        self._processes[ours] = process = context.Process(target=self._serve, args=(theirs,))
+        # The threads that a test runner may have are of no concern to a worker.
+        with theirs, warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+            process.start()
+        return ours
+
+    def _serve(self, parent: Connection) -> None:
+        """The life of a worker. It ends when its connection is closed, or it is interrupted."""
+        os.setsid()  # Ctrl-C must arrive only once, as a second one would abort the cleanup
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        signal.signal(signal.SIGPIPE, signal.SIG_IGN)
+        kernel.libc.prctl(kernel.PR_SET_PDEATHSIG, signal.SIGINT, 0, 0, 0)
+        for inherited in self._processes:
+            inherited.close()
+        try:
+            with Series(disks=self.disks) as series:
+                while True:
+                    parent.send(self._answer(series, *parent.recv()))
+        except* (EOFError, OSError, KeyboardInterrupt):
+            pass
+        except* WorldError as errors:
+            say(f"warning: {errors.exceptions[0]}")
+
+    def _answer(
+        self, series: Series, planned: Trial, known: frozenset[int]
+    ) -> tuple[Trial, bytes] | Invalid:
+        try:
+            return self.perform(series, planned, known)
+        except Invalid as error:
+            return error
+        except Exception as error:  # a night's search must outlast one cluster that fails
+            return attrs.evolve(planned, reason=problem_of(error)), b""
