@@ -1,8 +1,11 @@
-# A nightly search in four shards. Copy it to .github/workflows, beside your app.yaml.
+# A nightly search in four shards. Copy it to .github/workflows, beside your app.yaml, and set
+# K8SLITE_URL. examples/github-actions/chaos.yaml explains the steps.
 name: search
 on:
   schedule: [{cron: "0 2 * * *"}]
   workflow_dispatch:
+env:
+  K8SLITE_URL: git+https://github.com/OWNER/k8slite@v1.0.0
 jobs:
   shard:
     runs-on: ubuntu-latest
@@ -11,17 +14,20 @@ jobs:
       fail-fast: false
       matrix: {shard: [1, 2, 3, 4]}
     steps:
-    - uses: actions/checkout@v4
-    - uses: actions/setup-python@v5
+    - uses: actions/checkout@v5
+    - uses: actions/setup-python@v6
       with: {python-version: "3.12"}
-    - run: sudo apt-get update && sudo apt-get install -y runc iptables busybox-static
-    - run: pip install '.[clients]'   # k8slite: its checkout, its wheel, or a git address
+    - run: sudo apt-get update && sudo apt-get install -y iptables nftables busybox-static
+    - run: command -v runc || sudo apt-get install -y runc
+    - run: python -m pip install "k8slite[kubectl,clients] @ $K8SLITE_URL"
     - name: Search
       continue-on-error: true   # the verdict is that of the last job
       run: >-
         sudo env "PATH=$PATH" k8slite chaos search app.yaml --for 40m
         --seed ${{ github.run_number }} --shard ${{ matrix.shard }}/4 --report out
-    - uses: actions/upload-artifact@v4
+    - if: always()
+      run: if [ -d out ]; then sudo chown -R "$(id -u):$(id -g)" out; fi
+    - uses: actions/upload-artifact@v6
       if: always()
       with: {name: "shard-${{ matrix.shard }}", path: out}
   verdict:
@@ -29,13 +35,13 @@ jobs:
     if: always()
     runs-on: ubuntu-latest
     steps:
-    - uses: actions/checkout@v4
-    - uses: actions/setup-python@v5
+    - uses: actions/checkout@v5
+    - uses: actions/setup-python@v6
       with: {python-version: "3.12"}
-    - run: pip install .
-    - uses: actions/download-artifact@v4
+    - run: python -m pip install "k8slite @ $K8SLITE_URL"
+    - uses: actions/download-artifact@v7
       with: {pattern: shard-*, path: out}
     - run: k8slite chaos report out
-    - uses: actions/upload-artifact@v4
+    - uses: actions/upload-artifact@v6
       if: always()
       with: {name: report, path: out}
