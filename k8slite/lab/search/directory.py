@@ -32,7 +32,7 @@ def save_part(part: Part, directory: Path) -> None:
 
 
 def read_part(directory: Path) -> Part:
-    """Raises BadFile."""
+    """Read the state of a search from its directory. Raises BadFile."""
     path = directory / STATE
     try:
         state = json.loads(path.read_bytes())

@@ -23,7 +23,10 @@ def secret_parameters(scenario: Scenario) -> list[str]:
 
 
 def failure_file(scenario: Scenario, base: str, failure: Failure, sentence: str, cut: bool) -> str:
-    """`base` is the file of `scenario`. `cut`: the search has left out some of its `expect`."""
+    """The text of a scenario that extends the file `base` with the steps of a failure.
+
+    `cut` says that the search has left out some of the scenario's `expect`.
+    """
     secret = secret_parameters(scenario)
     document = mapping_of(attrs.evolve(scenario, steps=failure.best.schedule.steps()))
     spec = {"extends": base, "seed": failure.best.seed, "steps": document["spec"]["steps"]}

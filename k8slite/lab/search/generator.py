@@ -108,7 +108,7 @@ class Experience:
     new_states: Counter[Feature] = attrs.Factory(Counter)
     sizes: dict[str, int] = attrs.Factory(dict)
     failovers: dict[str, list[float]] = attrs.Factory(dict)
-    """By group, the durations of the latest ones."""
+    """The durations of the latest failovers, by group."""
     awaited: Counter[str] = attrs.Factory(Counter)
     """By group, how often a failover was awaited."""
     idle: dict[tuple[str, str], list[str] | None] = attrs.Factory(dict)
@@ -136,7 +136,7 @@ class Experience:
         return {key: why[-1] for key, why in self.idle.items() if why and len(why) >= FUTILE_TRIES}
 
     def failover_seconds(self, group: str) -> float | None:
-        """The median, or None if the group has had no failover."""
+        """The median duration of a group's failovers, or None if it has had none."""
         times = sorted(self.failovers.get(group, ()))
         return times[(len(times) - 1) // 2] if times else None
 

@@ -99,7 +99,7 @@ def _span(trials: Sequence[Trial]) -> float:
 
 
 def _axis(span: float) -> Html:
-    """The seconds since the first step."""
+    """The time axis, in seconds since the first step."""
     step = next(each for each in (1, 2, 5, 10, 30, 60, span / 10) if span / each <= 12)
     times = (number * step for number in range(int(span / step) + 1))
     marks = (tag("text", f"{t:.0f}s", x=f"{t / span:.2%}", y=11) for t in times)

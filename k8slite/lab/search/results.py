@@ -70,6 +70,7 @@ class SearchResult:
 
     @property
     def name(self) -> str:
+        """The name of the scenario that was searched."""
         return self.parts[0].name
 
     @property
@@ -81,6 +82,7 @@ class SearchResult:
 
     @property
     def counts(self) -> Counter[Result]:
+        """How many trials had each result."""
         return Counter(trial.result for trial in self.trials)
 
     @property
@@ -115,6 +117,7 @@ class SearchResult:
 
     @property
     def result(self) -> Result:
+        """`FAIL` for a finding, `PASS` for a whole search without, else inconclusive or error."""
         if self.failing:
             return Result.FAIL
         if any(part.problem and part.trials[-1].result is Result.ERROR for part in self.parts):
@@ -123,6 +126,7 @@ class SearchResult:
 
     @property
     def exit_code(self) -> int:
+        """The exit code of `k8slite chaos search` for this result."""
         return self.result.exit_code
 
     def _doubts(self) -> Iterator[str]:
@@ -179,6 +183,7 @@ class SearchResult:
 
     @property
     def left_out(self) -> list[str]:
+        """What the search did not try or check, each with the reason."""
         return list(dict.fromkeys(text for part in self.parts for text in part.left_out))
 
     @property

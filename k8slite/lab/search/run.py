@@ -57,12 +57,12 @@ RUN: Final = "failure"
 """The directory with the report of the failing run."""
 NO_FAULTS: Final = Schedule(3.0)
 TROUBLES_MAX: Final = 3
-"""So many trials in a row that cannot be run end the search."""
+"""How many trials in a row may fail to run before that ends the search."""
 STATES_MAX: Final = 20_000
 
 
 class Progress:
-    """Is told what a search does. This one shows nothing."""
+    """Receives the progress of a search. This base class shows nothing."""
 
     def say(self, text: str) -> None:
         """Something has happened."""
@@ -97,7 +97,7 @@ class Search:
     _experience: Experience = attrs.field(factory=Experience, init=False)
     _states: set[int] = attrs.field(factory=set, init=False)
     _journal: bytes = attrs.field(default=b"", init=False)
-    """That of the latest run, if it has failed."""
+    """The journal of the latest run, if that has failed."""
 
     @property
     def result(self) -> SearchResult:

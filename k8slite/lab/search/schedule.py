@@ -19,7 +19,7 @@ Link = Literal["overlap", "return", "rest"]
 CONTROL_GROUPS: Final = ("raft", "apiserver", "scheduler", "controller-manager")
 SHAPES: Final = ("halves", "bridge", "ring")
 RETURN_SECONDS: Final = 1.25
-"""For so long after a healing, its target counts as having just come back."""
+"""For how long after its healing a target counts as having just come back."""
 REST_SECONDS_MAX: Final = 5.0
 TAIL_SECONDS: Final = 1.0
 WORDS_FAULTS_MAX: Final = 4
@@ -182,7 +182,7 @@ class Schedule:
 
 
 def _without_shape(fault: PlannedFault) -> PlannedFault:
-    """Only a partition has a shape. Another fault that inherits one hits a minority."""
+    """The fault, aimed at a minority if it has inherited a shape, which only partitions have."""
     is_misfit = fault.aim in SHAPES and fault.kind != "partition"
     return attrs.evolve(fault, role="minority") if is_misfit else fault
 

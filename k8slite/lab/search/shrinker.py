@@ -21,7 +21,7 @@ from k8slite.lab.worlds.simulation.shrinking import removals
 __all__ = ["Failure", "Shrinker", "tries_needed"]
 
 CONFIRMATIONS: Final = 5
-"""So many runs of the result tell how often it fails."""
+"""How many runs of the smallest schedule measure how often it fails."""
 CONFIRMING_SHARE: Final = 0.35
 """At most this share of the time is kept for them."""
 MISS_CHANCE: Final = 0.05

@@ -17,7 +17,7 @@ from k8slite.lab.search.schedule import Schedule
 __all__ = ["Kind", "Seen", "Trial", "trial_of"]
 
 STATES_MAX: Final = 50
-"""Of one trial. A program that logs its users' data would otherwise fill the memory."""
+"""The most new states kept of one trial. A program that logs data would fill the memory."""
 LOG_WORDS: Final = 6
 NOT_RECOVERED: Final = "recovery"
 VARIABLE: Final = re.compile(r"\S*\d\S*")
@@ -96,9 +96,9 @@ class Trial:
     """The time of the first of them."""
     seen: tuple[Seen, ...] = ()
     failovers: tuple[tuple[str, float], ...] = ()
-    """The role and the duration of each."""
+    """The role and the duration of each failover."""
     pods: tuple[tuple[str, int], ...] = ()
-    """How many each application had."""
+    """How many pods each application had."""
     states: tuple[int, ...] = ()
     """Digests of the states that no earlier trial had reached."""
     is_unfit: bool = False
