@@ -23,7 +23,7 @@ Reader = Callable[[Any], Any]
 REQUIRED: Final = object()
 TIMES: Final = frozenset({"t", "sent", "end"})
 LATEST: Final = 1e9
-"""No time of a run is further from its start. Views can rely on that."""
+"""The bound on the seconds between any time of a run and its start. Views can rely on it."""
 REPEATED: Final = frozenset({"load", "key", "member", "error", "source", "lease", "holder"})
 """Fields with few distinct texts, of which a large journal should hold one copy."""
 
