@@ -207,39 +207,8 @@ def make_bundle(
     security = config.security
     open_proc = security.privileged or security.unmasked_proc
     capabilities = capabilities_of(security, there)
-    joined = {"network": "net", "ipc": "ipc", "uts": "uts"}
-    namespaces: list[dict[str, str]] = [
-        {"type": kind, "path": f"/proc/{namespaces_pid}/ns/{file}"} for kind, file in joined.items()
-    ]
-    namespaces.append({"type": "mount"})
-    if one_tree and not security.privileged:  # else it sees all groups, and cannot find its limits
-        namespaces.append({"type": "cgroup"})
-    if pid_namespace:
-        namespaces.append({"type": "pid", "path": pid_namespace})
-    elif not host_pid:
-        namespaces.append({"type": "pid"})
-    access = "rw" if security.privileged else "ro"
-    mounts = [
-        *SYSTEM_MOUNTS,
-        _mount("/sys", "sysfs", f"nosuid,noexec,nodev,{access}"),
-        _mount("/sys/fs/cgroup", "cgroup", f"nosuid,noexec,nodev,relatime,{access}"),
-    ]
-    replaced = {posixpath.normpath(mount.container_path) for mount in config.mounts}
-    mounts = [
-        mount
-        for mount in mounts
-        if mount["destination"] not in replaced
-        and not ("/dev" in replaced and mount["destination"].startswith("/dev/"))
-    ]
-    mounts += [
-        {
-            "destination": mount.container_path,
-            "type": "bind",
-            "source": mount.host_path,
-            "options": ["rbind", f"r{mount.propagation}", _access(mount)],
-        }
-        for mount in sorted(config.mounts, key=_depth)
-    ]
+    own_cgroups = one_tree and not security.privileged  # else it cannot find its limits among all
+    namespaces = _namespaces(namespaces_pid, pid_namespace, host_pid, own_cgroups)
     has_profile = security.apparmor not in ("", "runtime")
     gives_mounts = any(mount.propagation == "shared" for mount in config.mounts)
     return {
@@ -268,7 +237,7 @@ def make_bundle(
         },
         "root": {"path": "rootfs", "readonly": security.read_only_root},
         **({"hooks": _hooks(config.hooks)} if config.hooks else {}),
-        "mounts": mounts,
+        "mounts": _mounts(config),
         "linux": {
             "resources": limits_of(
                 config.resources,
@@ -286,6 +255,51 @@ def make_bundle(
             **({} if seccomp is None else {"seccomp": seccomp}),
         },
     }
+
+
+def _namespaces(
+    namespaces_pid: int, pid_namespace: str, host_pid: bool, own_cgroups: bool
+) -> list[dict[str, str]]:
+    """The namespaces that the container joins, which have a path, and those that it gets anew."""
+    joined = {"network": "net", "ipc": "ipc", "uts": "uts"}
+    namespaces: list[dict[str, str]] = [
+        {"type": kind, "path": f"/proc/{namespaces_pid}/ns/{file}"} for kind, file in joined.items()
+    ]
+    namespaces.append({"type": "mount"})
+    if own_cgroups:
+        namespaces.append({"type": "cgroup"})
+    if pid_namespace:
+        namespaces.append({"type": "pid", "path": pid_namespace})
+    elif not host_pid:
+        namespaces.append({"type": "pid"})
+    return namespaces
+
+
+def _mounts(config: ContainerConfig) -> list[dict[str, Any]]:
+    """The system's mounts that no volume replaces, and then the volumes."""
+    access = "rw" if config.security.privileged else "ro"
+    mounts = [
+        *SYSTEM_MOUNTS,
+        _mount("/sys", "sysfs", f"nosuid,noexec,nodev,{access}"),
+        _mount("/sys/fs/cgroup", "cgroup", f"nosuid,noexec,nodev,relatime,{access}"),
+    ]
+    replaced = {posixpath.normpath(mount.container_path) for mount in config.mounts}
+    mounts = [
+        mount
+        for mount in mounts
+        if mount["destination"] not in replaced
+        and not ("/dev" in replaced and mount["destination"].startswith("/dev/"))
+    ]
+    mounts += [
+        {
+            "destination": mount.container_path,
+            "type": "bind",
+            "source": mount.host_path,
+            "options": ["rbind", f"r{mount.propagation}", _access(mount)],
+        }
+        for mount in sorted(config.mounts, key=_depth)
+    ]
+    return mounts
 
 
 def _hooks(hooks: Sequence[Hook]) -> dict[str, list[dict[str, Any]]]:
