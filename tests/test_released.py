@@ -1,4 +1,4 @@
-"""What releases offered still works: see tests/release, and the promise in docs/api.md."""
+"""What releases offered still works: see tests/release, and the promise in CHANGELOG.md."""
 
 import argparse
 import re
