@@ -43,12 +43,13 @@ def test_every_page_of_the_manual_is_in_the_menu_once(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_links_that_leave_the_manual_lead_to_pages_of_the_site(tmp_path: Path) -> None:
-    guide = "[a](../README.md#quick-start) [b](../examples) `x[0](y)`"
+    guide = "[a](../README.md#quick-start) [b](../examples) `x[0](y)`\n\n| A |\n|---|\n| `a\\|b` |"
     build(checkout(tmp_path, guide), tmp_path / "out")
     html = tmp_path / "out/html"
     page = (html / "docs/guide.html").read_text()
     assert 'href="../index.html#quick-start"' in page
     assert 'href="../examples.html"' in page
+    assert "<td><code>a|b</code></td>" in page
     assert 'href="web/app.yaml.html"' in (html / "examples/web.html").read_text()
     shown = re.sub(r"<[^>]*>", "", (html / "examples/web/app.yaml.html").read_text())
     assert "[no link](missing.md) &lt;b&gt;" in shown

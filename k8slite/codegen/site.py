@@ -22,6 +22,7 @@ INDEX = Path("docs/README.md")
 PICTURES = (".png", ".svg")
 # Code comes first, so that what looks like a link inside it is skipped.
 LINK = re.compile(r"(?ms)^```.*?^```|`[^`]*`|\]\((?!\w+:)(?P<path>[^)#\s]+)")
+TABLE_ROW = re.compile(r"(?m)^\|.*")
 
 
 def copy_page(root: Path, source: Path, pages: Path) -> Path:
@@ -45,8 +46,15 @@ def copy_page(root: Path, source: Path, pages: Path) -> Path:
         return "](" + os.path.relpath(copy_page(root, target, pages), copy.parent)
 
     text = as_page(source, name) if is_shown_as_code else source.read_text()
-    copy.write_text(text if is_shown_as_code and source.is_file() else LINK.sub(follow, text))
+    if source.is_dir() or not is_shown_as_code:
+        text = TABLE_ROW.sub(unescape_pipes, LINK.sub(follow, text))
+    copy.write_text(text)
     return copy
+
+
+def unescape_pipes(row: re.Match[str]) -> str:
+    """GitHub needs a backslash before a pipe in a table's code, but Zensical would show it."""
+    return re.sub(r"`[^`]*`", lambda code: code[0].replace("\\|", "|"), row[0])
 
 
 def as_page(source: Path, name: Path) -> str:
