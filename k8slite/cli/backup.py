@@ -18,7 +18,6 @@ import attrs
 from k8slite.cli.common import add_command, add_name, add_output, running
 from k8slite.cli.output import CommandFailed, pluralize, print_json
 from k8slite.cli.version import own_version
-from k8slite.cluster.launcher import start
 from k8slite.cluster.layout import Layout, home, locate
 from k8slite.cluster.spec import PROXIES, ClusterSpec, Place, check_name
 from raftkv.base.cli.colour import colour
@@ -134,6 +133,7 @@ def _backup(arguments: argparse.Namespace) -> int:
 def _restore(arguments: argparse.Namespace) -> int:
     from k8slite.cluster.backup.archive import BadBackup
     from k8slite.cluster.backup.restoring import CannotRestore
+    from k8slite.cluster.launcher import start
 
     path: Path = arguments.file
     if arguments.name is not None:
@@ -154,6 +154,7 @@ def _restore(arguments: argparse.Namespace) -> int:
 def _restore_from(file: BinaryIO, arguments: argparse.Namespace) -> None:
     from k8slite.cluster.backup.contents import read_contents
     from k8slite.cluster.backup.restoring import check_vacant, restored
+    from k8slite.cluster.launcher import start
     from k8slite.cluster.options.settling import without_taken_ports
 
     step = _steps()

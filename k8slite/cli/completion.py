@@ -28,7 +28,7 @@ def values(
 ) -> Iterable[str] | None:
     """The values that an argument can have, or None. See `raftkv.base.cli.completion.Values`."""
     cluster = getattr(given, "name", None) or DEFAULT_NAME
-    match command, (action.option_strings or [action.metavar])[-1]:
+    match command, action.option_strings[-1] if action.option_strings else action.metavar:
         case _, "--name" if command != "restore":
             return [name for name, _ in known()]
         case ("chaos run" | "chaos search", "FILE") | (_, "--scenario"):

@@ -17,7 +17,6 @@ import attrs
 
 from k8slite.cli.common import DEFAULT_NAME, add_command, add_name, existing
 from k8slite.cli.output import CommandFailed, pluralize
-from k8slite.cluster.launcher import start as starting
 from k8slite.cluster.layout import Layout, locate
 from k8slite.cluster.options.flags import add_flags, flag_of
 from k8slite.cluster.options.reading import (
@@ -33,6 +32,7 @@ from k8slite.cluster.spec import ClusterSpec, InvalidSpec, Place
 from raftkv.base.cli.colour import colour
 
 if TYPE_CHECKING:
+    from k8slite.cluster.launcher.start import Started
     from k8slite.cluster.options.files import Config
 
 __all__ = ["add_commands"]
@@ -75,6 +75,8 @@ def add_commands(commands: Any) -> None:
 
 
 def _up(arguments: argparse.Namespace) -> int:
+    from k8slite.cluster.launcher import start as starting
+
     started, attached, config = time.monotonic(), not arguments.detach, None
     flags = dict(vars(arguments))
     if arguments.config is not None:
@@ -234,6 +236,8 @@ def _run(
 
     `then` is called once it is ready. If `attached`, this returns only when the cluster ends.
     """
+    from k8slite.cluster.launcher import start as starting
+
     with _Interrupts() as interrupts:
         try:
             cluster = starting.start(name, layout, new)
@@ -258,7 +262,7 @@ def _run(
         return _stay(cluster, interrupts)
 
 
-def _stay(cluster: starting.Started, interrupts: _Interrupts) -> int:
+def _stay(cluster: Started, interrupts: _Interrupts) -> int:
     """Wait for Ctrl-C or SIGTERM, then stop the cluster. Raises CommandFailed if it ends first."""
     try:
         with interrupts.raised():

@@ -33,8 +33,9 @@ def add_flags(up: argparse.ArgumentParser) -> None:
     )
     up.add_argument("--dir", type=Path, help=DIRECTORY_HELP)
     groups: dict[str, Any] = {"": up}
+    fields = attrs.fields_dict(UpOptions).values()
     # The usage line has the flags without a group first.
-    for field in sorted(attrs.fields(UpOptions), key=lambda each: bool(each.metadata["group"])):
+    for field in sorted(fields, key=lambda each: bool(each.metadata["group"])):
         if (title := field.metadata["group"]) not in groups:
             groups[title] = up.add_argument_group(title)
         argument = _argument_for(field.metadata["type"]) | field.metadata["argument"]
