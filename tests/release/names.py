@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dis
 import inspect
+from abc import ABCMeta
 from collections.abc import Iterable, Iterator
 from enum import Enum
 from functools import cache
@@ -107,7 +108,7 @@ def _members(kind: type) -> frozenset[str]:
                     if store.opname == "STORE_ATTR" and _loads_self(load)
                 )
     public = {name for name in found if not name.startswith("_") or name in PROTOCOLS}
-    return frozenset(public | ({ABSTRACT} if inspect.isabstract(kind) else set()))
+    return frozenset(public | ({ABSTRACT} if isinstance(kind, ABCMeta) else set()))
 
 
 def _loads_self(instruction: dis.Instruction) -> bool:
