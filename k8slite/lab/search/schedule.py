@@ -174,6 +174,8 @@ class Schedule:
         words = [each.words(with_group, each.group in alone) for each in self.faults]
         parts = words[:1]
         for number, before in enumerate(self.faults[:-1], 1):
+            if before.patience and before.group == self.faults[number].group:
+                words[number] = words[number].replace("the leader", "the new leader")
             after = "meanwhile" if before.link == "overlap" else "then"
             is_last = number == len(words) - 1
             again = " again" * (words[number] == words[number - 1] and before.role == "all")
