@@ -181,8 +181,9 @@ class Search:
         return Trial(number=number, seed=seed, schedule=schedule, result=Result.ERROR)
 
     def _shrink(self, workers: Workers, seconds: float) -> None:
-        if (failure := self.part.failure) is None:
+        if self.part.failure is None:
             return
+        failure: Failure = self.part.failure
         elects = {group.name: group.has_leader for group in self.subject.space.groups}
         shrinker = Shrinker(seconds, elects.__getitem__)
         if self.part.is_simulated:

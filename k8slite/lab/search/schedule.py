@@ -34,6 +34,12 @@ _WHO: Final = {
     "majority": "a majority{of}",
     "all": "every {member}{of}",
 }
+_OURS: Final = {
+    "raft": "the store",
+    "apiserver": "the API servers",
+    "scheduler": "the schedulers",
+    "controller-manager": "the controller managers",
+}
 _SPLIT: Final = {"halves": "in halves", "bridge": "around a bridge", "ring": "into a ring"}
 _WHAT: Final = {
     "kill": "{be} killed",
@@ -95,7 +101,7 @@ class PlannedFault:
     def words(self, with_group: bool, is_alone: bool = False) -> str:
         """What happens, such as "the leader is killed". `is_alone`: its group has one member."""
         is_ours = self.group in CONTROL_GROUPS
-        group = "the store" if self.group == "raft" else self.group
+        group = _OURS.get(self.group, self.group)
         member, of = "member" if is_ours else "pod", f" of {group}" * (with_group or is_ours)
         if self.aim in SHAPES:
             return f"{group} is split {_SPLIT[self.role]}"

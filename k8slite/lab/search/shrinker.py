@@ -54,7 +54,7 @@ class Failure:
         return self.first.kinds[0] in trial.kinds
 
     def rate(self, schedule: Schedule | None = None) -> tuple[int, int]:
-        """How many conclusive runs of a schedule, by default the best, failed, and of how many."""
+        """The numbers of failed and of all conclusive runs of a schedule, by default the best."""
         wanted = schedule or self.best.schedule
         runs = [each for each in (self.first, *self.attempts) if each.schedule == wanted]
         runs = [each for each in runs if each.result in (Result.PASS, Result.FAIL)]

@@ -14,7 +14,7 @@ import warnings
 from collections.abc import Callable
 from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
-from typing import Any, Final
+from typing import Final
 
 import attrs
 
@@ -77,10 +77,10 @@ class Workers:
 
         Meanwhile it calls `tick` now and then.
         """
-        ready: list[Any] = []
-        while not (ready := wait(list(self._busy)[: self.is_simulated or None], TICK_SECONDS)):
+        awaited = list(self._busy)[:1] if self.is_simulated else list(self._busy)
+        while not (ready := wait(awaited, TICK_SECONDS)):
             tick()
-        connection = ready[0]
+        connection = next(each for each in awaited if each in ready)
         planned, began = self._busy.pop(connection)
         try:
             answer = connection.recv()

@@ -207,7 +207,9 @@ def _before(
             for span in [s for s in spans if s.start <= until and struck_at(s) >= run[-1].t][:1]
         ]
         if (count := sum(len(run) for _, run in ended)) >= NEARLY_ALL * len(lost):
-            longest = max(max(span.start, run[-1].end) - run[0].end for span, run in ended)
+            # A write that was sent later can be answered sooner.
+            ends = ((span.start, [call.end for call in run]) for span, run in ended)
+            longest = max(max(start, *times) - min(times) for start, times in ends)
             when = f"in the last {seconds(longest)} before {'each ' * (len(ended) > 1)}`{text}`"
             yield _Tie(f"it took {_share(count, lost)} {when}", [span for span, _ in ended])
 

@@ -165,3 +165,10 @@ def test_writes_that_were_taken_while_a_fault_was_being_injected_came_before_it(
     calls = runs.calls_of(*(("add", n, n) for n in range(4)), ("read", None, [0, 3]))
     fault = FaultStarted(0.9, 1, "power-loss", "power-loss db"), FaultEnded(2.9, 1, (2.6, 2.8))
     assert runs.check_of("set", *calls, *fault).text.endswith("last 1s before `power-loss db`")
+
+
+def test_lost_writes_may_be_answered_in_another_order_than_they_were_sent():
+    calls = runs.calls_of(*(("add", n, n) for n in range(4)), ("read", None, [0, 3]))
+    calls[1:3] = calls[1]._replace(end=2.6), calls[2]._replace(end=2.4, process="1")
+    fault = FaultStarted(2.3, 1, "kill", "kill db"), FaultEnded(2.9, 1, (2.7, 2.8))
+    assert runs.check_of("set", *calls, *fault).text.endswith("last 200ms before `kill db`")
