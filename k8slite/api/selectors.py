@@ -143,7 +143,7 @@ def shown_selector(selector: Obj | None) -> str:
         return "nil"
     labels = "".join(f"{k}: {v}," for k, v in sorted((selector.get("matchLabels") or {}).items()))
     rules = "".join(
-        f"LabelSelectorRequirement{{Key:{rule['key']},Operator:{rule['operator']},"
+        f"LabelSelectorRequirement{{Key:{rule.get('key', '')},Operator:{rule.get('operator', '')},"
         f"Values:[{' '.join(rule.get('values') or ())}],}},"
         for rule in selector.get("matchExpressions") or ()
     )
@@ -379,7 +379,7 @@ def _not_selectable(kind: Kind, path: str) -> str:
     )
 
 
-def _at(value: Any, path: str) -> Any:
+def value_at(value: Any, path: str) -> Any:
     for step in path.split("."):
         value = value.get(step) if isinstance(value, dict) else None
     return value
@@ -407,11 +407,11 @@ _ALIASES = {
 
 def field_value(o: Obj, path: str) -> str:
     """The value at a dotted path as text; "" if absent, "true"/"false" for booleans."""
-    value = _at(o, path)
+    value = value_at(o, path)
     if value is None or isinstance(value, dict | list):
         if path == "status.podIPs" and value:
-            return ",".join(str(_at(each, "ip") or "") for each in value)
-        value = next(filter(None, (_at(o, other) for other in _aliases(path))), None)
+            return ",".join(str(value_at(each, "ip") or "") for each in value)
+        value = next(filter(None, (value_at(o, other) for other in _aliases(path))), None)
     if value is None:
         return _ABSENT.get(path, "")
     if isinstance(value, bool):

@@ -8,6 +8,7 @@ several.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from contextlib import AbstractContextManager
 from typing import Any, NamedTuple
 
 import orjson
@@ -15,12 +16,14 @@ import orjson
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 
+NOT_FOUND, CONFLICT = 404, 409
+
 REQUIRED = "Required value"
 INVALID = "Invalid value"
 NOT_SUPPORTED = "Unsupported value"
 FORBIDDEN = "Forbidden"
 DUPLICATE = "Duplicate value"
-NOT_FOUND = "Not found"
+VALUE_NOT_FOUND = "Not found"
 TOO_LONG = "Too long"
 TOO_MANY = "Too many"
 INTERNAL = "Internal error"
@@ -32,7 +35,7 @@ _CAUSE_REASONS = {
     NOT_SUPPORTED: "FieldValueNotSupported",
     FORBIDDEN: "FieldValueForbidden",
     DUPLICATE: "FieldValueDuplicate",
-    NOT_FOUND: "FieldValueNotFound",
+    VALUE_NOT_FOUND: "FieldValueNotFound",
     TOO_LONG: "FieldValueTooLong",
     TOO_MANY: "FieldValueTooMany",
     INTERNAL: "InternalError",
@@ -86,7 +89,7 @@ def duplicate(field: str, value: Any, detail: str = "") -> FieldError:
 
 
 def not_found_value(field: str, value: Any, detail: str = "") -> FieldError:
-    return FieldError(NOT_FOUND, field, value, detail)
+    return FieldError(VALUE_NOT_FOUND, field, value, detail)
 
 
 def too_long(field: str, maximum: int) -> FieldError:
@@ -201,6 +204,16 @@ class ApiError(Exception):
             status["details"] = details
         status["code"] = self.code
         return status
+
+
+class ignoring(AbstractContextManager["ignoring"]):
+    """Suppresses an ApiError that has one of these HTTP codes."""
+
+    def __init__(self, *codes: int) -> None:
+        self._codes = codes
+
+    def __exit__(self, kind: object, error: object, traceback: object) -> bool:
+        return isinstance(error, ApiError) and error.code in self._codes
 
 
 def from_status(status: Obj, code: int = 0) -> ApiError:
@@ -361,10 +374,6 @@ def expired(
     return ApiError(410, "Expired", message, continue_=continue_)
 
 
-def gone(message: str) -> ApiError:
-    return ApiError(410, "Gone", message)
-
-
 def too_old_resource_version(requested: int, oldest: int) -> ApiError:
     return expired(f"too old resource version: {requested} ({oldest})")
 
@@ -408,10 +417,6 @@ def plain_internal(message: str) -> ApiError:
 
 def service_unavailable(message: str) -> ApiError:
     return ApiError(503, "ServiceUnavailable", message)
-
-
-def timeout(message: str, retry_after: int = 0) -> ApiError:
-    return ApiError(504, "Timeout", f"Timeout: {message}", None, retry_after)
 
 
 def unsupported_media_type() -> ApiError:

@@ -19,7 +19,7 @@ import attrs
 
 from k8slite.bench.clusters import Cluster
 from k8slite.bench.connections import PROTOBUF
-from k8slite.bench.rounds import K8SLITE, KUBERNETES, medians
+from k8slite.bench.rounds import K8SLITE, KUBERNETES, Row, medians
 from k8slite.bench.servers import find_program, open_apiserver, open_kubernetes
 from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.progress import open_progress
@@ -46,8 +46,6 @@ COLUMNS = {
     "MB": "megabytes",
     "": "note",
 }
-
-Row = dict[str, Any]
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

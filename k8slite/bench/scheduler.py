@@ -29,7 +29,7 @@ from raftkv.base.python import module_command
 from raftkv.bench.command import conclude, names_among, numbers, table
 from raftkv.bench.processes import BenchFailed
 
-__all__ = ["bind_pods", "add_arguments", "node_body", "run", "run_scheduler"]
+__all__ = ["bind_pods", "add_arguments", "node_body", "pod_spec", "run", "run_scheduler"]
 
 NAME = "bench-scheduler"
 MEASURE = module_command("k8slite.bench.scheduler_decisions")
@@ -177,15 +177,13 @@ def node_body(number: int) -> bytes:
     return json.dumps({"metadata": metadata, "spec": {}, "status": status}).encode()
 
 
-def _pod(number: int, shape: str) -> bytes:
+def pod_spec(app: str, shape: str) -> dict[str, Any]:
     """Tolerates all taints, as the fake nodes will soon be considered dead."""
-    app = f"app-{number % 10}"
     selector = {"matchLabels": {"app": app}}
     resources = {"requests": {"cpu": "100m", "memory": "256Mi"}}
     spec: dict[str, Any] = {
         "containers": [{"name": "c", "image": "fake", "resources": resources}],
         "tolerations": [{"operator": "Exists"}],
-        "nodeSelector": {},
     }
     if shape == "spread":
         rule = {"maxSkew": 1, "topologyKey": ZONE, "labelSelector": selector}
@@ -195,5 +193,11 @@ def _pod(number: int, shape: str) -> bytes:
         weighted = [{"weight": 100, "podAffinityTerm": term}]
         rules = {"preferredDuringSchedulingIgnoredDuringExecution": weighted}
         spec["affinity"] = {"podAntiAffinity": rules}
+    return spec
+
+
+def _pod(number: int, shape: str) -> bytes:
+    app = f"app-{number % 10}"
+    spec = {**pod_spec(app, shape), "nodeSelector": {}}
     metadata = {"name": f"pod-{number:05}", "labels": {"app": app}}
     return json.dumps({"metadata": metadata, "spec": spec}).encode()

@@ -13,6 +13,7 @@ import sys
 import time
 
 from k8slite.api.meta import Obj
+from k8slite.bench.scheduler import HOST, ZONE, pod_spec
 from k8slite.scheduler.cache.pod_info import pod_info
 from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.config import default_profile
@@ -23,7 +24,6 @@ __all__ = ["SHAPES", "a_node", "a_pod", "main"]
 
 SHAPES = ("plain", "owned", "spread", "affinity")
 """Of pods; "owned": by ReplicaSets, so that the default constraints spread them."""
-ZONE, HOST = "topology.kubernetes.io/zone", "kubernetes.io/hostname"
 
 
 def a_node(number: int) -> Obj:
@@ -42,25 +42,11 @@ def a_node(number: int) -> Obj:
 
 def a_pod(number: int, shape: str) -> Obj:
     app = f"app-{number % 10}"
-    selector = {"matchLabels": {"app": app}}
-    resources = {"requests": {"cpu": "100m", "memory": "256Mi"}}
-    spec: Obj = {
-        "containers": [{"name": "c", "image": "fake", "resources": resources}],
-        "tolerations": [{"operator": "Exists"}],
-    }
-    if shape == "spread":
-        rule = {"maxSkew": 1, "topologyKey": ZONE, "labelSelector": selector}
-        spec["topologySpreadConstraints"] = [{**rule, "whenUnsatisfiable": "DoNotSchedule"}]
-    elif shape == "affinity":
-        term = {"topologyKey": HOST, "labelSelector": selector}
-        weighted = [{"weight": 100, "podAffinityTerm": term}]
-        rules = {"preferredDuringSchedulingIgnoredDuringExecution": weighted}
-        spec["affinity"] = {"podAntiAffinity": rules}
     metadata: Obj = {"name": f"pod-{number:05}", "namespace": "default", "labels": {"app": app}}
     if shape == "owned":
         owner = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": app, "uid": app}
         metadata["ownerReferences"] = [{**owner, "controller": True}]
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": pod_spec(app, shape)}
 
 
 def measure(nodes: int, pods: int, shape: str) -> dict[str, float]:

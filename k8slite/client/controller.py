@@ -11,14 +11,13 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
-from k8slite.api.status import ApiError
+from k8slite.api.status import CONFLICT, ApiError
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.workqueue import K, WorkQueue
 
 __all__ = ["run_workers"]
 
 log = logging.getLogger(__name__)
-CONFLICT = 409
 
 
 async def run_workers(

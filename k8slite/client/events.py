@@ -19,7 +19,7 @@ from attrs import define, field
 
 from k8slite.api.kinds import EVENTS
 from k8slite.api.meta import Obj, format_time, name, namespace, resource_version, uid
-from k8slite.api.status import ApiError
+from k8slite.api.status import NOT_FOUND, ignoring
 from k8slite.client.api import Api
 from k8slite.client.errors import REQUEST_ERRORS
 from raftkv.base.host import Host
@@ -37,7 +37,6 @@ SIMILAR_SECONDS = 600.0
 BURST = 25
 REFILL_SECONDS = 300.0
 MESSAGE_BYTES_MAX = 1024
-NOT_FOUND = 404
 COMBINED = "(combined from similar events): "
 V = TypeVar("V")
 
@@ -248,12 +247,9 @@ class EventRecorder:
         if again:
             fields = ("message", "count", "lastTimestamp")
             patch = {field: event[field] for field in fields}
-            try:
+            with ignoring(NOT_FOUND):
                 await self._api.patch(EVENTS, name(event), space, patch)
                 return
-            except ApiError as error:
-                if error.code != NOT_FOUND:
-                    raise
             # The event has expired on the server, so counting starts again.
             event = {**event, "metadata": {**event["metadata"]}}
         try:

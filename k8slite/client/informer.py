@@ -19,7 +19,7 @@ import trio
 
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj, resource_version
-from k8slite.api.status import ApiError
+from k8slite.api.status import NOT_FOUND, ApiError
 from k8slite.client.api import Api
 from k8slite.client.cache import Change, Index, ObjectCache
 from k8slite.client.errors import ClientError
@@ -59,7 +59,6 @@ BACKOFF_SECONDS_MAX = 10.0
 HEALTHY_SECONDS = 1.0
 """A watch that lasts this much longer than the pause before it ends the series of failures."""
 GONE = 410
-NOT_FOUND = 404
 
 
 class Informer:

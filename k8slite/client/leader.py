@@ -33,7 +33,7 @@ from attrs import define, evolve, frozen
 from k8slite.api.fencing import Claim
 from k8slite.api.kinds import LEASES
 from k8slite.api.meta import Obj, copy, format_micro_time, resource_version
-from k8slite.api.status import ApiError
+from k8slite.api.status import CONFLICT, NOT_FOUND, ApiError, ignoring
 from k8slite.client.api import Api
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.fence import Fenced
@@ -46,8 +46,6 @@ __all__ = ["LeaderElectionConfig", "LeaderState", "run_leader_elected"]
 
 log = logging.getLogger(__name__)
 
-NOT_FOUND = 404
-CONFLICT = 409
 RELEASE_SECONDS_MAX = 2.0
 JITTER = 1.2
 STANDBY_DELAY = 0.1
@@ -379,10 +377,7 @@ class _Elector:
         released["spec"].update(
             holderIdentity="", leaseDurationSeconds=1, renewTime=now, acquireTime=now
         )
-        try:
+        with ignoring(CONFLICT):
             await self._api.update(LEASES, released)
-        except ApiError as error:
-            if error.code != CONFLICT:
-                raise
-            return False
-        return True
+            return True
+        return False

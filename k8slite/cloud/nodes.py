@@ -46,7 +46,6 @@ LOOK_SECONDS: Final = 2.0
 """The interval between checks of the cloud when no Node changes."""
 PAUSE_SECONDS_PER_NODE: Final = 0.001
 """A round looks at all nodes, so in a large cluster changes gather between rounds."""
-NOT_FOUND: Final = 404
 
 
 def marks_on(node: Obj) -> Obj:

@@ -35,10 +35,6 @@ CONNECTIONS: Final = 16
 BACKLOG: Final = 1024
 
 
-async def _stay() -> None:
-    await trio.lowlevel.checkpoint()
-
-
 async def _find_nothing() -> dict[str, Any]:
     await trio.lowlevel.checkpoint()
     return {}
@@ -51,7 +47,7 @@ class Running:
     """
 
     status: Callable[[], dict[str, Any]]
-    leave: Callable[[], Awaitable[None]] = _stay
+    leave: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
     leave_seconds: float = 0.0
     probe: Callable[[], Awaitable[dict[str, Any]]] = _find_nothing
     """Tests whether the component can do its work. Unlike `status`, it may wait for others."""

@@ -8,7 +8,7 @@ import trio
 
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
-from k8slite.api.status import ApiError
+from k8slite.api.status import CONFLICT, NOT_FOUND, ApiError, ignoring
 from k8slite.client.api import Api
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.events import EventRecorder
@@ -17,8 +17,6 @@ from k8slite.controllers.actions import Action, Create, Delete, Note, Patch, Upd
 __all__ = ["Done", "carry_out", "carry_out_together", "find", "is_about_ending_namespace"]
 
 WAVE_MAX = 16
-NOT_FOUND = 404
-CONFLICT = 409
 Done = Callable[[Action, Obj | None], None]
 """Called after each successful action, with the response of the API server."""
 
@@ -55,12 +53,9 @@ async def carry_out_together(
 
 async def find(api: Api, kind: Kind, namespace: str | None, name: str) -> Obj | None:
     """The newest state of an object; None if there is none. Raises REQUEST_ERRORS."""
-    try:
+    with ignoring(NOT_FOUND):
         return await api.get(kind, name, namespace or None) if name else None
-    except ApiError as error:
-        if error.code != NOT_FOUND:
-            raise
-        return None
+    return None
 
 
 def is_about_ending_namespace(error: ApiError) -> bool:

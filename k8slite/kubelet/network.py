@@ -10,11 +10,11 @@ from __future__ import annotations
 import contextlib
 import ipaddress
 import json
-import os
 from pathlib import Path
 
 from k8slite.api.meta import Obj
 from k8slite.kubelet.runtime.interface import NetworkFailure, PodNetwork
+from k8slite.kubelet.runtime.local.records import write_json
 
 __all__ = ["LoopbackNetwork", "PodNetwork"]
 
@@ -67,6 +67,4 @@ class LoopbackNetwork:
     def _store(self) -> None:
         if self._file is None:
             return
-        temporary = self._file.with_suffix(".tmp")
-        temporary.write_text(json.dumps({"addresses": self._addresses, "last": self._last}))
-        os.replace(temporary, self._file)
+        write_json(self._file, {"addresses": self._addresses, "last": self._last})

@@ -28,13 +28,6 @@ from k8slite.kubelet.pods import (
 from k8slite.kubelet.restarts import RESTARTING_ALL
 from k8slite.kubelet.runtime.interface import ContainerState, ContainerStatus
 
-OWN_CONDITIONS = (
-    "PodReadyToStartContainers",
-    "Initialized",
-    "Ready",
-    "ContainersReady",
-    "PodScheduled",
-)
 SPECIAL_CONDITIONS = ("DisruptionTarget", "PodResizePending", "PodResizeInProgress")
 """Conditions that are present only while true; the last two are removed afterwards."""
 OWN_FIELDS = (

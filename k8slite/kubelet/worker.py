@@ -16,7 +16,7 @@ import trio
 
 from k8slite.api.kinds import PODS
 from k8slite.api.meta import Obj, parse_time
-from k8slite.api.status import ApiError
+from k8slite.api.status import CONFLICT, NOT_FOUND, ignoring
 from k8slite.kubelet.containers.messages import termination_message
 from k8slite.kubelet.containers.pod_volumes import PodVolumes
 from k8slite.kubelet.containers.resizer import Resizer
@@ -470,13 +470,10 @@ class PodWorker:
 
     async def _delete(self) -> None:
         meta = self.pod["metadata"]
-        try:
+        with ignoring(NOT_FOUND, CONFLICT):
             await self._context.api.delete(
                 PODS, meta["name"], meta["namespace"], grace_period_seconds=0, uid=self.uid
             )
-        except ApiError as error:
-            if error.code not in (404, 409):
-                raise
 
     async def _is_gone(self) -> bool:
         runtime, uid = self._context.runtime, self.uid

@@ -13,7 +13,7 @@ import trio
 
 from k8slite.api.kinds import PODS
 from k8slite.api.meta import Obj, name, uid
-from k8slite.api.status import ApiError
+from k8slite.api.status import CONFLICT, NOT_FOUND, ApiError
 from k8slite.client.api import Api
 from k8slite.client.errors import REQUEST_ERRORS, ClientError
 from k8slite.scheduler.bind.permit import WaitingPod
@@ -29,8 +29,6 @@ __all__ = ["BINDINGS_MAX", "Binder", "Outcome", "PodGone"]
 log = logging.getLogger(__name__)
 BINDINGS_MAX = 32
 """The most concurrent bindings and status writes. At this limit, scheduling waits."""
-NOT_FOUND = 404
-CONFLICT = 409
 Outcome = Callable[[PodInfo, str, "Exception | None"], None]
 """Called at the end with the pod, its node, and the error if it was not bound."""
 

@@ -22,7 +22,7 @@ from k8slite.api.meta import (
     set_condition,
     uid,
 )
-from k8slite.api.status import ApiError
+from k8slite.api.status import CONFLICT, NOT_FOUND, ApiError
 from k8slite.client.api import Api
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.events import EventRecorder
@@ -38,8 +38,6 @@ from raftkv.base.host import Host
 __all__ = ["Services"]
 
 log = logging.getLogger(__name__)
-NOT_FOUND = 404
-CONFLICT = 409
 ATTEMPTS = 5
 
 

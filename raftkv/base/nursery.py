@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 
 import trio
 
-__all__ = ["open_background"]
+__all__ = ["first_leaf", "only_error", "open_background"]
 
 
 @asynccontextmanager
@@ -22,9 +22,22 @@ async def open_background() -> AsyncIterator[trio.Nursery]:
             yield nursery
             nursery.cancel_scope.cancel()
     except BaseExceptionGroup as group:
-        error: BaseException = group
-        while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
-            error = error.exceptions[0]
+        error = only_error(group)
         if error is group:
             raise
         raise error from error.__cause__
+
+
+def first_leaf(error: BaseException) -> BaseException:
+    """The first exception in a group, however deeply it is nested."""
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    return error
+
+
+def only_error(group: BaseExceptionGroup[BaseException]) -> BaseException:
+    """The error in a group with a single one, otherwise the group."""
+    error: BaseException = group
+    while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
+        error = error.exceptions[0]
+    return error

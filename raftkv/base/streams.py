@@ -9,6 +9,7 @@ from typing import Protocol
 
 import trio
 
+from raftkv.base.nursery import only_error
 from raftkv.base.tls import TlsStream
 
 __all__ = ["GONE", "Flusher", "Wakeup", "only_error", "receive", "secured", "send_nowait"]
@@ -151,11 +152,3 @@ async def receive(stream: trio.abc.ReceiveStream, max_bytes: int) -> bytes | byt
             return os.read(fd, max_bytes)
         except BlockingIOError:
             continue
-
-
-def only_error(group: BaseExceptionGroup[BaseException]) -> BaseException:
-    """The error in a group with a single one, otherwise the group."""
-    error: BaseException = group
-    while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
-        error = error.exceptions[0]
-    return error

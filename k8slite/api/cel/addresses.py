@@ -6,6 +6,7 @@ import ipaddress
 from collections.abc import Callable
 from typing import Any
 
+from k8slite.api.custom.formats import succeeds
 from k8slite.api.values.numbers import is_count
 
 __all__ = ["FUNCTIONS"]
@@ -34,17 +35,6 @@ def _network(text: str) -> tuple[_Ip, ipaddress.IPv4Network | ipaddress.IPv6Netw
     except ValueError:
         message = f'network address parse error during conversion from string: "{text}"'
         raise ValueError(message) from None
-
-
-def _is(parse: Callable[[str], Any]) -> Callable[[str], bool]:
-    def check(text: str) -> bool:
-        try:
-            parse(text)
-        except ValueError:
-            return False
-        return True
-
-    return check
 
 
 def _cidr(text: str) -> str:
@@ -86,7 +76,7 @@ FUNCTIONS: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (
     ("ip", "s", "I", lambda text: str(_address(text))),
     ("string", "I", "s", str),
     ("string", "C", "s", str),
-    ("isIP", "s", "b", _is(_address)),
+    ("isIP", "s", "b", succeeds(_address)),
     ("ip.isCanonical", "s", "b", lambda text: str(_address(text)) == text),
     (".family", "I", "i", lambda text: _address(text).version),
     (".isUnspecified", "I", "b", _of(lambda ip: ip.is_unspecified)),
@@ -95,7 +85,7 @@ FUNCTIONS: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (
     (".isLinkLocalMulticast", "I", "b", _of(_is_local_multicast)),
     (".isGlobalUnicast", "I", "b", _of(_is_global_unicast)),
     ("cidr", "s", "C", _cidr),
-    ("isCIDR", "s", "b", _is(_network)),
+    ("isCIDR", "s", "b", succeeds(_network)),
     (".containsIP", "CI", "b", lambda net, ip: _address(ip) in _network(net)[1]),
     (".containsIP", "Cs", "b", lambda net, ip: _address(ip) in _network(net)[1]),
     (".containsCIDR", "CC", "b", _contains),

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from decimal import Decimal
 from typing import Any
 
+from k8slite.api.custom.formats import succeeds
 from k8slite.api.values import quantity
 
 __all__ = ["FUNCTIONS"]
@@ -26,14 +27,6 @@ def _text(number: Decimal) -> str:
     return f"{number.normalize():f}"
 
 
-def _is_quantity(text: str) -> bool:
-    try:
-        quantity.parse(text)
-    except ValueError:
-        return False
-    return True
-
-
 def _as_integer(text: str) -> int:
     if not _is_integer(text):
         raise ValueError("cannot convert value to integer")
@@ -52,7 +45,7 @@ def _compare(left: str, right: str) -> int:
 
 FUNCTIONS: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (
     ("quantity", "s", "Q", _canonical),
-    ("isQuantity", "s", "b", _is_quantity),
+    ("isQuantity", "s", "b", succeeds(quantity.parse)),
     ("sign", "Q", "i", lambda text: _compare(text, "0")),
     (".isInteger", "Q", "b", _is_integer),
     (".asInteger", "Q", "i", _as_integer),

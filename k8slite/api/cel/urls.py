@@ -7,6 +7,8 @@ from collections.abc import Callable
 from typing import Any
 from urllib.parse import SplitResult, parse_qs, quote, urlsplit
 
+from k8slite.api.custom.formats import succeeds
+
 __all__ = ["FUNCTIONS"]
 
 
@@ -31,14 +33,6 @@ def _url(text: str) -> str:
     return text
 
 
-def _is_url(text: str) -> bool:
-    try:
-        _parse(text)
-    except ValueError:
-        return False
-    return True
-
-
 def _host_and_port(text: str) -> str:
     return _parse(text).netloc.rpartition("@")[2]
 
@@ -57,7 +51,7 @@ def _port(text: str) -> str:
 
 FUNCTIONS: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (
     ("url", "s", "U", _url),
-    ("isURL", "s", "b", _is_url),
+    ("isURL", "s", "b", succeeds(_parse)),
     (".getScheme", "U", "s", lambda text: _parse(text).scheme),
     (".getHost", "U", "s", _host_and_port),
     (".getHostname", "U", "s", _host_name),

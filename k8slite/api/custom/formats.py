@@ -13,12 +13,12 @@ from k8slite.api import meta
 from k8slite.api.values import names
 from k8slite.api.values.duration import parse_leniently
 
-__all__ = ["has_format", "is_known", "is_within"]
+__all__ = ["has_format", "is_known", "is_within", "succeeds"]
 
 Check = Callable[[str], object]
 
 
-def _succeeds(parse: Callable[[str], object]) -> Check:
+def succeeds(parse: Callable[[str], object]) -> Check:
     def check(text: str) -> bool:
         try:
             parse(text)
@@ -96,7 +96,7 @@ _CHECKS: dict[str, Check] = {
     "hostname": _hostname,
     "ipv4": _address(4),
     "ipv6": _address(6),
-    "cidr": _succeeds(_cidr),
+    "cidr": succeeds(_cidr),
     "mac": _like(rf"{_HEX}{{2}}([:-]{_HEX}{{2}}){{5,7}}|{_HEX}{{4}}(\.{_HEX}{{4}}){{2,3}}"),
     "uuid": _uuid(),
     "uuid3": _uuid("3"),
@@ -109,11 +109,11 @@ _CHECKS: dict[str, Check] = {
     "ssn": _like("[0-9]{3}[- ]?[0-9]{2}[- ]?[0-9]{4}"),
     "hexcolor": _like(f"#?({_HEX}{{3}}|{_HEX}{{6}})"),
     "rgbcolor": _like(r"rgb\( *([0-9]{1,3}) *, *([0-9]{1,3}) *, *([0-9]{1,3}) *\)"),
-    "byte": _succeeds(lambda text: base64.b64decode(text, validate=True)),
+    "byte": succeeds(lambda text: base64.b64decode(text, validate=True)),
     "password": lambda text: True,
     "date": _like("[0-9]{4}-[0-9]{2}-[0-9]{2}"),
-    "duration": _succeeds(parse_leniently),
-    "datetime": _succeeds(meta.parse_time),
+    "duration": succeeds(parse_leniently),
+    "datetime": succeeds(meta.parse_time),
     "k8sshortname": lambda text: not names.check_dns_label(text),
     "k8slongname": lambda text: not names.check_dns_subdomain(text),
 }

@@ -20,11 +20,11 @@ def default_autoscaler_v1(o: Obj) -> None:
     status.setdefault("desiredReplicas", 0)
 
 
-_UP_POLICIES = (
+UP_POLICIES: tuple[Obj, ...] = (
     {"type": "Pods", "value": 4, "periodSeconds": 15},
     {"type": "Percent", "value": 100, "periodSeconds": 15},
 )
-_DOWN_POLICIES = ({"type": "Percent", "value": 100, "periodSeconds": 15},)
+DOWN_POLICIES: tuple[Obj, ...] = ({"type": "Percent", "value": 100, "periodSeconds": 15},)
 
 
 def default_autoscaler_v2(o: Obj) -> None:
@@ -38,10 +38,10 @@ def default_autoscaler_v2(o: Obj) -> None:
         up = behavior.setdefault("scaleUp", {})
         up.setdefault("stabilizationWindowSeconds", 0)
         up.setdefault("selectPolicy", "Max")
-        up.setdefault("policies", [dict(p) for p in _UP_POLICIES])
+        up.setdefault("policies", [dict(p) for p in UP_POLICIES])
         down = behavior.setdefault("scaleDown", {})
         down.setdefault("selectPolicy", "Max")
-        down.setdefault("policies", [dict(p) for p in _DOWN_POLICIES])
+        down.setdefault("policies", [dict(p) for p in DOWN_POLICIES])
     status = o.setdefault("status", {})
     status.setdefault("desiredReplicas", 0)
     status.setdefault("currentMetrics", None)

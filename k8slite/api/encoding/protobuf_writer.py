@@ -15,7 +15,15 @@ from k8slite.api.meta import Obj, parse_time
 from k8slite.api.schema import Field, Type, get_type, type_of_gvk
 from raftkv.base.varint import varint
 
-__all__ = ["encode", "enveloped", "message_type", "watch_frame", "write_list", "write_message"]
+__all__ = [
+    "bytes_field",
+    "encode",
+    "enveloped",
+    "message_type",
+    "watch_frame",
+    "write_list",
+    "write_message",
+]
 
 _VARINT, _FIXED64, _BYTES = 0, 1, 2
 _META = "meta.k8s.io/"
@@ -37,7 +45,7 @@ def enveloped(api_version: str, kind: str, message: bytes) -> bytes:
 
 @cache
 def _opening(api_version: str, kind: str) -> bytes:
-    return MAGIC + _bytes(1, _text(1, api_version) + _text(2, kind)) + _tag(2)
+    return MAGIC + bytes_field(1, _text(1, api_version) + _text(2, kind)) + _tag(2)
 
 
 def write_list(metadata: Obj, items: Iterable[bytes]) -> bytes:
@@ -50,7 +58,7 @@ def write_list(metadata: Obj, items: Iterable[bytes]) -> bytes:
 
 def watch_frame(event: str, body: bytes) -> bytes:
     """An event of a stream: its length, then a WatchEvent with the enveloped object."""
-    message = _text(1, event) + _bytes(2, _bytes(1, body))
+    message = _text(1, event) + bytes_field(2, bytes_field(1, body))
     return len(message).to_bytes(4, "big") + message
 
 
@@ -61,7 +69,7 @@ def _whole(obj: Obj, api_version: str, kind: str) -> bytes | None:
         if items is None:
             return _metadata(obj, "ObjectMeta", 1)
         at = 2 if version == "v1" else 1  # the field numbers of the versions differ
-        listed = b"".join(_bytes(at, _metadata(item, "ObjectMeta", 1)) for item in items)
+        listed = b"".join(bytes_field(at, _metadata(item, "ObjectMeta", 1)) for item in items)
         return _metadata(obj, "ListMeta", 3 - at) + listed
     type_ = message_type(group, version, kind)
     if type_ is not None:
@@ -81,7 +89,7 @@ def message_type(group: str, version: str, kind: str) -> Type | None:
 
 
 def _metadata(obj: Obj, type_name: str, number: int) -> bytes:
-    return _bytes(
+    return bytes_field(
         number, write_message(get_type(f"meta.v1.{type_name}"), obj.get("metadata") or {})
     )
 
@@ -112,7 +120,7 @@ def _writer(field: Field, numbers: tuple[int, ...]) -> _Write:
     if len(numbers) > 1:
         # Structs that JSON inlines are messages here. Each field gets its own: readers merge them.
         inner = _writer(field, numbers[1:])
-        return lambda value: _bytes(number, inner(value))
+        return lambda value: bytes_field(number, inner(value))
     if not shape:
         return _one(field, number)
     if shape[0] == "[":
@@ -128,8 +136,8 @@ def _writer(field: Field, numbers: tuple[int, ...]) -> _Write:
             if many is None:
                 entry = one(item)
             else:
-                entry = _bytes(2, b"".join([many(each) for each in item]))
-            out.append(_bytes(number, _text(1, key) + entry))
+                entry = bytes_field(2, b"".join([many(each) for each in item]))
+            out.append(bytes_field(number, _text(1, key) + entry))
         return b"".join(out)
 
     return write
@@ -160,21 +168,21 @@ def _one(field: Field, number: int) -> _Write:
         fixed = varint(number << 3 | _FIXED64)
         return lambda value: fixed + struct.pack("<d", value or 0)
     if code == "a":
-        return lambda value: _bytes(number, b"" if value is None else _any(field, value))
+        return lambda value: bytes_field(number, b"" if value is None else _any(field, value))
     encode_value = _ENCODERS[code]
-    return lambda value: _bytes(number, b"" if value is None else encode_value(value))
+    return lambda value: bytes_field(number, b"" if value is None else encode_value(value))
 
 
 def _any(field: Field, value: Any) -> bytes:
     """Raw JSON, except for parts of schemas that have several types."""
     part = schema_parts(field)
     if part is None:
-        return _bytes(1, orjson.dumps(value))
+        return bytes_field(1, orjson.dumps(value))
     if isinstance(value, dict):
-        return _bytes(part.schema, write_message(field.owner, value))
+        return bytes_field(part.schema, write_message(field.owner, value))
     if isinstance(value, list):
         many = [v.encode() if isinstance(v, str) else write_message(field.owner, v) for v in value]
-        return b"".join(_bytes(2, each) for each in many)
+        return b"".join(bytes_field(2, each) for each in many)
     return _number(1, int(value))
 
 
@@ -210,9 +218,9 @@ def _number(field: int, value: int) -> bytes:
     return varint(field << 3 | _VARINT) + varint(value)
 
 
-def _bytes(field: int, value: bytes) -> bytes:
+def bytes_field(field: int, value: bytes) -> bytes:
     return varint(field << 3 | _BYTES) + varint(len(value)) + value
 
 
 def _text(field: int, value: str) -> bytes:
-    return _bytes(field, value.encode())
+    return bytes_field(field, value.encode())

@@ -13,6 +13,7 @@ from typing import Any
 
 import orjson
 
+from k8slite.api.encoding.protobuf_writer import bytes_field
 from k8slite.api.meta import Obj
 from k8slite.api.openapi.v2 import HEAD, Part, PerDocument, part
 from raftkv.base.varint import varint
@@ -47,7 +48,9 @@ def encode(documents: Iterable[bytes]) -> bytes:
     for each in map(_encode_part, documents):
         definitions = {**each.definitions, **definitions}
         paths |= each.paths
-    inside = _bytes(8, b"".join(paths.values())) + _bytes(9, b"".join(definitions.values()))
+    inside = bytes_field(8, b"".join(paths.values())) + bytes_field(
+        9, b"".join(definitions.values())
+    )
     return _message(_DOCUMENT, HEAD) + inside
 
 
@@ -76,12 +79,8 @@ def _encode_part(document: bytes) -> Part:
     )
 
 
-def _bytes(number: int, value: bytes) -> bytes:
-    return varint(number << 3 | _BYTES) + varint(len(value)) + value
-
-
 def _string(number: int, value: Any) -> bytes:
-    return _bytes(number, str(value).encode())
+    return bytes_field(number, str(value).encode())
 
 
 def _strings(number: int, value: Any) -> bytes:
@@ -97,7 +96,7 @@ def _double(number: int, value: Any) -> bytes:
 
 
 def _any(number: int, value: Any) -> bytes:
-    return _bytes(number, _string(2, orjson.dumps(value).decode()))
+    return bytes_field(number, _string(2, orjson.dumps(value).decode()))
 
 
 def _anys(number: int, value: Any) -> bytes:
@@ -106,7 +105,7 @@ def _anys(number: int, value: Any) -> bytes:
 
 def _of(table: Callable[[], Table]) -> Write:
     """A message with this table, which may be defined later in the file."""
-    return lambda number, value: _bytes(number, _message(table(), value))
+    return lambda number, value: bytes_field(number, _message(table(), value))
 
 
 def _named(write: Write) -> Write:
@@ -114,7 +113,7 @@ def _named(write: Write) -> Write:
 
     def writes(number: int, value: Any) -> bytes:
         return b"".join(
-            _bytes(number, _string(1, name) + write(2, each)) for name, each in value.items()
+            bytes_field(number, _string(1, name) + write(2, each)) for name, each in value.items()
         )
 
     return writes
@@ -122,7 +121,7 @@ def _named(write: Write) -> Write:
 
 def _inside(write: Write) -> Write:
     """Wrap the value in a message, as its only field 1."""
-    return lambda number, value: _bytes(number, write(1, value))
+    return lambda number, value: bytes_field(number, write(1, value))
 
 
 def _each(write: Write) -> Write:
@@ -141,18 +140,18 @@ def _message(table: Table, value: Obj) -> bytes:
 
 
 def _types(number: int, value: Any) -> bytes:
-    return _bytes(number, _strings(1, [value] if isinstance(value, str) else value))
+    return bytes_field(number, _strings(1, [value] if isinstance(value, str) else value))
 
 
 def _items(number: int, value: Any) -> bytes:
     schemas: Iterable[Obj] = value if isinstance(value, list) else [value]
-    return _bytes(number, _each(_schema)(1, schemas))
+    return bytes_field(number, _each(_schema)(1, schemas))
 
 
 def _additional(number: int, value: Any) -> bytes:
     if isinstance(value, bool):
-        return _bytes(number, _integer(2, value))
-    return _bytes(number, _schema(1, value))
+        return bytes_field(number, _integer(2, value))
+    return bytes_field(number, _schema(1, value))
 
 
 _schema = _of(lambda: _SCHEMA)
@@ -218,12 +217,12 @@ _IN_QUERY: Table = {
 def _parameter(number: int, value: Obj) -> bytes:
     """ParametersItem { Parameter { BodyParameter, or NonBodyParameter by its location } }"""
     if value["in"] == "body":
-        parameter = _bytes(1, _message(_BODY, value))
+        parameter = bytes_field(1, _message(_BODY, value))
     elif value["in"] == "query":
-        parameter = _bytes(2, _bytes(3, _message(_IN_QUERY, value)))
+        parameter = bytes_field(2, bytes_field(3, _message(_IN_QUERY, value)))
     else:
-        parameter = _bytes(2, _bytes(4, _message(_IN_PATH, value)))
-    return _bytes(number, _bytes(1, parameter))
+        parameter = bytes_field(2, bytes_field(4, _message(_IN_PATH, value)))
+    return bytes_field(number, bytes_field(1, parameter))
 
 
 _RESPONSE: Table = {

@@ -10,6 +10,7 @@ from typing import Any
 
 import orjson
 
+from k8slite.api.encoding.normalise import json_type
 from k8slite.api.meta import Obj, copy
 from k8slite.api.status import ApiError, bad_request, rejected_patch
 
@@ -51,7 +52,7 @@ def _size(value: Any) -> int:
 
 def _check(operations: Any) -> None:
     if not isinstance(operations, list):
-        what = "object" if isinstance(operations, dict) else _what(operations)
+        what = json_type(operations)
         raise bad_request(
             f"error decoding patch: json: cannot unmarshal {what} into Go value of type"
             " []handlers.jsonPatchOp"
@@ -64,19 +65,11 @@ def _check(operations: Any) -> None:
     for operation in operations:
         if not isinstance(operation, dict):
             raise bad_request(
-                f"error decoding patch: json: cannot unmarshal {_what(operation)} into Go value of"
-                " type handlers.jsonPatchOp"
+                f"error decoding patch: json: cannot unmarshal {json_type(operation)} into Go value"
+                " of type handlers.jsonPatchOp"
             )
         if operation.get("op") not in _OPERATIONS or not isinstance(operation.get("path"), str):
             raise rejected_patch()
-
-
-def _what(value: Any) -> str:
-    if isinstance(value, bool):
-        return "bool"
-    if isinstance(value, str):
-        return "string"
-    return "array" if isinstance(value, list) else "number"
 
 
 def _steps(pointer: Any) -> list[str]:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from k8slite.api.meta import Obj, get_condition
+from k8slite.api.selectors import shown_selector
 from k8slite.api.tables.core import NONE, UNSET, created
 from k8slite.api.values.duration import human_duration
 
@@ -66,22 +67,8 @@ def _admission_binding(o: Obj, now: float) -> list[Any]:
     if reference.get("name"):
         shown = f"{reference.get('namespace') or '*'}/{reference['name']}"
     elif reference.get("selector") is not None:
-        shown = _go_selector(reference["selector"])
+        shown = shown_selector(reference["selector"])
     return [o["metadata"]["name"], spec.get("policyName", ""), shown, created(o, now)]
-
-
-def _go_selector(selector: Obj) -> str:
-    """The selector as Go prints it."""
-    labels = "".join(f"{k}: {v}," for k, v in sorted((selector.get("matchLabels") or {}).items()))
-    expressions = "".join(
-        f"LabelSelectorRequirement{{Key:{e.get('key', '')},Operator:{e.get('operator', '')},"
-        f"Values:[{' '.join(e.get('values') or ())}],}},"
-        for e in selector.get("matchExpressions") or ()
-    )
-    return (
-        f"&LabelSelector{{MatchLabels:map[string]string{{{labels}}},"
-        f"MatchExpressions:[]LabelSelectorRequirement{{{expressions}}},}}"
-    )
 
 
 def _api_service(o: Obj, now: float) -> list[Any]:

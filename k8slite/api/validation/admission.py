@@ -17,7 +17,16 @@ from k8slite.api.status import (
     required,
     too_many,
 )
-from k8slite.api.validation.common import Errors, check_all, label_selector, one_of, with_repeats
+from k8slite.api.validation.common import (
+    Errors,
+    check_all,
+    label_selector,
+    one_of,
+    required_name,
+    required_one_of,
+    unique,
+    with_repeats,
+)
 from k8slite.api.validation.extensions import client_config, review_versions
 from k8slite.api.values import names
 
@@ -69,9 +78,8 @@ def validate_webhooks(o: Obj) -> list[FieldError]:
         missing = "must specify one of v1, v1beta1"
         review_versions(versions, missing, f"{at}.admissionReviewVersions", errors)
         name = hook.get("name", "")
-        if name and name in seen:
-            errors.append(duplicate(f"{at}.name", name))
-        seen.add(name)
+        if name:
+            unique(name, seen, f"{at}.name", errors)
     return errors
 
 
@@ -293,10 +301,7 @@ def _mutations(spec: Obj, known: tuple[str, ...], errors: Errors) -> None:
         else:
             one_of(type_, tuple(_PATCHES), f"{at}.patchType", errors)
     policy = spec.get("reinvocationPolicy")
-    if not policy:
-        errors.append(required("spec.reinvocationPolicy"))
-    else:
-        one_of(policy, ("Never", "IfNeeded"), "spec.reinvocationPolicy", errors)
+    required_one_of(policy, ("Never", "IfNeeded"), "spec.reinvocationPolicy", errors)
 
 
 def _patch(mutation: Obj, type_: str, known: tuple[str, ...], path: str, errors: Errors) -> None:
@@ -361,7 +366,8 @@ def _message(validation: Obj, known: tuple[str, ...], path: str, errors: Errors)
 def _audit_annotations(
     audits: list[Obj], policy: str, known: tuple[str, ...], errors: Errors
 ) -> None:
-    path, seen = "spec.auditAnnotations", set()
+    path = "spec.auditAnnotations"
+    seen: set[str] = set()
     if len(audits) > AUDITS_MAX:
         shown = [internal("AuditAnnotation", audit) for audit in audits]
         detail = f"must not have more than {AUDITS_MAX} auditAnnotations"
@@ -379,9 +385,7 @@ def _audit_annotations(
             errors.append(required(f"{at}.valueExpression", detail))
         else:
             _expression(source, known, STRING_OR_NULL, f"{at}.valueExpression", errors)
-        if key in seen:
-            errors.append(duplicate(f"{at}.key", key))
-        seen.add(key)
+        unique(key, seen, f"{at}.key", errors)
 
 
 def match_resources(match: Obj, path: str, errors: Errors) -> None:
@@ -401,10 +405,7 @@ def validate_admission_binding(o: Obj) -> list[FieldError]:
     errors: Errors = []
     spec = o.get("spec") or {}
     policy = spec.get("policyName") or ""
-    if not policy:
-        errors.append(required("spec.policyName"))
-    else:
-        check_all(names.check_dns_subdomain(policy), "spec.policyName", policy, errors)
+    required_name(policy, names.check_dns_subdomain, "spec.policyName", errors)
     if spec.get("paramRef") is not None:
         _param_reference(spec["paramRef"], "spec.paramRef", errors)
     if spec.get("matchResources"):
@@ -430,10 +431,7 @@ def _param_reference(reference: Obj, path: str, errors: Errors) -> None:
     elif not name:
         errors.append(required(path, "one of name or selector must be specified"))
     action, at = reference.get("parameterNotFoundAction"), f"{path}.parameterNotFoundAction"
-    if not action:
-        errors.append(required(at))
-    else:
-        one_of(action, ("Deny", "Allow"), at, errors)
+    required_one_of(action, ("Deny", "Allow"), at, errors)
 
 
 def _actions(actions: list[str], path: str, errors: Errors) -> None:

@@ -19,6 +19,7 @@ from k8slite.api.validation.common import (
     label_selector,
     not_negative,
     quantity_not_negative,
+    unique,
     with_repeats,
 )
 from k8slite.api.validation.objectmeta import IMMUTABLE
@@ -44,9 +45,7 @@ def validate_csi_node(o: Obj) -> list[FieldError]:
             errors.append(invalid_value(f"{at}.nodeID", node, detail))
         count = (driver.get("allocatable") or {}).get("count")
         not_negative(count, f"{at}.allocatable.count", errors)
-        if name in seen:
-            errors.append(duplicate(f"{at}.name", name))
-        seen.add(name)
+        unique(name, seen, f"{at}.name", errors)
         _topology_keys(driver.get("topologyKeys") or [], at, errors)
     return errors
 

@@ -12,7 +12,7 @@ from k8slite.api.status import (
     not_supported,
     required,
 )
-from k8slite.api.validation.common import Errors, check_all, positive, quantity_not_negative
+from k8slite.api.validation.common import Errors, check_all, one_of, positive, quantity_not_negative
 from k8slite.api.validation.resources import container_resource_name
 from k8slite.api.values import names, quantity
 
@@ -99,8 +99,7 @@ def _metric(metric: Obj, path: str, errors: Errors) -> None:
     type_ = metric.get("type", "")
     if not type_:
         errors.append(required(f"{path}.type", "must specify a metric source type"))
-    if type_ not in _METRICS:
-        errors.append(not_supported(f"{path}.type", type_, _METRICS))
+    one_of(type_, _METRICS, f"{path}.type", errors)
     given = [source for source in _SOURCES if metric.get(source) is not None]
     if given:
         _CHECKS[given[0]](metric[given[0]], f"{path}.{given[0]}", errors)
@@ -221,8 +220,7 @@ def _rules(rules: Obj, path: str, errors: Errors) -> None:
 
 def _policy(policy: Obj, path: str, errors: Errors) -> None:
     type_, known = policy.get("type", ""), ("Percent", "Pods")
-    if type_ not in known:
-        errors.append(not_supported(f"{path}.type", type_, known))
+    one_of(type_, known, f"{path}.type", errors)
     for field in ("value", "periodSeconds"):
         if policy.get(field, 0) <= 0:
             detail = "must be greater than zero"

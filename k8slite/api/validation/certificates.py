@@ -18,7 +18,7 @@ from k8slite.api.status import (
     required,
     too_long,
 )
-from k8slite.api.validation.common import Errors, check_all, with_repeats
+from k8slite.api.validation.common import Errors, check_all, one_of, unique, with_repeats
 from k8slite.api.values import names
 
 _USAGES = tuple(
@@ -66,8 +66,7 @@ def validate_certificate_request(o: Obj) -> list[FieldError]:
     if not usages:
         errors.append(required("spec.usages"))
     for i, usage in enumerate(usages):
-        if usage not in _USAGES:
-            errors.append(not_supported(f"spec.usages[{i}]", usage, _USAGES))
+        one_of(usage, _USAGES, f"spec.usages[{i}]", errors)
     for i, usage, again in with_repeats(usages):
         if again:
             errors.append(duplicate(f"spec.usages[{i}]", usage))
@@ -184,9 +183,7 @@ def _conditions(conditions: list[Obj], errors: Errors) -> None:
         if type_ in _DECISIONS and {*_DECISIONS} - {type_} <= seen:
             detail = "Approved and Denied conditions are mutually exclusive"
             errors.append(invalid_value("status.conditions", type_, detail))
-        if type_ in seen:
-            errors.append(duplicate(f"{at}.type", type_))
-        seen.add(type_)
+        unique(type_, seen, f"{at}.type", errors)
 
 
 def validate_certificate_request_update(new: Obj, old: Obj) -> list[FieldError]:

@@ -11,12 +11,11 @@ from k8slite.api.status import (
     duplicate,
     forbidden_field,
     invalid_value,
-    not_supported,
     required,
     too_long,
     too_many,
 )
-from k8slite.api.validation.common import Errors, check_all
+from k8slite.api.validation.common import Errors, check_all, required_one_of, unique
 from k8slite.api.validation.conditions import validate_conditions
 from k8slite.api.validation.devices import (
     binding_conditions,
@@ -73,9 +72,7 @@ def _users(users: list[Obj], errors: Errors) -> None:
     for i, user in enumerate(users):
         at = f"status.reservedFor[{i}]"
         errors += [required(f"{at}.{f}") for f in ("resource", "name", "uid") if not user.get(f)]
-        if user.get("uid", "") in seen:
-            errors.append(duplicate(at, user.get("uid", "")))
-        seen.add(user.get("uid", ""))
+        unique(user.get("uid", ""), seen, at, errors)
 
 
 def _place(device: Obj, path: str, errors: Errors) -> None:
@@ -144,10 +141,7 @@ def _allocation(allocation: Obj, requests: dict[Any, list[Any]], errors: Errors)
         errors.append(too_many(f"{at}.config", len(configurations), _MOST_CONFIGURATIONS))
     for i, config in enumerate(configurations[:_MOST_CONFIGURATIONS]):
         where, source = f"{at}.config[{i}]", config.get("source", "")
-        known = ("FromClaim", "FromClass")
-        if source not in known:
-            place = f"{where}.source"
-            errors.append(not_supported(place, source, known) if source else required(place))
+        required_one_of(source, ("FromClaim", "FromClass"), f"{where}.source", errors)
         references(config.get("requests") or [], requests, f"{where}.requests", errors)
         configuration(config, where, errors)
     selector = allocation.get("nodeSelector")

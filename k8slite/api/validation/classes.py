@@ -8,7 +8,6 @@ from k8slite.api.status import (
     duplicate,
     forbidden_field,
     invalid_value,
-    not_supported,
     required,
     too_long,
 )
@@ -16,6 +15,9 @@ from k8slite.api.validation.common import (
     Errors,
     check_all,
     one_of,
+    required_name,
+    required_one_of,
+    unique,
     with_repeats,
 )
 from k8slite.api.validation.objectmeta import IMMUTABLE
@@ -79,9 +81,7 @@ def _topologies(terms: list[Obj], errors: Errors) -> None:
                 if again:
                     errors.append(duplicate(f"{at}[{j}].values[{k}]", value))
             check_all(names.check_qualified_name(key), f"{at}[{j}].key", key, errors)
-            if key in seen:
-                errors.append(duplicate(f"{at}[{j}].key", key))
-            seen.add(key)
+            unique(key, seen, f"{at}[{j}].key", errors)
             shape[key] = sorted(set(values))
         if shape in seen_terms or not expressions:
             errors.append(duplicate(at, ""))
@@ -146,11 +146,7 @@ def _token_requests(requests: list[Obj], errors: Errors) -> None:
 
 def validate_runtime_class(o: Obj) -> list[FieldError]:
     errors: Errors = []
-    handler = o.get("handler", "")
-    if not handler:
-        errors.append(required("handler"))
-    else:
-        check_all(names.check_dns_label(handler), "handler", handler, errors)
+    required_name(o.get("handler", ""), names.check_dns_label, "handler", errors)
     fixed = (o.get("overhead") or {}).get("podFixed")
     if fixed:
         resource_requirements({"limits": fixed}, set(), "overhead", errors)
@@ -209,10 +205,7 @@ def validate_priority_class(o: Obj) -> list[FieldError]:
         errors.append(forbidden_field("value", detail))
     policy = o.get("preemptionPolicy")
     if policy is not None:
-        known = ("PreemptLowerPriority", "Never")
-        if policy not in known:
-            at = "preemptionPolicy"
-            errors.append(not_supported(at, policy, known) if policy else required(at))
+        required_one_of(policy, ("PreemptLowerPriority", "Never"), "preemptionPolicy", errors)
     return errors
 
 

@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     FieldError,
+    duplicate,
     forbidden_field,
     invalid_value,
     not_supported,
@@ -51,6 +52,28 @@ def one_of(value: Any, supported: Collection[str], path: str, errors: Errors) ->
     """`supported` is shown in the given order."""
     if value not in supported:
         errors.append(not_supported(path, value, supported))
+
+
+def required_one_of(value: Any, supported: Collection[str], path: str, errors: Errors) -> None:
+    if value not in supported:
+        errors.append(not_supported(path, value, supported) if value else required(path))
+
+
+def required_name(
+    name: str | None, check: Callable[[str], Iterable[str]], path: str, errors: Errors
+) -> None:
+    """A name that must be given. `check` returns what is wrong with its form."""
+    if name:
+        check_all(check(name), path, name, errors)
+    else:
+        errors.append(required(path))
+
+
+def unique(value: T, seen: set[T], path: str, errors: Errors) -> None:
+    """A value that must not be in `seen`, to which it is added."""
+    if value in seen:
+        errors.append(duplicate(path, value))
+    seen.add(value)
 
 
 def port_number(value: int, path: str, errors: Errors) -> None:

@@ -6,12 +6,11 @@ import re
 
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
-    duplicate,
     invalid_value,
     required,
     too_long,
 )
-from k8slite.api.validation.common import Errors, check_all, one_of
+from k8slite.api.validation.common import Errors, check_all, one_of, unique
 from k8slite.api.values import names
 
 _REASON = "[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?"
@@ -28,9 +27,7 @@ def validate_conditions(conditions: list[Obj], path: str, errors: Errors) -> Non
     seen: set[str] = set()
     for i, condition in enumerate(conditions):
         at, type_ = f"{path}[{i}]", condition.get("type", "")
-        if type_ in seen:
-            errors.append(duplicate(f"{at}.type", type_))
-        seen.add(type_)
+        unique(type_, seen, f"{at}.type", errors)
         _condition(condition, at, errors)
 
 

@@ -19,7 +19,7 @@ from k8slite.api.status import (
     too_long,
     too_many,
 )
-from k8slite.api.validation.common import Errors, check_all, with_repeats
+from k8slite.api.validation.common import Errors, check_all, required_name, with_repeats
 from k8slite.api.validation.objectmeta import IMMUTABLE, validate_annotations, validate_labels
 from k8slite.api.validation.pods import scheduling
 from k8slite.api.validation.pods.volumes import csi_driver_name
@@ -29,7 +29,6 @@ from k8slite.api.values import names
 _ITEMS_MAX = 32
 _ALTERNATIVES_MAX = 8
 _EXPRESSION_MAX_BYTES = 10 * 1024
-_PARAMETERS_MAX_BYTES = 10 * 1024
 _ID_MAX = 32
 _VALUE_MAX = 64
 _CONDITIONS_MAX = 4
@@ -145,10 +144,7 @@ def _alternative(request: Obj, path: str, errors: Errors) -> None:
 def _wanted(o: Obj, path: str, errors: Errors) -> None:
     """Validate the device class, selectors and number of devices of a request."""
     class_ = o.get("deviceClassName", "")
-    if not class_:
-        errors.append(required(f"{path}.deviceClassName"))
-    else:
-        check_all(names.check_dns_subdomain(class_), f"{path}.deviceClassName", class_, errors)
+    required_name(class_, names.check_dns_subdomain, f"{path}.deviceClassName", errors)
     _each(o.get("selectors") or (), _ITEMS_MAX, f"{path}.selectors", errors, _selector)
     mode, count = o.get("allocationMode", ""), o.get("count", 0)
     if mode == "All":

@@ -5,12 +5,11 @@ from __future__ import annotations
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     FieldError,
-    duplicate,
     invalid_value,
     required,
     too_many,
 )
-from k8slite.api.validation.common import Errors, check_all, one_of
+from k8slite.api.validation.common import Errors, check_all, one_of, required_one_of, unique
 from k8slite.api.validation.ips import check_ip, family
 from k8slite.api.validation.objectmeta import IMMUTABLE
 from k8slite.api.validation.services import PROTOCOLS, not_special
@@ -23,10 +22,7 @@ _MOST_HINTS = 8
 def validate_endpoint_slice(o: Obj) -> list[FieldError]:
     errors: Errors = []
     type_, endpoints = o.get("addressType", ""), o.get("endpoints") or []
-    if not type_:
-        errors.append(required("addressType"))
-    else:
-        one_of(type_, ("FQDN", "IPv4", "IPv6"), "addressType", errors)
+    required_one_of(type_, ("FQDN", "IPv4", "IPv6"), "addressType", errors)
     if len(endpoints) > _MOST_ENDPOINTS:
         errors.append(too_many("endpoints", len(endpoints), _MOST_ENDPOINTS))
         endpoints = []
@@ -75,9 +71,7 @@ def _hints(items: list[Obj], path: str, check: names.Check, errors: Errors) -> b
     for i, item in enumerate(items):
         name = item.get("name", "")
         at = f"{path}[{i}].name"
-        if name in seen:
-            errors.append(duplicate(at, name))
-        seen.add(name)
+        unique(name, seen, at, errors)
         check_all(check(name), at, name, errors)
     return True
 
@@ -92,9 +86,7 @@ def _ports(ports: list[Obj], errors: Errors) -> None:
         name = port.get("name", "")
         if name:
             check_all(names.check_dns_label(name), f"{at}.name", name, errors)
-        if name in seen:
-            errors.append(duplicate(f"{at}.name", name))
-        seen.add(name)
+        unique(name, seen, f"{at}.name", errors)
         one_of(port.get("protocol"), PROTOCOLS, f"{at}.protocol", errors)
         if port.get("appProtocol") is not None:
             value = port["appProtocol"]

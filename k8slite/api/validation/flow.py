@@ -6,15 +6,8 @@ import math
 
 from k8slite.api.encoding.internal_types import internal
 from k8slite.api.meta import Obj
-from k8slite.api.status import (
-    FieldError,
-    duplicate,
-    forbidden_field,
-    invalid_value,
-    not_supported,
-    required,
-)
-from k8slite.api.validation.common import Errors, check_all
+from k8slite.api.status import FieldError, forbidden_field, invalid_value, not_supported, required
+from k8slite.api.validation.common import Errors, check_all, unique
 from k8slite.api.values import names
 
 _EVERYBODY = [
@@ -97,9 +90,7 @@ def validate_conditions(o: Obj) -> list[FieldError]:
     seen: set[str] = set()
     for i, condition in enumerate((o.get("status") or {}).get("conditions") or ()):
         at, type_ = f"status.conditions[{i}].type", condition.get("type", "")
-        if type_ in seen:
-            errors.append(duplicate(at, type_))
-        seen.add(type_)
+        unique(type_, seen, at, errors)
         if not type_:
             errors.append(required(at, "must not be empty"))
     return errors

@@ -21,6 +21,7 @@ from k8slite.api.validation.common import (
     one_of,
     port_number,
     port_number_or_name,
+    required_name,
 )
 from k8slite.api.validation.ips import check_range, is_ip
 from k8slite.api.validation.objectmeta import IMMUTABLE
@@ -228,10 +229,7 @@ def _reference(reference: Obj, path: str, errors: Errors) -> None:
 
 def _backend_service(service: Obj, path: str, errors: Errors) -> None:
     name, port = service.get("name", ""), service.get("port") or {}
-    if not name:
-        errors.append(required(f"{path}.service.name"))
-    else:
-        check_all(names.check_dns_label(name), f"{path}.service.name", name, errors)
+    required_name(name, names.check_dns_label, f"{path}.service.name", errors)
     if port.get("name") and port.get("number"):
         detail = "cannot set both port name & port number"
         errors.append(invalid_value(path, "", detail))

@@ -8,12 +8,11 @@ from k8slite.api.encoding.internal_types import internal
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     FieldError,
-    duplicate,
     forbidden_field,
     invalid_value,
     required,
 )
-from k8slite.api.validation.common import Errors, check_all
+from k8slite.api.validation.common import Errors, check_all, unique
 from k8slite.api.validation.objectmeta import IMMUTABLE
 from k8slite.api.validation.resources import (
     STANDARD,
@@ -143,9 +142,7 @@ def validate_limit_range(o: Obj) -> list[FieldError]:
         type_ = item.get("type", "")
         if type_ not in ("Container", "Pod", "PersistentVolumeClaim"):
             _limit_type(type_, f"{at}.type", errors)
-        if type_ in seen:
-            errors.append(duplicate(f"{at}.type", type_))
-        seen.add(type_)
+        unique(type_, seen, f"{at}.type", errors)
         check = container_resource_name if type_ in ("Pod", "Container") else resource_name
         for field in ("max", "min", "default", "defaultRequest"):
             if type_ == "Pod" and field.startswith("default"):

@@ -14,6 +14,7 @@ from k8slite.api.validation.common import (
     check_all,
     label_selector,
     one_of,
+    required_name,
 )
 from k8slite.api.values import names
 
@@ -81,11 +82,7 @@ def _binding(o: Obj, kinds: tuple[str, ...], namespaced: bool) -> list[FieldErro
     if group != RBAC:
         errors.append(not_supported("roleRef.apiGroup", group, (RBAC,)))
     one_of(reference.get("kind", ""), kinds, "roleRef.kind", errors)
-    name = reference.get("name", "")
-    if not name:
-        errors.append(required("roleRef.name"))
-    else:
-        check_all(names.check_path_segment(name), "roleRef.name", name, errors)
+    required_name(reference.get("name", ""), names.check_path_segment, "roleRef.name", errors)
     for i, subject in enumerate(o.get("subjects") or ()):
         _subject(subject, namespaced, f"subjects[{i}]", errors)
     return errors

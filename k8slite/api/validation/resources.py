@@ -5,8 +5,8 @@ from __future__ import annotations
 from decimal import Decimal
 
 from k8slite.api.meta import Obj
-from k8slite.api.status import duplicate, forbidden_field, invalid_value, not_found_value, required
-from k8slite.api.validation.common import Errors, check_all, one_of, quantity_not_negative
+from k8slite.api.status import forbidden_field, invalid_value, not_found_value, required
+from k8slite.api.validation.common import Errors, check_all, one_of, quantity_not_negative, unique
 from k8slite.api.values import names, quantity
 
 HUGE_PAGES = "hugepages-"
@@ -153,8 +153,6 @@ def resource_claims(claims: list[Obj], known: set[str], path: str, errors: Error
         if request:
             check_all(names.check_dns_label(request), f"{at}.request", request, errors)
         key = f"{name}/{request}" if request else name
-        if key in seen:
-            errors.append(duplicate(at, key))
-        seen.add(key)
+        unique(key, seen, at, errors)
         if name not in known:
             errors.append(not_found_value(at, name, detail))

@@ -20,6 +20,8 @@ from k8slite.api.validation.common import (
     one_of,
     port_number,
     port_number_or_name,
+    required_one_of,
+    unique,
     with_repeats,
 )
 from k8slite.api.validation.ips import (
@@ -79,8 +81,7 @@ def _service(o: Obj, old: Obj) -> list[FieldError]:
         at = f"spec.externalIPs[{i}]"
         if check_ip(ip, at, errors, was.get("externalIPs") or ()):
             not_special(ip, at, errors)
-    if type_ not in _TYPES:
-        errors.append(not_supported("spec.type", type_, _TYPES) if type_ else required("spec.type"))
+    required_one_of(type_, _TYPES, "spec.type", errors)
     _node_ports(type_, ports, errors)
     _source_ranges(spec, annotations, old, errors)
     _balancer(spec, type_, errors)
@@ -116,14 +117,9 @@ def _port(
             errors.append(required(f"{path}.name"))
     else:
         check_all(names.check_dns_label(name), f"{path}.name", name, errors)
-        if name in seen:
-            errors.append(duplicate(f"{path}.name", name))
-        seen.add(name)
+        unique(name, seen, f"{path}.name", errors)
     port_number(port.get("port", 0), f"{path}.port", errors)
-    protocol = port.get("protocol")
-    if protocol not in PROTOCOLS:
-        at = f"{path}.protocol"
-        errors.append(not_supported(at, protocol, PROTOCOLS) if protocol else required(at))
+    required_one_of(port.get("protocol"), PROTOCOLS, f"{path}.protocol", errors)
     target = port.get("targetPort", 0)
     port_number_or_name(target, f"{path}.targetPort", errors)
     if port.get("appProtocol") is not None:
@@ -374,10 +370,7 @@ def _endpoint_port(port: Obj, need_name: bool, path: str, errors: Errors) -> Non
     elif name:
         check_all(names.check_dns_label(name), f"{path}.name", name, errors)
     port_number(port.get("port", 0), f"{path}.port", errors)
-    protocol = port.get("protocol")
-    if protocol not in PROTOCOLS:
-        at = f"{path}.protocol"
-        errors.append(not_supported(at, protocol, PROTOCOLS) if protocol else required(at))
+    required_one_of(port.get("protocol"), PROTOCOLS, f"{path}.protocol", errors)
     if port.get("appProtocol") is not None:
         value = port["appProtocol"]
         check_all(names.check_qualified_name(value), f"{path}.appProtocol", value, errors)

@@ -178,14 +178,6 @@ def _volume_source(spec: Obj, errors: Errors) -> None:
 _PATHS = {"gcePersistentDisk": "persistentDisk"}
 
 
-def _local(source: Obj, path: str, errors: Errors) -> None:
-    where = source.get("path", "")
-    if not where:
-        errors.append(required(f"{path}.path"))
-    elif ".." in where.split("/"):
-        errors.append(invalid_value(f"{path}.path", where, "must not contain '..'"))
-
-
 def _csi(source: Obj, path: str, errors: Errors) -> None:
     volumes.csi_driver_name(source.get("driver", ""), f"{path}.driver", errors)
     if not source.get("volumeHandle"):
@@ -237,7 +229,7 @@ PERSISTENT_SOURCES: dict[str, volumes.Check] = {
     "portworxVolume": volumes.needs("volumeID"),
     "azureDisk": volumes.SOURCES["azureDisk"],
     "scaleIO": volumes.needs("gateway", "system", "volumeName"),
-    "local": _local,
+    "local": volumes.path_on_node,
     "storageos": volumes.SOURCES["storageos"],
     "csi": _csi,
 }

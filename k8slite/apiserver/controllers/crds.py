@@ -15,7 +15,7 @@ import trio
 from k8slite.api.custom_kinds import Names, accept_names, custom_kinds
 from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS, KIND, KINDS
 from k8slite.api.meta import Obj, condition_is, copy, format_time, set_condition
-from k8slite.api.status import ApiError
+from k8slite.api.status import NOT_FOUND, ApiError, ignoring
 from k8slite.api.validation.definitions.spec import approval
 from k8slite.api.validation.extensions import bundle_problem
 from k8slite.apiserver.loops import rewrite, run_rounds
@@ -195,10 +195,7 @@ async def _delete_objects(context: Context, definition: Obj) -> bool:
                 await context.store.commit([Write(key, None, entry.revision)])
             continue
         call = internal_call(context, customs[0].kind, "delete", entry.namespace, entry.name)
-        try:
+        with ignoring(NOT_FOUND):
             await delete_object(call, entry.namespace, entry.name, DeleteOptions())
-        except ApiError as error:
-            if error.code != 404:
-                raise
     await context.watch_cache.wait_fresh()
     return not cache.entries

@@ -36,6 +36,7 @@ from k8slite.apiserver.watching.entry import Entry
 __all__ = [
     "answer_steps",
     "as_read",
+    "definition_of",
     "differing",
     "with_current_schema",
     "in_version",
@@ -152,7 +153,7 @@ async def _seen_in(context: Context, kind: Kind, obj: Obj, api_version: str) -> 
     500.
     """
     if is_custom(kind):
-        schema = _definition(context, kind).schemas.get(api_version)
+        schema = definition_of(context, kind).schemas.get(api_version)
         if schema is None:
             return None
         (obj,) = await _convert(context, kind, [copy(obj)], api_version)
@@ -179,7 +180,7 @@ async def stored_value(context: Context, kind: Kind, obj: Obj) -> bytes:
     """Encode an object for the store. Raises ApiError 500."""
     if not is_custom(kind):
         return encode(to_stored(kind, obj))
-    custom = _definition(context, kind)
+    custom = definition_of(context, kind)
     if kind.stored_as:
         obj = (await _convert(context, kind, [copy(obj)], custom.storage))[0]
     return encode(obj, api_version=custom.storage)
@@ -196,7 +197,7 @@ async def as_read(context: Context, kind: Kind, obj: Obj, value: bytes, revision
     return read(kind, entry)
 
 
-def _definition(context: Context, kind: Kind) -> CustomKind:
+def definition_of(context: Context, kind: Kind) -> CustomKind:
     found = context.kinds.custom(kind)
     if found is None:  # the definition was deleted during the request
         raise resource_not_found()
@@ -205,7 +206,7 @@ def _definition(context: Context, kind: Kind) -> CustomKind:
 
 async def _convert(context: Context, kind: Kind, objects: list[Obj], wanted: str) -> list[Obj]:
     """Convert all objects that are in other versions. Raises ApiError 500."""
-    custom = _definition(context, kind)
+    custom = definition_of(context, kind)
     others = [obj for obj in objects if obj["apiVersion"] != wanted]
     if not others:
         return objects

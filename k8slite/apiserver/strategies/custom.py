@@ -4,23 +4,17 @@ from __future__ import annotations
 
 from k8slite.api.custom.nested_schemas import normalise_schemas
 from k8slite.api.custom.shape import apply_schema_defaults, prune
-from k8slite.api.custom_kinds import CustomKind, validate_custom
+from k8slite.api.custom_kinds import validate_custom
 from k8slite.api.encoding.normalise import BadValue, WrongType
 from k8slite.api.meta import Obj, set_condition
-from k8slite.api.status import (
-    ApiError,
-    FieldError,
-    bad_request,
-    invalid_value,
-    quote,
-    resource_not_found,
-)
+from k8slite.api.status import ApiError, FieldError, bad_request, invalid_value, quote
 from k8slite.api.validation.objectmeta import (
     validate_meta,
     validate_meta_update,
 )
 from k8slite.api.values import names
 from k8slite.apiserver.request.call import Call
+from k8slite.apiserver.request.custom_versions import definition_of
 from k8slite.apiserver.strategies.strategy import Strategy
 
 __all__ = ["CustomStrategy", "DefinitionStrategy"]
@@ -35,7 +29,7 @@ class CustomStrategy(Strategy):
 
     def decoded(self, call: Call, obj: Obj, level: str) -> None:
         unknown: list[str] = []
-        error = prune(_definition(call).schema, obj, unknown)
+        error = prune(definition_of(call.context, call.kind).schema, obj, unknown)
         if error is not None:
             raise _cannot_be_handled(call, error.message())
         shown = [f"unknown field {quote(path)}" for path in unknown]
@@ -45,10 +39,10 @@ class CustomStrategy(Strategy):
             call.warn(problem)
 
     def defaults(self, call: Call, obj: Obj) -> None:
-        apply_schema_defaults(_definition(call).schema, obj)
+        apply_schema_defaults(definition_of(call.context, call.kind).schema, obj)
 
     def prepare_create(self, call: Call, obj: Obj) -> None:
-        if _definition(call).terminating:
+        if definition_of(call.context, call.kind).terminating:
             message = "create not allowed while custom resource definition is terminating"
             raise ApiError(405, "MethodNotAllowed", message, {})
         obj["metadata"]["generation"] = 1
@@ -78,14 +72,14 @@ class CustomStrategy(Strategy):
     def validate_create(self, call: Call, obj: Obj) -> list[FieldError]:
         return _validate_kind(call, obj) or [
             *_validate_meta(call, obj, names.check_dns_subdomain),
-            *validate_custom(_definition(call), obj),
+            *validate_custom(definition_of(call.context, call.kind), obj),
         ]
 
     def validate_update(self, call: Call, new: Obj, old: Obj) -> list[FieldError]:
         return _validate_kind(call, new) or [
             *_validate_meta(call, new, names.check_path_segment),
             *validate_meta_update(new, old),
-            *validate_custom(_definition(call), new, old),
+            *validate_custom(definition_of(call.context, call.kind), new, old),
         ]
 
     def validate_status(self, call: Call, new: Obj, old: Obj) -> list[FieldError]:
@@ -132,13 +126,6 @@ def _validate_kind(call: Call, obj: Obj) -> list[FieldError]:
     if obj["kind"] == call.kind.kind:
         return []
     return [invalid_value("kind", obj["kind"], f"must be {call.kind.kind}")]
-
-
-def _definition(call: Call) -> CustomKind:
-    found = call.context.kinds.custom(call.kind)
-    if found is None:  # the definition was deleted during the request
-        raise resource_not_found()
-    return found
 
 
 def _take(new: Obj, old: Obj, key: str) -> None:

@@ -15,7 +15,7 @@ import trio
 from k8slite.api import meta
 from k8slite.api.kinds import LEASES, NODES, PODS
 from k8slite.api.meta import Obj
-from k8slite.api.status import ApiError
+from k8slite.api.status import CONFLICT, NOT_FOUND, ApiError, ignoring
 from k8slite.client.client import Client, open_client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.cloud.nodes import marks_on
@@ -47,8 +47,6 @@ API_SECONDS: Final = 15.0
 CONFIGURE_SECONDS: Final = 60.0
 HANDOVER_SECONDS: Final = 0.2
 REQUESTS_MAX: Final = 16
-NOT_FOUND: Final = 404
-CONFLICT: Final = 409
 
 
 class LiveCluster:
@@ -227,11 +225,8 @@ async def _for_each(request: Callable[[T], Awaitable[object]], items: Iterable[T
     failures: dict[int, NotYet] = {}
 
     async def unless_gone(item: T) -> None:
-        try:
+        with ignoring(NOT_FOUND):
             await request(item)
-        except ApiError as error:
-            if error.code != NOT_FOUND:
-                raise
 
     async def make(index: int, item: T) -> None:
         try:

@@ -39,6 +39,7 @@ from k8slite.network import namespaces
 from k8slite.network.netns_thread import NetnsThread
 from raftkv.base.linux.host import OsHost
 from raftkv.base.memory import release_memory
+from raftkv.base.nursery import first_leaf
 from raftkv.base.python import collect_less_often
 from raftkv.base.starvation import Meter, stretching
 
@@ -90,19 +91,13 @@ def run(message: Json, fds: list[int], equip: Equip, more_jobs: Jobs) -> int:
     except BaseExceptionGroup as group:
         expected, rest = group.split(components.EXPECTED)
         if rest is None and expected is not None:
-            log.error("%s", _told(_first(expected)))
+            log.error("%s", _told(first_leaf(expected)))
             return REFUSED
         log.critical("component=%s failed", spawn.name, exc_info=group)
         return FAILED
     except BaseException:
         log.critical("component=%s failed", spawn.name, exc_info=True)
         return FAILED
-
-
-def _first(group: BaseException) -> BaseException:
-    while isinstance(group, BaseExceptionGroup):
-        group = group.exceptions[0]
-    return group
 
 
 def _told(error: BaseException) -> str:

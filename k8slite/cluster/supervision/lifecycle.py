@@ -27,6 +27,7 @@ from k8slite.cluster.supervision.rotation import balance_apiservers
 from k8slite.cluster.supervision.starting_store import prepare_members, watch_for_loss
 from k8slite.cluster.supervision.supervisor import StartFailed, Supervisor, open_supervisor
 from k8slite.cluster.supervision.waiting import Waiting
+from raftkv.base.nursery import first_leaf
 from raftkv.base.starvation import Meter, stretching
 
 __all__ = ["live"]
@@ -108,10 +109,7 @@ class Start:
                     await self._steps()
                     nursery.cancel_scope.cancel()
         except* (StartFailed, PortTaken, OSError) as group:
-            error: BaseException = group
-            while isinstance(error, BaseExceptionGroup):
-                error = error.exceptions[0]
-            self.failure = str(error)
+            self.failure = str(first_leaf(group))
         except* trio.TooSlowError:
             self.failure = self._late()
         if self._scope.cancelled_caught:

@@ -18,7 +18,7 @@ from k8slite.api.meta import (
     split_key,
 )
 from k8slite.api.selectors import LabelSelector, SelectorError, from_object, parse_labels
-from k8slite.api.status import ApiError
+from k8slite.api.status import NOT_FOUND, ApiError
 from k8slite.api.values import quantity
 from k8slite.api.values.duration import parse_duration
 from k8slite.client.api import ObjList
@@ -38,7 +38,6 @@ __all__ = ["POD_METRICS", "run_autoscale_controller"]
 
 POD_METRICS = Kind("metrics.k8s.io", "v1beta1", "PodMetrics", "pods")
 CUSTOM_VERSIONS = ("v1beta2", "v1beta1")
-NOT_FOUND = 404
 
 
 async def run_autoscale_controller(context: Context) -> None:

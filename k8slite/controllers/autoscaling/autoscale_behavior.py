@@ -11,17 +11,13 @@ from typing import NamedTuple
 
 from attrs import define, field
 
+from k8slite.api.defaults.autoscaling import DOWN_POLICIES, UP_POLICIES
 from k8slite.api.meta import Obj
 
 __all__ = ["Limited", "Memory", "limit"]
 
 UP_LIMIT_FACTOR = 2
 UP_LIMIT_MIN = 4
-UP_POLICIES: tuple[Obj, ...] = (
-    {"type": "Pods", "value": 4, "periodSeconds": 15},
-    {"type": "Percent", "value": 100, "periodSeconds": 15},
-)
-DOWN_POLICIES: tuple[Obj, ...] = ({"type": "Percent", "value": 100, "periodSeconds": 15},)
 
 
 class Limited(NamedTuple):

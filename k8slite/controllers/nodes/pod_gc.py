@@ -23,7 +23,7 @@ from k8slite.api.meta import (
     name,
     set_condition,
 )
-from k8slite.api.status import ApiError
+from k8slite.api.status import NOT_FOUND, ApiError
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.controllers.actions import Action, Update, delete
 from k8slite.controllers.context import Context
@@ -35,7 +35,6 @@ __all__ = ["plan", "run_pod_gc_controller"]
 log = logging.getLogger(__name__)
 
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
-NOT_FOUND = 404
 
 
 def plan(

@@ -15,7 +15,7 @@ import trio
 
 from k8slite.api.kinds import KINDS, Kind
 from k8slite.api.meta import Obj, namespace, owner_references, resource_version, uid
-from k8slite.api.status import ApiError
+from k8slite.api.status import NOT_FOUND, ignoring
 from k8slite.client.informer import Informer, metadata_only
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.context import Context
@@ -39,8 +39,6 @@ log = logging.getLogger(__name__)
 
 ABSENT_OWNERS_MAX = 500
 """Uids that do not exist, with the namespace searched. A uid is never used again."""
-NOT_FOUND = 404
-CONFLICT = 409
 IGNORED = ("events",)
 
 
@@ -188,7 +186,7 @@ class _Collector:
 
     async def _delete(self, kind: Kind, where: Identity, live: Obj, policy: str) -> None:
         log.info("delete kind=%s key=%s/%s", kind.resource, where.namespace, where.name)
-        try:
+        with ignoring(NOT_FOUND):
             await self._api.delete(
                 kind,
                 where.name,
@@ -197,9 +195,6 @@ class _Collector:
                 resource_version=resource_version(live),
                 propagation=policy,
             )
-        except ApiError as error:
-            if error.code != NOT_FOUND:
-                raise
 
     async def _orphan(self, owner: Node, decision: Decision) -> None:
         """Remove the owner from the references of its dependents, then remove its finalizer."""
@@ -218,8 +213,5 @@ class _Collector:
 
     async def _patch(self, kind: Kind, where: Identity, metadata: Obj) -> None:
         patch = {"metadata": metadata}
-        try:
+        with ignoring(NOT_FOUND):
             await self._api.patch(kind, where.name, where.namespace or None, patch)
-        except ApiError as error:
-            if error.code != NOT_FOUND:
-                raise

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from k8slite.api.kinds import PODS, SERVICES, Kind
 from k8slite.api.meta import Obj, key, labels, make_key, namespace
-from k8slite.api.status import ApiError
+from k8slite.api.status import CONFLICT, ApiError
 from k8slite.client.events import EventRecorder
 from k8slite.client.informer import Informer
 from k8slite.client.workqueue import WorkQueue
@@ -16,8 +16,6 @@ from k8slite.controllers.execute import Done, carry_out, is_about_ending_namespa
 from k8slite.controllers.services.service_pods import namespace_index, relevant, services_of
 
 __all__ = ["ServiceLoop"]
-
-CONFLICT = 409
 
 
 class ServiceLoop:

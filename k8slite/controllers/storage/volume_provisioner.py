@@ -18,7 +18,7 @@ from k8slite.api.kinds import (
     STORAGE_CLASSES,
 )
 from k8slite.api.meta import Obj, deleting, labels, name, namespace, uid
-from k8slite.api.status import ApiError
+from k8slite.api.status import CONFLICT, ignoring
 from k8slite.api.values import quantity
 from k8slite.client.api import Api
 from k8slite.client.workqueue import WorkQueue
@@ -37,7 +37,6 @@ from k8slite.controllers.volume_provider import NAME, RETRY_SECONDS
 __all__ = ["plan_expand", "plan_provision", "plan_reclaim", "run_local_provisioner"]
 
 HOSTNAME = "kubernetes.io/hostname"
-CONFLICT = 409
 ANY_NODE = "anyNode"
 """A class parameter. "true": volumes are usable on all nodes, since these share the machine's file
 system.
@@ -231,13 +230,10 @@ async def run_local_provisioner(context: Context) -> None:
 
 async def _create_once(context: Context, action: Create) -> bool:
     """Returns False if the object exists already, which the cache will show later."""
-    try:
+    with ignoring(CONFLICT):
         await context.api.create(action.kind, action.obj)
-    except ApiError as error:
-        if error.code != CONFLICT:
-            raise
-        return False
-    return True
+        return True
+    return False
 
 
 async def _original(api: Api, claim: Obj) -> str:

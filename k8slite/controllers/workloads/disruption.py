@@ -34,7 +34,7 @@ from k8slite.api.meta import (
     uid,
 )
 from k8slite.api.selectors import from_object, shown_selector
-from k8slite.api.status import ApiError
+from k8slite.api.status import NOT_FOUND, ignoring
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Note, Update
 from k8slite.controllers.context import Context, enqueue_to
@@ -42,13 +42,13 @@ from k8slite.controllers.custom_kinds import CustomKinds
 from k8slite.controllers.execute import carry_out
 from k8slite.controllers.ownership import controller_key
 from k8slite.controllers.workloads.pods import is_ready
+from k8slite.controllers.workloads.rollout import pod_count
 from k8slite.controllers.workloads.stale_disruptions import run_stale_disruptions
 
 __all__ = ["plan", "run_disruption_controller"]
 
 SIZED = (DEPLOYMENTS, REPLICA_SETS, STATEFUL_SETS, REPLICATION_CONTROLLERS)
 """Workloads with an informer. For others the scale subresource is read."""
-NOT_FOUND = 404
 UNMANAGED = (
     "Pods selected by this PodDisruptionBudget (selector: {selector}) were found to be unmanaged. "
     "As a result, the status of the PDB cannot be calculated correctly, which may result in "
@@ -173,14 +173,8 @@ def _expectation(budget: Obj, pods: Sequence[Obj], scale_of: Scale) -> tuple[int
         return (0, 0) if least is None else (len(pods), least)
     expected = sum(dict(scale_of(p) for p in pods if controller_of(p)).values())
     if most is not None:
-        return expected, max(0, expected - _resolve(most, expected))
-    return expected, _resolve(least, expected)
-
-
-def _resolve(value: int | str, total: int) -> int:
-    if isinstance(value, int):
-        return value
-    return -(-int(value.removesuffix("%")) * total // 100)
+        return expected, max(0, expected - pod_count(most, expected))
+    return expected, pod_count(least, expected)
 
 
 async def run_disruption_controller(context: Context) -> None:
@@ -234,12 +228,8 @@ class _Controller:
         if "scale" not in kind.subresources:
             return f"{kind.resource} does not implement the scale subresource"
         space = namespace(pod)
-        try:
+        with ignoring(NOT_FOUND):
             scale = await self._context.api.get(kind, reference["name"], space, subresource="scale")
-        except ApiError as error:
-            if error.code != NOT_FOUND:
-                raise
-        else:
             if uid(scale) == reference["uid"]:
                 return uid(scale), scale["spec"].get("replicas", 0)
         return f'found no controllers for pod "{name(pod)}"'

@@ -20,6 +20,7 @@ __all__ = [
     "max_unavailable",
     "new_size",
     "old_sizes",
+    "pod_count",
     "proportional_sizes",
     "replicas",
 ]
@@ -68,14 +69,15 @@ def _fence_posts(deployment: Obj) -> tuple[int, int]:
         return 0, 0
     rolling = (deployment["spec"].get("strategy") or {}).get("rollingUpdate") or {}
     size = replicas(deployment)
-    surge = _resolve(rolling.get("maxSurge", "25%"), size, math.ceil)
-    unavailable = _resolve(rolling.get("maxUnavailable", "25%"), size, math.floor)
+    surge = pod_count(rolling.get("maxSurge", "25%"), size, math.ceil)
+    unavailable = pod_count(rolling.get("maxUnavailable", "25%"), size, math.floor)
     if surge == 0 and unavailable == 0:
         unavailable = 1  # else the rollout could not make progress
     return surge, min(unavailable, size)
 
 
-def _resolve(value: int | str, size: int, rounding: type[int] | object) -> int:
+def pod_count(value: int | str, size: int, rounding: type[int] | object = math.ceil) -> int:
+    """A number of pods, or a percentage of `size`, as a number."""
     if isinstance(value, int):
         return value
     percent = int(value.removesuffix("%"))

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import json
 import logging
-import os
 from collections.abc import Container, Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
@@ -28,6 +27,7 @@ from k8slite.kubelet.devices.grant import Grant
 from k8slite.kubelet.devices.health import DeviceHealth
 from k8slite.kubelet.plugins.registry import Plugin, PluginRegistry, ask
 from k8slite.kubelet.runtime.interface import ConfigFailure
+from k8slite.kubelet.runtime.local.records import write_json
 
 __all__ = ["DRA_PLUGIN", "ClaimManager", "check_driver", "claims_of", "devices_for"]
 
@@ -165,9 +165,7 @@ class ClaimManager:
             for each in self._known.values()
         ]
         path = self.directory / CHECKPOINT
-        temporary = path.with_suffix(".tmp")
-        temporary.write_text(json.dumps(stored))
-        os.replace(temporary, path)
+        write_json(path, stored)
 
     # ------------------------------------------------------------ prepare
 

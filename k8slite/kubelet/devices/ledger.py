@@ -7,7 +7,6 @@ is removed; a restarted container keeps its devices; unhealthy devices are not a
 from __future__ import annotations
 
 import json
-import os
 from collections.abc import Container, Sequence
 from pathlib import Path
 from typing import Any
@@ -15,6 +14,7 @@ from typing import Any
 import attrs
 
 from k8slite.api.meta import Obj
+from k8slite.kubelet.runtime.local.records import write_json
 
 __all__ = ["Ledger", "NoDevices"]
 
@@ -125,9 +125,7 @@ class Ledger:
         """Raises OSError."""
         taken = [[*key, list(ids)] for key, ids in self._taken.items()]
         known = {resource: sorted(found) for resource, found in self.devices.items()}
-        temporary = path.with_suffix(".tmp")
-        temporary.write_text(json.dumps({"taken": taken, "devices": known}))
-        os.replace(temporary, path)
+        write_json(path, {"taken": taken, "devices": known})
 
     def load(self, path: Path) -> None:
         """Load the state of an earlier kubelet, if there is any.

@@ -34,6 +34,7 @@ from k8slite.kubelet.images.reference import Reference
 from k8slite.kubelet.images.registry import MANIFEST_BYTES_MAX, Registry, RegistryError
 from k8slite.kubelet.images.store import ImageStore, StoredImage
 from raftkv.base.host import Net
+from raftkv.base.nursery import first_leaf
 
 __all__ = ["PATIENT", "QUICK", "Patience", "Progress", "PullFailed", "pull"]
 
@@ -259,7 +260,7 @@ class _Pull:
                 for digest, size in missing.items():
                     nursery.start_soon(fetch, digest, size)
         except BaseExceptionGroup as group:
-            raise _first(group) from None
+            raise first_leaf(group) from None
 
     async def _download(self, digest: str, size: int, report: Report, file: BinaryIO) -> None:
         """Append the rest of a blob to the file, resuming after each interruption."""
@@ -353,10 +354,3 @@ def _diff_ids(config: bytes, layers: int) -> list[str]:
     for diff_id in diff_ids:
         blob_path(diff_id)
     return diff_ids
-
-
-def _first(group: BaseExceptionGroup[BaseException]) -> BaseException:
-    error: BaseException = group
-    while isinstance(error, BaseExceptionGroup):
-        error = error.exceptions[0]
-    return error

@@ -9,7 +9,7 @@ from typing import Any
 import attrs
 
 from k8slite.api.meta import Obj
-from k8slite.api.values.quantity import parse, value
+from k8slite.api.values.quantity import parse
 from k8slite.kubelet.pods import all_containers, pod_addresses
 from k8slite.kubelet.runtime.interface import ConfigFailure
 
@@ -80,8 +80,3 @@ def resource_value(pod: Obj, container_name: str, reference: Obj, node: NodeFact
 def cpu_shares(milli: int) -> int:
     """The kernel's CPU shares for a request in millicores."""
     return max(2, min(262144, milli * 1024 // 1000)) if milli else 2
-
-
-def whole(quantities: Obj, name: str) -> int:
-    text = quantities.get(name)
-    return 0 if text is None else value(str(text))

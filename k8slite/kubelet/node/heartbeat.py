@@ -10,7 +10,7 @@ import trio
 
 from k8slite.api.kinds import LEASES, NODES
 from k8slite.api.meta import Obj, format_micro_time
-from k8slite.api.status import ApiError
+from k8slite.api.status import CONFLICT, NOT_FOUND, ApiError, ignoring
 from k8slite.client.api import Api
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.kubelet.config import KubeletConfig
@@ -28,7 +28,6 @@ from raftkv.base.host import Host
 log = logging.getLogger(__name__)
 
 NAMESPACE = "kube-node-lease"
-NOT_FOUND, CONFLICT = 404, 409
 RETRY_SECONDS_MIN, RETRY_SECONDS_MAX = 0.1, 7.0
 IMAGES_SECONDS = 5.0
 """The timeout for listing images; after it, the status contains the previous list."""
@@ -91,11 +90,8 @@ class Heartbeat:
     async def _register_once(self) -> Obj:
         wanted = make_node(self._config, self._machine)
         wanted["status"] = await self._status({})
-        try:
+        with ignoring(CONFLICT):
             return await self._api.create(NODES, wanted)
-        except ApiError as error:
-            if error.code != CONFLICT:
-                raise
         found = await self._api.get(NODES, self._config.node_name)
         labels = found["metadata"].get("labels") or {}
         missing = {k: v for k, v in wanted["metadata"]["labels"].items() if labels.get(k) != v}

@@ -18,7 +18,7 @@ import trio
 
 from k8slite.api.kinds import PODS
 from k8slite.api.meta import Obj, format_time, make_key
-from k8slite.api.status import ApiError
+from k8slite.api.status import CONFLICT, NOT_FOUND, ApiError, ignoring
 from k8slite.client.api import Api
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.kubelet.config import KubeletConfig
@@ -34,7 +34,6 @@ HASH = "kubernetes.io/config.hash"
 SEEN = "kubernetes.io/config.seen"
 SUFFIXES = (".yaml", ".yml", ".json")
 FILE_BYTES_MAX = 10 * 1024 * 1024
-CONFLICT, NOT_FOUND = 409, 404
 
 
 def read_pod(body: bytes, path: str, node_name: str, now: float) -> Obj:
@@ -209,13 +208,10 @@ class StaticPods:
 
     async def _delete(self, mirror: Obj) -> None:
         meta = mirror["metadata"]
-        try:
+        with ignoring(NOT_FOUND, CONFLICT):
             await self.api.delete(
                 PODS, meta["name"], meta["namespace"], grace_period_seconds=0, uid=meta["uid"]
             )
-        except ApiError as error:
-            if error.code not in (NOT_FOUND, CONFLICT):
-                raise
         self._mirrors.pop(make_key(meta["namespace"], meta["name"]), None)
 
 

@@ -14,7 +14,6 @@ error of a port). `k8slite.streaming` implements the protocols, and the runtime 
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -34,7 +33,6 @@ from k8slite.streaming.upgrade import UpgradeRefused, is_upgrade, is_websocket
 
 __all__ = ["Streaming"]
 
-log = logging.getLogger(__name__)
 
 PORTS_MAX = 64
 DIAL_SECONDS = 10.0

@@ -6,7 +6,6 @@ own sample is the sum of its containers and its kubelet.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Mapping
 
 import attrs
@@ -18,8 +17,6 @@ from k8slite.kubelet.stats.sample import Sample
 from raftkv.base.host import Host
 
 __all__ = ["Sampler"]
-
-log = logging.getLogger(__name__)
 
 
 @attrs.define

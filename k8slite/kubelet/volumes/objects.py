@@ -18,7 +18,7 @@ from k8slite.api.kinds import (
     SERVICE_ACCOUNTS,
 )
 from k8slite.api.meta import Obj, is_controlled_by, key, parse_time
-from k8slite.api.status import ApiError
+from k8slite.api.status import NOT_FOUND, ApiError, ignoring
 from k8slite.client.api import Api
 from k8slite.kubelet.inputs.environment import Sources
 from k8slite.kubelet.runtime.interface import ConfigFailure
@@ -26,7 +26,6 @@ from k8slite.kubelet.volumes.csi_source import source_of
 from k8slite.kubelet.volumes.volumes import BlockDevice, Claimed, HostPath, TokenRequest, claim_name
 from raftkv.base.host import Host
 
-NOT_FOUND = 404
 KINDS = {"configMap": CONFIG_MAPS, "secret": SECRETS}
 
 
@@ -34,11 +33,8 @@ async def fetch(api: Api, namespace: str, references: Iterable[tuple[str, str]])
     """Raises ApiError (except for 404) and ClientError."""
     found = {}
     for kind, name in dict.fromkeys(references):
-        try:
+        with ignoring(NOT_FOUND):
             found[kind, name] = await api.get(KINDS[kind], name, namespace)
-        except ApiError as error:
-            if error.code != NOT_FOUND:
-                raise
     return Sources(found)
 
 

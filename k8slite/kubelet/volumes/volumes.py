@@ -6,7 +6,7 @@ with content and mode, an image's root, or a CSI volume. `volume_files` writes t
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from pathlib import PurePosixPath
 
 import attrs
@@ -80,7 +80,6 @@ class TokenRequest:
 Content = Files | EmptyDirectory | HostPath | BlockDevice | ImageRoot | Source
 Claimed = HostPath | BlockDevice | Source
 """What backs a claim: a host path, a block device, or a CSI volume."""
-Tokens = Callable[[TokenRequest], str]
 
 
 def claim_name(pod: Obj, volume: Obj) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 import attrs
@@ -13,7 +13,7 @@ import trio
 from k8slite.api import meta
 from k8slite.api.kinds import KIND, Kind, by_gvk
 from k8slite.api.meta import Obj
-from k8slite.api.status import ApiError
+from k8slite.api.status import CONFLICT, NOT_FOUND, ignoring
 from k8slite.client.client import Client, error_of
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.objects.ownership import Footprint, Inventory, Ref, ref_of
@@ -106,14 +106,14 @@ class Remover:
     async def _list(self, kinds: Iterable[Kind]) -> dict[Ref, Obj]:
         found: dict[Ref, Obj] = {}
         for kind in kinds:
-            with _unless_gone():  # its definition may have been deleted
+            with ignoring(NOT_FOUND, CONFLICT):  # its definition may have been deleted
                 found |= {ref_of(obj): obj for obj in (await self._client.list(kind)).items}
         return found
 
     async def _delete(self, obj: Obj) -> None:
         ref = ref_of(obj)
         kind, place = self._kinds[ref.group, ref.kind], (ref.name, ref.namespace or None)
-        with _unless_gone():
+        with ignoring(NOT_FOUND, CONFLICT):
             if ref.kind == "PersistentVolume" and PROVISIONED_BY in meta.annotations(obj):
                 # Only its provisioner can delete the data, and does so once the claim is gone.
                 if obj["spec"].get("persistentVolumeReclaimPolicy") != "Delete":
@@ -142,13 +142,3 @@ def _due(objects: Sequence[Obj], has_pods: bool, is_patient: bool) -> list[Obj]:
         due = [*due, *(each for each in stages.get(3, ()) if each["kind"] == "PersistentVolume")]
     # Controllers go before their pods, which they would otherwise replace.
     return sorted(due, key=lambda each: each["kind"] == "Pod")
-
-
-@contextlib.contextmanager
-def _unless_gone() -> Iterator[None]:
-    """Ignore the answers that an object does not exist, or that another has taken its name."""
-    try:
-        yield
-    except ApiError as error:
-        if error.code not in (404, 409):
-            raise

@@ -10,7 +10,7 @@ import attrs
 import orjson
 import trio
 
-from k8slite.api.kinds import KIND
+from k8slite.api.kinds import CONFIG_MAPS, NAMESPACES
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
 from k8slite.client.client import JSON, PATCH_TYPES, Client, error_of
@@ -21,8 +21,6 @@ from k8slite.lab.world import World
 
 __all__ = ["ApiLoad"]
 
-CONFIG_MAPS: Final = KIND["configmaps"]
-NAMESPACES: Final = KIND["namespaces"]
 CLIENTS: Final = 3
 """The number of clients. Each prefers another API server, so that the servers can disagree."""
 WATCH_SECONDS: Final = 10

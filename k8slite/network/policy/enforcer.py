@@ -18,7 +18,7 @@ from typing import Final
 import trio
 
 from k8slite.api.kinds import NAMESPACES, NETWORK_POLICIES, PODS
-from k8slite.api.meta import Obj, uid
+from k8slite.api.meta import Obj, labels, uid
 from k8slite.client.informer import Informer, SharedInformers
 from k8slite.network.policy.plan import PodView, is_of, make_plan, view_of_pod
 from k8slite.network.policy.rules import TABLE, Ruleset, changes, in_family, make_rules
@@ -126,7 +126,7 @@ class Enforcer:
             self._dirty.set()
 
     def _namespace_changed(self, old: Obj | None, new: Obj | None) -> None:
-        if old is None or new is None or _labels(old) != _labels(new):
+        if old is None or new is None or labels(old) != labels(new):
             self._dirty.set()
 
     async def run(self) -> None:
@@ -195,10 +195,6 @@ class Enforcer:
                 each.set()
         self.problems = problems
         return not problems
-
-
-def _labels(obj: Obj) -> dict[str, str]:
-    return obj["metadata"].get("labels") or {}
 
 
 def trim_pod(pod: Obj) -> Obj:

@@ -11,29 +11,26 @@ from collections.abc import Sequence
 
 import trio
 
-from k8slite.api.kinds import KIND, PODS
+from k8slite.api.kinds import PODS
 from k8slite.api.meta import Obj, copy, format_time, key, name, namespace, parse_time, uid
-from k8slite.api.status import ApiError
+from k8slite.api.status import CONFLICT, NOT_FOUND, ApiError
 from k8slite.client.api import Api
 from k8slite.client.errors import REQUEST_ERRORS, ClientError
 from k8slite.client.events import EventRecorder
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.snapshot import Snapshot
-from k8slite.scheduler.devices.extended import mappings_of
+from k8slite.scheduler.devices.extended import RESOURCE_CLAIMS, mappings_of
 from k8slite.scheduler.results import BindFailed
 from raftkv.base.host import Host
 
 __all__ = ["ClaimBinder", "unready"]
 
 log = logging.getLogger(__name__)
-NOT_FOUND = 404
-CONFLICT = 409
 INTERNAL_ERROR = 500
 ATTEMPTS = 5
 LOOK_UP_SECONDS = 0.5
 PREPARED_SECONDS = 1.0
 """How often to check whether devices are ready."""
-RESOURCE_CLAIMS = KIND["resourceclaims.resource.k8s.io"]
 FINALIZER = "resource.kubernetes.io/delete-protection"
 
 

@@ -12,7 +12,7 @@ from k8slite.api.meta import (
     resource_version,
     uid,
 )
-from k8slite.api.status import ApiError
+from k8slite.api.status import CONFLICT, ignoring
 from k8slite.client.api import Api
 from k8slite.scheduler.cache.pod_info import PodInfo
 from raftkv.base.host import Host
@@ -20,7 +20,6 @@ from raftkv.base.host import Host
 __all__ = ["refusal", "write_refusal"]
 
 ATTEMPTS = 5
-CONFLICT = 409
 
 
 def refusal(pod: Obj, message: str, reason: str, nominated: str | None, now: str) -> Obj | None:
@@ -61,12 +60,9 @@ async def write_refusal(
             return
         held = {"uid": info.uid, "resourceVersion": resource_version(pod)}
         patch = {"metadata": held, "status": status}
-        try:
+        with ignoring(CONFLICT):
             await api.patch(PODS, name(pod), info.namespace, patch, subresource="status")
             return
-        except ApiError as error:
-            if error.code != CONFLICT:
-                raise
         pod = await api.get(PODS, name(pod), info.namespace)
         if uid(pod) != info.uid or pod["spec"].get("nodeName"):
             return

@@ -22,7 +22,7 @@ from k8slite.api.kinds import (
     Kind,
 )
 from k8slite.api.meta import Obj, name, namespace, resource_version, uid
-from k8slite.api.status import ApiError
+from k8slite.api.status import CONFLICT, ignoring
 from k8slite.client.api import Api
 from k8slite.client.informer import Handler, SharedInformers
 from k8slite.scheduler import hints
@@ -40,7 +40,6 @@ CSI_CAPACITIES = KIND["csistoragecapacities.storage.k8s.io"]
 VOLUME_ATTACHMENTS = KIND["volumeattachments.storage.k8s.io"]
 BOUND_BY_US = "pv.kubernetes.io/bound-by-controller"
 WAIT_SECONDS = 600.0
-CONFLICT = 409
 
 
 class VolumeBinder:
@@ -137,14 +136,11 @@ class VolumeBinder:
                 raise BindFailed(f"the volume of claim {where} is being made for node {sent}")
             held = {"resourceVersion": resource_version(claim), "uid": uid(claim)}
             patch = {"metadata": {**held, "annotations": {SELECTED_NODE: node}}}
-            try:
+            with ignoring(CONFLICT):
                 await self._api.patch(
                     PERSISTENT_VOLUME_CLAIMS, name(claim), namespace(claim), patch
                 )
                 return
-            except ApiError as error:
-                if error.code != CONFLICT:
-                    raise
             if self._snapshot.storage.claims.get(where) is claim:
                 await changed.wait()
 

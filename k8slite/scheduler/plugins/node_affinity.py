@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from k8slite.api.helpers.node_affinity import allows, matches_term, required_terms
+from k8slite.api.helpers.node_affinity import REQUIRED, allows, matches_term, required_terms
 from k8slite.api.meta import Obj, labels, name
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
@@ -24,7 +24,6 @@ __all__ = ["NodeAffinity", "has_node_constraints", "matches_required"]
 NO_MATCH = Rejection(("node(s) didn't match Pod's node affinity/selector",))
 NOT_ENFORCED = Rejection(("node(s) didn't match scheduler-enforced node affinity",))
 CONFLICT = Rejection(("pod affinity terms conflict",))
-REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
 
 

@@ -38,7 +38,6 @@ CLAIM_TAKEN = Rejection(
 )
 OTHER_ZONE = Rejection(("node(s) had no available volume zone",))
 TOO_MANY = Rejection(("node(s) exceed max volume count",), resolvable=True)
-NOT_FOUND = 'persistentvolumeclaim "{}" not found'
 ZONES = (
     "topology.kubernetes.io/zone",
     "topology.kubernetes.io/region",

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
+from raftkv.base.nursery import first_leaf
 from raftkv.errors import KvError
 
 __all__ = ["log", "run_program"]
@@ -35,8 +36,5 @@ def run_program(
     try:
         trio.run(serve, arguments)
     except* (OSError, ValueError, KvError) as errors:
-        error: BaseException = errors
-        while isinstance(error, BaseExceptionGroup):
-            error = error.exceptions[0]
-        log.error("%s", error)
+        log.error("%s", first_leaf(errors))
     return 1

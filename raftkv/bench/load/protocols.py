@@ -107,7 +107,6 @@ class Etcd:
 
     def __init__(self) -> None:
         self._grpc = grpc_frames.Connection()
-        self._gets: set[int] = set()
 
     def begin(self) -> bytes:
         return self._grpc.begin()

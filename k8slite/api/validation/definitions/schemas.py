@@ -23,7 +23,7 @@ from k8slite.api.status import (
     not_supported,
     required,
 )
-from k8slite.api.validation.common import Errors, with_repeats
+from k8slite.api.validation.common import Errors, one_of, with_repeats
 from k8slite.api.validation.definitions.structural import (
     inner_schemas,
     is_representable,
@@ -202,8 +202,7 @@ def _lists_and_maps(schema: Obj, path: str, errors: Errors) -> None:
             errors.append(invalid_value(at, type_, detail) if type_ else required(at, detail))
         elif given == "set":
             _set_items(schema.get("items") or {}, f"{path}.items", errors)
-        if given not in known:
-            errors.append(not_supported(f"{path}.x-kubernetes-{what}-type", given, known))
+        one_of(given, known, f"{path}.x-kubernetes-{what}-type", errors)
     keys = schema.get("x-kubernetes-list-map-keys") or []
     if keys and list_type != "map":
         at, detail = (

@@ -10,16 +10,8 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from k8slite.api.meta import Obj, condition_is
-from k8slite.api.status import (
-    FieldError,
-    duplicate,
-    forbidden_field,
-    invalid_value,
-    quote,
-    required,
-    too_many,
-)
-from k8slite.api.validation.common import Errors, one_of
+from k8slite.api.status import FieldError, forbidden_field, invalid_value, quote, required, too_many
+from k8slite.api.validation.common import Errors, required_one_of, unique
 from k8slite.api.validation.definitions.schemas import (
     has_defaults,
     valid_path,
@@ -104,10 +96,7 @@ def _spec(spec: Obj, old: Obj | None, errors: Errors, *, trust: bool = False) ->
     elif "." not in group:
         detail = "should be a domain with at least one dot"
         errors.append(invalid_value("spec.group", group, detail))
-    if not scope:
-        errors.append(required("spec.scope"))
-    else:
-        one_of(scope, ("Cluster", "Namespaced"), "spec.scope", errors)
+    required_one_of(scope, ("Cluster", "Namespaced"), "spec.scope", errors)
     _versions(spec, old, errors)
     for field in ("plural", "singular", "kind", "listKind"):
         if not given.get(field):
@@ -261,9 +250,7 @@ def _selectable(version: Obj, path: str, errors: Errors) -> None:
             errors.append(invalid_value(at, where, "must not point to fields in metadata"))
         if found.get("type") not in ("string", "boolean", "integer"):
             errors.append(invalid_value(at, where, _SELECTABLE))
-        if where in seen:
-            errors.append(duplicate(at, where))
-        seen.add(where)
+        unique(where, seen, at, errors)
     if len(seen) > SELECTABLE_MAX:
         errors.append(too_many(path, len(seen), SELECTABLE_MAX))
 
@@ -315,10 +302,7 @@ def _preserving(spec: Obj, errors: Errors) -> None:
 def _conversion(conversion: Obj, errors: Errors, *, trust: bool) -> None:
     strategy = conversion.get("strategy", "")
     at = "spec.conversion.strategy"
-    if not strategy:
-        errors.append(required(at))
-    else:
-        one_of(strategy, ("None", "Webhook"), at, errors)
+    required_one_of(strategy, ("None", "Webhook"), at, errors)
     webhook = conversion.get("webhook") or {}
     config, reviews = webhook.get("clientConfig"), webhook.get("conversionReviewVersions") or []
     if strategy == "Webhook":

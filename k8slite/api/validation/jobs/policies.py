@@ -10,7 +10,6 @@ from k8slite.api.meta import Obj
 from k8slite.api.status import (
     OMITTED,
     FieldError,
-    duplicate,
     invalid_value,
     not_supported,
     quote,
@@ -18,7 +17,7 @@ from k8slite.api.status import (
     too_long,
     too_many,
 )
-from k8slite.api.validation.common import Errors, check_all, not_negative
+from k8slite.api.validation.common import Errors, check_all, not_negative, unique
 from k8slite.api.values import names
 
 RULES_MAX = 20
@@ -87,9 +86,7 @@ def _exit_codes(codes: Obj, path: str, containers: set[str], errors: Errors) -> 
     for i, code in enumerate(values):
         if operator == "In" and code == 0:
             errors.append(invalid_value(f"{at}[{i}]", code, "must not be 0 for the In operator"))
-        if code in seen:
-            errors.append(duplicate(f"{at}[{i}]", code))
-        seen.add(code)
+        unique(code, seen, f"{at}[{i}]", errors)
     if values != sorted(values):
         errors.append(invalid_value(at, values, "must be ordered"))
 

@@ -18,6 +18,9 @@ from k8slite.api.validation.common import (
     check_all,
     one_of,
     port_number,
+    required_name,
+    required_one_of,
+    unique,
 )
 from k8slite.api.validation.pods import security
 from k8slite.api.validation.pods.environment import local_path, validate_env, validate_env_from
@@ -49,9 +52,8 @@ def validate_containers(
         at = f"{path}[{i}]"
         _common(container, facts, at, errors)
         name = container.get("name", "")
-        if name and name in seen:
-            errors.append(duplicate(f"{at}.name", name))
-        seen.add(name)
+        if name:
+            unique(name, seen, f"{at}.name", errors)
         if "lifecycle" in container:
             validate_lifecycle(container["lifecycle"], facts, f"{at}.lifecycle", errors)
         validate_probes(container, facts, at, errors)
@@ -78,9 +80,8 @@ def validate_init_containers(
         restartable = container.get("restartPolicy") == "Always"
         _restart_policy(container, at, errors, init=True)
         name = container.get("name", "")
-        if name and name in seen:
-            errors.append(duplicate(f"{at}.name", name))
-        seen.add(name)
+        if name:
+            unique(name, seen, f"{at}.name", errors)
         if restartable:
             if "lifecycle" in container:
                 validate_lifecycle(container["lifecycle"], facts, f"{at}.lifecycle", errors)
@@ -101,9 +102,8 @@ def validate_ephemeral_containers(
         at = f"{path}[{i}]"
         _common(container, facts, at, errors)
         name = container.get("name", "")
-        if name and name in taken:
-            errors.append(duplicate(f"{at}.name", name))
-        taken.add(name)
+        if name:
+            unique(name, taken, f"{at}.name", errors)
         target = container.get("targetContainerName")
         if target and target not in names_of_others:
             errors.append(not_found_value(f"{at}.targetContainerName", target))
@@ -121,19 +121,13 @@ def validate_ephemeral_containers(
 
 
 def _common(container: Obj, facts: PodFacts, path: str, errors: Errors) -> None:
-    name = container.get("name")
-    if not name:
-        errors.append(required(f"{path}.name"))
-    else:
-        check_all(names.check_dns_label(name), f"{path}.name", name, errors)
+    required_name(container.get("name"), names.check_dns_label, f"{path}.name", errors)
     if not container.get("image"):
         errors.append(required(f"{path}.image"))
     policy = container.get("terminationMessagePolicy")
-    if policy not in ("File", "FallbackToLogsOnError"):
-        at = f"{path}.terminationMessagePolicy"
-        errors.append(
-            not_supported(at, policy, ("File", "FallbackToLogsOnError")) if policy else required(at)
-        )
+    required_one_of(
+        policy, ("File", "FallbackToLogsOnError"), f"{path}.terminationMessagePolicy", errors
+    )
     if container.get("ports"):
         _ports(container["ports"], f"{path}.ports", errors)
     if container.get("env"):
@@ -145,9 +139,7 @@ def _common(container: Obj, facts: PodFacts, path: str, errors: Errors) -> None:
     if container.get("volumeDevices"):
         _devices(container, facts, f"{path}.volumeDevices", errors)
     pull = container.get("imagePullPolicy")
-    if pull not in PULL_POLICIES:
-        at = f"{path}.imagePullPolicy"
-        errors.append(not_supported(at, pull, PULL_POLICIES) if pull else required(at))
+    required_one_of(pull, PULL_POLICIES, f"{path}.imagePullPolicy", errors)
     resources = container.get("resources")
     if resources:
         resource_requirements(resources, facts.claims, f"{path}.resources", errors)
@@ -199,11 +191,7 @@ def _ports(ports: list[Obj], path: str, errors: Errors) -> None:
         if port.get("hostPort"):
             port_number(port["hostPort"], f"{at}.hostPort", errors)
         protocol = port.get("protocol")
-        if protocol not in PROTOCOLS:
-            where = f"{at}.protocol"
-            errors.append(
-                not_supported(where, protocol, PROTOCOLS) if protocol else required(where)
-            )
+        required_one_of(protocol, PROTOCOLS, f"{at}.protocol", errors)
 
 
 def _host_ports(containers: list[Obj], path: str, errors: Errors) -> None:
@@ -215,9 +203,7 @@ def _host_ports(containers: list[Obj], path: str, errors: Errors) -> None:
             if not host_port:
                 continue
             key = f"{port.get('protocol', '')}/{port.get('hostIP', '')}/{host_port}"
-            if key in taken:
-                errors.append(duplicate(f"{path}[{i}].ports[{j}].hostPort", key))
-            taken.add(key)
+            unique(key, taken, f"{path}[{i}].ports[{j}].hostPort", errors)
 
 
 def _mounts(container: Obj, facts: PodFacts, path: str, errors: Errors) -> None:
@@ -319,11 +305,6 @@ def _resize_policy(policies: list[Obj], path: str, errors: Errors) -> None:
     seen: set[str] = set()
     for i, policy in enumerate(policies):
         name, restart = policy.get("resourceName", ""), policy.get("restartPolicy", "")
-        if name in seen:
-            errors.append(duplicate(f"{path}[{i}]", name))
-        seen.add(name)
-        if name not in ("cpu", "memory"):
-            errors.append(not_supported(path, name, ("cpu", "memory")) if name else required(path))
-        if restart not in ("NotRequired", "RestartContainer"):
-            known = ("NotRequired", "RestartContainer")
-            errors.append(not_supported(path, restart, known) if restart else required(path))
+        unique(name, seen, f"{path}[{i}]", errors)
+        required_one_of(name, ("cpu", "memory"), path, errors)
+        required_one_of(restart, ("NotRequired", "RestartContainer"), path, errors)

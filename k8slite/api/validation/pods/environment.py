@@ -15,6 +15,7 @@ from k8slite.api.validation.common import (
     Errors,
     check_all,
     one_of,
+    required_name,
 )
 from k8slite.api.validation.pods.probes import PodFacts
 from k8slite.api.values import names
@@ -23,11 +24,7 @@ from k8slite.api.values import names
 def validate_env(env: list[Obj], facts: PodFacts, path: str, errors: Errors) -> None:
     for i, variable in enumerate(env):
         at = f"{path}[{i}]"
-        name = variable.get("name")
-        if not name:
-            errors.append(required(f"{at}.name"))
-        else:
-            check_all(names.check_env_var_name(name), f"{at}.name", name, errors)
+        required_name(variable.get("name"), names.check_env_var_name, f"{at}.name", errors)
         if "valueFrom" in variable:
             _value_from(variable, facts, f"{at}.valueFrom", errors)
 
@@ -192,31 +189,26 @@ def _key_reference(reference: Obj, path: str, errors: Errors) -> None:
     name = reference.get("name", "")
     check_all(names.check_dns_subdomain(name), f"{path}.name", name, errors)
     key = reference.get("key", "")
-    if not key:
-        errors.append(required(f"{path}.key"))
-    else:
-        check_all(names.check_config_key(key), f"{path}.key", key, errors)
+    required_name(key, names.check_config_key, f"{path}.key", errors)
 
 
 def _file_key(reference: Obj, facts: PodFacts, path: str, errors: Errors) -> None:
     key, volume, file = (reference.get(f, "") for f in ("key", "volumeName", "path"))
-    if not key:
-        errors.append(required(f"{path}.key"))
-    else:
-        check_all(names.check_env_var_name(key), f"{path}.key", key, errors)
-    if not volume:
-        errors.append(required(f"{path}.volumeName"))
-    else:
-        check_all(names.check_dns_label(volume), f"{path}.volumeName", volume, errors)
-    if not file:
-        errors.append(required(f"{path}.path"))
-    else:
-        local_path(file, f"{path}.path", errors)
+    required_name(key, names.check_env_var_name, f"{path}.key", errors)
+    required_name(volume, names.check_dns_label, f"{path}.volumeName", errors)
+    required_local_path(file, f"{path}.path", errors)
     if volume not in facts.volumes:
         errors.append(not_found_value(f"{path}.volumeName", volume))
     elif "emptyDir" not in facts.volumes[volume]:
         detail = "referenced volume must be of type emptyDir"
         errors.append(invalid_value(f"{path}.volumeName", volume, detail))
+
+
+def required_local_path(text: str | None, path: str, errors: Errors) -> None:
+    if text:
+        local_path(text, path, errors)
+    else:
+        errors.append(required(path))
 
 
 def local_path(text: str, path: str, errors: Errors) -> None:
@@ -238,11 +230,7 @@ def validate_env_from(sources: list[Obj], path: str, errors: Errors) -> None:
             if field in source:
                 count += 1
                 name = source[field].get("name", "")
-                where = f"{at}.{field}.name"
-                if not name:
-                    errors.append(required(where))
-                else:
-                    check_all(names.check_dns_subdomain(name), where, name, errors)
+                required_name(name, names.check_dns_subdomain, f"{at}.{field}.name", errors)
         if count == 0:
             detail = "must specify one of: `configMapRef` or `secretRef`"
             errors.append(invalid_value(path, "", detail))

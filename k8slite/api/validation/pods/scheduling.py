@@ -10,7 +10,14 @@ from k8slite.api.status import (
     not_supported,
     required,
 )
-from k8slite.api.validation.common import Errors, check_all, label_selector, one_of
+from k8slite.api.validation.common import (
+    Errors,
+    check_all,
+    label_selector,
+    one_of,
+    required_one_of,
+    unique,
+)
 from k8slite.api.values import names
 
 PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
@@ -200,9 +207,7 @@ def but_seconds(toleration: Obj) -> frozenset[object]:
 
 
 def taint_effect(effect: str, path: str, errors: Errors) -> None:
-    known = ("NoSchedule", "PreferNoSchedule", "NoExecute")
-    if effect not in known:
-        errors.append(not_supported(path, effect, known) if effect else required(path))
+    required_one_of(effect, ("NoSchedule", "PreferNoSchedule", "NoExecute"), path, errors)
 
 
 def spread_constraints(items: list[Obj], path: str, errors: Errors) -> None:
@@ -248,6 +253,4 @@ def gates(items: list[Obj], path: str, errors: Errors) -> None:
     for i, gate in enumerate(items):
         at, name = f"{path}[{i}]", gate.get("name", "")
         check_all(names.check_qualified_name(name), at, name, errors)
-        if name in seen:
-            errors.append(duplicate(at, name))
-        seen.add(name)
+        unique(name, seen, at, errors)

@@ -8,6 +8,7 @@ from typing import Any
 from k8slite.api.meta import Obj
 from k8slite.api.status import duplicate, invalid_value, required
 from k8slite.api.validation.common import Errors, check_all, one_of
+from k8slite.api.validation.pods.environment import local_path
 from k8slite.api.values import names
 
 MAX_ID = 2**31 - 1
@@ -88,38 +89,29 @@ def _profile(profile: Obj | None, path: str, name: str, errors: Errors, relative
     one_of(type_, ("Localhost", "RuntimeDefault", "Unconfined"), f"{path}.type", errors)
     at = f"{path}.localhostProfile"
     if type_ == "Localhost":
-        _localhost_profile(local, name, at, errors, relative)
+        _localhost_profile(local, at, errors, relative)
     elif local is not None and (relative or type_ in ("RuntimeDefault", "Unconfined")):
         detail = f"can only be set when {'seccomp' if relative else 'AppArmor'} type is Localhost"
         shown: Any = {"Type": type_, "LocalhostProfile": local} if relative else local
         errors.append(invalid_value(at, shown, detail))
 
 
-def _localhost_profile(
-    local: str | None, name: str, path: str, errors: Errors, relative: bool
-) -> None:
+def _localhost_profile(local: str | None, path: str, errors: Errors, relative: bool) -> None:
     if not local:
         kind = "seccomp type is Localhost" if relative else "AppArmor type is Localhost"
         errors.append(required(path, f"must be set when {kind}"))
         return
     if relative:
-        _descending(local, path, errors)
+        local_path(local, path, errors)
     elif local != local.strip():
         errors.append(invalid_value(path, local, "must not be padded with whitespace"))
-
-
-def _descending(local: str, path: str, errors: Errors) -> None:
-    if local.startswith("/"):
-        errors.append(invalid_value(path, local, "must be a relative path"))
-    if ".." in local.split("/"):
-        errors.append(invalid_value(path, local, "must not contain '..'"))
 
 
 def seccomp_name(name: str, path: str, errors: Errors) -> None:
     """A seccomp profile in an old annotation."""
     local = name.removeprefix("localhost/")
     if local != name:
-        _descending(local, path, errors)
+        local_path(local, path, errors)
     elif name not in ("runtime/default", "docker/default", "unconfined"):
         errors.append(invalid_value(path, name, "must be a valid seccomp profile"))
 

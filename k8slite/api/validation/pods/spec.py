@@ -12,11 +12,10 @@ from k8slite.api.status import (
     duplicate,
     forbidden_field,
     invalid_value,
-    not_supported,
     quote,
     required,
 )
-from k8slite.api.validation.common import Errors, check_all, not_negative
+from k8slite.api.validation.common import Errors, check_all, not_negative, required_one_of
 from k8slite.api.validation.ips import check_ip
 from k8slite.api.validation.objectmeta import validate_annotations, validate_labels
 from k8slite.api.validation.pods import scheduling, security
@@ -222,14 +221,8 @@ def _shares(spec: Obj, path: str, errors: Errors) -> None:
 
 
 def _policies(spec: Obj, path: str, errors: Errors) -> None:
-    policy = spec.get("restartPolicy")
-    if policy not in _RESTART_POLICIES:
-        at = f"{path}.restartPolicy"
-        errors.append(not_supported(at, policy, _RESTART_POLICIES) if policy else required(at))
-    dns = spec.get("dnsPolicy")
-    if dns not in _DNS_POLICIES:
-        at = f"{path}.dnsPolicy"
-        errors.append(not_supported(at, dns, _DNS_POLICIES) if dns else required(at))
+    required_one_of(spec.get("restartPolicy"), _RESTART_POLICIES, f"{path}.restartPolicy", errors)
+    required_one_of(spec.get("dnsPolicy"), _DNS_POLICIES, f"{path}.dnsPolicy", errors)
 
 
 def _host_ports(spec: Obj, containers: list[Obj], path: str, errors: Errors) -> None:
@@ -317,9 +310,7 @@ def _rest(spec: Obj, path: str, errors: Errors) -> None:
     preemption = spec.get("preemptionPolicy")
     if preemption is not None:
         at = f"{path}.preemptionPolicy"
-        known = ("Never", "PreemptLowerPriority")
-        if preemption not in known:
-            errors.append(not_supported(at, preemption, known) if preemption else required(at))
+        required_one_of(preemption, ("Never", "PreemptLowerPriority"), at, errors)
     for name, text in (spec.get("overhead") or {}).items():
         at = f"{path}.overhead.limits[{name}]"
         container_resource_name(name, at, errors)

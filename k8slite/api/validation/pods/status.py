@@ -14,7 +14,7 @@ from k8slite.api.status import (
     not_supported,
     required,
 )
-from k8slite.api.validation.common import Errors, check_all
+from k8slite.api.validation.common import Errors, check_all, unique
 from k8slite.api.validation.ips import check_ip, one_family_each
 from k8slite.api.validation.objectmeta import IMMUTABLE
 from k8slite.api.validation.pods.spec import pod_annotation_updates
@@ -111,9 +111,7 @@ def _resource_claims(statuses: list[Obj], spec: Obj, errors: Errors) -> None:
         if name not in wanted:
             detail = "must match the name of an entry in `spec.resourceClaims`"
             errors.append(invalid_value(f"{at}.name", name, detail))
-        if name in seen:
-            errors.append(duplicate(f"{at}.name", name))
-        seen.add(name)
+        unique(name, seen, f"{at}.name", errors)
         claim = status.get("resourceClaimName")
         if claim is not None:
             check_all(names.check_dns_subdomain(claim), f"{at}.resourceClaimName", claim, errors)

@@ -19,12 +19,14 @@ from k8slite.api.validation.common import (
     Errors,
     check_all,
     one_of,
+    required_name,
 )
 from k8slite.api.validation.objectmeta import validate_annotations, validate_labels
 from k8slite.api.validation.pods.environment import (
     VOLUME_FIELDS,
     field_reference,
     local_path,
+    required_local_path,
     resource_field_reference,
 )
 from k8slite.api.values import names
@@ -104,14 +106,18 @@ _HOST_PATH_TYPES = (
 )
 
 
-def host_path(source: Obj, path: str, errors: Errors) -> None:
+def path_on_node(source: Obj, path: str, errors: Errors) -> None:
     where = source.get("path", "")
     if not where:
         errors.append(required(f"{path}.path"))
-        return
-    if ".." in where.split("/"):
+    elif ".." in where.split("/"):
         errors.append(invalid_value(f"{path}.path", where, "must not contain '..'"))
-    one_of(source.get("type", ""), _HOST_PATH_TYPES, f"{path}.type", errors)
+
+
+def host_path(source: Obj, path: str, errors: Errors) -> None:
+    path_on_node(source, path, errors)
+    if source.get("path"):
+        one_of(source.get("type", ""), _HOST_PATH_TYPES, f"{path}.type", errors)
 
 
 def _git_repo(source: Obj, path: str, errors: Errors) -> None:
@@ -179,10 +185,7 @@ def _key_to_path(items: list[Obj], path: str, errors: Errors) -> None:
         at = f"{path}[{i}]"
         if not item.get("key"):
             errors.append(required(f"{at}.key"))
-        if not item.get("path"):
-            errors.append(required(f"{at}.path"))
-        else:
-            local_path(item["path"], f"{at}.path", errors)
+        required_local_path(item.get("path"), f"{at}.path", errors)
         _mode(item.get("mode"), f"{at}.mode", errors)
 
 
@@ -203,10 +206,7 @@ def _downward(source: Obj, path: str, errors: Errors) -> None:
 
 
 def downward_file(item: Obj, path: str, errors: Errors) -> None:
-    if not item.get("path"):
-        errors.append(required(f"{path}.path"))
-    else:
-        local_path(item["path"], f"{path}.path", errors)
+    required_local_path(item.get("path"), f"{path}.path", errors)
     if "fieldRef" in item:
         field_reference(item["fieldRef"], VOLUME_FIELDS, f"{path}.fieldRef", errors)
         if "resourceFieldRef" in item:
@@ -267,17 +267,11 @@ def _token_projection(token: Obj, path: str, outer: str, errors: Errors) -> None
         errors.append(
             invalid_value(at, seconds, "may not specify a duration larger than 2^32 seconds")
         )
-    if not token.get("path"):
-        errors.append(required(f"{outer}.path"))
-    else:
-        local_path(token["path"], f"{outer}.path", errors)
+    required_local_path(token.get("path"), f"{outer}.path", errors)
 
 
 def _trust_bundle(bundle: Obj, path: str, errors: Errors) -> None:
-    if not bundle.get("path"):
-        errors.append(required(f"{path}.path"))
-    else:
-        local_path(bundle["path"], f"{path}.path", errors)
+    required_local_path(bundle.get("path"), f"{path}.path", errors)
     using_name, using_signer = bundle.get("name") is not None, bundle.get("signerName") is not None
     if using_name and using_signer:
         detail = "only one of name and signerName may be used"
@@ -368,10 +362,7 @@ def _quobyte(source: Obj, path: str, errors: Errors) -> None:
 
 def _storage_os(source: Obj, path: str, errors: Errors) -> None:
     name, space = source.get("volumeName", ""), source.get("volumeNamespace", "")
-    if not name:
-        errors.append(required(f"{path}.volumeName"))
-    else:
-        check_all(names.check_dns_label(name), f"{path}.volumeName", name, errors)
+    required_name(name, names.check_dns_label, f"{path}.volumeName", errors)
     if space:
         check_all(names.check_dns_label(space), f"{path}.volumeNamespace", space, errors)
     _secret_reference(source, path, errors)

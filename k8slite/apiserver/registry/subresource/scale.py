@@ -12,7 +12,7 @@ from k8slite.api.apply.ownership import without_owners
 from k8slite.api.encoding.codec import SCALE, from_parsed, media_type
 from k8slite.api.kinds import Column, Kind
 from k8slite.api.meta import Obj, copy, format_time
-from k8slite.api.selectors import SelectorError, from_object
+from k8slite.api.selectors import SelectorError, from_object, value_at
 from k8slite.api.status import internal, invalid_kind, invalid_value
 from k8slite.apiserver.admission.chain import admit_part
 from k8slite.apiserver.admission.dynamic.attributes import UPDATE
@@ -74,10 +74,7 @@ def _paths(call: Call) -> _Paths:
 
 
 def _find(obj: Obj, path: str) -> Any:
-    value: Any = obj
-    for name in path.strip(".").split("."):
-        value = value.get(name) if isinstance(value, dict) else None
-    return value
+    return value_at(obj, path.strip("."))
 
 
 def _selector(kind: Kind, obj: Obj, paths: _Paths) -> str:

@@ -100,7 +100,7 @@ async def _run_with_terminal(how: Exec, client: Streams, *, stdin: bool) -> int:
             pump = _Pump()
             async with trio.open_nursery() as nursery:
                 if stdin:
-                    nursery.start_soon(_feed_terminal, client, stream)
+                    nursery.start_soon(_pass_input, client, stream)
                 nursery.start_soon(_follow_size, client, master, process)
                 async with trio.open_nursery() as outputs:
                     outputs.start_soon(_pump, stream, "stdout", client, pump)
@@ -196,18 +196,14 @@ async def _until_quiet(pumps: list[_Pump], scope: trio.CancelScope) -> None:
 
 async def _feed(client: Streams, stdin: trio.abc.SendStream) -> None:
     async with stdin:
-        try:
-            while data := await client.read_stdin():
-                await stdin.send_all(data)
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
-            client.refuse_stdin()
+        await _pass_input(client, stdin)
 
 
-async def _feed_terminal(client: Streams, terminal: trio.abc.SendStream) -> None:
-    """The terminal stays open at the end of the client's input."""
+async def _pass_input(client: Streams, target: trio.abc.SendStream) -> None:
+    """The target stays open at the end of the client's input, as a terminal must."""
     try:
         while data := await client.read_stdin():
-            await terminal.send_all(data)
+            await target.send_all(data)
     except (trio.BrokenResourceError, trio.ClosedResourceError):
         client.refuse_stdin()
 

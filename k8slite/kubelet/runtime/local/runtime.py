@@ -8,7 +8,6 @@ sandboxes and containers are created; everything else about their life cycle is 
 from __future__ import annotations
 
 import contextlib
-import logging
 import os
 import shutil
 import signal
@@ -64,8 +63,6 @@ from k8slite.kubelet.runtime.local.usage import disk_usage
 from k8slite.kubelet.runtime.shim.launcher import Launcher, open_launcher
 from raftkv.base.host import Host
 from raftkv.base.nursery import open_background
-
-log = logging.getLogger(__name__)
 
 LOG_SIZE_MAX = 10 * 1024 * 1024  # Kubernetes' containerLogMaxSize and containerLogMaxFiles
 LOG_FILES_MAX = 5

@@ -14,7 +14,7 @@ import trio
 
 from k8slite.api.kinds import KIND, NODES
 from k8slite.api.meta import Obj
-from k8slite.api.status import ApiError
+from k8slite.api.status import NOT_FOUND, ApiError
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.kubelet.plugins.registry import Plugin
 from k8slite.kubelet.runtime.interface import ConfigFailure
@@ -25,9 +25,7 @@ __all__ = ["CsiNode", "check_driver", "with_driver"]
 log = logging.getLogger(__name__)
 
 CSI_NODES: Final = KIND["csinodes.storage.k8s.io"]
-NODE_ID: Final = "csi.volume.kubernetes.io/nodeid"
 RETRY_SECONDS: Final = 2.0
-CONFLICT, NOT_FOUND = 409, 404
 
 
 def check_driver(plugin: Plugin) -> str:

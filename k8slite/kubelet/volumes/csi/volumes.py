@@ -22,7 +22,7 @@ import trio
 
 from k8slite.api.kinds import KIND, PERSISTENT_VOLUME_CLAIMS, SECRETS
 from k8slite.api.meta import Obj
-from k8slite.api.status import ApiError
+from k8slite.api.status import NOT_FOUND, ignoring
 from k8slite.api.values.quantity import value
 from k8slite.client.api import Api
 from k8slite.kubelet.paths import Paths
@@ -49,7 +49,6 @@ EXPAND_VOLUME (the node must act when a volume grows).
 ANSWER_SECONDS: Final = 120.0
 ATTACH_SECONDS: Final = 15.0
 POLL_SECONDS: Final = 0.3
-NOT_FOUND: Final = 404
 
 
 def _records(paths: Paths, pod_uid: str = "*") -> list[Path]:
@@ -219,12 +218,9 @@ class CsiVolumes:
     # ------------------------------------------------------------ API objects
 
     async def _find(self, kind: Any, name: str) -> Obj | None:
-        try:
+        with ignoring(NOT_FOUND):
             return await self.api.get(kind, name)
-        except ApiError as error:
-            if error.code != NOT_FOUND:
-                raise
-            return None
+        return None
 
     async def _attached(self, source: Source, wishes: Obj) -> dict[str, str]:
         """Wait until the volume is attached to this node; return the attacher's publish context."""

@@ -18,7 +18,7 @@ from typing import Any, Final
 import attrs
 
 from k8slite.api.meta import Obj
-from k8slite.api.status import ApiError
+from k8slite.api.status import CONFLICT, ignoring
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec
 from k8slite.lab.clusters.base.awaitable import AwaitableCluster
@@ -45,7 +45,6 @@ __tracebackhide__ = True  # pytest then shows the line of the test that has fail
 LOG_LINES: Final = 8
 MASTERS: Final = ("system:masters",)
 TOKEN_SECONDS: Final = 10 * 365 * 86_400
-CONFLICT: Final = 409
 WEBHOOK_SECONDS: Final = 15.0
 """How long after its first request an operator may take to listen; it may have no webhooks."""
 IN_CLUSTER: Final = ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT")
@@ -130,11 +129,8 @@ class Cluster(Objects):
             )
         namespace, name = _split_account(service_account)
         accounts = self._rest.resource("serviceaccounts")
-        try:
+        with ignoring(CONFLICT):
             self.request("POST", accounts.path(namespace), {"metadata": {"name": name}})
-        except ApiError as error:
-            if error.code != CONFLICT:
-                raise
         seconds = TOKEN_SECONDS if expires is None else round(seconds_of(expires))
         request = {"spec": {"expirationSeconds": seconds}}
         answer = self.request("POST", f"{accounts.path(namespace, name)}/token", request)

@@ -14,7 +14,7 @@ import attrs
 
 from k8slite.api.encoding import yaml_codec
 from k8slite.api.meta import Obj
-from k8slite.api.status import ApiError
+from k8slite.api.status import NOT_FOUND, ApiError, ignoring
 from k8slite.lab.clusters.base.manifests import Manifests, read_manifests
 from k8slite.lab.clusters.base.projects import placeholder_definition, without_placeholder_bundle
 from k8slite.lab.clusters.base.rest import Rest
@@ -39,7 +39,6 @@ PATCH_TYPES: Final = {
     "strategic": "application/strategic-merge-patch+json",
     "json": "application/json-patch+json",
 }
-NOT_FOUND: Final = 404
 
 
 class WaitFailed(AssertionError, TimeoutError):
@@ -134,11 +133,8 @@ class Objects:
                 objects = [*reversed(read_manifests(target))]
             for each in objects:
                 resource, space, name = self._locate_one(each, namespace)
-                try:
+                with ignoring(NOT_FOUND):
                     self._rest.request(*resource.delete(space, name))
-                except ApiError as error:
-                    if error.code != NOT_FOUND:
-                        raise
 
     def wait_for(
         self,

@@ -31,6 +31,7 @@ from k8slite.cluster.spec import ClusterSpec, Place
 from k8slite.lab.clusters.light.clock import MovableClock
 from k8slite.lab.clusters.light.control import Operations
 from k8slite.lab.clusters.light.running import open_members
+from raftkv.base.nursery import first_leaf
 
 __all__ = ["Seed", "listen", "place_of", "reporting", "run"]
 
@@ -68,9 +69,7 @@ def reporting(channel: socket.socket) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        cause: BaseException = error
-        while isinstance(cause, BaseExceptionGroup):
-            cause = cause.exceptions[0]
+        cause = first_leaf(error)
         expected = isinstance(cause, (OSError, ValueError, lock.Held))
         log.critical("the cluster has failed", exc_info=not expected)
         _tell(channel, error=str(cause) if expected else traceback.format_exc())

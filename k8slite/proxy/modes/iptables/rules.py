@@ -23,7 +23,7 @@ from typing import Final, NamedTuple
 
 from k8slite.proxy.table import IPV4, Endpoint, Key, ServicePort, Table
 
-__all__ = ["CANARY", "ChainBuilder", "Chains", "JUMPS", "build_chains", "changes"]
+__all__ = ["CANARY", "ChainBuilder", "Chains", "JUMPS", "build_chains", "changes", "host_cidr"]
 
 Name = tuple[str, str]
 """A table and one of its chains."""
@@ -219,11 +219,11 @@ def _endpoint_chain(entry: ServicePort, endpoint: Endpoint) -> str:
 
 def _match(entry: ServicePort, address: str = "", port: int = 0) -> str:
     protocol = entry.protocol.lower()
-    destination = f"-d {_alone(address)} " if address else ""
+    destination = f"-d {host_cidr(address)} " if address else ""
     return f"-m {protocol} -p {protocol} {destination}--dport {port or entry.port}"
 
 
-def _alone(ip: str) -> str:
+def host_cidr(ip: str) -> str:
     """The address as a CIDR, as in listed rules."""
     return f"{ip}/128" if ":" in ip else f"{ip}/32"
 
@@ -401,7 +401,7 @@ def _endpoint_rules(entry: ServicePort, endpoint: Endpoint, comments: bool) -> t
     if entry.affinity_seconds:
         recent = f"-m recent --name {_endpoint_chain(entry, endpoint)} --set "
     return (
-        f"{comment}-s {_alone(endpoint.ip)} -j KUBE-MARK-MASQ",
+        f"{comment}-s {host_cidr(endpoint.ip)} -j KUBE-MARK-MASQ",
         f"{comment}{recent}-m {protocol} -p {protocol} -j DNAT --to-destination {endpoint}",
     )
 

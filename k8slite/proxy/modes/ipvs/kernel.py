@@ -12,6 +12,7 @@ from pathlib import Path
 from struct import pack
 from typing import Any, Final
 
+from k8slite.proxy.modes.iptables.rules import host_cidr
 from k8slite.proxy.modes.ipvs.plan import Destination, VirtualServer
 from k8slite.proxy.modes.ipvs.steps import (
     AddDestination,
@@ -130,10 +131,10 @@ class Kernel:
         was, wanted = dict.fromkeys(old), dict.fromkeys(new)
         for ip in wanted:
             if ip not in was:
-                self._links.addr("replace", index=found[0], address=_alone(ip))
+                self._links.addr("replace", index=found[0], address=host_cidr(ip))
         for ip in was:
             if ip not in wanted:
-                self._links.addr("del", index=found[0], address=_alone(ip))
+                self._links.addr("del", index=found[0], address=host_cidr(ip))
 
     def delete_interface(self) -> None:
         if self._links.link_lookup(ifname=INTERFACE):
@@ -153,11 +154,6 @@ def _ip(value: Any, family: int) -> str:
             return value
         value = bytes.fromhex(value.replace(":", ""))
     return socket.inet_ntop(family, bytes(value)[: WIDTHS[family] // 8])
-
-
-def _alone(ip: str) -> str:
-    """The address as a CIDR."""
-    return f"{ip}/128" if ":" in ip else f"{ip}/32"
 
 
 def _service(where: VirtualServer, scheduler: str = "", persistence: int = 0) -> Any:

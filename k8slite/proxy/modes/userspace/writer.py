@@ -10,7 +10,6 @@ Endpoints see the proxy's address instead of the client's.
 
 from __future__ import annotations
 
-import logging
 import socket
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
@@ -25,7 +24,6 @@ from raftkv.base.nursery import open_background
 
 __all__ = ["UserspaceWriter", "open_userspace_writer"]
 
-log = logging.getLogger(__name__)
 
 LOOPBACK: Final = "127."
 PRIVILEGED_OFFSET: Final = 10_000

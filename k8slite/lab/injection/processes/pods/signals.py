@@ -10,7 +10,7 @@ from typing import Final, assert_never
 import trio
 
 from k8slite.api.kinds import PODS
-from k8slite.api.status import ApiError
+from k8slite.api.status import CONFLICT, NOT_FOUND, ignoring
 from k8slite.lab.faults.effect_values import Deleted, Killed, KilledOnce, Paused
 from k8slite.lab.faults.pod_faults import PodEffect, SignalEffect
 from k8slite.lab.injection.processes.pods.mechanism import (
@@ -57,15 +57,12 @@ class Signals(PodMechanism[SignalEffect]):
 
     async def _delete(self, part: Part[SignalEffect], grace: int) -> None:
         for pod in part.pods:
-            try:
+            with ignoring(NOT_FOUND, CONFLICT):
                 with trio.fail_after(API_SECONDS):
                     await self.cluster.client.delete(
                         PODS, pod.name, pod.namespace, grace_period_seconds=grace, uid=pod.uid
                     )
                 self.ledger.counters[part.id]["pods deleted"] += 1
-            except ApiError as error:
-                if error.code not in (404, 409):
-                    raise
 
     def _continue_others(self, paused: Sequence[int]) -> None:
         """Continue the processes that we have stopped and that no fault holds any more."""
