@@ -50,7 +50,15 @@ from k8slite.lab.worlds.processes.series import Series
 from k8slite.lab.worlds.processes.world import ProcessWorld
 from raftkv.base.nursery import open_background
 
-__all__ = ["Experiment", "Outcome", "directory_names", "plan", "problem_of", "run_scenario"]
+__all__ = [
+    "Experiment",
+    "Outcome",
+    "directory_names",
+    "ending_signals",
+    "plan",
+    "problem_of",
+    "run_scenario",
+]
 
 Listener = Callable[[Record], None]
 
@@ -146,7 +154,7 @@ class Experiment:
             # The objects of a new cluster go with it, and a series removes those of its runs.
             keep = self.keep or self.is_new or not series.is_single
             async with open_background() as nursery:
-                if threading.current_thread() is threading.main_thread():
+                if ending_signals():
                     await nursery.start(_cancel_at_signal, nursery.cancel_scope)
                 nursery.start_soon(observe_starvation, journal, holder(world.layout.lock))
                 options: dict[str, Any] = {"command": self.command, "about": _about(spec)}
@@ -169,14 +177,19 @@ def _open_journal(
     return files.open(JOURNAL)
 
 
+def ending_signals() -> list[signal.Signals]:
+    """The signals that end a run in good order. Only the main thread can catch any."""
+    if threading.current_thread() is not threading.main_thread():
+        return []
+    is_nohup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
+    return [signal.SIGINT, signal.SIGTERM, *[signal.SIGHUP] * (not is_nohup)]
+
+
 async def _cancel_at_signal(
     scope: trio.CancelScope, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
 ) -> None:
     """Cancel the scope at the first signal. A second one ends the process, and so its faults."""
-    signals = [signal.SIGINT, signal.SIGTERM]
-    if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # as under nohup
-        signals.append(signal.SIGHUP)
-    with trio.open_signal_receiver(*signals) as received:
+    with trio.open_signal_receiver(*ending_signals()) as received:
         task_status.started()
         await anext(received)
     scope.cancel()

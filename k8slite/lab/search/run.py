@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import hashlib
 import io
 import itertools
@@ -126,7 +125,7 @@ class Search:
         workers = Workers(
             self._perform, least, most, self.subject.needs_disks, self.part.is_simulated
         )
-        with contextlib.closing(workers):
+        with workers.closing():
             try:
                 self._search(workers, seconds, trials)
                 workers.cancel()

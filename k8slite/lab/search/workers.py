@@ -11,7 +11,7 @@ import os
 import signal
 import time
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
 from typing import Final
@@ -20,7 +20,7 @@ import attrs
 
 from k8slite.grammar.fields import Invalid
 from k8slite.kubelet.runtime.shim import kernel
-from k8slite.lab.experiments.experiment import problem_of
+from k8slite.lab.experiments.experiment import ending_signals, problem_of
 from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.search.trials import Trial
@@ -115,6 +115,15 @@ class Workers:
             self._dismiss(connection)
         for process in self._ending:
             process.join()
+
+    @contextlib.contextmanager
+    def closing(self) -> Iterator[None]:
+        """Close it after the block, in which the signals that end a run act like Ctrl-C."""
+        with contextlib.closing(self), contextlib.ExitStack() as stack:
+            for number in ending_signals():
+                former = signal.signal(number, signal.default_int_handler)
+                stack.callback(signal.signal, number, former)
+            yield
 
     def _dismiss(self, connection: Connection) -> None:
         self._busy.pop(connection, None)

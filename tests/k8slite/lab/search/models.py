@@ -1,5 +1,6 @@
 """Stand-ins for the runner: a trial fails if its schedule has the faults that a bug needs."""
 
+import contextlib
 import random
 
 import attrs
@@ -68,7 +69,8 @@ class VirtualWorkers:
     def cancel(self):
         self.running.clear()
 
-    close = cancel
+    def closing(self):
+        return contextlib.nullcontext()
 
 
 def shrunk(first, run, seconds=1e6, width=1):

@@ -63,7 +63,7 @@ def test_more_run_at_once_while_none_is_starved_and_fewer_when_one_is():
     assert widths == [3, 1]
 
 
-def test_closing_interrupts_a_trial_and_waits_for_its_cleanup(tmp_path):
+def test_sigterm_interrupts_the_trials_and_waits_for_their_cleanup(tmp_path):
     def endless(series, trial, known):
         try:
             (tmp_path / "running").touch()
@@ -71,11 +71,15 @@ def test_closing_interrupts_a_trial_and_waits_for_its_cleanup(tmp_path):
         finally:
             (tmp_path / "running").rename(tmp_path / "cleaned")
 
-    with contextlib.closing(Workers(endless, 1, 1)) as workers:
+    workers, handler = Workers(endless, 1, 1), signal.getsignal(signal.SIGTERM)
+    with workers.closing():
         workers.start(planned(), frozenset())
         while not (tmp_path / "running").exists():
             time.sleep(0.01)
+        with pytest.raises(KeyboardInterrupt):
+            workers.wait(lambda: signal.raise_signal(signal.SIGTERM))
     assert (tmp_path / "cleaned").exists()
+    assert signal.getsignal(signal.SIGTERM) is handler
 
 
 @pytest.mark.parametrize(
