@@ -94,7 +94,11 @@ def in_context(check: Check, journal: Journal, load: LoadStarted, calls: Sequenc
     # The application may depend on other pods or on the API, so their faults are candidates too.
     spans = tie.spans if tie else [s for s in _effective(journal) if s.start <= until]
     head = f"{load.app} {check.text}" if gone and check.cause is Cause.LOST else ""
-    text = f"{head or f'{load.app}: {check.text}'}; {tie.phrase if tie else _candidates(spans)}"
+    phrase = tie.phrase if tie else _candidates(spans)
+    # Evidence is also missing if the injector could not be asked for it.
+    if not spans and any(span.start <= until for span in journal.faults):
+        phrase = "no fault before it was seen to take effect"
+    text = f"{head or f'{load.app}: {check.text}'}; {phrase}"
     coming = [f"{s.text}, at {s.start:.2f}s" for s in spans if s.start > check.violation.t]
     violation = evolve(check.violation, text=text, faults=coming[:1])
     remark = _wait(journal, load, calls) if is_loss else ""

@@ -11,6 +11,7 @@ from k8slite.lab.journal import (
     ClientStarted,
     End,
     FaultEnded,
+    FaultEvidence,
     FaultStarted,
     Journal,
     LoadStarted,
@@ -172,3 +173,11 @@ def test_lost_writes_may_be_answered_in_another_order_than_they_were_sent():
     calls[1:3] = calls[1]._replace(end=2.6), calls[2]._replace(end=2.4, process="1")
     fault = FaultStarted(2.3, 1, "kill", "kill db"), FaultEnded(2.9, 1, (2.7, 2.8))
     assert runs.check_of("set", *calls, *fault).text.endswith("last 200ms before `kill db`")
+
+
+def test_a_fault_without_evidence_is_neither_blamed_nor_denied():
+    calls = runs.calls_of(*(("add", n, n) for n in range(4)), ("read", None, [0, 3]))
+    unknown = FaultEvidence(2.9, 1, "the injector for pods does not answer", effective=False)
+    fault = FaultStarted(0.9, 1, "partition", "partition db"), unknown, FaultEnded(2.9, 1)
+    text = runs.check_of("set", *calls, *fault).text
+    assert text.endswith("; no fault before it was seen to take effect")
