@@ -18,6 +18,8 @@ from raftkv.base.cli.table import format_table
 
 PYSYNCOBJ: Final = str(Path(__file__).parents[1] / "examples/pysyncobj/app.yaml")
 SOUND_MINUTES: Final = 15
+NO_POWER_LOSS: Final = ("kill", "restart", "pause", "partition", "delay")
+"""No version of PySyncObj syncs its journal, so power losses would hide the bug of 0.3.15."""
 
 
 class Row(NamedTuple):
@@ -25,6 +27,7 @@ class Row(NamedTuple):
     parameters: dict[str, str]
     minutes: float
     has_bug: bool = True
+    faults: tuple[str, ...] = ("fair",)
 
 
 ROWS: Final = {
@@ -33,8 +36,8 @@ ROWS: Final = {
     "redis-always": Row("redis-power-loss", {"sync": "always"}, SOUND_MINUTES, False),
     "etcd-serializable": Row("etcd-reads", {"reads": "serializable"}, 3),
     "etcd-linearizable": Row("etcd-reads", {"reads": "linearizable"}, SOUND_MINUTES, False),
-    "pysyncobj-0.3.15": Row(PYSYNCOBJ, {}, 20),
-    "pysyncobj-0.3.16": Row(PYSYNCOBJ, {}, SOUND_MINUTES, False),
+    "pysyncobj-0.3.15": Row(PYSYNCOBJ, {}, 20, True, NO_POWER_LOSS),
+    "pysyncobj-0.3.16": Row(PYSYNCOBJ, {}, SOUND_MINUTES, False, NO_POWER_LOSS),
 }
 
 
@@ -56,7 +59,12 @@ def measure(name: str, searches: int, place: Path) -> list[str]:
         report, seconds = place / f"seed-{seed}", 60 * row.minutes
         results.append(
             search_scenario(
-                row.scenario, seconds=seconds, seed=seed, report=report, parameters=parameters
+                row.scenario,
+                seconds=seconds,
+                seed=seed,
+                report=report,
+                faults=row.faults,
+                parameters=parameters,
             )
         )
         print(f"{name}, seed {seed}: {results[-1].result}: {results[-1].headline}", file=sys.stderr)

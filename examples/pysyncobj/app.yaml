@@ -1,6 +1,8 @@
 # PySyncObj 0.3.15 forgets its term at a restart, and can then lose an acknowledged write.
 #   python3 -m venv /tmp/old && /tmp/old/bin/pip install pysyncobj==0.3.15
 #   k8slite chaos search app.yaml --set python=/tmp/old --for 20m --report out
+# As root it may first find that a power loss of all pods loses writes, also in 0.3.16, because the
+# journal is never synced. To look past that, add --faults kill,restart,pause,partition,delay
 apiVersion: k8slite.io/v1
 kind: Scenario
 metadata: {name: pysyncobj}
