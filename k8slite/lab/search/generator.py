@@ -156,7 +156,8 @@ def generate(
         for kind in group.kinds
         if (kind, group.name) not in futile and roles_of(kind, group, space.spares_majority)
     ]
-    swarm = _swarm(dict.fromkeys(kind for kind, _ in choices), rng)
+    used = {kind for kind, _ in experience.idle} | {f.kind for e in pending for f in e.faults}
+    swarm = _swarm(dict.fromkeys(kind for kind, _ in choices), used, rng)
     choices = [(kind, group) for kind, group in choices if kind in swarm]
     count = experience.trials + len(pending)
     length = LENGTHS[count] if count < len(LENGTHS) else rng.randint(LENGTHS[-1], LENGTH_MAX)
@@ -177,11 +178,11 @@ def generate(
         yields = experience.new_states[_single(fault)] / (1 + tried[_single(fault)])
         return novelty * (1 + yields)
 
-    weights = [KINDS[kind].weight * group.weight for kind, group in choices]
     while choices and len(faults) < length and seconds < SECONDS_MAX:
-        faults = max(
-            (longer(*each) for each in rng.choices(choices, weights, k=DRAWS)), key=promise
-        )
+        pool = [each for each in choices if each[0] not in used] or choices
+        weights = [KINDS[kind].weight * group.weight for kind, group in pool]
+        faults = max((longer(*each) for each in rng.choices(pool, weights, k=DRAWS)), key=promise)
+        used.add(faults[-1].kind)
         tried.update(feature for feature, _ in _features(faults[:-1], faults[-1]))
         waits = (
             min(each.patience, experience.failover_seconds(each.group) or 10) for each in faults
@@ -209,14 +210,16 @@ def roles_of(kind: str, group: Group, spares_majority: bool) -> list[str]:
     return roles
 
 
-def _swarm(kinds: Iterable[str], rng: random.Random) -> set[str]:
+def _swarm(kinds: Iterable[str], used: set[str], rng: random.Random) -> set[str]:
     """A random subset of the kinds, with at least one of those that weigh most."""
     known = list(kinds)
     swarm = {kind for kind in known if rng.random() < KINDS[kind].weight / 5}
     strong = [kind for kind in known if KINDS[kind].weight >= 3]
     if not swarm.intersection(strong) and (strong or not swarm):
         swarm.update(rng.sample(strong or known, min(1, len(known))))
-    return swarm
+    # Chance alone would keep a kind out of a short search too often.
+    new = [kind for kind in known if kind not in used]
+    return swarm.union([kind for kind in new if kind in strong] or new[:1])
 
 
 def _draw(

@@ -150,3 +150,10 @@ def test_a_schedule_says_what_it_does():
     assert Schedule(1, (pause, kill, again)).words() == (
         "a follower is paused, meanwhile the leader is killed, and then that pod is cut off"
     )
+
+
+def test_the_first_trials_leave_out_no_kind():
+    for seed in range(30):
+        kinds = [{each.kind for each in trial.schedule.faults} for trial in trials(seed, 6)]
+        assert set().union(*kinds[:3]) >= {"kill", "pause", "partition", "power-loss"}
+        assert set().union(*kinds) == set(FAIR)
