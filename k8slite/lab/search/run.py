@@ -22,7 +22,7 @@ from k8slite.lab.base.table import extended
 from k8slite.lab.checkers import judge
 from k8slite.lab.experiments.experiment import Experiment, directory_names, plan
 from k8slite.lab.experiments.progress import several
-from k8slite.lab.journal import Record, read_journal
+from k8slite.lab.journal import Record, Run, read_journal
 from k8slite.lab.journal.codec import encode
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.report.directory import JOURNAL, check_report, report_files
@@ -238,7 +238,9 @@ class Search:
         journal = io.BytesIO()
 
         def keep(record: Record) -> None:
-            journal.write(encode(record))
+            # Notes on the start of the cluster come before the journal's first record.
+            if journal.tell() or isinstance(record, Run):
+                journal.write(encode(record))
 
         outcome = experiment.run(None, [keep], series)
         if outcome.is_interrupted:

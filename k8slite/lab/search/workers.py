@@ -33,8 +33,8 @@ Perform = Callable[[Series, Trial, frozenset[int]], tuple[Trial, bytes]]
 """Runs a planned trial, given the known states. Returns the trial and its journal."""
 
 TICK_SECONDS: Final = 0.5
-CALM: Final = 0.05
-CROWDED: Final = 0.2
+CALM: Final = 0.15
+CROWDED: Final = 0.4
 """If a trial was starved for less of its time than CALM, one more may run beside it. If for more
 than CROWDED, one fewer."""
 

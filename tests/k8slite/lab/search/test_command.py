@@ -8,6 +8,8 @@ import attrs
 import pytest
 
 from k8slite.cli.main import main
+from k8slite.lab.experiments.experiment import Experiment
+from k8slite.lab.journal import Note
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.scenario.files import read_scenario
 from k8slite.lab.search import run
@@ -73,10 +75,16 @@ def test_it_finds_a_planted_bug_which_its_file_repeats_until_it_is_fixed(
         is_wrong = first_lives.setdefault(life.machine, life) is not life and b"key-" in key
         return put(store, key, value + b" " * is_wrong, lease)
 
+    def run_after_a_note(experiment, report, listeners, series, run=Experiment.run):
+        listeners[0](Note(0.0, "waiting: a real cluster can be slow to start"))
+        return run(experiment, report, listeners, series)
+
     with monkeypatch.context() as planted:
         planted.setattr(Store, "put", garble_after_a_restart)
         flags = "--faults kill --report out --set rate=12 --set password=hunter-22"
-        code, found = chaos(SEARCH, flags, "-o json")
+        with monkeypatch.context() as slow:
+            slow.setattr(Experiment, "run", run_after_a_note)
+            code, found = chaos(SEARCH, flags, "-o json")
         assert (code, len(found["failure"]["faults"])) == (1, 1), found
         assert re.match("k8slite's control plane fails the check .* is killed", found["headline"])
         assert (
