@@ -161,7 +161,9 @@ async def test_exec_with_a_terminal(kind: str, tmp_path: Path) -> None:
                 while not processes(f"{SLEEP}8"):
                     await trio.sleep(0.02)
             await client.send(STDIN, b"\x03")
-            await client.send(STDIN, b"stty size; exit 4\n")
+            # Sizes reach the terminal by another way than input, and can arrive after it.
+            resized = b"while stty size | grep -q ^37; do sleep 0.1; done"
+            await client.send(STDIN, resized + b"; stty size; exit 4\n")
             await client.receive_all()
             assert b"44 55" in client.output[STDOUT]
             assert STDERR not in client.output
