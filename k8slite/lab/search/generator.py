@@ -211,7 +211,7 @@ def roles_of(kind: str, group: Group, spares_majority: bool) -> list[str]:
 
 
 def _swarm(kinds: Iterable[str], used: set[str], rng: random.Random) -> set[str]:
-    """A random subset of the kinds, with at least one of those that weigh most."""
+    """A random subset of the kinds, with one of those that weigh most and some not `used` yet."""
     known = list(kinds)
     swarm = {kind for kind in known if rng.random() < KINDS[kind].weight / 5}
     strong = [kind for kind in known if KINDS[kind].weight >= 3]

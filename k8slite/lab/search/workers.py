@@ -35,8 +35,8 @@ Perform = Callable[[Series, Trial, frozenset[int]], tuple[Trial, bytes]]
 TICK_SECONDS: Final = 0.5
 CALM: Final = 0.15
 CROWDED: Final = 0.4
-"""If a trial was starved for less of its time than CALM, one more may run beside it. If for more
-than CROWDED, one fewer."""
+"""Limits for `Trial.starved`. After a trial below CALM, one more trial may run at once. After one
+above CROWDED, one fewer."""
 
 
 @attrs.define
