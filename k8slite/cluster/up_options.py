@@ -39,9 +39,15 @@ STORE, CONFIGURATION = "store", "configuration"
 
 
 def flag(
-    group: str, kind: Type | None, words: str, default: Any = "",
-    *, family: str = "", described: str = "", **argument: Any,
-) -> Any:  # fmt: skip
+    group: str,
+    kind: Type | None,
+    words: str,
+    default: Any = "",
+    *,
+    family: str = "",
+    described: str = "",
+    **argument: Any,
+) -> Any:
     """Declare an option whose values have the type `kind`, and whose help in `group` is `words`.
 
     `family` names options that are handled alike (see `options_in`). `described` is the help in
@@ -89,35 +95,46 @@ class _Joined(argparse.Action):
 class UpOptions:
     """The options of a cluster, in the order of `up --help`. Lists are comma-separated text."""
 
-    # fmt: off
     control_planes: int | None = flag(
-        SIZE, integer(1, CONTROL_PLANES_MAX),
-        "number of store members, API servers, schedulers and controllers (default: 3)", None,
+        SIZE,
+        integer(1, CONTROL_PLANES_MAX),
+        "number of store members, API servers, schedulers and controllers (default: 3)",
+        None,
     )
     nodes: int | tuple[NodeSettings, ...] | None = flag(
         SIZE,
         None,  # The grammar of a list is slow to import, so `options/description.py` adds it.
-        "number of nodes (default: 2)", None,
+        "number of nodes (default: 2)",
+        None,
         described="the number of nodes, or a list with the settings of each (default: 2)",
     )
     zones: int = flag(SIZE, integer(1, ZONES_MAX), "spread the nodes over N zones (default: 1)", 1)
     fast: bool = flag(
-        SIZE, BOOLEAN,
-        "short leases and timeouts, so that failures are noticed after seconds, not minutes", False,
+        SIZE,
+        BOOLEAN,
+        "short leases and timeouts, so that failures are noticed after seconds, not minutes",
+        False,
     )
     api_only: bool = flag(
-        SIZE, BOOLEAN,
-        "only the store and API servers, like envtest: no controllers, scheduler or nodes", False,
+        SIZE,
+        BOOLEAN,
+        "only the store and API servers, like envtest: no controllers, scheduler or nodes",
+        False,
     )
 
     port: int = flag(
-        "", integer(0, 65535), "port of the API server on 127.0.0.1 (default: 6443, or a free one)",
-        0, metavar="PORT",
+        "",
+        integer(0, 65535),
+        "port of the API server on 127.0.0.1 (default: 6443, or a free one)",
+        0,
+        metavar="PORT",
     )
     publish: str = flag(
-        "", PORTS,
+        "",
+        PORTS,
         "let a port of 127.0.0.1 lead to a node port, host port or load balancer: 8080:30080, "
-        "0.0.0.0:5353:53/udp, 8080:NAMESPACE/SERVICE:80; may be repeated", action=_Joined,
+        "0.0.0.0:5353:53/udp, 8080:NAMESPACE/SERVICE:80; may be repeated",
+        action=_Joined,
         metavar="PORT:TARGET",
     )
 
@@ -126,25 +143,34 @@ class UpOptions:
         matching("auto|oci|cri(=.+)?|process|fake", "auto, oci, cri, cri=URL, process or fake"),
         "what runs pods: oci (containers by runc or crun), cri (containerd), "
         "cri=unix:///PATH (a container runtime that runs already), process (plain processes), or "
-        "fake (nothing, for thousands of nodes) (default: oci if possible, else process)", "auto",
+        "fake (nothing, for thousands of nodes) (default: oci if possible, else process)",
+        "auto",
         metavar="KIND",
     )
     proxy: str = flag(
-        PODS, choice("auto", *PROXIES),
-        f"what implements Services: {', '.join(PROXIES)} (default: what suits the runtime)", "auto",
+        PODS,
+        choice("auto", *PROXIES),
+        f"what implements Services: {', '.join(PROXIES)} (default: what suits the runtime)",
+        "auto",
         metavar="MODE",
     )
     ipvs_scheduler: str = flag(
-        PODS, choice(*IPVS_SCHEDULERS),
-        "load balancing algorithm for --proxy ipvs, such as rr, lc or sh (default: rr)", "rr",
+        PODS,
+        choice(*IPVS_SCHEDULERS),
+        "load balancing algorithm for --proxy ipvs, such as rr, lc or sh (default: rr)",
+        "rr",
         metavar="NAME",
     )
     ip_families: str = flag(
-        PODS, choice(*IP_FAMILIES), f"{' or '.join(IP_FAMILIES)} (default: ipv4)", "ipv4",
+        PODS,
+        choice(*IP_FAMILIES),
+        f"{' or '.join(IP_FAMILIES)} (default: ipv4)",
+        "ipv4",
         metavar="FAMILIES",
     )
     cni_conf: str = flag(
-        PODS, PATH,
+        PODS,
+        PATH,
         "connect pods by CNI plugins: a .conflist or .conf file, or a directory with some, of "
         "which the first is used; {{.PodCIDR}} stands for the pod range of each node",
     )
@@ -152,13 +178,16 @@ class UpOptions:
         PODS, TEXT, f"directories of these plugins (default: {PLUGIN_DIRECTORIES})", metavar="DIRS"
     )
     registry_mirrors: str = flag(
-        PODS, assignments(WORDS),
+        PODS,
+        assignments(WORDS),
         "where nodes try to pull images first, such as docker.io=https://mirror.example.com",
-        action=_Joined, metavar="LIST",
+        action=_Joined,
+        metavar="LIST",
     )
 
     node_cidr: str = flag(
-        RANGES, TEXT,
+        RANGES,
+        TEXT,
         "where nodes and load balancers get their /24; a stopped cluster can be given another "
         f"one (default: the first of {', '.join(NODE_POOLS)} that this machine does not route)",
         metavar="CIDR",
@@ -170,10 +199,12 @@ class UpOptions:
     )
 
     store: str = flag(
-        STORE, matching("raftkv|memory|etcd=.+", "raftkv, memory or etcd=URL[,URL...]"),
+        STORE,
+        matching("raftkv|memory|etcd=.+", "raftkv, memory or etcd=URL[,URL...]"),
         "where objects are stored: raftkv (replicated, on disk), memory (lost when the API "
         "server stops), or etcd=URL[,URL...] (an etcd cluster of your own) (default: raftkv)",
-        "raftkv", type=_store,
+        "raftkv",
+        type=_store,
     )
     etcd_cafile: str = _etcd_file(
         "CA of etcd's certificates (default: the CAs that this machine trusts)"
@@ -181,12 +212,18 @@ class UpOptions:
     etcd_certfile: str = _etcd_file("client certificate for etcd")
     etcd_keyfile: str = _etcd_file("private key of that certificate")
     etcd_prefix: str = flag(
-        STORE, TEXT, "prefix of all keys in etcd (default: /registry)", "/registry",
+        STORE,
+        TEXT,
+        "prefix of all keys in etcd (default: /registry)",
+        "/registry",
         metavar="PREFIX",
     )
     etcd_compaction_interval: str = flag(
-        STORE, SCALAR, "compact etcd's history of this age; 0 if something else does (default: 5m)",
-        "5m", metavar="TIME",
+        STORE,
+        SCALAR,
+        "compact etcd's history of this age; 0 if something else does (default: 5m)",
+        "5m",
+        metavar="TIME",
     )
 
     cert_sans: str = flag(
@@ -224,11 +261,12 @@ class UpOptions:
         CONFIGURATION, FILE, "a KubeSchedulerConfiguration: profiles, plugins, extenders"
     )
     controllers: str = flag(
-        CONFIGURATION, WORDS,
+        CONFIGURATION,
+        WORDS,
         "which controllers run: '*' for the default ones, 'foo' to enable one, '-foo' to "
-        "disable one (default: *)", metavar="LIST",
+        "disable one (default: *)",
+        metavar="LIST",
     )
-    # fmt: on
 
 
 def options_in(family: str) -> dict[str, str]:
