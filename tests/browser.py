@@ -161,14 +161,20 @@ def open_browser() -> Iterator[Browser]:
     (its_input, commands), (answers, its_output) = (map(_high, os.pipe()) for _ in range(2))
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as home:
         process = subprocess.Popen(
-            ["bash", "-c", f'exec chromium "$@" 3<&{its_input} 4>&{its_output}', "-", *FLAGS,
-             f"--user-data-dir={home}/profile"],
+            [
+                "bash",
+                "-c",
+                f'exec chromium "$@" 3<&{its_input} 4>&{its_output}',
+                "-",
+                *FLAGS,
+                f"--user-data-dir={home}/profile",
+            ],
             pass_fds=(its_input, its_output),
             env={"PATH": os.environ["PATH"], "HOME": home, "TMPDIR": home},
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
             start_new_session=True,
-        )  # fmt: skip
+        )
         os.close(its_input)
         os.close(its_output)
         try:

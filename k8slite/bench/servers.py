@@ -84,13 +84,24 @@ async def open_kubernetes(
 
         target, flags = _credentials(home)
         await start(
-            "apiserver", target.port, *flags, *_store_flags(stored), *options,
-            "--authorization-mode", "Node,RBAC",
-            "--advertise-address", HOST, "--endpoint-reconciler-type", "none",
-            "--service-cluster-ip-range", "10.96.0.0/16",
-            "--service-account-key-file", target.ca,
-            "--service-account-issuer", "https://kubernetes.default.svc",
-        )  # fmt: skip
+            "apiserver",
+            target.port,
+            *flags,
+            *_store_flags(stored),
+            *options,
+            "--authorization-mode",
+            "Node,RBAC",
+            "--advertise-address",
+            HOST,
+            "--endpoint-reconciler-type",
+            "none",
+            "--service-cluster-ip-range",
+            "10.96.0.0/16",
+            "--service-account-key-file",
+            target.ca,
+            "--service-account-issuer",
+            "https://kubernetes.default.svc",
+        )
         await _wait_for(target, "/readyz")
         for name, port in zip(components, free_ports(len(components)), strict=True):
             await start(name, port, "--kubeconfig", _kubeconfig(target, home), *UNTHROTTLED)
@@ -160,8 +171,12 @@ def _certificate(directory: Path) -> tuple[str, str]:
     now = datetime.datetime.now(datetime.UTC)
     certificate = (
         x509.CertificateBuilder(
-            name, name, key.public_key(), x509.random_serial_number(),
-            now - datetime.timedelta(hours=1), now + datetime.timedelta(days=1),
+            name,
+            name,
+            key.public_key(),
+            x509.random_serial_number(),
+            now - datetime.timedelta(hours=1),
+            now + datetime.timedelta(days=1),
         )
         .add_extension(x509.BasicConstraints(True, 0), critical=True)
         .add_extension(
@@ -169,7 +184,7 @@ def _certificate(directory: Path) -> tuple[str, str]:
             critical=False,
         )
         .sign(key, hashes.SHA256())
-    )  # fmt: skip
+    )
     paths = directory / "apiserver.pem", directory / "apiserver.key"
     paths[0].write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
     paths[1].write_bytes(

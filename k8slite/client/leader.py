@@ -211,8 +211,10 @@ async def run_leader_elected(
             reason = await elector.renew_until_lost()
             log.warning(
                 "leadership lost lease=%s identity=%s reason=%s",
-                config.name, config.identity, reason,
-            )  # fmt: skip
+                config.name,
+                config.identity,
+                reason,
+            )
             nursery.cancel_scope.cancel()
     finally:
         state.leading = False

@@ -150,12 +150,13 @@ class Extenders:
                 continue
             victims = {
                 each.node: {
-                    "Pods": [{"UID": v.uid} if config.node_names_only else v.pod
-                             for v in each.victims],
+                    "Pods": [
+                        {"UID": v.uid} if config.node_names_only else v.pod for v in each.victims
+                    ],
                     "NumPDBViolations": each.violations,
                 }
                 for each in left
-            }  # fmt: skip
+            }
             kind = "NodeNameToMetaVictims" if config.node_names_only else "NodeNameToVictims"
             try:
                 answer = _lower(

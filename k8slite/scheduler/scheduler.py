@@ -184,15 +184,25 @@ class _Term:
             backoff_max=configuration.backoff_seconds_max,
         )
         self._watchers = Watchers(
-            self._snapshot, self._queue, self._profiles, self._services.volumes, self._wake_up,
+            self._snapshot,
+            self._queue,
+            self._profiles,
+            self._services.volumes,
+            self._wake_up,
             lambda pod_uid: self._binder.cancel(pod_uid),
-        )  # fmt: skip
+        )
         self._wake = trio.Event()
         self._slots = trio.Semaphore(BINDINGS_MAX)
         self._binder = Binder(
-            api, host, self._snapshot, self._services, self._slots, self._bound,
-            self._report_failure, self._watchers.on_pod,
-        )  # fmt: skip
+            api,
+            host,
+            self._snapshot,
+            self._services,
+            self._slots,
+            self._bound,
+            self._report_failure,
+            self._watchers.on_pod,
+        )
         self._start = 0
         self._measures = Measures(scheduler.metrics)
         self._measures.watch_queue(self._queue.count, SHOWN)

@@ -13,9 +13,7 @@ from tests.k8slite.cluster.real import Cluster, cluster
 @pytest.fixture(scope="package")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     with cluster(tmp_path_factory.mktemp("home"), "clients") as made:
-        made.must(
-            "up", "--detach", "--fast", "--runtime", "process", "--control-planes", "1"
-        )  # fmt: skip
+        made.must("up", "--detach", "--fast", "--runtime", "process", "--control-planes", "1")
         yield made
 
 

@@ -40,11 +40,20 @@ def operator(running: Cluster, namespace: str, log: Path) -> Iterator[None]:
     """Run the operator as a separate process."""
     with log.open("a") as output:
         process = subprocess.Popen(
-            [sys.executable, "-m", "kopf", "run", str(HERE / "operator/handlers.py"),
-             "--namespace", namespace, "--standalone"],
+            [
+                sys.executable,
+                "-m",
+                "kopf",
+                "run",
+                str(HERE / "operator/handlers.py"),
+                "--namespace",
+                namespace,
+                "--standalone",
+            ],
             env={**os.environ, "KUBECONFIG": str(running.layout.kubeconfig)},
-            stdout=output, stderr=subprocess.STDOUT,
-        )  # fmt: skip
+            stdout=output,
+            stderr=subprocess.STDOUT,
+        )
         try:
             yield
         finally:
@@ -62,9 +71,11 @@ def test_an_operator_lives_through_it_all(running: Cluster, tmp_path: Path) -> N
     core.create_namespace({"metadata": {"name": namespace}})
     gadgets = kubernetes.client.CustomObjectsApi(api)
     where: dict[str, Any] = {
-        "group": "operated.example.com", "version": "v1", "namespace": namespace,
+        "group": "operated.example.com",
+        "version": "v1",
+        "namespace": namespace,
         "plural": "gadgets",
-    }  # fmt: skip
+    }
 
     def size_is(wanted: str) -> bool:
         found = core.list_namespaced_config_map(namespace, field_selector="metadata.name=g").items
@@ -97,9 +108,12 @@ def test_an_operator_lives_through_it_all(running: Cluster, tmp_path: Path) -> N
             say(2)
             assert eventually(lambda: size_is("2")), log.read_text()
             assert eventually(
-                lambda: [e for e in core.list_namespaced_event(namespace).items
-                         if e.involved_object.kind == "Gadget" and e.reason == "Sized"]
-            )  # fmt: skip
+                lambda: [
+                    e
+                    for e in core.list_namespaced_event(namespace).items
+                    if e.involved_object.kind == "Gadget" and e.reason == "Sized"
+                ]
+            )
         say(3)  # while it is away
         with operator(running, namespace, log):
             assert eventually(lambda: size_is("3")), log.read_text()

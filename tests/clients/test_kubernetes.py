@@ -99,14 +99,23 @@ def test_inside_a_pod(api: Any, namespace: str) -> None:
     )
     assert eventually(lambda: core.read_namespaced_pod_log("one", namespace) == "said\n")
     said = kubernetes.stream.stream(
-        core.connect_get_namespaced_pod_exec, "one", namespace,
-        command=["sh", "-c", "echo out; echo err >&2"], stdout=True, stderr=True,
-    )  # fmt: skip
+        core.connect_get_namespaced_pod_exec,
+        "one",
+        namespace,
+        command=["sh", "-c", "echo out; echo err >&2"],
+        stdout=True,
+        stderr=True,
+    )
     assert sorted(said.split()) == ["err", "out"]
     shell = kubernetes.stream.stream(
-        core.connect_get_namespaced_pod_exec, "one", namespace, _preload_content=False,
-        command=["sh", "-c", "read x; echo got $x; exit 3"], stdin=True, stdout=True,
-    )  # fmt: skip
+        core.connect_get_namespaced_pod_exec,
+        "one",
+        namespace,
+        _preload_content=False,
+        command=["sh", "-c", "read x; echo got $x; exit 3"],
+        stdin=True,
+        stdout=True,
+    )
     shell.write_stdin("typed\n")
     shell.run_forever(timeout=20)
     assert shell.read_stdout() == "got typed\n"

@@ -28,9 +28,16 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """The cluster, with a device plugin and the operator of PyTorchJobs."""
     with cluster(tmp_path_factory.mktemp("home"), "ml") as made:
         made.must(
-            "up", "--detach", "--fast", "--runtime", "process", "--control-planes", "1",
-            "--nodes", "1",
-        )  # fmt: skip
+            "up",
+            "--detach",
+            "--fast",
+            "--runtime",
+            "process",
+            "--control-planes",
+            "1",
+            "--nodes",
+            "1",
+        )
         environment = {**made.environment, "KUBECONFIG": str(made.layout.kubeconfig)}
         definition = ["kubectl", "apply", "-f", str(EXAMPLES / "ml/pytorchjob/definition.yaml")]
         subprocess.run(definition, env=environment, check=True, capture_output=True)

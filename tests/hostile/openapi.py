@@ -27,12 +27,31 @@ async def _fuzz(document: str) -> bool:
         target = cluster.api.target
         url = f"https://{target.host}:{target.port}"
         command = [
-            "st", "run", f"{url}/openapi/v3/{document}", "--url", url, "--tls-verify", target.ca,
-            "--header", f"Authorization: Bearer {target.token}", "--checks", "not_a_server_error",
-            "--phases", "fuzzing", "--max-time", str(SECONDS), "--no-shrink", "--no-color",
-            "--continue-on-failure", "--suppress-health-check", "all",
-            "--request-timeout", "1", "--exclude-path-regex", "/watch/",
-        ]  # fmt: skip
+            "st",
+            "run",
+            f"{url}/openapi/v3/{document}",
+            "--url",
+            url,
+            "--tls-verify",
+            target.ca,
+            "--header",
+            f"Authorization: Bearer {target.token}",
+            "--checks",
+            "not_a_server_error",
+            "--phases",
+            "fuzzing",
+            "--max-time",
+            str(SECONDS),
+            "--no-shrink",
+            "--no-color",
+            "--continue-on-failure",
+            "--suppress-health-check",
+            "all",
+            "--request-timeout",
+            "1",
+            "--exclude-path-regex",
+            "/watch/",
+        ]
         with tempfile.TemporaryDirectory() as place:
             done = await trio.run_process(command, capture_stdout=True, check=False, cwd=place)
         cluster.api.fetch("GET", "/livez")

@@ -52,8 +52,11 @@ def function(name: str) -> Callable[..., Any]:
     """A function with all overloads of this name. It raises ValueError."""
     overloads: dict[str, Callable[..., Any]] = {}
     for own, parameters, result, call in (
-        *standard.FUNCTIONS, *times.FUNCTIONS, *KUBERNETES, *PATCHES
-    ):  # fmt: skip
+        *standard.FUNCTIONS,
+        *times.FUNCTIONS,
+        *KUBERNETES,
+        *PATCHES,
+    ):
         if own == name:
             on_values = _on_values(call, parameters, result)
             for code in TYPES if "?" in parameters else "?":

@@ -182,5 +182,9 @@ def children(expr: Any) -> Iterator[Any]:
     elif expr.HasField("comprehension_expr"):
         loop = expr.comprehension_expr
         yield from (
-            loop.iter_range, loop.accu_init, loop.loop_condition, loop.loop_step, loop.result,
-        )  # fmt: skip
+            loop.iter_range,
+            loop.accu_init,
+            loop.loop_condition,
+            loop.loop_step,
+            loop.result,
+        )

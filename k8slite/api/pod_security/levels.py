@@ -75,9 +75,10 @@ def violations(policy: Policy, metadata: Obj, spec: Obj) -> list[Found]:
     pod = Pod.of(metadata, spec, minor)
     strict = policy.level == "restricted"
     checks = [
-        check for name, since, check in BASELINE
+        check
+        for name, since, check in BASELINE
         if minor >= since and not (strict and minor >= OVERRIDDEN.get(name, LATEST + 1))
-    ]  # fmt: skip
+    ]
     if strict:
         checks += [check for since, check in RESTRICTED if minor >= since]
     return [found for check in checks if (found := check(pod)) is not None]

@@ -118,7 +118,11 @@ def _changed_drivers(now: Obj, was: Obj) -> list[str]:
 def _node_of(allocation: Obj) -> str:
     """The node of the devices, if the allocation is bound to a single node by name."""
     match (allocation.get("nodeSelector") or {}).get("nodeSelectorTerms"):
-        case [{"matchFields": [{"key": "metadata.name", "operator": "In", "values": [str(name)]}],
-               **rest}] if not rest.get("matchExpressions"):  # fmt: skip
+        case [
+            {
+                "matchFields": [{"key": "metadata.name", "operator": "In", "values": [str(name)]}],
+                **rest,
+            }
+        ] if not rest.get("matchExpressions"):
             return name
     return ""

@@ -114,12 +114,16 @@ def _rule(given: Obj, policy: Obj, at: str) -> Rule:
     urls = _texts(given, "nonResourceURLs", at)
     resources, namespaces = _list(given, "resources", at), _texts(given, "namespaces", at)
     if urls and (resources or namespaces):
-        raise ValueError(f"{at}.nonResourceURLs: Invalid value: rules cannot apply to both regular "
-                         "resources and non-resource URLs")  # fmt: skip
+        raise ValueError(
+            f"{at}.nonResourceURLs: Invalid value: rules cannot apply to both regular "
+            "resources and non-resource URLs"
+        )
     for url in urls:
         if url != "*" and (not url.startswith("/") or "*" in url[:-1]):
-            raise ValueError(f'{at}.nonResourceURLs: Invalid value: "{url}": must be "*" or begin '
-                             "with /, with a * at its end alone")  # fmt: skip
+            raise ValueError(
+                f'{at}.nonResourceURLs: Invalid value: "{url}": must be "*" or begin '
+                "with /, with a * at its end alone"
+            )
     stages = {*_stages(policy, "omitStages", ""), *_stages(given, "omitStages", at)}
     omit = given.get("omitManagedFields", policy.get("omitManagedFields"))
     return Rule(

@@ -30,9 +30,17 @@ def attributes_of(info: RequestInfo) -> Attributes:
     if fields.terms and not name and info.verb in ("list", "watch"):
         name = fields.required("metadata.name") or ""  # so roles may allow to watch one object
     return Attributes(
-        info.verb, info.group, info.resource, info.subresource, info.namespace, name, "", fields,
-        info.labels, info.version,
-    )  # fmt: skip
+        info.verb,
+        info.group,
+        info.resource,
+        info.subresource,
+        info.namespace,
+        name,
+        "",
+        fields,
+        info.labels,
+        info.version,
+    )
 
 
 class Authorizer:

@@ -181,8 +181,9 @@ def _mapping(given: Any, at: str, *, prefixed: bool) -> Mapping | None:
 def _extra(given: Obj, at: str) -> tuple[str, Program]:
     key = given.get("key", "")
     if "/" not in key or key != key.lower():
-        raise ValueError(f'{at}.key: Invalid value: "{key}": must be a domain-prefixed path '
-                         "in lower case")  # fmt: skip
+        raise ValueError(
+            f'{at}.key: Invalid value: "{key}": must be a domain-prefixed path in lower case'
+        )
     return key, _compile(given.get("valueExpression", ""), "claims", f"{at}.valueExpression")
 
 
@@ -214,16 +215,20 @@ def _authorizer(given: Obj, at: str) -> Authorizer:
     if type_ in ("Node", "RBAC", "AlwaysAllow", "AlwaysDeny"):
         return Authorizer(type_, name)
     if type_ != "Webhook":
-        raise ValueError(f'{at}.type: Unsupported value: "{type_}": supported values: '
-                         '"AlwaysAllow", "AlwaysDeny", "Node", "RBAC", "Webhook"')  # fmt: skip
+        raise ValueError(
+            f'{at}.type: Unsupported value: "{type_}": supported values: '
+            '"AlwaysAllow", "AlwaysDeny", "Node", "RBAC", "Webhook"'
+        )
     hook = given.get("webhook") or {}
     connection = hook.get("connectionInfo") or {}
     if connection.get("type") != "KubeConfigFile" or not connection.get("kubeConfigFile"):
         raise ValueError(f"{at}.webhook.connectionInfo: must be a KubeConfigFile with its path")
     policy = hook.get("failurePolicy", "")
     if policy not in ("NoOpinion", "Deny"):
-        raise ValueError(f'{at}.webhook.failurePolicy: Unsupported value: "{policy}": '
-                         'supported values: "Deny", "NoOpinion"')  # fmt: skip
+        raise ValueError(
+            f'{at}.webhook.failurePolicy: Unsupported value: "{policy}": '
+            'supported values: "Deny", "NoOpinion"'
+        )
     return Authorizer(
         type_,
         name,
@@ -233,11 +238,15 @@ def _authorizer(given: Obj, at: str) -> Authorizer:
         duration(hook.get("unauthorizedTTL", "30s"), f"{at}.webhook.unauthorizedTTL"),
         policy == "Deny",
         tuple(
-            _compile(each.get("expression", ""), "request",
-                     f"{at}.webhook.matchConditions[{i}].expression", "bool")
+            _compile(
+                each.get("expression", ""),
+                "request",
+                f"{at}.webhook.matchConditions[{i}].expression",
+                "bool",
+            )
             for i, each in enumerate(_list(hook, "matchConditions", at))
         ),
-    )  # fmt: skip
+    )
 
 
 def _compile(source: str, variable: str, at: str, result: str = "any") -> Program:

@@ -62,8 +62,12 @@ def user_of(issuer: Issuer, claims: Obj, now: float) -> User:
             if (values := _texts(_evaluate(program, claims), key))
         },
     )
-    shown = {"username": user.name, "uid": user.uid, "groups": list(user.groups),
-             "extra": {key: list(values) for key, values in user.extra.items()}}  # fmt: skip
+    shown = {
+        "username": user.name,
+        "uid": user.uid,
+        "groups": list(user.groups),
+        "extra": {key: list(values) for key, values in user.extra.items()},
+    }
     for rule in issuer.user_rules:
         _check(rule, shown, "user")
     return user

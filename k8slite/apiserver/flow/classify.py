@@ -50,9 +50,15 @@ class Classifier:
         """Return the flow according to the first matching schema."""
         path = "" if info.resource else info.path
         key = (
-            user.name, user.groups, info.verb, info.group, info.resource, info.subresource,
-            info.namespace, path,
-        )  # fmt: skip
+            user.name,
+            user.groups,
+            info.verb,
+            info.group,
+            info.resource,
+            info.subresource,
+            info.namespace,
+            path,
+        )
         return self._memo.get(key) or self._memo.keep(key, self._decide(user, info))
 
     def _decide(self, user: User, info: RequestInfo) -> Flow:

@@ -163,8 +163,9 @@ def read_encryption(text: str) -> Encryption:
     document = yaml_codec.load(text)
     kind, version = "EncryptionConfiguration", "apiserver.config.k8s.io/v1"
     if not isinstance(document, dict) or (document.get("kind"), document.get("apiVersion")) != (
-        kind, version,
-    ):  # fmt: skip
+        kind,
+        version,
+    ):
         raise ValueError(f"must be an {version} {kind}")
     rules: list[tuple[str, Chosen]] = []
     given = document.get("resources") or []
@@ -183,8 +184,10 @@ def read_encryption(text: str) -> Encryption:
                 or resource != resource.lower()
                 or resource == "events.events.k8s.io"
             ):
-                raise ValueError(f'{where}: Invalid value: "{resource}": use *.* for all, '
-                                 "*.GROUP for a group, PLURAL.GROUP for one")  # fmt: skip
+                raise ValueError(
+                    f'{where}: Invalid value: "{resource}": use *.* for all, '
+                    "*.GROUP for a group, PLURAL.GROUP for one"
+                )
             rules.append((resource, chosen))
     return Encryption(tuple(rules))
 
@@ -225,7 +228,8 @@ def _keys(provider: str, settings: Any, at: str) -> list[tuple[bytes, Transforme
             raise ValueError(f"{where}.secret: must be base64") from None
         if len(secret) not in sizes:
             wanted = ", ".join(map(str, sizes))
-            raise ValueError(f"{where}.secret: Invalid value: {len(secret)} bytes, must be of "
-                             f"{wanted}")  # fmt: skip
+            raise ValueError(
+                f"{where}.secret: Invalid value: {len(secret)} bytes, must be of {wanted}"
+            )
         found.append((f"k8s:enc:{provider}:v1:{name}:".encode(), make(secret)))
     return found

@@ -336,8 +336,11 @@ class Supervisor:
         if not self.stopping.is_set():
             log.warning(
                 "ended component=%s pid=%d code=%s words=%s",
-                kept.name, process.pid, process.code, words,
-            )  # fmt: skip
+                kept.name,
+                process.pid,
+                process.code,
+                words,
+            )
 
     async def _follow(self, kept: SupervisedProcess, process: Spawned) -> None:
         if await process.next_line() is not None:

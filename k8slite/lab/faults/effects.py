@@ -32,6 +32,17 @@ __all__ = [
 
 ProcessEffect: TypeAlias = Killed | Paused | ShutDown
 Effect: TypeAlias = (
-    ProcessEffect | LinkState | Resets | DnsFailure | DiskState | DiskLoss | ClockOffset | PodFault
-    | DiskPreparation | Pressure | FileChange | ApiDisturbance | Scripted
-)  # fmt: skip
+    ProcessEffect
+    | LinkState
+    | Resets
+    | DnsFailure
+    | DiskState
+    | DiskLoss
+    | ClockOffset
+    | PodFault
+    | DiskPreparation
+    | Pressure
+    | FileChange
+    | ApiDisturbance
+    | Scripted
+)

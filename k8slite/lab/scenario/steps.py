@@ -181,9 +181,19 @@ class Random:
 
 
 Step: TypeAlias = (
-    Inject | Heal | Wait | WaitUntil | Apply | Delete | Run | Action | Sequence | Parallel | Repeat
+    Inject
+    | Heal
+    | Wait
+    | WaitUntil
+    | Apply
+    | Delete
+    | Run
+    | Action
+    | Sequence
+    | Parallel
+    | Repeat
     | Random
-)  # fmt: skip
+)
 
 
 def _check_rounds(times: int, seconds: float, round_seconds: float) -> None:

@@ -43,7 +43,7 @@ from k8slite.scheduler.hints import (
     Action,
     Change,
     QueueingHint,
-)  # fmt: skip
+)
 
 __all__ = ["DynamicResources"]
 

@@ -22,7 +22,7 @@ from k8slite.scheduler.hints import (
     Action,
     Change,
     QueueingHint,
-)  # fmt: skip
+)
 from k8slite.scheduler.plugins.volumes import is_its_claim
 
 __all__ = ["NodeVolumeLimits", "VolumeRestrictions", "VolumeZone"]

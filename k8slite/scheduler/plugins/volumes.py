@@ -20,7 +20,7 @@ from k8slite.scheduler.hints import (
     Action,
     Change,
     QueueingHint,
-)  # fmt: skip
+)
 
 __all__ = ["VolumeBinding", "is_its_claim"]
 

@@ -42,8 +42,9 @@ def test_a_warning_for_each_kind() -> None:
     }
     assert second["fieldRef"] == "spec.validations[0].messageExpression"
     assert [line.partition(": ")[0] for line in second["warning"].split("\n")[::3]] == [
-        "apps/v1, Kind=Deployment", "apps/v1, Kind=StatefulSet",
-    ]  # fmt: skip
+        "apps/v1, Kind=Deployment",
+        "apps/v1, Kind=StatefulSet",
+    ]
 
 
 def test_custom_resources() -> None:

@@ -107,9 +107,11 @@ async def world(hooks: Hooks | None, **how: Any) -> AsyncIterator[tuple[Apiserve
 
 def disk(version: str, name: str, **spec: Any) -> dict[str, Any]:
     return {
-        "apiVersion": f"rec.io/{version}", "kind": "Disk", "metadata": {"name": name},
+        "apiVersion": f"rec.io/{version}",
+        "kind": "Disk",
+        "metadata": {"name": name},
         "spec": spec,
-    }  # fmt: skip
+    }
 
 
 async def good(session: Session, method: str, path: str, body: Any = None, **more: Any) -> Any:

@@ -85,10 +85,14 @@ async def register(
         client = {"url": f"{hooks.url}/{path}", "caBundle": hooks.ca}
         webhooks.append(
             {
-                "name": f"{path}.example.org", "clientConfig": client, "rules": [RULE],
-                "sideEffects": "None", "admissionReviewVersions": ["v1"], **changes,
+                "name": f"{path}.example.org",
+                "clientConfig": client,
+                "rules": [RULE],
+                "sideEffects": "None",
+                "admissionReviewVersions": ["v1"],
+                **changes,
             }
-        )  # fmt: skip
+        )
     body = {"metadata": {"name": name}, "webhooks": webhooks}
     status, answer = await session.call(
         "POST", f"{CONFIGURATIONS}/{kind}webhookconfigurations", body

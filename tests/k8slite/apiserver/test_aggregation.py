@@ -67,10 +67,16 @@ class Extension:
         path = request.path
         if path == "/apis/gizmo.io/v1":
             resources = [
-                {"name": "gizmos", "singularName": "gizmo", "namespaced": True, "kind": "Gizmo",
-                 "verbs": ["get", "list"], "shortNames": ["gz"]},
+                {
+                    "name": "gizmos",
+                    "singularName": "gizmo",
+                    "namespaced": True,
+                    "kind": "Gizmo",
+                    "verbs": ["get", "list"],
+                    "shortNames": ["gz"],
+                },
                 {"name": "gizmos/turn", "namespaced": True, "kind": "Turn", "verbs": ["create"]},
-            ]  # fmt: skip
+            ]
             answer = {"kind": "APIResourceList", "groupVersion": "gizmo.io/v1"}
             return Response(200, orjson.dumps({**answer, "resources": resources}))
         if path == "/openapi/v3":
@@ -138,11 +144,15 @@ async def register(session: Session, extension: Extension, **spec: Any) -> None:
     body = {
         "metadata": {"name": NAME},
         "spec": {
-            "group": "gizmo.io", "version": "v1", "groupPriorityMinimum": 17000,
-            "versionPriority": 20, "caBundle": extension.ca,
-            "service": {"name": "gizmos", "namespace": "default"}, **spec,
+            "group": "gizmo.io",
+            "version": "v1",
+            "groupPriorityMinimum": 17000,
+            "versionPriority": 20,
+            "caBundle": extension.ca,
+            "service": {"name": "gizmos", "namespace": "default"},
+            **spec,
         },
-    }  # fmt: skip
+    }
     await post(session, SERVICES, body)
 
 
@@ -189,8 +199,11 @@ async def test_local_services_are_registered(server: Apiserver, session: Session
     assert core["spec"] == {"groupPriorityMinimum": 18000, "version": "v1", "versionPriority": 1}
     (condition,) = core["status"]["conditions"]
     assert (condition["type"], condition["status"], condition["reason"], condition["message"]) == (
-        "Available", "True", "Local", "Local APIServices are always available",
-    )  # fmt: skip
+        "Available",
+        "True",
+        "Local",
+        "Local APIServices are always available",
+    )
 
 
 async def test_requests_are_passed_on_in_the_name_of_the_user(tmp_path: Path) -> None:
@@ -254,8 +267,9 @@ async def test_discovery_tells_of_both(tmp_path: Path) -> None:
         at = names.index("gizmo.io")
         assert names[at - 2 : at] == ["policy", "rbac.authorization.k8s.io"]
         assert groups["groups"][at]["preferredVersion"] == {
-            "groupVersion": "gizmo.io/v1", "version": "v1",
-        }  # fmt: skip
+            "groupVersion": "gizmo.io/v1",
+            "version": "v1",
+        }
         _, group = await session.call("GET", "/apis/gizmo.io")
         assert (group["kind"], group["name"]) == ("APIGroup", "gizmo.io")
         _, resources = await session.call("GET", "/apis/gizmo.io/v1")

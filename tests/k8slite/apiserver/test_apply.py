@@ -78,8 +78,11 @@ def workload(**spec: Any) -> dict[str, Any]:
 def scale(replicas: int) -> dict[str, Any]:
     spec = {"replicas": replicas}
     return {
-        "apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": {"name": "d"}, "spec": spec,
-    }  # fmt: skip
+        "apiVersion": "autoscaling/v1",
+        "kind": "Scale",
+        "metadata": {"name": "d"},
+        "spec": spec,
+    }
 
 
 async def owners(session: Session, *path: str) -> tuple[Any, set[str]]:

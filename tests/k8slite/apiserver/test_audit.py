@@ -119,8 +119,9 @@ async def test_what_is_told(tmp_path: Path) -> None:
         ident = session.headers["audit-id"]
         received, complete = told()
         assert [each["stage"] for each in (received, complete)] == [
-            "RequestReceived", "ResponseComplete",
-        ]  # fmt: skip
+            "RequestReceived",
+            "ResponseComplete",
+        ]
         assert "requestObject" not in received
         assert complete["kind"] == "Event"
         assert complete["auditID"] == received["auditID"] == ident
@@ -129,8 +130,11 @@ async def test_what_is_told(tmp_path: Path) -> None:
         assert complete["user"]["username"] == "admin"
         assert complete["sourceIPs"] == ["127.0.0.1"]
         assert complete["objectRef"] == {
-            "resource": "configmaps", "namespace": "default", "name": "m", "apiVersion": "v1",
-        }  # fmt: skip
+            "resource": "configmaps",
+            "namespace": "default",
+            "name": "m",
+            "apiVersion": "v1",
+        }
         assert complete["requestObject"]["data"] == {"a": "b"}
         assert complete["responseObject"]["data"] == {"a": "b"}
         assert "managedFields" not in complete["responseObject"]["metadata"]
@@ -188,8 +192,10 @@ def test_a_large_file_is_put_aside(tmp_path: Path) -> None:
     assert path.stat().st_size == len(line)
     old = sorted(each.name for each in tmp_path.iterdir())
     assert old == [
-        "audit-1970-01-12T13-46-44.000.log", "audit-1970-01-12T13-46-45.000.log", "audit.log",
-    ]  # fmt: skip
+        "audit-1970-01-12T13-46-44.000.log",
+        "audit-1970-01-12T13-46-45.000.log",
+        "audit.log",
+    ]
 
 
 async def test_a_creation_is_named_and_no_body_hides_a_request(tmp_path: Path) -> None:

@@ -65,8 +65,9 @@ async def test_an_unreachable_webhook(hooks: Hooks) -> None:
     async with world(hooks) as (_, session):
         await good(session, "POST", ONE, disk("v1", "a", size="1"))
         service = {"name": "hook", "namespace": "default", "path": "/convert"}
-        patch = {"spec": {"conversion": {"webhook": {"clientConfig": {
-            "url": None, "service": service}}}}}  # fmt: skip
+        patch = {
+            "spec": {"conversion": {"webhook": {"clientConfig": {"url": None, "service": service}}}}
+        }
         path = f"{DEFINITIONS}/disks.rec.io"
         await good(session, "PATCH", path, patch, content_type=MERGE)
         status, told = await session.call("GET", f"{TWO}/a")

@@ -176,8 +176,9 @@ async def test_each_version_knows_its_own_fields(server: Apiserver, session: Ses
     first = both["spec"]["versions"][0]
     second = copy({**first, "name": "v2", "storage": False})
     second["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"] = {
-        "n": {"type": "integer"}, "s": {"type": "string"},
-    }  # fmt: skip
+        "n": {"type": "integer"},
+        "s": {"type": "string"},
+    }
     both["spec"]["versions"].append(second)
     await establish(server, session, both)
     newer = FOOS.replace("v1", "v2")
@@ -225,8 +226,9 @@ async def test_what_openapi_says_of_custom_resources(server: Apiserver, session:
     version["selectableFields"] = [{"jsonPath": ".spec.n"}]
     inside = {"type": "object", "x-kubernetes-embedded-resource": True, "required": ["kind"]}
     version["schema"]["openAPIV3Schema"]["properties"]["inside"] = {
-        **inside, "properties": {"a": {"type": "string"}},
-    }  # fmt: skip
+        **inside,
+        "properties": {"a": {"type": "string"}},
+    }
     await establish(server, session, wanted)
     _, v3 = await session.call("GET", "/openapi/v3/apis/rec.io/v1")
     _, v2 = await session.call("GET", "/openapi/v2")

@@ -15,9 +15,12 @@ async def define(server: Apiserver, session: Session, name: str = "things.exampl
     fields = ("source", "name")
     schema = {"type": "object", "properties": {field: {"type": "string"} for field in fields}}
     version = {
-        "name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema},
+        "name": "v1",
+        "served": True,
+        "storage": True,
+        "schema": {"openAPIV3Schema": schema},
         "selectableFields": [{"jsonPath": f".{field}"} for field in fields],
-    }  # fmt: skip
+    }
     names = {"plural": plural, "kind": "Thing"}
     definition = {
         "metadata": {"name": name, "annotations": {"api-approved.kubernetes.io": "unapproved"}},

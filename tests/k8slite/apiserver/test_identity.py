@@ -71,9 +71,11 @@ async def test_acting_as_another(session: Session) -> None:
 
 async def test_bootstrap_tokens(session: Session) -> None:
     good = encoded(
-        token_id="abcdef", token_secret="0123456789abcdef",
-        usage_bootstrap_authentication="true", auth_extra_groups="system:bootstrappers:workers",
-    )  # fmt: skip
+        token_id="abcdef",
+        token_secret="0123456789abcdef",
+        usage_bootstrap_authentication="true",
+        auth_extra_groups="system:bootstrappers:workers",
+    )
     path, name = "/api/v1/namespaces/kube-system/secrets", "bootstrap-token-abcdef"
     for changes, expected in (
         ({}, "system:bootstrap:abcdef"),
@@ -94,8 +96,10 @@ async def test_bootstrap_tokens(session: Session) -> None:
         assert (found if isinstance(found, int) else found["username"]) == expected
         if not changes:
             assert found["groups"] == [
-                "system:bootstrappers", "system:bootstrappers:workers", "system:authenticated",
-            ]  # fmt: skip
+                "system:bootstrappers",
+                "system:bootstrappers:workers",
+                "system:authenticated",
+            ]
         await session.call("DELETE", f"{path}/{name}")
     assert await who(session, "abcdef.0123456789abcdef") == 401
 
@@ -104,10 +108,11 @@ async def test_secrets_hold_tokens_of_accounts(session: Session) -> None:
     path = "/api/v1/namespaces/default/secrets"
     secret = {
         "metadata": {
-            "name": "s", "annotations": {"kubernetes.io/service-account.name": "default"},
+            "name": "s",
+            "annotations": {"kubernetes.io/service-account.name": "default"},
         },
         "type": "kubernetes.io/service-account-token",
-    }  # fmt: skip
+    }
     status, answer = await session.call("POST", path, secret)
     assert status == 201, answer
     with trio.fail_after(30):
@@ -161,8 +166,10 @@ async def test_a_trusted_proxy_tells_who_asks(tmp_path: Path) -> None:
     tls.server.load_verify_locations(proxies.path)
     config = make_config(tls=tls.server, proxy_client_ca=proxies.path.read_bytes())
     said = {
-        "X-Remote-User": "zoe", "X-Remote-Group": "devs", "X-Remote-Extra-example.org%2fkey": "v",
-    }  # fmt: skip
+        "X-Remote-User": "zoe",
+        "X-Remote-Group": "devs",
+        "X-Remote-Extra-example.org%2fkey": "v",
+    }
     async with open_apiserver(config, OsHost("test")) as server:
         for authority, name, headers, expected in (
             (proxies, "front-proxy-client", said, "zoe"),
@@ -223,12 +230,15 @@ async def test_tokens_of_another_issuer(tmp_path: Path) -> None:
     ours, stranger = signer(), signer()
     async with open_outside(tmp_path) as outside:
         outside.answers["/.well-known/openid-configuration"] = lambda _: {
-            "issuer": outside.url, "jwks_uri": f"{outside.url}/keys",
-        }  # fmt: skip
+            "issuer": outside.url,
+            "jwks_uri": f"{outside.url}/keys",
+        }
         outside.answers["/keys"] = lambda _: key_set(ours)
         jwt = {
             "issuer": {
-                "url": outside.url, "audiences": ["us"], "certificateAuthority": outside.ca,
+                "url": outside.url,
+                "audiences": ["us"],
+                "certificateAuthority": outside.ca,
             },
             "claimMappings": {
                 "username": {"expression": "'oidc:' + claims.email"},
@@ -243,7 +253,7 @@ async def test_tokens_of_another_issuer(tmp_path: Path) -> None:
             "userValidationRules": [
                 {"expression": "!user.username.startsWith('system:')", "message": "reserved"},
             ],
-        }  # fmt: skip
+        }
         file = tmp_path / "authentication.yaml"
         file.write_text(
             yaml.safe_dump(
@@ -256,9 +266,16 @@ async def test_tokens_of_another_issuer(tmp_path: Path) -> None:
         )
         now = int(time.time())
         claims = {
-            "iss": outside.url, "aud": "us", "exp": now + 600, "iat": now, "sub": "7",
-            "email": "ann@example.org", "roles": ["a", "b"], "team": "blue", "hd": "example.org",
-        }  # fmt: skip
+            "iss": outside.url,
+            "aud": "us",
+            "exp": now + 600,
+            "iat": now,
+            "sub": "7",
+            "email": "ann@example.org",
+            "roles": ["a", "b"],
+            "team": "blue",
+            "hd": "example.org",
+        }
         async with (
             open_test_apiserver(authentication_config=str(file)) as server,
             open_session(server) as session,
@@ -277,9 +294,15 @@ async def test_tokens_of_another_issuer(tmp_path: Path) -> None:
                 "extra": {"example.org/team": ["blue"]},
             }
             for changes in (
-                {"aud": ["them"]}, {"exp": now - 1}, {"hd": "else.org"}, {"iss": "https://else"},
-                {"exp": now + 7200}, {"email": None}, {"team": 3}, {"nbf": now + 500},
-            ):  # fmt: skip
+                {"aud": ["them"]},
+                {"exp": now - 1},
+                {"hd": "else.org"},
+                {"iss": "https://else"},
+                {"exp": now + 7200},
+                {"email": None},
+                {"team": 3},
+                {"nbf": now + 500},
+            ):
                 assert await who(session, ours.sign({**claims, **changes})) == 401, changes
             assert await who(session, stranger.sign(claims)) == 401
             assert len(outside.asked) == 2  # an unknown key does not cause another download so soon
@@ -350,14 +373,25 @@ async def test_a_webhook_knows_rights(tmp_path: Path) -> None:
             asked = outside.asked[0]["spec"]
             assert asked["user"] == "alice"
             assert asked["resourceAttributes"] == {
-                "namespace": "default", "verb": "list", "version": "v1", "resource": "pods",
-            }  # fmt: skip
+                "namespace": "default",
+                "verb": "list",
+                "version": "v1",
+                "resource": "pods",
+            }
             before = len(outside.asked)
             assert (await alice.call("GET", PODS))[0] == 200  # cached
             assert (await alice.call("GET", "/version"))[0] == 200  # not a matter for the webhook
             assert len(outside.asked) == before
-            review_of = {"spec": {"user": "alice", "resourceAttributes": {
-                "verb": "get", "resource": "secrets", "namespace": "default"}}}  # fmt: skip
+            review_of = {
+                "spec": {
+                    "user": "alice",
+                    "resourceAttributes": {
+                        "verb": "get",
+                        "resource": "secrets",
+                        "namespace": "default",
+                    },
+                }
+            }
             path = "/apis/authorization.k8s.io/v1/subjectaccessreviews"
             _, answer = await alice.call("POST", path, review_of, token="admin-token")
             assert answer["status"] == {"allowed": False, "denied": True, "reason": "by mood"}

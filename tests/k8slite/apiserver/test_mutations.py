@@ -16,9 +16,11 @@ MAPS = "/api/v1/namespaces/default/configmaps"
 
 def rules(group: str, *resources: str) -> dict[str, Any]:
     rule = {
-        "apiGroups": [group], "apiVersions": ["*"], "operations": ["CREATE", "UPDATE"],
+        "apiGroups": [group],
+        "apiVersions": ["*"],
+        "operations": ["CREATE", "UPDATE"],
         "resources": list(resources),
-    }  # fmt: skip
+    }
     return {"resourceRules": [rule]}
 
 
@@ -47,8 +49,10 @@ async def enforce(
     **spec: Any,
 ) -> None:
     whole = {
-        "matchConstraints": MATCH, "reinvocationPolicy": "Never", "mutations": list(mutations),
-    } | spec  # fmt: skip
+        "matchConstraints": MATCH,
+        "reinvocationPolicy": "Never",
+        "mutations": list(mutations),
+    } | spec
     policy = {"metadata": {"name": name}, "spec": whole}
     await post(session, f"{GROUP}/mutatingadmissionpolicies", policy)
     bound = {"metadata": {"name": name}, "spec": {"policyName": name, **(binding or {})}}
@@ -316,9 +320,11 @@ INVALID: list[tuple[dict[str, Any], str]] = [
 @pytest.mark.parametrize(("spec", "message"), INVALID)
 async def test_invalid_policies(spec: dict[str, Any], message: str) -> None:
     whole = {
-        "matchConstraints": MATCH, "reinvocationPolicy": "Never",
-        "mutations": [applies("Object{}")], **spec,
-    }  # fmt: skip
+        "matchConstraints": MATCH,
+        "reinvocationPolicy": "Never",
+        "mutations": [applies("Object{}")],
+        **spec,
+    }
     async with open_test_apiserver() as server, open_session(server) as session:
         path = f"{GROUP}/mutatingadmissionpolicies"
         body = {"metadata": {"name": "p"}, "spec": whole}

@@ -200,9 +200,11 @@ async def test_what_only_a_quota_allows(tmp_path: Path) -> None:
         ):
             status, refused = await session.call("POST", f"{space}/pods", body)
             assert (status, refused["message"]) == (code, why)
-        scopes = {"scopeSelector": {"matchExpressions": [
-            {"scopeName": "PriorityClass", "operator": "Exists"}
-        ]}}  # fmt: skip
+        scopes = {
+            "scopeSelector": {
+                "matchExpressions": [{"scopeName": "PriorityClass", "operator": "Exists"}]
+            }
+        }
         for name, hard, more in (("a", "requests.cpu", {}), ("b", "pods", scopes)):
             quota = {"metadata": {"name": name}, "spec": {"hard": {hard: "9"}, **more}}
             _, made = await session.call("POST", f"{space}/resourcequotas", quota)

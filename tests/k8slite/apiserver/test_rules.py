@@ -78,15 +78,21 @@ def definition(spec: dict[str, Any]) -> dict[str, Any]:
         "x-kubernetes-validations": [{"rule": "self.metadata.name != 'forbidden'"}],
     }
     version = {
-        "name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema},
-    }  # fmt: skip
+        "name": "v1",
+        "served": True,
+        "storage": True,
+        "schema": {"openAPIV3Schema": schema},
+    }
     names = {"plural": "widgets", "kind": "Widget"}
     return {
         "metadata": {"name": "widgets.rules.io"},
         "spec": {
-            "group": "rules.io", "scope": "Namespaced", "names": names, "versions": [version],
+            "group": "rules.io",
+            "scope": "Namespaced",
+            "names": names,
+            "versions": [version],
         },
-    }  # fmt: skip
+    }
 
 
 async def establish(server: Apiserver, session: Session) -> None:
@@ -172,8 +178,10 @@ async def test_updates_and_what_was_so_before() -> None:
         await session.call("POST", WIDGETS, obj)
         stricter: dict[str, Any] = definition(SPEC)["spec"]["versions"][0]
         spec = stricter["schema"]["openAPIV3Schema"]["properties"]["spec"]
-        spec = {**spec, "properties": {**spec["properties"], "some-name": {
-            "type": "string", "maxLength": 3}}}  # fmt: skip
+        spec = {
+            **spec,
+            "properties": {**spec["properties"], "some-name": {"type": "string", "maxLength": 3}},
+        }
         spec["x-kubernetes-validations"] = [{"rule": "self.low < 3"}]
         stricter["schema"]["openAPIV3Schema"]["properties"]["spec"] = spec
         patch: dict[str, Any] = {"spec": {"versions": [stricter]}}

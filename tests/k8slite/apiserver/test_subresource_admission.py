@@ -40,9 +40,11 @@ async def world() -> AsyncIterator[tuple[Apiserver, Session]]:
 
 def rule(group: str, resource: str, *operations: str) -> dict[str, Any]:
     return {
-        "apiGroups": [group], "apiVersions": ["*"], "operations": list(operations) or ["*"],
+        "apiGroups": [group],
+        "apiVersions": ["*"],
+        "operations": list(operations) or ["*"],
         "resources": [resource],
-    }  # fmt: skip
+    }
 
 
 EXEC = "exec?command=ls&command=-l&stdout=true&container=c"
@@ -222,10 +224,15 @@ async def test_what_auditors_are_told(hooks: Hooks, tmp_path: Path) -> None:
         assert notes["p/name"] == "it is m"
         assert "p/none" not in notes
         assert orjson.loads(notes["mutation.webhook.admission.k8s.io/round_0_index_0"]) == {
-            "configuration": "a", "webhook": "m.example.org", "mutated": False,
-        }  # fmt: skip
+            "configuration": "a",
+            "webhook": "m.example.org",
+            "mutated": False,
+        }
         (failure,) = orjson.loads(notes["validation.policy.admission.k8s.io/validation_failure"])
         assert failure == {
-            "message": "bad", "policy": "p", "binding": "b", "expressionIndex": 0,
+            "message": "bad",
+            "policy": "p",
+            "binding": "b",
+            "expressionIndex": 0,
             "validationActions": ["Audit"],
-        }  # fmt: skip
+        }

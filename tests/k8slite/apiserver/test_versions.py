@@ -89,8 +89,9 @@ async def test_watches_of_each_version(hooks: Hooks) -> None:
         assert [e["object"]["spec"] for e in seen] == [{"capacity": c} for c in "1233"]
         assert [e["object"]["spec"] for e in old] == [{"size": c} for c in "1233"]
         assert [(e["type"], e["object"]["spec"]) for e in few] == [
-            ("ADDED", {"capacity": "2"}), ("DELETED", {"capacity": "2"}),
-        ]  # fmt: skip
+            ("ADDED", {"capacity": "2"}),
+            ("DELETED", {"capacity": "2"}),
+        ]
         versions = [int(e["object"]["metadata"]["resourceVersion"]) for e in seen]
         assert versions == sorted(set(versions))
 
@@ -145,9 +146,11 @@ async def test_webhooks_and_policies_see_the_version_they_ask_for(hooks: Hooks) 
     from tests.k8slite.apiserver.hooks import register
 
     rule = {
-        "apiGroups": ["rec.io"], "apiVersions": ["v2"], "operations": ["*"],
+        "apiGroups": ["rec.io"],
+        "apiVersions": ["v2"],
+        "operations": ["*"],
         "resources": ["disks"],
-    }  # fmt: skip
+    }
     async with world(hooks) as (_, session):
         hooks.answers["/see"] = lambda request: {
             "patch": [{"op": "replace", "path": "/spec/capacity", "value": "9"}]
@@ -167,8 +170,11 @@ async def test_names_that_are_taken() -> None:
         other = definition(None)
         other["metadata"]["name"] = "plates.rec.io"
         other["spec"]["names"] = {
-            "plural": "plates", "singular": "disk", "kind": "Disk", "shortNames": ["p", "disks"],
-        }  # fmt: skip
+            "plural": "plates",
+            "singular": "disk",
+            "kind": "Disk",
+            "shortNames": ["p", "disks"],
+        }
         path = f"{DEFINITIONS}/plates.rec.io"
         await good(session, "POST", DEFINITIONS, other)
         with trio.fail_after(30):
@@ -273,12 +279,17 @@ async def test_nobody_is_served_by_a_webhook_that_nobody_vouches_for(hooks: Hook
             await good(session, "PATCH", path, trusting(hooks.ca), content_type=MERGE)
             assert (await _told(watch, name, "InitialNamesAccepted"))["status"] == "True"
         status, answer = await session.call("PATCH", path, trusting("Cg=="), content_type=MERGE)
-        assert (status, answer["details"]["causes"]) == (422, [{
-            "reason": "FieldValueInvalid",
-            "message": 'Invalid value: "Cg==": unable to load root certificates: '
-            "unable to parse bytes as PEM block",
-            "field": "spec.conversion.webhookClientConfig.caBundle",
-        }])  # fmt: skip
+        assert (status, answer["details"]["causes"]) == (
+            422,
+            [
+                {
+                    "reason": "FieldValueInvalid",
+                    "message": 'Invalid value: "Cg==": unable to load root certificates: '
+                    "unable to parse bytes as PEM block",
+                    "field": "spec.conversion.webhookClientConfig.caBundle",
+                }
+            ],
+        )
 
 
 async def _told(watch: Any, name: str, reason: str) -> dict[str, Any]:

@@ -243,9 +243,11 @@ async def test_equivalent_versions(hooks: Hooks) -> None:
     async with open_pair() as session:
         hooks.answers["/x"] = lambda r: {}
         rule = {
-            "apiGroups": ["autoscaling"], "apiVersions": ["v1"], "operations": ["CREATE"],
+            "apiGroups": ["autoscaling"],
+            "apiVersions": ["v1"],
+            "operations": ["CREATE"],
             "resources": ["horizontalpodautoscalers"],
-        }  # fmt: skip
+        }
         await register(session, hooks, "validating", "a", "x", rules=[rule])
         metric = {
             "type": "Resource",
@@ -270,8 +272,11 @@ async def test_configurations_are_not_asked_about(hooks: Hooks) -> None:
     """A webhook can always be removed, whatever it refuses."""
     async with open_pair() as session:
         everything = {
-            "apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": ["*/*"],
-        }  # fmt: skip
+            "apiGroups": ["*"],
+            "apiVersions": ["*"],
+            "operations": ["*"],
+            "resources": ["*/*"],
+        }
         hooks.answers["/x"] = lambda r: {"allowed": False}
         await register(session, hooks, "validating", "a", "x", rules=[everything])
         assert (await create(session))[0] == 400

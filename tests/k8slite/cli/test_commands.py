@@ -216,8 +216,11 @@ def test_a_reader_that_has_seen_enough_is_no_error() -> None:
     command = f"{sys.executable} -m k8slite.cli.main logs supervisor --name a"
     done = subprocess.run(
         ["bash", "-c", f"set -o pipefail; {command} | head -1"],
-        capture_output=True, text=True, check=False, timeout=60,
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=60,
+    )
     assert (done.returncode, done.stderr) == (0, STOPPED_NOTE)
 
 
@@ -278,6 +281,8 @@ def test_ages_are_written_as_kubectl_does(seconds: float, words: str) -> None:
 
 def test_small_words() -> None:
     assert (pluralize(1, "node"), pluralize(2, "node"), pluralize(0, "node")) == (
-        "1 node", "2 nodes", "0 nodes",
-    )  # fmt: skip
+        "1 node",
+        "2 nodes",
+        "0 nodes",
+    )
     assert (bytes_of(0), bytes_of(37_400_000)) == ("-", "37 MB")

@@ -54,10 +54,17 @@ def test_without_a_cluster_codes_and_streams_are_kinds(kind, tmp_path):
     assert kind("get nodes -q") == (0, "", "")
     assert kind("delete cluster") == (0, "", 'Deleting cluster "kind" ...\n')
     for line in (
-        "get kubeconfig", "export kubeconfig", "export logs", "load docker-image a", "get",
-        "build node-image", "create cluster --wait soon", "create cluster --name Big",
-        "create cluster --config none.yaml", "delete clusters",
-    ):  # fmt: skip
+        "get kubeconfig",
+        "export kubeconfig",
+        "export logs",
+        "load docker-image a",
+        "get",
+        "build node-image",
+        "create cluster --wait soon",
+        "create cluster --name Big",
+        "create cluster --config none.yaml",
+        "delete clusters",
+    ):
         code, out, err = kind(line)
         assert (code, out, err[:7]) == (1, "", "ERROR: "), line
     assert not list(tmp_path.iterdir())
@@ -83,17 +90,37 @@ def test_every_command_says_how_to_start_a_stopped_cluster(kind, tmp_path, capsy
     layout.kubeconfig.write_text(json.dumps(entries))
     layout.log("apiserver-1").touch()
     for line in (
-        "get clusters", "get nodes", "get kubeconfig", "export kubeconfig", "create cluster",
-        f"export logs {tmp_path}/out", "load image-archive none.tar",
-    ):  # fmt: skip
+        "get clusters",
+        "get nodes",
+        "get kubeconfig",
+        "export kubeconfig",
+        "create cluster",
+        f"export logs {tmp_path}/out",
+        "load image-archive none.tar",
+    ):
         _, out, err = kind(f"{line} --name a")
         assert ("k8slite start --name a" in err, "k8slite start" in out) == (True, False), line
     for line in (
-        "status", "wait --timeout 1ms", "describe", "kubeconfig", "logs all", "logs raft-leader",
-        f"logs --export {tmp_path}/out", "cloud list", "image list", "proxy cleanup", "dashboard",
-        "scale --nodes 2", "restart kubelet", f"backup {tmp_path}/b", "chaos list", "chaos heal",
-        "chaos kill raft-leader", "chaos run leader-kill", "stop",
-    ):  # fmt: skip
+        "status",
+        "wait --timeout 1ms",
+        "describe",
+        "kubeconfig",
+        "logs all",
+        "logs raft-leader",
+        f"logs --export {tmp_path}/out",
+        "cloud list",
+        "image list",
+        "proxy cleanup",
+        "dashboard",
+        "scale --nodes 2",
+        "restart kubelet",
+        f"backup {tmp_path}/b",
+        "chaos list",
+        "chaos heal",
+        "chaos kill raft-leader",
+        "chaos run leader-kill",
+        "stop",
+    ):
         k8slite([*line.split(), "--name", "a"])
         assert "k8slite start --name a" in "".join(capsys.readouterr()), line
     k8slite(["list"])

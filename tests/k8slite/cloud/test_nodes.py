@@ -113,8 +113,11 @@ async def test_nodes_of_deleted_machines_leave_and_others_stay(tmp_path: Path) -
             open_cloud(CloudConfig(client=config, identity="cloud-1"), host, cloud),
         ):
             for name, provider_id in (
-                ("a", "k8slite://c/a"), ("b", ""), ("gone", "k8slite://c/gone"), ("else", ""),
-            ):  # fmt: skip
+                ("a", "k8slite://c/a"),
+                ("b", ""),
+                ("gone", "k8slite://c/gone"),
+                ("else", ""),
+            ):
                 made = node(name, provider_id, podCIDR=f"10.244.{len(name)}.0/24")
                 del made["metadata"]["resourceVersion"]
                 await api.create(NODES, made)

@@ -33,8 +33,13 @@ ON_A_SWITCH = Place(
 
 def test_hosts_are_components_and_whole_nodes() -> None:
     assert hosts_of(ClusterSpec(control_planes=1, nodes=2)) == [
-        "raftkv-1", "apiserver-1", "controller-manager-1", "node-1", "node-2", "scheduler-1",
-    ]  # fmt: skip
+        "raftkv-1",
+        "apiserver-1",
+        "controller-manager-1",
+        "node-1",
+        "node-2",
+        "scheduler-1",
+    ]
 
 
 def fault(kind, target, *peers, **options):
@@ -74,8 +79,11 @@ def wires(rules):
 def test_a_node_that_is_cut_off_loses_its_wires_and_nobody_else_does() -> None:
     alone = fault("partition", "node-1")
     assert wires(switch_rules({1: alone}, CONTAINERS)) == {
-        ("node-1", "node-2"), ("node-2", "node-1"), ("node-1", "host"), ("host", "node-1"),
-    }  # fmt: skip
+        ("node-1", "node-2"),
+        ("node-2", "node-1"),
+        ("node-1", "host"),
+        ("host", "node-1"),
+    }
     # ... so its processes need no filter, and the others need none against it.
     for host in hosts_of(CONTAINERS):
         assert links_of(host, [alone], CONTAINERS) == {}

@@ -24,10 +24,16 @@ def observed(**options):
         row |= {"last_words": "", "last_exit": "", "status": {"leading": first}}
         if component.role == "raftkv":
             row["status"] = {
-                "id": component.number, "role": "leader" if first else "follower", "term": 2,
-                "leader": 1, "members": list(range(1, spec.raft_members + 1)), "raft_commit": 9000,
-                "raft_applied": 9000, "db_size": 1, "quota": 100,
-            }  # fmt: skip
+                "id": component.number,
+                "role": "leader" if first else "follower",
+                "term": 2,
+                "leader": 1,
+                "members": list(range(1, spec.raft_members + 1)),
+                "raft_commit": 9000,
+                "raft_applied": 9000,
+                "db_size": 1,
+                "quota": 100,
+            }
         if component.role == "apiserver":
             row |= {"status": {"ready": True}, "probe": {"reads": True, "nodes": {}}}
         rows[component.name] = row

@@ -185,10 +185,18 @@ def test_requests_of_earlier_releases_work_and_replace_each_other(made):
 
     ask(op="break", targets=["apiserver-1", "apiserver-2"], delay=0.5)
     (entry,) = ask(op="break", targets=["apiserver-2", "apiserver-1"], delay=0.25)["faults"]
-    assert entry.items() >= {
-        "host": "apiserver-2", "others": ["apiserver-1"], "loss": 0.0, "delay": 0.25,
-        "disk_full": False, "kind": "delay", "seconds": None,
-    }.items()  # fmt: skip
+    assert (
+        entry.items()
+        >= {
+            "host": "apiserver-2",
+            "others": ["apiserver-1"],
+            "loss": 0.0,
+            "delay": 0.25,
+            "disk_full": False,
+            "kind": "delay",
+            "seconds": None,
+        }.items()
+    )
     ask(op="kill", target="apiserver-3", seconds=None)
     assert ask(op="kill", target="apiserver-3", seconds=0)["done"][0]["was"] == "kill"
     assert eventually(made.all_run)

@@ -49,8 +49,11 @@ def traces(*names: str) -> list[str]:
             if int(pid) != os.getpid() and state != "Z":
                 found += [f"process {pid}" for name in names if name.encode() in words]
     for path in ("/proc/self/mountinfo", "/proc/net/route"):
-        found += [f"{path}: {line}" for line in Path(path).read_text().splitlines()
-                  if any(name in line for name in names)]  # fmt: skip
+        found += [
+            f"{path}: {line}"
+            for line in Path(path).read_text().splitlines()
+            if any(name in line for name in names)
+        ]
     for folder in filter(os.path.isdir, ("/run/netns", "/sys/class/net")):
         found += [f"{folder}/{each}" for each in os.listdir(folder) if names[1] in each]
     for top, folders, _ in os.walk(CGROUPS):

@@ -64,10 +64,13 @@ def test_ports_mounts_and_networking(read):
     assert node.publish == "8000-8001:30000-30001,0.0.0.0:8002:53/udp,0:80"
     assert (node.on_machine("/data"), node.mounts[0].read_only) == (os.path.abspath("data"), True)
     assert options == {
-        "control_planes": 1, "pod_cidr": "10.10.0.0/16", "ip_families": "ipv4,ipv6",
-        "proxy": "nftables", "publish": "0.0.0.0:6443:apiserver,7443:apiserver",
+        "control_planes": 1,
+        "pod_cidr": "10.10.0.0/16",
+        "ip_families": "ipv4,ipv6",
+        "proxy": "nftables",
+        "publish": "0.0.0.0:6443:apiserver,7443:apiserver",
         "cert_sans": "0.0.0.0",
-    }  # fmt: skip
+    }
 
 
 def test_patches_reach_the_nodes_that_they_reach_in_kind(read):
@@ -115,10 +118,13 @@ def test_patches_reach_the_nodes_that_they_reach_in_kind(read):
     assert first.capacity == worker.capacity == (("pods", "20"),)
     assert first.eviction_hard == worker.eviction_hard == (("nodefs.available", "0%"),)
     assert options == {
-        "control_planes": 1, "feature_gates": "MaxUnavailableStatefulSet=true", "cert_sans": "a.b",
-        "audit_policy_file": "/mine/a.yaml", "enable_admission_plugins": "PodSecurity",
+        "control_planes": 1,
+        "feature_gates": "MaxUnavailableStatefulSet=true",
+        "cert_sans": "a.b",
+        "audit_policy_file": "/mine/a.yaml",
+        "enable_admission_plugins": "PodSecurity",
         "registry_mirrors": "docker.io=https://m.example.com",
-    }  # fmt: skip
+    }
     image, no_effect, registry = config.notes
     assert "kindest/node:v1.29.2 is not used" in image
     assert "no effect on kind-worker" in no_effect

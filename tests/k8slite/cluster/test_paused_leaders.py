@@ -79,9 +79,17 @@ def test_leaders_that_were_stopped_do_not_act_when_they_wake(tmp_path: Path) -> 
     policy.write_text(POLICY)
     with cluster(tmp_path, "one-acts") as made:
         made.must(
-            "up", "--detach", "--runtime", "fake", "--control-planes", "2",
-            "--nodes", "1", "--audit-policy-file", str(policy),
-        )  # fmt: skip
+            "up",
+            "--detach",
+            "--runtime",
+            "fake",
+            "--control-planes",
+            "2",
+            "--nodes",
+            "1",
+            "--audit-policy-file",
+            str(policy),
+        )
         made.get(DEPLOYMENTS, web(2))
         leaders = {role: eventually(lambda role=role: made.leader(role)) for role in ROLES}
         scale(made, 30)

@@ -19,9 +19,14 @@ def store(size, leader=1, voters=None, **changed):
     members = []
     for id_ in ids:
         status = {
-            "role": "leader" if id_ == leader else "follower", "leader": leader, "term": 2,
-            "members": voters or ids, "learners": [], "raft_commit": 9, "raft_applied": 9,
-        }  # fmt: skip
+            "role": "leader" if id_ == leader else "follower",
+            "leader": leader,
+            "term": 2,
+            "members": voters or ids,
+            "learners": [],
+            "raft_commit": 9,
+            "raft_applied": 9,
+        }
         fields = {"status": status, **changed.get(f"m{id_}", {})}
         members.append(Process(role="raftkv", number=id_, id=id_, **fields))
     return View(control_planes=size, node_count=0, processes=tuple(members))

@@ -52,8 +52,10 @@ def is_running(made: Cluster, name: str) -> bool:
 
 def test_nodes_are_namespaces_and_pods_run_and_come_back(whole: Cluster) -> None:
     assert [name for name in namespaces(whole) if name.startswith(("node", "switch"))] == [
-        "node-1", "node-2", "switch",
-    ]  # fmt: skip
+        "node-1",
+        "node-2",
+        "switch",
+    ]
     whole.get("/api/v1/namespaces/default/pods", pod("sleeper"))
     assert eventually(lambda: is_running(whole, "sleeper"))
     assert any("cgroup" in each for each in leftovers(whole.name, whole.layout))

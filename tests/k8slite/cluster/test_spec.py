@@ -45,9 +45,17 @@ def test_a_cluster_that_cannot_be_is_refused(flags: dict[str, object], words: st
 def test_components_in_the_order_in_which_they_start() -> None:
     names = [c.name for c in components(ClusterSpec(control_planes=2, nodes=1))]
     assert names == [
-        "raftkv-1", "raftkv-2", "apiserver-1", "apiserver-2", "controller-manager-1",
-        "controller-manager-2", "kubelet-1", "scheduler-1", "scheduler-2", "proxy-1",
-    ]  # fmt: skip
+        "raftkv-1",
+        "raftkv-2",
+        "apiserver-1",
+        "apiserver-2",
+        "controller-manager-1",
+        "controller-manager-2",
+        "kubelet-1",
+        "scheduler-1",
+        "scheduler-2",
+        "proxy-1",
+    ]
     roles = {c.role for c in components(ClusterSpec(store="memory", control_planes=1, nodes=0))}
     assert roles == {"apiserver", "controller-manager", "scheduler"}
     assert Component("kubelet", 2).node == "node-2"
@@ -113,8 +121,11 @@ def test_timings_fit_together(timings: Timings) -> None:
 
 def test_who_has_no_others_keeps_its_lease() -> None:
     assert [timings_of(fast, count) for fast in (False, True) for count in (1, 2)] == [
-        DEFAULT, DEFAULT, ALONE, FAST,
-    ]  # fmt: skip
+        DEFAULT,
+        DEFAULT,
+        ALONE,
+        FAST,
+    ]
 
 
 def test_nodes_in_a_user_namespace_are_reached_at_loopback_addresses() -> None:

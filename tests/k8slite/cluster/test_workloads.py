@@ -40,8 +40,12 @@ def sh(script: str, name: str = "c", **fields: Any) -> Obj:
 
 
 def of(*containers: Obj, **spec: Any) -> Obj:
-    return {"restartPolicy": "Never", "terminationGracePeriodSeconds": 0,
-            "containers": list(containers), **spec}  # fmt: skip
+    return {
+        "restartPolicy": "Never",
+        "terminationGracePeriodSeconds": 0,
+        "containers": list(containers),
+        **spec,
+    }
 
 
 def at(path: str, **fields: Any) -> Obj:
@@ -195,8 +199,9 @@ CASES = {
 @pytest.fixture(scope="module")
 def made(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     with cluster(tmp_path_factory.mktemp("home"), "workloads") as made:
-        made.must("up", "--detach", "--fast", "--runtime", "oci", "--control-planes", "1",
-                  "--nodes", "1")  # fmt: skip
+        made.must(
+            "up", "--detach", "--fast", "--runtime", "oci", "--control-planes", "1", "--nodes", "1"
+        )
         odd = {"metadata": {"name": "odd"}, "handler": "odd-handler"}
         made.get("/apis/node.k8s.io/v1/runtimeclasses", odd)
         for name, case in CASES.items():

@@ -94,8 +94,13 @@ async def test_an_owner_of_an_unknown_kind_keeps_what_it_owns(
         await trio.sleep(60)
         assert left(api, CONFIG_MAPS) == ["n/its"]
         api.set_status(CUSTOM_RESOURCE_DEFINITIONS, "gadgets.example.com", **ESTABLISHED)
-        api.change(CONFIG_MAPS, "n/its", lambda obj: obj["metadata"]["ownerReferences"].append(
-            {**reference, "name": "y", "uid": "u-y"}))  # fmt: skip
+        api.change(
+            CONFIG_MAPS,
+            "n/its",
+            lambda obj: obj["metadata"]["ownerReferences"].append(
+                {**reference, "name": "y", "uid": "u-y"}
+            ),
+        )
         await trio.sleep(5)
         assert left(api, CONFIG_MAPS) == [], "both owners can be asked for now, and are not there"
 
@@ -113,8 +118,11 @@ async def test_another_version_is_no_reason_to_collect(
         await trio.sleep(1)
         newer = definition("v2")
         api.add(kind_of(newer), gadget(kind_of(newer), "one"))
-        api.change(CUSTOM_RESOURCE_DEFINITIONS, "gadgets.example.com",
-                   lambda obj: obj["spec"].update(newer["spec"]))  # fmt: skip
+        api.change(
+            CUSTOM_RESOURCE_DEFINITIONS,
+            "gadgets.example.com",
+            lambda obj: obj["spec"].update(newer["spec"]),
+        )
         await trio.sleep(60)
         assert left(api, CONFIG_MAPS) == ["n/its"]
 

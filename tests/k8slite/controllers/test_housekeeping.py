@@ -168,9 +168,11 @@ async def test_addresses_are_as_their_services_say(
             "Cluster IP [IPv4]: 10.0.0.7 is not allocated; repairing",
         ) in told
         assert {reason for reason, _ in told} == {
-            "ClusterIPNotAllocated", "ClusterIPAlreadyAllocated", "ClusterIPOutOfRange",
+            "ClusterIPNotAllocated",
+            "ClusterIPAlreadyAllocated",
+            "ClusterIPOutOfRange",
             "IPAddressNotAllocated",
-        }  # fmt: skip
+        }
 
 
 def _ranges(api: FakeApi) -> None:

@@ -89,9 +89,14 @@ def test_a_container_in_the_words_of_cri() -> None:
     assert (told.linux.resources.cpu_period, told.linux.resources.cpu_quota) == (100_000, 5000)
 
     found = MESSAGES["ContainerStatus"](
-        id="1", metadata=told.metadata, state=2, exit_code=3, finished_at=5 * 10**9,
-        labels=told.labels, annotations=told.annotations,
-    )  # fmt: skip
+        id="1",
+        metadata=told.metadata,
+        state=2,
+        exit_code=3,
+        finished_at=5 * 10**9,
+        labels=told.labels,
+        annotations=told.annotations,
+    )
     status = container_status(found, "s")
     assert (status.pod_uid, status.name, status.attempt) == ("u1", "c", 3)
     assert (status.state, status.exit_code, status.reason) == (ContainerState.EXITED, 3, "Error")
@@ -99,8 +104,9 @@ def test_a_container_in_the_words_of_cri() -> None:
     assert (status.spec_hash, status.termination_message_file) == ("h", "/t")
     found.state = 3  # CRI's "unknown"
     assert (container_status(found, "s").exit_code, container_status(found, "s").reason) == (
-        255, "Unknown",
-    )  # fmt: skip
+        255,
+        "Unknown",
+    )
 
 
 @pytest.mark.parametrize(

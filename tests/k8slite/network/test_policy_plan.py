@@ -92,7 +92,7 @@ peers = st.one_of(
             {"ipBlock": {"cidr": "192.0.2.0/24"}},
         ]
     ),
-)  # fmt: skip
+)
 ports = st.sampled_from(
     [
         {"port": 80},

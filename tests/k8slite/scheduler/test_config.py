@@ -67,8 +67,10 @@ def test_the_defaults_are_kube_schedulers() -> None:
         "NodeAffinity",
     ]
     assert [p.name for p in profile.pre_enqueue] == [
-        "SchedulingGates", "DynamicResources", "DefaultPreemption",
-    ]  # fmt: skip
+        "SchedulingGates",
+        "DynamicResources",
+        "DefaultPreemption",
+    ]
     assert [p.name for p in profile.post_filters] == ["DynamicResources", "DefaultPreemption"]
     assert [p.name for p in profile.binds] == ["DefaultBinder"]
 
@@ -93,9 +95,10 @@ def test_plugins_are_turned_off_at_one_point_or_at_all() -> None:
 
 
 def test_weights_are_said_at_a_point_or_for_all() -> None:
-    assert scores(one(score={"enabled": [{"name": "ImageLocality", "weight": 7}]}))[
-        "ImageLocality"
-    ] == 7  # fmt: skip
+    assert (
+        scores(one(score={"enabled": [{"name": "ImageLocality", "weight": 7}]}))["ImageLocality"]
+        == 7
+    )
     everywhere = one(multiPoint={"enabled": [{"name": "ImageLocality", "weight": 9}]})
     assert scores(everywhere)["ImageLocality"] == 9
     first = one(score={"enabled": [{"name": "ImageLocality", "weight": 7}]})
@@ -220,9 +223,10 @@ def test_the_example_keeps_a_group_in_one_block() -> None:
     plugin = example()
     configuration = load_configuration(str(EXAMPLE / "scheduler.yaml"))
     made = build_profiles(
-        configuration, lambda own: {**PLUGINS, "GpuLocality": plugin}.get(own),
+        configuration,
+        lambda own: {**PLUGINS, "GpuLocality": plugin}.get(own),
         lambda own: Handle(snapshot, own),
-    )  # fmt: skip
+    )
     rng, blocks = random.Random(1), []
     for i in range(4):
         info = pod_info(

@@ -75,8 +75,12 @@ def test_a_shape_says_how_full_is_good() -> None:
     assert score(bin_packing, on, pod("p", requests={GPU: "2"})) == 25
     assert score(bin_packing, on, pod("p", requests={GPU: "8"})) == 100
     assert [interpolated([(0, 10), (50, 5), (100, 0)], at, 10) for at in (0, 25, 50, 75, 200)] == [
-        100, 75, 50, 25, 0,
-    ]  # fmt: skip
+        100,
+        75,
+        50,
+        25,
+        0,
+    ]
 
 
 def test_balance_is_about_requests_and_leaves_out_who_has_none() -> None:

@@ -151,14 +151,25 @@ def test_the_plugin_gives_all_tests_of_a_run_one_cluster(tmp_path: Path) -> None
         """)
     )
     done = subprocess.run(
-        [sys.executable, "-m", "pytest", "-q", "-p", "k8slite.testing.plugin",
-         "--k8slite-nodes", "0", "--k8slite-runtime", "fake", "test_theirs.py"],
+        [
+            sys.executable,
+            "-m",
+            "pytest",
+            "-q",
+            "-p",
+            "k8slite.testing.plugin",
+            "--k8slite-nodes",
+            "0",
+            "--k8slite-runtime",
+            "fake",
+            "test_theirs.py",
+        ],
         cwd=tmp_path,
         env={**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
         capture_output=True,
         text=True,
         check=False,
-    )  # fmt: skip
+    )
     assert done.returncode == 0, done.stdout
     assert "2 passed" in done.stdout
 

@@ -77,11 +77,15 @@ def test_an_element_may_be_read_as_often_as_it_may_have_been_added():
 @pytest.mark.parametrize(("outcome", "cause"), [("ok", "diverged"), ("info", None)])
 def test_final_reads_that_overlap_must_agree_on_what_is_certain(outcome, cause):
     lines = [
-        (0, "invoke", "add", 1), (0, "ok", "add", 1),
-        (0, "invoke", "add", 2), (0, outcome, "add", 2),
-        (1, "invoke", "read", None), (2, "invoke", "read", None),
-        (1, "ok", "read", [1, 2]), (2, "ok", "read", [1]),
-    ]  # fmt: skip
+        (0, "invoke", "add", 1),
+        (0, "ok", "add", 1),
+        (0, "invoke", "add", 2),
+        (0, outcome, "add", 2),
+        (1, "invoke", "read", None),
+        (2, "invoke", "read", None),
+        (1, "ok", "read", [1, 2]),
+        (2, "ok", "read", [1]),
+    ]
     calls = calls_of(dict(zip(("process", "type", "f", "value"), e, strict=True)) for e in lines)
     assert check("set", calls).cause == cause
 

@@ -113,8 +113,10 @@ def test_faults_of_users_and_of_commands_are_in_the_journal(cluster, tmp_path):
     assert cluster.status()["faults"] == []
     spans = outcome.journal.faults
     assert [(span.fault.kind, span.healed) for span in spans] == [
-        ("mark", True), ("pause", True), ("delay", True),
-    ]  # fmt: skip
+        ("mark", True),
+        ("pause", True),
+        ("delay", True),
+    ]
     assert all(span.evidence[-1].effective for span in spans)
     assert re.search(rf"{spans[0].fault.id} +mark scheduler-leader", spans[0].evidence[-1].text)
     assert "mark" not in [each["metadata"]["name"] for each in cluster.list("configmaps")]

@@ -64,9 +64,14 @@ def test_the_command_reports_a_bug_and_its_file_repeats_it(tmp_path):
     assert done.returncode == 1, done.stderr
     assert "+   metadata.labels: lost" in done.stdout
     assert {path.name for path in tmp_path.iterdir()} == {
-        ".k8slite-files", "bug-1.yaml", "journal.jsonl", "journals", "junit.xml", "report.html",
+        ".k8slite-files",
+        "bug-1.yaml",
+        "journal.jsonl",
+        "journals",
+        "junit.xml",
+        "report.html",
         "trace.json",
-    }  # fmt: skip
+    }
     assert "somebody else has changed the object" in (tmp_path / "report.html").read_text()
     judged = judge(read_journal(tmp_path / "journals" / "bug-1.jsonl"))
     assert judged.decisive.text in done.stdout

@@ -128,8 +128,12 @@ async def test_a_duplicate_needs_no_patience_and_has_a_timeline(autojump_clock):
     assert await run.settle() < 5
     violation = run.verdict().check("same-effects").violation
     assert [kind for _, kind, _ in violation.timeline][-5:] == [
-        "hit", "fault", "fault", "write", "violation",
-    ]  # fmt: skip
+        "hit",
+        "fault",
+        "fault",
+        "write",
+        "violation",
+    ]
     assert "the operator is killed" in str(card("same-effects", violation))
     result = result_of(PLAN, run.content.getvalue())
     assert (result.result, result.output) == ("fail", ["its last line"])

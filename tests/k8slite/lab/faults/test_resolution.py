@@ -31,9 +31,12 @@ def cluster(planes=3, changes=None):
     processes = [attrs.evolve(p, **(changes or {}).get(p.name, {})) for p in processes]
     pods = [PodInfo("shop", name, "node-1", {"app": "op"}) for name in ("op-1", "op-10", "op")]
     holders = {
-        "shop/op": "op-1_5f3a", "shop/free": "", "shop/far": "laptop_1",
-        "kube-system/kube-scheduler": "scheduler-3", "kube-node-lease/node-10": "node-10",
-    }  # fmt: skip
+        "shop/op": "op-1_5f3a",
+        "shop/free": "",
+        "shop/far": "laptop_1",
+        "kube-system/kube-scheduler": "scheduler-3",
+        "kube-node-lease/node-10": "node-10",
+    }
     return Snapshot(tuple(processes), holders, tuple(pods))
 
 

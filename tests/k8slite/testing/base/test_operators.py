@@ -10,8 +10,13 @@ pytestmark = pytest.mark.slow
 
 
 def test_a_service_account_has_only_its_rights_and_its_requests_are_known(k8slite):
-    k8slite.kubectl("create", "clusterrolebinding", "robot", "--clusterrole=view",
-                    "--serviceaccount=kube-public:robot")  # fmt: skip
+    k8slite.kubectl(
+        "create",
+        "clusterrolebinding",
+        "robot",
+        "--clusterrole=view",
+        "--serviceaccount=kube-public:robot",
+    )
     script = "kubectl get pods; kubectl create configmap mine"
     operator = k8slite.run_operator(script, service_account="kube-public/robot")
     assert operator.wait() == 1

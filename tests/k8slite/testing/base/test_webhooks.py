@@ -42,14 +42,19 @@ def denying(message, port=9443):
 def configuration(name, **client):
     rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["*"], "resources": ["secrets"]}
     webhook = {
-        "name": "hook.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None",
-        "objectSelector": {"matchLabels": {"for": name}}, "rules": [rule],
+        "name": "hook.example.com",
+        "admissionReviewVersions": ["v1"],
+        "sideEffects": "None",
+        "objectSelector": {"matchLabels": {"for": name}},
+        "rules": [rule],
         "clientConfig": client or {"service": {"namespace": "default", "name": name}},
-    }  # fmt: skip
+    }
     return {
-        "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration",
-        "metadata": {"name": name}, "webhooks": [webhook],
-    }  # fmt: skip
+        "apiVersion": "admissionregistration.k8s.io/v1",
+        "kind": "ValidatingWebhookConfiguration",
+        "metadata": {"name": name},
+        "webhooks": [webhook],
+    }
 
 
 def refusal(cluster, name):
