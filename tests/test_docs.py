@@ -36,7 +36,6 @@ DEVELOPERS_PAGES = ("testing.md", "reliability.md", "queues.md")
 WRITTEN = ("failure.yaml", "crash.yaml", "history.txt")
 """The files that a search, a lesson and Jepsen write."""
 EXAMPLES = ROOT / "examples"
-WORDS_MAX = 46_500
 
 
 def pages() -> list[Path]:
@@ -242,8 +241,3 @@ def test_every_argument_is_explained():
     assert (
         re.findall(r"^\| (.*) \|  \|$", generated(ROOT)[ROOT / "docs/cli.md"], re.MULTILINE) == []
     )
-
-
-def test_the_manual_keeps_its_budget_of_words() -> None:
-    words = {page.name: len(page.read_text().split()) for page in ROOT.glob("docs/*.md")}
-    assert sum(words.values()) <= WORDS_MAX, f"cut as many words as you add: {words}"

@@ -183,7 +183,8 @@ async def _read(session: Session) -> None:
 async def _watch(session: Session) -> None:
     """As many events as the writers can make."""
     for writers in session.options.writers:
-        await _deliver(session, f"{writers} writer{'s' * (writers > 1)}", "write", writers=writers)
+        name = f"{writers} writers" if writers > 1 else "1 writer"
+        await _deliver(session, name, "write", writers=writers)
 
 
 async def _events(session: Session) -> None:

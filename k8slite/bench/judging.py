@@ -126,7 +126,7 @@ def _transactions(operations: int, files: list[str], output: str) -> int:
         for isolation, lag, verdict in DATABASES:
             lines = append_history(count, random.Random(0), isolation, lag=lag)
             result = _check(lines, "EDN", *flags)
-            held &= add(isolation + ", lagging" * bool(lag), count, result, growth)
+            held &= add(f"{isolation}, lagging" if lag else isolation, count, result, growth)
             held &= result["verdict"] == verdict
     for file in files:
         result = _measure("check", *flags, file)

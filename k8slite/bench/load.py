@@ -65,7 +65,7 @@ def _measure(kind: str, rate: int, seconds: float) -> dict[str, Any]:
     is_http = kind == "http"
     spec = {
         "cluster": {"controlPlanes": 1, "nodes": int(is_http)},
-        "setup": ["shipped:web"] * is_http,
+        "setup": ["shipped:web"] if is_http else [],
         "load": [{kind: {"rate": rate, **({"service": "web"} if is_http else {})}}],
         "steps": [{"wait": f"{seconds:f}s"}],
     }

@@ -117,7 +117,7 @@ def _backup(arguments: argparse.Namespace) -> int:
             {"file": str(path), "name": name, **counts, "volumes": volumes, "images": images}
         )
         return 0
-    also = ", volumes" * volumes + ", images" * images
+    also = (", volumes" if volumes else "") + (", images" if images else "")
     print(
         f"Saved cluster {name!r} to {path} ({saved.size / 1e6:.1f} MB): "
         f"{pluralize(saved.objects, 'object')} at revision {revision}{also}, keys and options."

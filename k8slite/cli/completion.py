@@ -120,7 +120,8 @@ def _targets(cluster: str, word: str) -> Iterator[str]:
     spec = _spec_of(cluster)
     yield from _numbered(spec)
     roles = [each.role for each in components(spec)]
-    for role in dict.fromkeys([*roles, "control-plane", *["node"] * bool(spec.nodes)]):
+    machines = ["control-plane", "node"] if spec.nodes else ["control-plane"]
+    for role in dict.fromkeys([*roles, *machines]):
         for which in SELECTIONS:
             with contextlib.suppress(ValueError):  # Only some roles elect a leader.
                 yield str(parse_target(f"{role}-{which}"))

@@ -196,7 +196,8 @@ class Server:
             delayed, held = COUNTERS.unpack(os.pread(self._control, COUNTERS.size, SETTINGS.size))
             counters = COUNTERS.pack(delayed + bool(delay and not is_second), held + hangs)
             os.pwrite(self._control, counters, SETTINGS.size)
-        while (left := began + delay * (not is_second) - time.monotonic()) > 0 or hangs:
+        due = began if is_second else began + delay
+        while (left := due - time.monotonic()) > 0 or hangs:
             time.sleep(HELD_SECONDS if hangs else min(left, HELD_SECONDS))
             hangs, delay = self._settings()
         if self._power == ON:

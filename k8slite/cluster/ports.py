@@ -60,7 +60,8 @@ class Port(NamedTuple):
     @property
     def listener(self) -> str:
         """The side of the machine, for messages and URLs."""
-        return f"{self._bracketed}:{self.numbers(self.host)}" + "/udp" * (self.protocol == "UDP")
+        protocol = "/udp" if self.protocol == "UDP" else ""
+        return f"{self._bracketed}:{self.numbers(self.host)}{protocol}"
 
     @property
     def _bracketed(self) -> str:

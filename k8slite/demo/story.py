@@ -78,5 +78,7 @@ def _plan(up: list[str]) -> Experiment:
         experiment = plan(attrs.evolve(read_scenario(shipped()[NAME]), cluster=cluster))
     except Invalid as error:
         raise InvalidSpec(error.message) from None
-    words = [word for word in up if word != "--fast"] + ["--default-timings"] * (not cluster.fast)
+    words = [word for word in up if word != "--fast"]
+    if not cluster.fast:
+        words.append("--default-timings")
     return attrs.evolve(experiment, command=shlex.join(["k8slite", "demo", *words]))

@@ -21,7 +21,8 @@ def merges() -> Iterator[Request]:
         for step in range(STEPS):
             how = rng.choice(("apply", "apply", "apply", "strategic", "merge")) if step else "apply"
             query = f"fieldManager={how}-{rng.choice('ab')}"
-            query += "&force=true" * (how == "apply" and rng.random() < 0.7)
+            if how == "apply" and rng.random() < 0.7:
+                query += "&force=true"
             body = _object(rng, f"t{seed}")
             title = f"{seed}.{step} {query} {orjson.dumps(body).decode()}"
             yield Request(title, "PATCH", f"{COLLECTION}/t{seed}?{query}", body, MEDIA[how])

@@ -63,7 +63,7 @@ def _requests(base: Obj, seen: set[Field]) -> Iterator[Request]:
             yield Request(f"create {title}", "POST", f"{collection}?dryRun=All", obj)
     yield Request("create", "POST", collection, base)
     for title, part, obj in cases if kind.persisted else ():
-        path = f"{own}{'/status' * (part == 'status')}?dryRun=All"
+        path = f"{own}{'/status' if part == 'status' else ''}?dryRun=All"
         yield Request(f"update {title}", "PUT", path, obj)
         yield Request(
             f"apply {title}", "PATCH", f"{path}&fieldManager=m&force=true", obj, MEDIA["apply"]

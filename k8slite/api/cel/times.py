@@ -65,7 +65,8 @@ def time_text(value: Timestamp | Duration) -> str:
     """The result of `string`."""
     if isinstance(value, Duration):
         seconds, nanos = divmod(abs(value.nanos), SECOND)
-        return f"{'-' * (value.nanos < 0)}{seconds}{_fraction(nanos)}s"
+        sign = "-" if value.nanos < 0 else ""
+        return f"{sign}{seconds}{_fraction(nanos)}s"
     text = _local(value, timezone(timedelta(seconds=value.offset))).isoformat()
     return text[:19] + _fraction(value.nanos % SECOND) + (text[19:] if value.offset else "Z")
 

@@ -118,7 +118,7 @@ class Resource:
 
     def _operations(self) -> Iterator[tuple[str, str, Obj]]:
         kind = self._kind
-        name = "Namespaced" * kind.namespaced + kind.kind
+        name = f"Namespaced{kind.kind}" if kind.namespaced else kind.kind
         for verb in filter(_VERBS.__contains__, kind.verbs):
             path = kind.path("{namespace}", "" if verb in _OF_COLLECTIONS else "{name}")
             noun = f"Collection{name}" if verb == "deletecollection" else name

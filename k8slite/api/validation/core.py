@@ -123,7 +123,8 @@ def validate_node_update(new: Obj, old: Obj) -> list[FieldError]:
     if not before:
         _pod_cidrs(spec, errors)
     detail = 'node updates may not change podCIDR except from "" to valid'
-    errors += [forbidden_field("spec.podCIDRs", detail)] * changed
+    if changed:
+        errors.append(forbidden_field("spec.podCIDRs", detail))
     if was.get("providerID") and spec.get("providerID") != was["providerID"]:
         detail = 'node updates may not change providerID except from "" to valid'
         errors.append(forbidden_field("spec.providerID", detail))

@@ -135,7 +135,7 @@ def _verify(file: BinaryIO, spec: ClusterSpec, items: list[Item]) -> None:
             )
         raise CannotSave(
             f"{len(lost)} of its objects cannot be read with the configuration that it uses "
-            f"({', '.join(lost[:3])}{', ...' * (len(lost) > 3)}): {advice}"
+            f"({', '.join(lost[:3])}{', ...' if len(lost) > 3 else ''}): {advice}"
         )
 
 

@@ -50,8 +50,9 @@ def choose(
                 f"{path} was saved as {name} uses it; another version is in {', '.join(others)}"
             )
         elif not _is_on_disk(spec, option, file):
+            subject = f"{path}, or a file that it names," if file.named else path
             notes.append(
-                f"{path}{', or a file that it names,' * bool(file.named)} was changed or deleted "
+                f"{subject} was changed or deleted "
                 "after the cluster had read it; it was saved as the cluster uses it"
             )
     return chosen, notes

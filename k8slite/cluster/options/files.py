@@ -68,7 +68,8 @@ def read_config(source: str | os.PathLike[str] | Mapping[str, Any], name: str = 
         document = _document(os.fspath(source))
         is_plain = os.path.isfile(source) and not os.fspath(source).startswith("/dev/")
         try:
-            return _config(document.data, name, os.path.dirname(source) * is_plain, document)
+            directory = os.path.dirname(source) if is_plain else ""
+            return _config(document.data, name, directory, document)
         except Mistakes as error:
             in_order = sorted(error.all, key=lambda each: document.line_of(each.path))
             raise InvalidSpec("\n".join(_located(each, document) for each in in_order)) from None

@@ -55,7 +55,7 @@ def describe(sighting: Sighting) -> str:
     """A sighting as one line of evidence, with its time."""
     state = "absent" if sighting.value is None else f"= {sighting.value[:40]!r}"
     fact = f"{sighting.key} {state}" + (
-        f" at revision {sighting.revision}" * bool(sighting.revision)
+        f" at revision {sighting.revision}" if sighting.revision else ""
     )
     if isinstance(sighting, Seen):
         return f"{sighting.t:.3f}s: a listing has {fact}"

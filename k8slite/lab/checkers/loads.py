@@ -96,7 +96,9 @@ def errors_text(ops: Sequence[Op]) -> str:
     common = [f"{count:,} {error[:60]}" for error, count in errors.most_common(3)]
     if len(errors) == 1:
         common = [error[:60] for error in errors]
-    listed = "; ".join(common + ["..."] * (len(errors) > len(common)))
+    listed = "; ".join(common)
+    if len(errors) > len(common):
+        listed += "; ..."
     return f"{errors.total():,} of {len(ops):,} failed ({listed})" if errors else ""
 
 

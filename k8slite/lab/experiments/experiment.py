@@ -182,7 +182,9 @@ def ending_signals() -> list[signal.Signals]:
     if threading.current_thread() is not threading.main_thread():
         return []
     is_nohup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
-    return [signal.SIGINT, signal.SIGTERM, *[signal.SIGHUP] * (not is_nohup)]
+    if is_nohup:
+        return [signal.SIGINT, signal.SIGTERM]
+    return [signal.SIGINT, signal.SIGTERM, signal.SIGHUP]
 
 
 async def _cancel_at_signal(

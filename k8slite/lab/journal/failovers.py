@@ -130,7 +130,9 @@ def _cause(journal: Journal, loss: _Loss) -> FaultSpan | None:
     if cause is None:
         return next((fault for fault in reversed(begun) if fault.end >= loss.active), None)
     for earlier in reversed(aimed[: aimed.index(cause)]):
-        reach = earlier.end + NOTICE_SECONDS * (earlier.once and not _stops(cause, loss))
+        reach = earlier.end
+        if earlier.once and not _stops(cause, loss):
+            reach += NOTICE_SECONDS
         was_stopped = _stops(earlier, loss) and cause.start <= reach + MOMENT_SECONDS
         was_stalled = loss.stalled + LINGER_SECONDS < cause.start
         if was_stopped or (was_stalled and earlier.end + NOTICE_SECONDS >= loss.stalled):

@@ -122,7 +122,9 @@ class Setup:
         for job in jobs:
             self._known_jobs.add(meta.uid(job))
             space = meta.namespace(job)
-            ref = f"ref: {label_of(job)}" + f", namespace: {space}" * (space != "default")
+            ref = f"ref: {label_of(job)}"
+            if space != "default":
+                ref += f", namespace: {space}"
             entry = f"wait: {{until: {{object: {{{ref}, condition: Complete}}}}}}"
             text = f"{label_of(job)} still runs. To wait for it, add to the setup: {entry}"
             self._journal.write(JobRunning(self._journal.now(), meta.key(job)))

@@ -145,7 +145,7 @@ def test_a_taken_port_is_named_and_nothing_is_left(kind, tmp_path, monkeypatch, 
     monkeypatch.setenv("K8SLITE_HOME", str(tmp_path / "home"))
     with socket.socket(type=kind) as taken:
         taken.bind(("127.0.0.1", 0))
-        port, udp = taken.getsockname()[1], "/udp" * (kind == socket.SOCK_DGRAM)
+        port, udp = taken.getsockname()[1], "/udp" if kind == socket.SOCK_DGRAM else ""
         assert main(["up", "--runtime", "process", "--publish", f"{port}:30080{udp}"]) == 1
     assert f"127.0.0.1:{port}{udp} cannot be published: it is in use" in capsys.readouterr().err
     assert not (tmp_path / "home").exists()

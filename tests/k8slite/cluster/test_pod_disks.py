@@ -54,7 +54,7 @@ def start(lab, name, *, init="", limits=None, **volumes):
     base = {"image": "busybox", "volumeMounts": mounts, "resources": {"limits": limits}}
     spec = {
         "containers": [{**base, "name": "main", "command": ["sleep", "600"]}],
-        "initContainers": [{**base, "name": "init", "command": ["sh", "-c", init]}] * bool(init),
+        "initContainers": [{**base, "name": "init", "command": ["sh", "-c", init]}] if init else [],
         "volumes": [{"name": each, **source} for each, source in volumes.items()],
         "terminationGracePeriodSeconds": 0,
     }

@@ -40,9 +40,11 @@ def registry(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
     """The URL of a registry. With TLS, it also wants a password."""
     port, is_secure = free_port(), request.param == "https"
     files = Authority(tmp_path / "pki").files("registry")
-    text = CONFIG.format(root=tmp_path / "registry", port=port, tls=TLS.format(*files) * is_secure)
+    tls = TLS.format(*files) if is_secure else ""
+    text = CONFIG.format(root=tmp_path / "registry", port=port, tls=tls)
     (tmp_path / "passwords").write_text(PASSWORDS)
-    text += f"auth: {{htpasswd: {{realm: here, path: {tmp_path}/passwords}}}}\n" * is_secure
+    if is_secure:
+        text += f"auth: {{htpasswd: {{realm: here, path: {tmp_path}/passwords}}}}\n"
     config = tmp_path / "registry.yml"
     config.write_text(text)
     log = (tmp_path / "registry.log").open("w")

@@ -57,7 +57,7 @@ def test_a_leader_that_comes_back_does_not_act(fault: str, acts: Acts, cluster_s
         for turn in range(4):
             role = ("controller-manager", "scheduler")[turn % 2]
             leader = await cluster.wait_leader(role)  # type: ignore[arg-type]
-            await scale(cluster, 4 + 20 * (turn % 2 == 0))
+            await scale(cluster, 4 + (20 if turn % 2 == 0 else 0))
             await trio.sleep(rng.random() * 0.3)  # within the work, or within a write
             if fault == "pause":
                 cluster.pause(leader)

@@ -30,7 +30,9 @@ class ApplicationReady(Checker):
             if last.state == "ready" or (last.state == "settling" and is_one_down):
                 continue
             if last.state == "unknown" or not journal.completed:
-                doubt = f"{name} was not seen to recover" + f": {last.problem}" * bool(last.problem)
+                doubt = f"{name} was not seen to recover"
+                if last.problem:
+                    doubt += f": {last.problem}"
                 continue
             waited = seconds(journal.duration - history[0].t)
             how = "is not ready" if last.state == "unready" else "does not stay ready"

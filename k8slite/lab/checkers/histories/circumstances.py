@@ -126,10 +126,9 @@ def _candidates(spans: Sequence[FaultSpan]) -> str:
     texts = list(dict.fromkeys(f"`{span.fault.text}`" for span in reversed(spans)))
     if not texts:
         return "no fault preceded it"
-    more = f" and {len(texts) - CANDIDATES_MAX} earlier ones" * (len(texts) > CANDIDATES_MAX)
-    return (
-        f"possible cause{'s' * (len(texts) > 1)}: {', '.join(texts[:CANDIDATES_MAX][::-1])}{more}"
-    )
+    more = f" and {len(texts) - CANDIDATES_MAX} earlier ones" if len(texts) > CANDIDATES_MAX else ""
+    noun = "causes" if len(texts) > 1 else "cause"
+    return f"possible {noun}: {', '.join(texts[:CANDIDATES_MAX][::-1])}{more}"
 
 
 def _tie_of_anomaly(
@@ -177,7 +176,7 @@ def _while_cut_off(
         for pod, count in Counter(pods.get(call.process, "") for call in during).most_common(1):
             begins_with_it = earlier <= (1 - NEARLY_ALL) * len(lost) <= count
             if begins_with_it and count >= MOST * len(during) and _cuts_off(span, pod, pods):
-                more = f", and {later:,} more were acknowledged after that" * bool(later)
+                more = f", and {later:,} more were acknowledged after that" if later else ""
                 phrase = f"{pod_name(pod)} took {_share(count, lost)} while it was cut off{more}"
                 yield _Tie(phrase, [span])
 
@@ -214,7 +213,8 @@ def _before(
             # A write that was sent later can be answered sooner.
             ends = ((span.start, [call.end for call in run]) for span, run in ended)
             longest = max(max(start, *times) - min(times) for start, times in ends)
-            when = f"in the last {seconds(longest)} before {'each ' * (len(ended) > 1)}`{text}`"
+            fault = f"each `{text}`" if len(ended) > 1 else f"`{text}`"
+            when = f"in the last {seconds(longest)} before {fault}"
             yield _Tie(f"it took {_share(count, lost)} {when}", [span for span, _ in ended])
 
 

@@ -282,5 +282,7 @@ def call_text(call: Call, cited: Sequence[Call] = ()) -> str:
     result = f" {shown(call.result)}" if news else ""
     if isinstance(call.result, list) and result.endswith("..."):
         absent = [shown(c.value) for c in cited if c.f == "add" and c.value not in call.result]
-        result = f", {len(call.result):,} elements" + f", without {', '.join(absent)}" * any(absent)
+        result = f", {len(call.result):,} elements"
+        if any(absent):
+            result += f", without {', '.join(absent)}"
     return f"{call.f}{value}{key} -> {call.outcome}{result}"

@@ -80,7 +80,9 @@ class LockHistory(HistoryChecker):
             check = attrs.evolve(check, measurements=[*check.measurements, held])
         if unmet:
             text = f"no holder kept the lock through the fault `{unmet[0].text}`"
-            text += f" and {len(unmet) - 1} more" * (len(unmet) > 1) + " while another client tried"
+            if len(unmet) > 1:
+                text += f" and {len(unmet) - 1} more"
+            text += " while another client tried"
             # A scenario with one client asks only about its tokens.
             had_rivals = any(call.f == "acquire" and call.outcome == "fail" for call in calls)
             if len(unmet) == len(faults) and had_rivals:

@@ -114,9 +114,8 @@ class QueueHistory(HistoryChecker):
         doubt, cause = (losses[0].doubt, Cause.UNREAD) if losses else ("", None)
         if not acknowledged:
             doubt, cause = "no enqueue was acknowledged", Cause.UNTESTED
-        claim = (
-            f"each acknowledged message came {'at least ' * (self.delivery == AT_LEAST_ONCE)}once"
-        )
+        often = "at least once" if self.delivery == AT_LEAST_ONCE else "once"
+        claim = f"each acknowledged message came {often}"
         return self.conclude_from(claim, proofs, measured, doubt, culprits, cause)
 
 

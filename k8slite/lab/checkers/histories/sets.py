@@ -136,9 +136,11 @@ class SetHistory(HistoryChecker):
             Measurement("acknowledged", acknowledged),
             Measurement("lost", math.nan if unread and not lost else len(lost)),
             Measurement("never written", unwritten if was_read else math.nan),
-            *[Measurement("duplicated", counts["duplicated"])] * bool(counts["duplicated"]),
-            *[Measurement("missing on a replica", len(missing))] * bool(missing),
         ]
+        if counts["duplicated"]:
+            measured.append(Measurement("duplicated", counts["duplicated"]))
+        if missing:
+            measured.append(Measurement("missing on a replica", len(missing)))
         doubt, cause = ("", None) if acknowledged else ("no add was acknowledged", Cause.UNTESTED)
         if unread:
             of_key = f" of key {unread[0]}" if unread[0] else ""

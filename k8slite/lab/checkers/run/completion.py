@@ -31,8 +31,8 @@ class Completion(Checker):
         elif end is None:
             doubt = f"the journal is cut short at {journal.duration:.1f}s"
         elif end.reason == "interrupted":
-            doubt = f"the run was interrupted at {end.t:.1f}s" + f": {end.detail}" * bool(
-                end.detail
+            doubt = f"the run was interrupted at {end.t:.1f}s" + (
+                f": {end.detail}" if end.detail else ""
             )
         return self.conclude("all steps ran, and the journal is whole", failed, doubt=doubt)
 

@@ -76,7 +76,7 @@ def _gaps_in_load(journal: Journal) -> Iterator[str]:
         if (sent < int(SENT_SHARE_MIN * due) and not load.app) or not sent:
             text = f"too little load: {load.load} sent {sent} of the {due} requests that were due"
             reasons = [each.error for each in journal.of(Unsent) if each.load == load.load]
-            held = f": {HELD_BACK_REMEDY}" * any(op.held for op in ops)
+            held = f": {HELD_BACK_REMEDY}" if any(op.held for op in ops) else ""
             yield text + (f": {reasons[0]}" if reasons else held)
     for span in journal.faults:
         bounds = (span.start - NEAR_SECONDS, span.end + NEAR_SECONDS)

@@ -159,7 +159,7 @@ def _remarks(analysis: Analysis, calls: Sequence[Call]) -> Iterator[str]:
         for level in satisfied
         if not any(other.implies(level) for other in satisfied if other != level)
     ]
-    weaker = " and all weaker levels" * (len(satisfied) > len(strongest))
+    weaker = " and all weaker levels" if len(satisfied) > len(strongest) else ""
     yield f"satisfies {', '.join(strongest) or 'no level'}{weaker}"
     if analysis.undecided:
         yield f"undecided: {', '.join(level.name for level in analysis.undecided)}"
@@ -183,7 +183,7 @@ def _violation(level: Level, kind: Kind, explained: Explained, lost: int) -> Vio
     if len(calls) > TOLD_MAX:
         details.append(f"and so on, through {len(calls):,} transactions; -o json has them all")
     if kind is LOST:
-        t, text = calls[0].end, f"lost {lost:,} acknowledged append{'s' * (lost > 1)}"
+        t, text = calls[0].end, f"lost {lost:,} acknowledged append{'s' if lost > 1 else ''}"
         details.append(anomaly.conclusion)
     else:
         t = max(call.end for call in calls)

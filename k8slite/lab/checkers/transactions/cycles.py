@@ -88,10 +88,14 @@ class Cycles:
         if is_split:
             graph = cyclic(starts_and_commits(graph))
 
+        def transaction_of(node: int) -> int:
+            # A split graph has two nodes for each transaction: its start and its commit.
+            return node // 2 if is_split else node
+
         def is_in_order(edge: Edge) -> bool:
-            source, target = edge[0] >> is_split, edge[1] >> is_split
+            source, target = transaction_of(edge[0]), transaction_of(edge[1])
             if target >= len(calls):
-                target = graph[edge[1]][0] >> KIND_BITS >> is_split
+                target = transaction_of(graph[edge[1]][0] >> KIND_BITS)
             later = calls[target]
             return later.outcome != "ok" or later.completed > calls[source].invoked
 

@@ -73,7 +73,8 @@ class Configuration:
     def result(self) -> Result:
         """The gravest result. It is no pass while a run is missing."""
         results = [run.verdict.result for run in self.runs]
-        results += [Result.INCONCLUSIVE] * (NOT_RUN in self.counts)
+        if NOT_RUN in self.counts:
+            results.append(Result.INCONCLUSIVE)
         return min(results, key=GRAVEST_FIRST.index)
 
     @property

@@ -68,7 +68,8 @@ class _Workload(NamedTuple):
     @property
     def name(self) -> str:
         namespace = meta.namespace(self.obj) or "default"
-        return label_of(self.obj) + f" in {namespace}" * (namespace != "default")
+        label = label_of(self.obj)
+        return label if namespace == "default" else f"{label} in {namespace}"
 
 
 class ApplicationObserver:
@@ -224,7 +225,10 @@ class ApplicationObserver:
             return ("unready", "it is gone", "") if is_lost else ("ready", "", None)
         pods = self._pods_of(obj)
         lost_condition = workload.kind not in KINDS and not meta.condition_is(obj, "Ready")
-        if problem := why_not_ready(obj) or "it is not ready" * lost_condition:
+        problem = why_not_ready(obj)
+        if not problem and lost_condition:
+            problem = "it is not ready"
+        if problem:
             waiting = [each for pod in pods for each in _waiting(pod)]
             waiting.sort(key=lambda each: each[0] not in BROKEN)
             reason, text = waiting[0] if waiting else ("", "")

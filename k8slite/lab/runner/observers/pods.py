@@ -125,7 +125,9 @@ class PodObserver:
         t = self.time_of(time) if time else -1.0
         if about.get("kind") == "Pod" and key in self._noted and t >= 0:
             count = event.get("count", 1)
-            text = event.get("message", "")[:TEXT_MAX] + f" ({count} times)" * (count > 1)
+            text = event.get("message", "")[:TEXT_MAX]
+            if count > 1:
+                text += f" ({count} times)"
             warning = event.get("type") == "Warning"
             t = min(t, self._journal.now())
             self._journal.write(PodEvent(t, key, event.get("reason", ""), text, warning))

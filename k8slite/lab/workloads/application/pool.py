@@ -58,7 +58,7 @@ class Client:
         """The error message for a client that misbehaved, followed by its standard error."""
         errors = self.program.errors if self.program else self.errors
         first = f"the client of {load} beside {self.pod.partition('/')[2]} {what} (hint: {hint})"
-        return "\n".join([first, *["Its standard error:"] * bool(errors), *errors])
+        return "\n".join([first, "Its standard error:", *errors]) if errors else first
 
 
 class Reply(NamedTuple):
@@ -229,7 +229,8 @@ class Pool:
             return await self._ask_early(client, program, operation, timeout)
         is_new = program.is_new
         try:
-            answer = await program.ask(operation, stretched(timeout + is_new * self.start_seconds))
+            limit = timeout + self.start_seconds if is_new else timeout
+            answer = await program.ask(operation, stretched(limit))
         except Misbehaviour as trouble:
             await self._diagnose(client, program, trouble)
             return Answer("info", error=_reason(trouble))

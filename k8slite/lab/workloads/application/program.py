@@ -175,4 +175,5 @@ def _printable(text: str) -> str:
 
 def _quoted(output: bytes | bytearray) -> str:
     text = _printable(output[:QUOTE_LENGTH_MAX].decode(errors="replace").partition("\n")[0])
-    return f"`{text.strip()}{'...' * (len(text) >= QUOTE_LENGTH_MAX)}`"
+    ellipsis = "..." if len(text) >= QUOTE_LENGTH_MAX else ""
+    return f"`{text.strip()}{ellipsis}`"

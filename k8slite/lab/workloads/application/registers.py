@@ -122,7 +122,7 @@ class _RegisterDriver(Driver):
             await for_each([each for each in clients if each.works] or clients, read)
             if unread and trio.current_time() > progress + stretched(FINAL_SECONDS):
                 raise Failed(error)
-            await trio.sleep(2 * RETRY_SECONDS * bool(unread))
+            await trio.sleep(2 * RETRY_SECONDS if unread else 0)
         # Replicas that have diverged show only if the same key is read beside each.
         serving = [each for each in self.one_for_each_pod() if each.works]
         await for_each(serving, lambda client: self.call(client, _read(self._keys[-1])))

@@ -74,7 +74,9 @@ def has_order(calls, start, step):
 def register_step(state, call):
     if call.f == "read":
         return [state] if call.result == state else []
-    return [call.value] if call.f == "write" else [call.value[1]] * (call.value[0] == state)
+    return (
+        [call.value] if call.f == "write" else ([call.value[1]] if call.value[0] == state else [])
+    )
 
 
 def register_sample(seed):
@@ -136,7 +138,11 @@ def test_a_search_that_gives_up_is_inconclusive(monkeypatch):
 
 def test_sets_agree_with_brute_force():
     def step(state, call):
-        return [state | {call.value}] if call.f == "add" else [state] * (state == set(call.result))
+        return (
+            [state | {call.value}]
+            if call.f == "add"
+            else ([state] if state == set(call.result) else [])
+        )
 
     results = Counter()
     for seed in range(400):
@@ -154,7 +160,7 @@ def test_queues_agree_with_brute_force():
         if call.f == "enqueue":
             return [tuple(sorted((*state, call.value)))]
         if call.f == "drain":
-            return [()] * (list(state) == sorted(call.result))
+            return [()] if list(state) == sorted(call.result) else []
         taken = [i for i, each in enumerate(state) if call.outcome == "info" or each == call.result]
         return [state[:i] + state[i + 1 :] for i in taken]
 
@@ -181,7 +187,7 @@ def test_locks_agree_with_brute_force():
         if call.f == "release":
             own = holder and holder.process == call.process and holder.invoked < call.invoked
             return [(None, token)] if own else [state]
-        return [(call, call.result)] * (holder is None and call.result > token)
+        return [(call, call.result)] if holder is None and call.result > token else []
 
     results = Counter()
     for seed in range(600):

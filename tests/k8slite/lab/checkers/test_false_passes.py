@@ -152,7 +152,7 @@ def test_no_pass_if_quick_refusals_hide_slow_answers():
 def test_no_pass_if_a_limit_had_no_requests_to_measure(entry, why):
     ((kind, fields),) = entry.items()
     more = {"window": {"window": {"from": "1h"}}, "load": {"load": "store"}}.get(why, {})
-    outage = [{"outage": {"window": "always"}}] * (why == "outage")
+    outage = [{"outage": {"window": "always"}}] if why == "outage" else []
     verdict = judged(expect=[{kind: {"load": "api", **fields, **more}}, *outage])
     assert troubles(verdict) == {kind: "inconclusive"}
 

@@ -20,7 +20,7 @@ from tests.k8slite.lab.clients import servers
 
 pytestmark = pytest.mark.slow
 NAMES = [
-    pytest.param(name, marks=[pytest.mark.long] * (name != "redis"))
+    pytest.param(name, marks=[pytest.mark.long] if name != "redis" else [])
     for name in READY_MADE
     if name != "mysql"  # another name of the client mariadb
 ]

@@ -46,7 +46,7 @@ class World:
         return CommandResult(int(command == "false"), "first\nlast\n")
 
     async def status(self):
-        return {"reasons": ["it is down"] * (trio.current_time() < 3)}
+        return {"reasons": ["it is down"] if trio.current_time() < 3 else []}
 
     async def run(self, *steps):
         document = {"apiVersion": "k8slite.io/v1", "kind": "Scenario", "spec": {"steps": steps}}

@@ -22,7 +22,8 @@ class Database:
         steps, began, done, own = op["value"], len(self.log), [], []
         seen = self.visible(app, client, steps)
         for f, key, element in steps:
-            own += [(key, element, trio.current_time())] * (f == "append")
+            if f == "append":
+                own += [(key, element, trio.current_time())]
             found = [each for other, each, _ in (*seen, *own) if other == key]
             done.append([f, key, found or None if f == "r" else element])
         await trio.sleep(0.002)
@@ -43,7 +44,7 @@ class Lagging(Database):
 
     def visible(self, app, client, steps):
         is_late = app.is_healed and client.pod == "db-2" and all(f == "r" for f, _, _ in steps)
-        horizon = trio.current_time() - self.lag * is_late
+        horizon = trio.current_time() - (self.lag if is_late else 0)
         return [each for each in self.log if each[2] <= horizon]
 
 

@@ -216,7 +216,8 @@ class Queue(Service):
             self.has_struck = True
             return OK
         delay = self._delay() if "slow delivery" in self.traits else 0
-        delay += 600 * ("lag beyond the limit" in self.traits)
+        if "lag beyond the limit" in self.traits:
+            delay += 600
         self.messages += [(now + delay, op["value"])] * (1 + self.once("duplicated"))
         if self.once("invented"):
             self.messages.append((now, 10**6))

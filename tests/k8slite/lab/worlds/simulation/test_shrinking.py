@@ -70,7 +70,7 @@ def test_results_come_in_order_from_other_processes(monkeypatch):
     monkeypatch.setattr(workers, "cores", lambda: 3)
 
     def work(number):
-        time.sleep(0.05 * (number == 0))
+        time.sleep(0.05 if number == 0 else 0)
         return number, os.getpid()
 
     numbers, pids = zip(*in_parallel(work, range(5)), strict=True)
