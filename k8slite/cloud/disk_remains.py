@@ -12,9 +12,11 @@ import os
 import random
 import shutil
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
+
+from k8slite.cloud.disk_extents import Extent, data_ranges, extents_of, has_freed_blocks
 
 SECTOR_BYTES: Final = 512
 """What a disk writes whole or not at all."""
@@ -44,27 +46,60 @@ def inodes_in(directory: Path) -> dict[str, Inode]:
     return dict(sorted(found.items()))
 
 
-def keep_part(
-    directory: Path, copy: Path, former: dict[str, Inode], share: float, seed: str
-) -> int:
-    """Bring a share of the differences over from `copy`, which had these inodes before the loss.
-    Returns the bytes that were kept.
-    """
-    present, kept = inodes_in(directory), 0
+class SavedFile(NamedTuple):
+    """A file before the loss: its copy, where it had data, and its blocks."""
+
+    copy: Path
+    data: Sequence[range]
+    extents: Sequence[Extent]
+
+
+class Saved(NamedTuple):
+    """A directory before the loss."""
+
+    copy: Path
+    inodes: dict[str, Inode]
+    files: dict[Inode, SavedFile]
+
+
+def save(directory: Path, copy: Path) -> Saved:
+    """Fill `copy`, which has the directory's entries but empty files. Holes are not read."""
+    saved = Saved(copy, inodes_in(directory), {})
+    for inode, path in _files(saved.inodes).items():
+        with open(directory / path, "rb") as file, open(copy / path, "wb") as target:
+            fd = file.fileno()
+            data = list(data_ranges(fd))
+            size = target.truncate(os.fstat(fd).st_size)
+            for start, length in _chunks(data, size):
+                target.seek(start)
+                target.write(os.pread(fd, length, start))
+            saved.files[inode] = SavedFile(copy / path, data, extents_of(fd))
+    return saved
+
+
+def _files(inodes: dict[str, Inode]) -> dict[Inode, str]:
+    """One name for each regular file."""
+    return {inode: path for path, inode in inodes.items() if inode.kind == stat.S_IFREG}
+
+
+def keep_part(directory: Path, saved: Saved, share: float, seed: str) -> int:
+    """Bring back a share of what the directory has lost. Returns the bytes that were kept."""
+    former, present, kept = saved.inodes, inodes_in(directory), 0
     # ext4 commits changes of names in their order, which is not known here. So new names are kept
     # all together, and only if they were the only such changes.
     new = {path: inode for path, inode in former.items() if path not in present}
     are_added = present.items() <= former.items() and not set(new.values()) & set(present.values())
     if are_added and random.Random(seed).random() < share:
-        _create(directory, copy, new)
+        _create(directory, saved.copy, new)
         present |= new
-    copies = {inode: path for path, inode in former.items()}
-    for inode, path in {inode: path for path, inode in present.items()}.items():
-        if inode.kind == stat.S_IFREG and inode in copies:
-            with open(directory / path, "r+b") as file, open(copy / copies[inode], "rb") as written:
-                kept += keep_sectors(
-                    file, written, share, random.Random(os.fsencode(f"{seed}/{path}"))
-                )
+    for inode, path in _files(present).items():
+        if (before := saved.files.get(inode)) is None:
+            continue
+        with open(directory / path, "r+b") as file, open(before.copy, "rb") as written:
+            # What was written after a truncation went to other blocks, and is undone with it.
+            if not has_freed_blocks(extents_of(file.fileno()), before.extents):
+                rng = random.Random(os.fsencode(f"{seed}/{path}"))
+                kept += keep_sectors(file, written, share, rng, before.data)
     return kept
 
 
@@ -87,20 +122,34 @@ def _create(directory: Path, copy: Path, entries: dict[str, Inode]) -> None:
         shutil.copystat(source, path, follow_symlinks=False)
 
 
-def keep_sectors(file: BinaryIO, written: BinaryIO, share: float, rng: random.Random) -> int:
+def keep_sectors(
+    file: BinaryIO,
+    written: BinaryIO,
+    share: float,
+    rng: random.Random,
+    data: Sequence[range] | None = None,
+) -> int:
     """Make a file more like what had been `written`, and return the bytes that this took.
 
     Each overwritten sector is kept with the probability `share`. Of what was appended, a beginning
-    is kept, whose mean length is that share. A file that had been shortened stays as it is.
+    is kept, whose mean length is that share. A file that was given a greater length has the old or
+    the new one. A file that had been shortened stays as it is. `data`: the parts of `written` that
+    are no holes.
     """
     size, full = (each.seek(0, os.SEEK_END) for each in (file, written))
     if full < size:
         return 0
-    end = size + (full - size) * rng.random() ** (1 / share - 1)
-    end = full if share == 1 else int(end / SECTOR_BYTES + rng.random()) * SECTOR_BYTES
-    end, kept = min(max(end, size), full), 0
-    for offset, sector in _differences(file, written, end):
-        if offset + len(sector) > size or rng.random() < share:
+    if data is None:
+        data = [range(full)]
+    grew_by_hole = full > size and not any(size in part and part.stop == full for part in data)
+    if grew_by_hole or _grew_by_zeros(written, size, full):
+        end = full if rng.random() < share else size
+    else:
+        end = _end_of_torn_append(size, full, share, rng)
+    kept = 0
+    for offset, sector in _differences(file, written, _chunks(data, end)):
+        is_appended = offset + len(sector) > size and not grew_by_hole
+        if is_appended or rng.random() < share:
             file.seek(offset)
             kept += file.write(sector)
     if end > size:
@@ -108,12 +157,36 @@ def keep_sectors(file: BinaryIO, written: BinaryIO, share: float, rng: random.Ra
     return kept
 
 
-def _differences(file: BinaryIO, written: BinaryIO, end: int) -> Iterator[tuple[int, bytes]]:
-    """The sectors of `written` that the file lacks. Holes stay holes."""
-    for start in range(0, end, CHUNK_BYTES):
+def _grew_by_zeros(written: BinaryIO, size: int, full: int) -> bool:
+    """Whether the new part ends with zeros. Within a block, a greater length leaves no hole."""
+    written.seek(max(size, full - SECTOR_BYTES))
+    return not any(written.read())
+
+
+def _end_of_torn_append(size: int, full: int, share: float, rng: random.Random) -> int:
+    if share == 1:
+        return full
+    end = size + (full - size) * rng.random() ** (1 / share - 1)
+    rounded = int(end / SECTOR_BYTES + rng.random()) * SECTOR_BYTES
+    return min(max(rounded, size), full)
+
+
+def _chunks(data: Iterable[range], end: int) -> Iterator[tuple[int, int]]:
+    """The offsets and lengths with which to read the data before `end`."""
+    for part in data:
+        stop = min(part.stop, end)
+        for start in range(part.start, stop, CHUNK_BYTES):
+            yield start, min(CHUNK_BYTES, stop - start)
+
+
+def _differences(
+    file: BinaryIO, written: BinaryIO, chunks: Iterable[tuple[int, int]]
+) -> Iterator[tuple[int, bytes]]:
+    """The sectors of these chunks of `written` that the file lacks."""
+    for start, length in chunks:
         for each in (file, written):
             each.seek(start)
-        new = written.read(min(CHUNK_BYTES, end - start))
+        new = written.read(length)
         old = file.read(len(new)).ljust(len(new), b"\0")
         for at in range(0, len(new), SECTOR_BYTES) if new != old else ():
             if (sector := new[at : at + SECTOR_BYTES]) != old[at : at + SECTOR_BYTES]:

@@ -59,9 +59,10 @@ MKFS: Final = (
     *("mkfs.ext4", "-q", "-F", "-m", "0", "-b", str(BLOCK_BYTES), "-J", "size=32"),
     *("-E", "nodiscard,lazy_itable_init,lazy_journal_init"),
 )
-MOUNT_OPTIONS: Final = b"commit=3600,discard,noinit_itable,errors=remount-ro"
+MOUNT_OPTIONS: Final = b"commit=3600,discard,noauto_da_alloc,noinit_itable,errors=remount-ro"
 """Without the periodic commit, a power loss takes what was not synced also after some seconds. With
-`discard`, the image gives the space of deleted files back.
+`discard`, the image gives the space of deleted files back. Without `noauto_da_alloc`, ext4 would
+write back a file that replaces another, and so hide a missing fsync before a rename.
 """
 PATH: Final = "/usr/sbin:/usr/bin:/sbin:/bin"
 UNMOUNT_SECONDS: Final = 5.0
@@ -167,11 +168,11 @@ class Disk:
         with tempfile.TemporaryDirectory(dir=self._file("")) as temporary:
             copy = Path(temporary, "files")
             try:
-                inodes = disk_remains.inodes_in(self.directory)
-                _run("cp", "-a", "--sparse=always", self.directory, copy)
+                _run("cp", "-a", "--attributes-only", self.directory, copy)
+                saved = disk_remains.save(self.directory, copy)
             finally:
                 self.power_cycle()
-            kept = disk_remains.keep_part(self.directory, copy, inodes, share, seed)
+            kept = disk_remains.keep_part(self.directory, saved, share, seed)
         _run("sync", "-f", self.directory)
         return kept
 

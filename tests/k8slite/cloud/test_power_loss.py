@@ -180,3 +180,45 @@ def test_the_space_of_deleted_files_comes_back(disk):
     assert eventually(lambda: used() < at_first + 4 * MIB)
     disk.power_cycle()
     assert contents(disk) == {"mark": b"1"}
+
+
+@on_a_disk
+@pytest.mark.parametrize(
+    ("how", "length"), [("truncate", 4000), ("truncate", 1 << 40), ("allocate", 64 * MIB)]
+)
+def test_a_file_that_was_given_a_length_has_the_old_or_the_new_one(disk, how, length):
+    """Reading the holes of the largest would take hours."""
+    disk.mount()
+    paths = [disk.directory / str(number) for number in range(12)]
+    for path in paths:
+        write(path, b"header", syncs=True)
+    for path in paths:
+        with open(path, "r+b") as file:
+            if how == "truncate":
+                file.truncate(length)
+            else:
+                os.posix_fallocate(file.fileno(), 0, length)
+        write(path, b"n" * 2000, 6)
+    disk.power_cycle(0.5, "seed")
+    assert {path.stat().st_size for path in paths} == {6, length}
+
+
+@on_a_disk
+def test_a_file_that_was_emptied_and_written_again_is_no_mix_of_both(disk):
+    disk.mount()
+    write(disk.directory / "state", b"o" * 20_000, syncs=True)
+    (disk.directory / "state").write_bytes(b"n" * 30_000)
+    disk.power_cycle(0.5, "seed")
+    assert contents(disk) == {"state": b"o" * 20_000}
+
+
+@on_a_disk
+def test_a_missing_sync_before_a_rename_shows(disk):
+    disk.mount()
+    write(disk.directory / "state", b"old", syncs=True)
+    write(disk.directory / "draft", b"new")
+    (disk.directory / "draft").rename(disk.directory / "state")
+    for _ in range(2):  # the second commit would include a writeback that the rename had begun
+        write(disk.directory / "other", b"1", syncs=True)
+    disk.power_cycle()
+    assert contents(disk)["state"] == b""

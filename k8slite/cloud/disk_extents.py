@@ -1,0 +1,69 @@
+"""Tells where a file has data and which blocks it owns, without reading it."""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+import struct
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
+
+FS_IOC_FIEMAP: Final = 0xC020660B
+FIEMAP: Final = struct.Struct("=QQIII4x")
+FIEMAP_EXTENT: Final = struct.Struct("=QQQ32x")
+EXTENTS_PER_CALL: Final = 256
+FILE_BYTES_MAX: Final = 1 << 62
+
+
+class Extent(NamedTuple):
+    """Consecutive blocks, in bytes. `physical` is 0 until the file system has allocated them."""
+
+    logical: int
+    physical: int
+    length: int
+
+
+def data_ranges(fd: int) -> Iterator[range]:
+    """The parts of an open file that are no holes. This moves the file's position."""
+    stop = 0
+    while True:
+        try:
+            start = os.lseek(fd, stop, os.SEEK_DATA)
+        except OSError as error:
+            if error.errno == errno.ENXIO:
+                return
+            raise
+        stop = os.lseek(fd, start, os.SEEK_HOLE)
+        yield range(start, stop)
+
+
+def extents_of(fd: int) -> list[Extent]:
+    """The blocks of an open file, in order. Nothing is written back for this."""
+    found: list[Extent] = []
+    while True:
+        start = found[-1].logical + found[-1].length if found else 0
+        request = bytearray(FIEMAP.size + EXTENTS_PER_CALL * FIEMAP_EXTENT.size)
+        FIEMAP.pack_into(request, 0, start, FILE_BYTES_MAX, 0, 0, EXTENTS_PER_CALL)
+        fcntl.ioctl(fd, FS_IOC_FIEMAP, request)
+        count = FIEMAP.unpack_from(request)[3]
+        answer = request[FIEMAP.size : FIEMAP.size + count * FIEMAP_EXTENT.size]
+        found += map(Extent._make, FIEMAP_EXTENT.iter_unpack(answer))
+        if count < EXTENTS_PER_CALL:
+            return found
+
+
+def has_freed_blocks(earlier: Sequence[Extent], later: Sequence[Extent]) -> bool:
+    """Whether a file gave up blocks between two states, as it does when it is truncated."""
+    # Extents are split and merged, but a block that stays keeps the distance of its two offsets.
+    kept: dict[int, list[range]] = defaultdict(list)
+    for logical, physical, length in later:
+        parts = kept[physical - logical]
+        start = parts.pop().start if parts and parts[-1].stop == logical else logical
+        parts.append(range(start, logical + length))
+    for logical, physical, length in earlier:
+        last = logical + length - 1
+        if not any(logical in part and last in part for part in kept[physical - logical]):
+            return True
+    return False
