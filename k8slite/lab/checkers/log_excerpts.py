@@ -8,7 +8,7 @@ from operator import itemgetter
 from typing import Final
 
 from k8slite.lab.journal import Journal, LogLine, PodEvent
-from k8slite.lab.journal.records import ContainerExit
+from k8slite.lab.journal.cluster_records import ContainerExit
 from k8slite.lab.journal.verdict import Subject
 
 __all__ = ["log_excerpt"]

@@ -5,6 +5,15 @@ read nothing else, so a run can be judged again.
 """
 
 from k8slite.lab.journal.application_records import AppState, ClientStarted, HistoryDoubted
+from k8slite.lab.journal.cluster_records import (
+    Health,
+    LogLine,
+    Member,
+    PodEvent,
+    ProcessorTime,
+    Readiness,
+    WorkloadState,
+)
 from k8slite.lab.journal.codec import to_json
 from k8slite.lab.journal.component_records import (
     Checksum,
@@ -30,27 +39,20 @@ from k8slite.lab.journal.records import (
     FaultEvidence,
     FaultStarted,
     Finding,
-    Health,
     Listing,
     LoadEnded,
     LoadStarted,
-    LogLine,
-    Member,
     Note,
     Observation,
     Op,
     Phase,
-    PodEvent,
     Probe,
-    ProcessorTime,
-    Readiness,
     Record,
     Run,
     Step,
     Unsent,
     WatchEvent,
     WatchStarted,
-    WorkloadState,
 )
 
 __all__ = [

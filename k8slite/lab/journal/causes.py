@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from k8slite.lab.journal.records import FaultStarted, Health, Record, Step, Unsent, WorkloadState
+from k8slite.lab.journal.cluster_records import Health, WorkloadState
+from k8slite.lab.journal.records import FaultStarted, Record, Step, Unsent
 from k8slite.lab.journal.verdict import Cause
 
 __all__ = ["cause_of", "up_to_date"]

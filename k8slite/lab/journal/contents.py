@@ -9,6 +9,7 @@ from functools import cached_property
 from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeVar
 
+from k8slite.lab.journal.cluster_records import Readiness
 from k8slite.lab.journal.records import (
     End,
     FaultEnded,
@@ -17,7 +18,6 @@ from k8slite.lab.journal.records import (
     Observation,
     Op,
     Phase,
-    Readiness,
     Record,
     Run,
 )

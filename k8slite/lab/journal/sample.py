@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from k8slite.lab.journal import records as r
+from k8slite.lab.journal.cluster_records import Health, LogLine, Member, Readiness
 from k8slite.lab.journal.component_records import (
     Checksum,
     FirstCommit,
@@ -51,7 +52,7 @@ def sample_records(
     if http:
         yield from _http(rng, rate, end)
     yield r.Phase(end, "recovery")
-    yield r.Health(end + 0.1)
+    yield Health(end + 0.1)
     yield r.Probe(end + 0.1, 3, True, "deployment/web is Available")
     for member in MEMBERS:
         yield Checksum(end + 0.3, member, int(end * rate), int(end * rate), 0x5EED)
@@ -67,11 +68,11 @@ def _start() -> Iterator[r.Record]:
     yield LeaseHeld(0.0, LEASE, "scheduler-1", 1, "scheduler-1")
     for number in (1, 2, 3):
         for role in ("raft", "apiserver", "scheduler", "controller-manager"):
-            yield r.Readiness(0.0, "component", f"{role}-{number}", "ready", "", f"zone-{number}")
+            yield Readiness(0.0, "component", f"{role}-{number}", "ready", "", f"zone-{number}")
     for number in (1, 2):
-        yield r.Readiness(0.0, "node", f"node-{number}", "ready", place=f"zone-{number}")
-        yield r.Readiness(0.0, "pod", f"default/web-{number}", "ready", place=f"node-{number}")
-    yield r.Health(0.0)
+        yield Readiness(0.0, "node", f"node-{number}", "ready", place=f"zone-{number}")
+        yield Readiness(0.0, "pod", f"default/web-{number}", "ready", place=f"node-{number}")
+    yield Health(0.0)
     yield r.Phase(0.0, "steps")
 
 
@@ -81,18 +82,18 @@ def _round(number: int) -> Iterator[r.Record]:
     step = {"kill": {"target": "raft-leader", "for": "5s"}}
     yield r.FaultStarted(t, id_, "kill", "kill raft-leader", (old,), step=step)
     yield r.FaultEvidence(t + 0.002, id_, f"{old} ended by SIGKILL")
-    yield r.Readiness(t + 0.05, "component", old, "unready", "killed")
-    yield r.Health(t + 0.05, (f"{old} is down",))
+    yield Readiness(t + 0.05, "component", old, "unready", "killed")
+    yield Health(t + 0.05, (f"{old} is down",))
     yield RoleChanged(t + 0.21, new, "pre-candidate", term - 1, reason="no heartbeat")
-    yield r.LogLine(t + 0.21, new, f"election term={term} reason=no heartbeat")
+    yield LogLine(t + 0.21, new, f"election term={term} reason=no heartbeat")
     yield RoleChanged(t + 0.22, new, "candidate", term)
     yield RoleChanged(t + 0.25, new, "leader", term, new)
     yield RoleChanged(t + 0.26, other, "follower", term, new)
     yield FirstCommit(t + 0.27, new, term, 100 * term)
     yield r.FaultEnded(t + FAULT_SECONDS, id_)
     yield RoleChanged(t + FAULT_SECONDS + 0.6, old, "follower", term, new)
-    yield r.Readiness(t + FAULT_SECONDS + 0.7, "component", old, "ready")
-    yield r.Health(t + FAULT_SECONDS + 0.7)
+    yield Readiness(t + FAULT_SECONDS + 0.7, "component", old, "ready")
+    yield Health(t + FAULT_SECONDS + 0.7)
     for second in range(int(ROUND_SECONDS)):
         at = number * ROUND_SECONDS + second
         leader, now = (old, term - 1) if at <= t else (new, term)
@@ -100,15 +101,15 @@ def _round(number: int) -> Iterator[r.Record]:
             role = "leader" if member == leader else "follower"
             down = member == old and t < at <= t + FAULT_SECONDS
             index = 0 if down else int(at * 30)
-            yield r.Member(at, member, "down" if down else role, 0 if down else now, index, index)
+            yield Member(at, member, "down" if down else role, 0 if down else now, index, index)
     t, pods = number * ROUND_SECONDS + DELAY, ("default/web-1", "default/web-2")
     step = {"delay": {"target": "pods:default/app=web", "by": "200ms", "for": "5s"}}
     yield r.FaultStarted(t, id_ + 1, "delay", "delay pods:default/app=web by 200ms", pods, "", step)
-    yield r.Readiness(t + 2, "pod", pods[1], "unready", "ContainersNotReady", "node-2")
-    yield r.LogLine(t + 2, "node-2", "readiness probe failed pod=default/web-2", "warning")
+    yield Readiness(t + 2, "pod", pods[1], "unready", "ContainersNotReady", "node-2")
+    yield LogLine(t + 2, "node-2", "readiness probe failed pod=default/web-2", "warning")
     yield r.FaultEvidence(t + FAULT_SECONDS, id_ + 1, "delayed 512 packets")
     yield r.FaultEnded(t + FAULT_SECONDS, id_ + 1)
-    yield r.Readiness(t + 6, "pod", pods[1], "ready", place="node-2")
+    yield Readiness(t + 6, "pod", pods[1], "ready", place="node-2")
     yield LeaseWrite(t + 6, LEASE, "scheduler-1", 2 + number)
 
 

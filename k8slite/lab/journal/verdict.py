@@ -10,7 +10,7 @@ from typing import Any, Final, Literal, NamedTuple
 from attrs import frozen
 
 from k8slite.lab.journal.anomaly import Anomaly
-from k8slite.lab.journal.records import LogLine
+from k8slite.lab.journal.cluster_records import LogLine
 from raftkv.base.version import VERSION
 
 __all__ = [

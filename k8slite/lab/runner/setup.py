@@ -14,7 +14,7 @@ from k8slite.api.meta import Obj
 from k8slite.grammar.fields import Invalid, duration_text
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.journal import JournalWriter, Note
-from k8slite.lab.journal.records import JobRunning
+from k8slite.lab.journal.cluster_records import JobRunning
 from k8slite.lab.objects.client import ManifestRefused, ObjectClient
 from k8slite.lab.objects.requests import label_of
 from k8slite.lab.runner.observers import look

@@ -12,7 +12,7 @@ from attrs import evolve
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.journal import Health, Journal, Step
 from k8slite.lab.journal.causes import cause_of
-from k8slite.lab.journal.records import JobRunning
+from k8slite.lab.journal.cluster_records import JobRunning
 from k8slite.lab.journal.verdict import Cause, Check, Subject
 
 BASELINE_OPS_MIN: Final = 3

@@ -21,7 +21,7 @@ from k8slite.lab.journal import (
     PodEvent,
     Record,
 )
-from k8slite.lab.journal.records import ContainerExit
+from k8slite.lab.journal.cluster_records import ContainerExit
 from k8slite.lab.world import World
 
 __all__ = ["PodObserver", "containers_of"]
