@@ -8,9 +8,16 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate
 
 __all__ = [
-    "TEXT_TYPE", "Counter", "Gauge", "Histogram", "Metrics", "Series",
-    "format_family", "format_labels", "format_sample",
-]  # fmt: skip
+    "TEXT_TYPE",
+    "Counter",
+    "Gauge",
+    "Histogram",
+    "Metrics",
+    "Series",
+    "format_family",
+    "format_labels",
+    "format_sample",
+]
 
 TEXT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 Labels = tuple[str, ...]

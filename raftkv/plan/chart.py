@@ -86,7 +86,10 @@ def chart(assessments: Sequence[Assessment], best: Assessment | None) -> Html:
         parts += [tag("text", text, x=LEFT - 8, y=y + 4, text_anchor="end")]
     ordered = sorted(assessments, key=lambda each: -each.downtime)
     heights = [round(base - up.share(each.downtime) * height) for each in ordered]
-    labels = [f"{each.placement}{' (recommended)' * (each is best)}" for each in ordered]
+    labels = [
+        f"{each.placement} (recommended)" if each is best else str(each.placement)
+        for each in ordered
+    ]
     lines = spread_out(heights, LINE, base)
     for each, label, y, line in zip(ordered, labels, heights, lines, strict=True):
         x = round(LEFT + across.share(each.commit) * WIDTH)
@@ -95,7 +98,11 @@ def chart(assessments: Sequence[Assessment], best: Assessment | None) -> Html:
             tag("circle", tag("title", label), cx=x, cy=y, r=5),
             tag("text", label, x=right + GAP, y=line + 4),
         )
-        classes = f"point{' pass' * (each is best)}{' fragile' * bool(each.fatal_sites)}"
+        classes = "point"
+        if each is best:
+            classes += " pass"
+        if each.fatal_sites:
+            classes += " fragile"
         parts.append(tag("g", point, class_=classes))
     width = round(right + GAP + CHARACTER * max(map(len, labels)))
     words = "The time of a write against the downtime of each candidate"

@@ -12,9 +12,18 @@ import attrs
 from raftkv.bench.sites.placement import Member, Placement
 
 __all__ = [
-    "Conditions", "Latency", "best_site", "can_be_led", "downtime", "heartbeat", "is_in_time",
-    "keeps_leader", "latency", "outage", "survivors",
-]  # fmt: skip
+    "Conditions",
+    "Latency",
+    "best_site",
+    "can_be_led",
+    "downtime",
+    "heartbeat",
+    "is_in_time",
+    "keeps_leader",
+    "latency",
+    "outage",
+    "survivors",
+]
 
 YEAR: Final = 365.25 * 86_400
 ELECTION_TICKS: Final = 10
@@ -65,7 +74,9 @@ def latency(
     waits for that sync.
     """
     between, last = placement.round_trips.between, placement.quorum - 1
-    trips = {voter: between(leader.site, voter.site) * (voter != leader) for voter in voters}
+    trips = {
+        voter: 0.0 if voter == leader else between(leader.site, voter.site) for voter in voters
+    }
     stored = sorted(trip + voter.slow_seconds for voter, trip in trips.items())
     there_and_back = between(client, leader.site)
     commit = max(there_and_back + stored[last], leader.slow_seconds) + conditions.sync_seconds

@@ -56,8 +56,9 @@ def _recommendation(assessments: Sequence[Assessment]) -> str:
         if fatal
         else "it survives the loss of any site"
     )
+    noun = "members" if size > 1 else "member"
     return (
-        f"Run {size} member{'s' * (size > 1)} as {best.placement}, with the leader in "
+        f"Run {size} {noun} as {best.placement}, with the leader in "
         f"{best.leader}: a write takes {_time(best.commit)}, {survives}, and it is down for about "
         f"{_time(best.downtime)} a year."
     )
@@ -117,7 +118,9 @@ def _overview(assessments: Sequence[Assessment]) -> Table:
 
 
 def _latencies(routes: Sequence[Route]) -> Table:
-    sources = ["formula", "simulated", *["measured"] * any(route.measured for route in routes)]
+    sources = ["formula", "simulated"]
+    if any(route.measured for route in routes):
+        sources.append("measured")
     columns = [(kind, source) for kind in ("commit", "read") for source in sources]
     headings = [
         f"{'Write' if kind == 'commit' else 'Read'}: formula" if source == "formula" else source

@@ -286,10 +286,13 @@ class Http2Server:
         del self._windows[stream]
         pack = HEAD.pack
         self._output += (
-            pack(len(headers) << 8 | HEADERS, END_HEADERS, stream), headers,
-            pack(size << 8 | DATA, 0, stream), data,
-            pack(len(trailers) << 8 | HEADERS, END_HEADERS | END_STREAM, stream), trailers,
-        )  # fmt: skip
+            pack(len(headers) << 8 | HEADERS, END_HEADERS, stream),
+            headers,
+            pack(size << 8 | DATA, 0, stream),
+            data,
+            pack(len(trailers) << 8 | HEADERS, END_HEADERS | END_STREAM, stream),
+            trailers,
+        )
         self.unsent += 3 * HEAD.size + len(headers) + size + len(trailers)
         return True
 

@@ -68,9 +68,22 @@ class Call:
     """
 
     __slots__ = (
-        "answered", "budget", "buffer", "charged", "connection", "deadline", "ended", "held_back",
-        "id", "lock", "method", "news", "requests", "require_leader", "scope",
-    )  # fmt: skip
+        "answered",
+        "budget",
+        "buffer",
+        "charged",
+        "connection",
+        "deadline",
+        "ended",
+        "held_back",
+        "id",
+        "lock",
+        "method",
+        "news",
+        "requests",
+        "require_leader",
+        "scope",
+    )
 
     def __init__(
         self,

@@ -11,6 +11,18 @@ from raftkv.base.page.markup import Child, Html, clean_text, tag
 from raftkv.base.page.shell import is_page, page
 
 __all__ = [
-    "Child", "Html", "badge", "banner", "clean_text", "code", "command", "diff", "facts",
-    "is_page", "page", "section", "table", "tag",
-]  # fmt: skip
+    "Child",
+    "Html",
+    "badge",
+    "banner",
+    "clean_text",
+    "code",
+    "command",
+    "diff",
+    "facts",
+    "is_page",
+    "page",
+    "section",
+    "table",
+    "tag",
+]

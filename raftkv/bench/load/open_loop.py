@@ -82,4 +82,5 @@ class Schedule:
         lane.free += answered
         dues = [lane.in_flight.pop(client) for client in answered]
         self.latencies += [now - due for due in dues if due >= self._begin]
-        self.answered_in_time += len(answered) * (self._begin <= now < self._end)
+        if self._begin <= now < self._end:
+            self.answered_in_time += len(answered)

@@ -98,7 +98,8 @@ def _series(
 
 
 def _cluster(row: Row) -> str:
-    return row.get("placement") or f"{row['members']} member{'s' * (row['members'] > 1)}"
+    noun = "members" if row["members"] > 1 else "member"
+    return row.get("placement") or f"{row['members']} {noun}"
 
 
 def _clients(row: Row) -> str:

@@ -52,10 +52,15 @@ def test_puts_are_held_against_those_of_etcd(monkeypatch: pytest.MonkeyPatch) ->
     async def measure(grid: Grid) -> dict[str, Any]:
         cells = [(s, m, c) for m in grid.sizes for c in grid.clients for s in grid.stores]
         rows = [
-            {"store": s, "members": m, "clients": c, "per_second": rates[s, m] * c,
-             "p50_ms": 10 / rates[s, m]}
+            {
+                "store": s,
+                "members": m,
+                "clients": c,
+                "per_second": rates[s, m] * c,
+                "p50_ms": 10 / rates[s, m],
+            }
             for s, m, c in cells
-        ]  # fmt: skip
+        ]
         return {"results": rows}
 
     monkeypatch.setattr(targets.quorum, "measure", measure)
