@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from operator import itemgetter
 from typing import Final
 
+from k8slite.lab.checkers.crashes import STOP_SIGNALS, log_of
+from k8slite.lab.checkers.fatal_errors import fatal_lines
 from k8slite.lab.journal import Journal, LogLine, PodEvent
 from k8slite.lab.journal.cluster_records import ContainerExit
 from k8slite.lab.journal.verdict import Subject
@@ -18,8 +20,6 @@ LAST_LINES: Final = 8
 """How many of a crashed program's last lines are shown, whatever they say."""
 SECONDS_BEFORE: Final = 10.0
 SECONDS_AFTER: Final = 2.0
-STOP_SIGNALS: Final = (137, 143)
-"""The exit codes after SIGKILL and SIGTERM."""
 ENDING_FAULTS: Final = ("kill", "restart", "power-loss", "lose-disk", "corrupt", "prepare-disks")
 ALARM: Final = re.compile(r"(?i)^(?!\s).*(panic:|\bfatal\b|error\b|exception\b|critical|assert)")
 """A line that may say why a program dies, above a stack trace or the messages of its shutdown."""
@@ -47,6 +47,8 @@ def _crashes(journal: Journal) -> list[ContainerExit]:
 
     def was_ended(exit_: ContainerExit) -> bool:
         is_stop = exit_.code in (0, *STOP_SIGNALS) and exit_.reason != "OOMKilled"
+        if is_stop and not any(exit_.logged):
+            return True
         ending = (span for span in journal.faults if span.fault.kind in ENDING_FAULTS)
         # The API tells the time of an exit only to the second.
         return is_stop and any(span.start - 1 <= exit_.t <= span.end + 1 for span in ending)
@@ -56,13 +58,10 @@ def _crashes(journal: Journal) -> list[ContainerExit]:
 
 
 def _last_words(journal: Journal, exit_: ContainerExit) -> list[LogLine]:
-    source, (first, last) = f"{exit_.pod}/{exit_.container}", exit_.logged
-    lines = [
-        each
-        for each in journal.of(LogLine)
-        if each.source == source and first <= round(each.t, 6) <= last and each.text.strip()
-    ]
-    alarms = [line for line in lines[:-LAST_LINES] if ALARM.search(line.text)]
+    lines = log_of(journal, exit_)
+    earlier = lines[:-LAST_LINES]
+    fatal = [lines[at] for at in fatal_lines([each.text for each in lines]) if at < len(earlier)]
+    alarms = [line for line in earlier if ALARM.search(line.text) and line not in fatal] + fatal
     end = f"the container {exit_.container} exited with code {exit_.code} ({exit_.reason})"
     room = LINES - LAST_LINES - 1
     return [*alarms[-room:], *lines[-LAST_LINES:], LogLine(exit_.t, exit_.pod, end)]

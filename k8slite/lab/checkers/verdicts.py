@@ -13,6 +13,7 @@ from k8slite.lab.base.table import extended
 from k8slite.lab.base.user_code import error_text, place_of
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.conditions.condition import Condition
+from k8slite.lab.checkers.crashes import crashes
 from k8slite.lab.checkers.findings import Findings
 from k8slite.lab.checkers.histories.history import HistoryChecker
 from k8slite.lab.checkers.limits.limit import Outage
@@ -20,6 +21,7 @@ from k8slite.lab.checkers.log_excerpts import log_excerpt
 from k8slite.lab.checkers.operators.oracles import Oracles
 from k8slite.lab.checkers.run.baseline import Baseline
 from k8slite.lab.checkers.run.completion import Completion
+from k8slite.lab.checkers.run.faults import unless_injector_failed
 from k8slite.lab.checkers.starvation import unless_starved
 from k8slite.lab.checkers.table import CHECKERS, always_applied, expect_entry, history_checkers
 from k8slite.lab.journal import AppState, ClientStarted, Journal, LoadStarted
@@ -51,6 +53,7 @@ def _judge(journal: Journal) -> Verdict:
     saw_data, caveats = False, []
     for checker in checkers:
         made = [unless_starved(check, journal) for check in _checks_of(checker, journal)]
+        made = [unless_injector_failed(check, checker, journal) for check in made]
         if doubt and not checker.safety:
             made = [_doubted(check, doubt, cause) for check in made]
         if not began and not isinstance(checker, Completion | Baseline):
@@ -70,7 +73,19 @@ def _judge(journal: Journal) -> Verdict:
     checks = [_in_context(journal, check) for check in _named_apart(checks)]
     caveats += _unchecked(journal, saw_data) if run.always and began else ()
     facts = (journal.duration, run.world, run.seed, run.command)
-    return Verdict(run.name, checks, journal.derived(failovers), *facts, caveats)
+    verdict = Verdict(run.name, checks, journal.derived(failovers), *facts, caveats)
+    return _with_crash(verdict, journal)
+
+
+def _with_crash(verdict: Verdict, journal: Journal) -> Verdict:
+    """Let the headline tell of a pod that cannot start, also if another check failed first."""
+    check = verdict.decisive
+    if check is None or check.result is not Result.FAIL or check.cause is Cause.BROKEN:
+        return verdict
+    if not any(each.cause is Cause.BROKEN for each in verdict.checks):
+        return verdict
+    told = [each.text for each in journal.derived(crashes)[:1]]
+    return evolve(verdict, caveats=[*told, *verdict.caveats])
 
 
 def _unchecked(journal: Journal, saw_data: bool) -> Iterator[str]:

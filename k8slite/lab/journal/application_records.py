@@ -42,3 +42,14 @@ class HistoryDoubted(NamedTuple):
     """Whether they cannot show that it fails either."""
     cause: str = ""
     """The value of a `Cause`, such as `unread`."""
+
+
+class LastError(NamedTuple):
+    """When a load ended, the latest operation of some kind through this pod had failed."""
+
+    t: float
+    load: str
+    pod: str
+    error: str
+    routine: bool = False
+    """Whether clients got this error before any fault too, as they may from a follower."""

@@ -6,7 +6,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Literal, NamedTuple
+from typing import Final, Literal, NamedTuple
+
+TERMINATED: Final = "Terminated"
+"""The reason of a `PodEvent` whose text is the termination message of a container."""
 
 
 class Member(NamedTuple):
@@ -41,7 +44,7 @@ class PodEvent(NamedTuple):
     pod: str
     """The pod, as NAMESPACE/NAME."""
     reason: str
-    """`Restarted`, or the reason of the Event."""
+    """`Restarted`, `Terminated`, or the reason of the Event."""
     text: str
     warning: bool = False
 

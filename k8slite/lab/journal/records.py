@@ -12,7 +12,12 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final, Literal, NamedTuple
 
-from k8slite.lab.journal.application_records import AppState, ClientStarted, HistoryDoubted
+from k8slite.lab.journal.application_records import (
+    AppState,
+    ClientStarted,
+    HistoryDoubted,
+    LastError,
+)
 from k8slite.lab.journal.cluster_records import (
     ContainerExit,
     Health,
@@ -43,6 +48,8 @@ VERSION: Final = 1
 NOTHING: Final[Mapping[str, Any]] = MappingProxyType({})
 NOT_SENT: Final = "not sent in time, as earlier requests were still waiting"
 """The error of an `Op` whose turn never came, because no request succeeded in all that time."""
+INJECTOR_TROUBLE: Final = "the injector for pods "
+"""The words that mark the text of a `FaultEvidence` if the injector itself has failed."""
 
 
 # The run
@@ -372,6 +379,7 @@ Record = (
     | Call
     | ClientStarted
     | HistoryDoubted
+    | LastError
     | AppState
     | Unsent
     | Listing

@@ -84,6 +84,8 @@ class Cause(StrEnum):
     """The final state could not be read."""
     STILL_ARRIVING = "stillArriving"
     """Data may still have been on its way when the wait for it ended."""
+    INJECTOR = "injector"
+    """k8slite's own injector failed, and may have left pods down or a fault in place."""
 
 
 GRAVEST_FIRST: Final = (Result.FAIL, Result.ERROR, Result.INCONCLUSIVE, Result.PASS)

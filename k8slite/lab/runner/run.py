@@ -128,9 +128,10 @@ async def _experiment(
             async with nemesis.in_charge():
                 await run_steps(steps, world, journal, nemesis, objects, directory, observers.apps)
             journal.write(Phase(journal.now(), "recovery"))
-            await observers.recover(scenario.recovery_timeout)
+            await observers.recover(scenario.recovery_timeout, loads.recorded_until)
             # The load has already shown what is normal while the pods proved to stay ready.
             await trio.sleep(max(0.0, MARGIN_SECONDS - (observers.calm_seconds if apps else 0.0)))
+            await observers.confirm_recovery()
             await loads.finish()
 
 

@@ -37,12 +37,14 @@ RETRY_SECONDS: Final = 0.2
 class _Running:
     load: Workload
     client: LoadClient
+    sender: Sender | None = None
     schedule: trio.CancelScope = attrs.field(factory=trio.CancelScope)
     ended: trio.Event = attrs.field(factory=trio.Event)
 
     async def run(self, journal: JournalWriter) -> None:
         with blamed(f"the load {self.load.name}", type(self.client)):
-            await Sender(self.load, self.client, journal).run(self.schedule)
+            self.sender = Sender(self.load, self.client, journal)
+            await self.sender.run(self.schedule)
         self.ended.set()
 
     async def observe(self) -> None:
@@ -77,6 +79,11 @@ class Loads:
 
     _running: Sequence[_Running]
     _journal: JournalWriter
+
+    def recorded_until(self, load: str) -> float:
+        """All requests of a load that were due before this time have their records."""
+        sender = next(each.sender for each in self._running if each.load.name == load)
+        return sender.recorded_until if sender else 0.0
 
     async def before_fault(self) -> None:
         """Let each load make the state that the next fault should meet, such as a held lock."""

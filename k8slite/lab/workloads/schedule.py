@@ -74,6 +74,13 @@ class Sender:
         share = max(1, math.ceil(load.concurrency / client.processes))
         self._timeout = math.inf if client.keeps_time else load.timeout
         self._queues = [_Queue(trio.Semaphore(share)) for _ in range(client.processes)]
+        self._unanswered: dict[int, float] = {}
+        """When each request was due that has no record yet, the oldest first."""
+
+    @property
+    def recorded_until(self) -> float:
+        """All requests that were due before this time have their records."""
+        return next(iter(self._unanswered.values()), math.inf)
 
     async def run(self, until: trio.CancelScope) -> None:
         """Send until the scope is cancelled, and wait for the requests under way."""
@@ -84,6 +91,7 @@ class Sender:
                     if offset != last:
                         await trio.sleep_until(self._journal.origin + start + offset)
                         last = offset
+                    self._unanswered[number] = start + offset
                     nursery.start_soon(self._send, number, start + offset)
 
     async def _send(self, number: int, due: float) -> None:
@@ -105,6 +113,7 @@ class Sender:
             count = load.concurrency or len(self._queues)
             reason = f"{count} requests were under way; raise its `concurrency`"
             journal.write(Unsent(due, journal.now(), load.name, reason, cause=""))
+        self._unanswered.pop(number, None)
 
     def _generate(self, blank: Op, number: int) -> Op:
         return _checked(self._client.generate(blank, number), "generate")

@@ -7,10 +7,11 @@ from collections.abc import Iterator, Sequence
 from attrs import evolve
 
 from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.checkers.crashes import crash_in_app
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.journal import AppState, Journal
 from k8slite.lab.journal.leaders import states_of, successions, time_with
-from k8slite.lab.journal.verdict import Check, Measurement, Violation, seconds
+from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
 
 
 class ApplicationLeader(Checker):
@@ -49,4 +50,7 @@ class ApplicationLeader(Checker):
             return self.conclude("", (), measured, f"{last.app} was not seen to have one leader")
         how = f"{names} lead {last.app} at once" if names else f"{last.app} has no leader"
         text = f"{how}, {seconds(journal.duration - healed)} after healing"
-        return self.conclude("", [Violation(last.t, text)], measured)
+        cause = None
+        if not names and (crash := crash_in_app(journal, last.app)):
+            text, cause = f"{text}; {crash.text}", Cause.BROKEN
+        return self.conclude("", [Violation(last.t, text, cause=cause)], measured)

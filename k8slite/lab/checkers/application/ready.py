@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import Final
 
 from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.checkers.crashes import Crash, crashes
 from k8slite.lab.journal import Journal, WorkloadState
 from k8slite.lab.journal.causes import cause_of
-from k8slite.lab.journal.verdict import Check, Measurement, Violation, seconds
+from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
 
 HINT: Final = "If that is intended, expect it: by an `object`, or `outage: {window: after}`."
 
@@ -38,10 +40,22 @@ class ApplicationReady(Checker):
             how = "is not ready" if last.state == "unready" else "does not stay ready"
             first, latest = (bad or history)[0], (bad or history)[-1]
             text = f"{name} {how} {waited} after healing: {latest.problem}"
-            found.append(Violation(first.t, text, [HINT], cause=cause_of(latest)))
+            cause = cause_of(latest)
+            if crash := _crash_of(journal, name):
+                text, cause = f"{text}; {crash.text}", Cause.BROKEN
+            found.append(Violation(first.t, text, [HINT], cause=cause))
         if histories:
             ready = sum(history[-1].state == "ready" for history in histories.values())
             measured = [Measurement("ready", ready, limit=len(histories), at_least=True)]
             yield self.conclude(
                 "the workloads are ready again after healing", found, measured, doubt
             )
+
+
+def _crash_of(journal: Journal, workload: str) -> Crash | None:
+    """The crash of a pod that is named after a workload, such as `deployment/web in shop`."""
+    label, _, namespace = workload.partition(" in ")
+    kind, _, name = label.partition("/")
+    suffix = {"pod": "", "statefulset": r"-\d+", "deployment": r"-\w+-\w{5}"}.get(kind, "-.+")
+    pattern = re.escape(f"{namespace or 'default'}/{name}") + suffix
+    return next((e for e in journal.derived(crashes) if re.fullmatch(pattern, e.pod)), None)

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import math
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final
 
 from attrs import evolve
 
 from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.checkers.crashes import crash_in_app, crashes
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.loads import Scope, errors_text, load_subject, loads_named, op_text
-from k8slite.lab.journal import Health, Journal, LoadStarted, Op
-from k8slite.lab.journal.verdict import Check, Measurement, Result, Violation
+from k8slite.lab.journal import AppState, Health, Journal, LoadEnded, LoadStarted, Op
+from k8slite.lab.journal.application_records import LastError
+from k8slite.lab.journal.records import NOT_SENT
+from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Subject, Violation
 
 STREAK_MAX: Final = 10
 STREAK_SECONDS: Final = 3.0
@@ -22,9 +27,20 @@ def streak_of(rate: float) -> int:
     return max(1, min(STREAK_MAX, int(rate * STREAK_SECONDS)))
 
 
-def _works(succeeded: Sequence[bool], streak: int) -> bool:
-    """Whether enough requests succeeded in a row, and the last ones did not all fail."""
-    return bytes([True] * streak) in bytes(succeeded) and any(succeeded[-streak:])
+def has_recovered(ops: Sequence[Op], rate: float, recorded_until: float = math.inf) -> bool:
+    """Whether enough requests succeeded in a row, and the last ones did not all fail.
+
+    The runner asks this when to stop, and the check asks it for the verdict. `ops` are those after
+    healing, in order. From `recorded_until` on, a failure among them may still lack its record.
+    """
+    needed, streak = streak_of(rate), 0
+    for op in ops:
+        if op.t >= recorded_until:
+            break
+        streak = streak + 1 if op.outcome == "ok" else 0
+        if streak == needed:
+            return any(each.outcome == "ok" for each in ops[-needed:])
+    return False
 
 
 class Serving(Checker):
@@ -59,17 +75,64 @@ class Serving(Checker):
             )
         good = [op.outcome == "ok" for op in after]
         # Journals of earlier releases end soon after the first success.
-        if _works(good, streak_of(load.rate)) or (good[-1] and good == sorted(good)):
+        if has_recovered(after, load.rate) or (good[-1] and good == sorted(good)):
             return self.conclude(f"{load.load} succeeds again after healing", (), measured)
         failed = [op for op in after if op.outcome != "ok"]
         first = ops.index(failed[0])
         while first and ops[first - 1].outcome != "ok":  # the outage may be older than the healing
             first -= 1
         count = f"{len(failed):,} of {len(after):,} requests"
-        text = f"{count} failed after healing: {failed[-1].error or failed[-1].outcome}"
-        violation = Violation(ops[first].end, text, [op_text(ops[first])])
+        explanation, cause = _explanation(journal, load, failed)
+        text = f"{count} failed after healing: {explanation}"
+        if cause is None and _failed_after_stop(journal, load, after):
+            doubt = f"it had recovered, but its very last requests failed: {explanation}"
+            return self.conclude("", (), measured, doubt)
+        violation = Violation(ops[first].end, text, [op_text(ops[first])], cause=cause)
         check = self.conclude("", [violation], measured)
         if not journal.completed or any(each.problems for each in journal.of(Health)[-1:]):
             why = f"{text}; but the cluster itself had not recovered"
-            return evolve(check, result=Result.INCONCLUSIVE, text=why, violation=None)
+            return evolve(check, result=Result.INCONCLUSIVE, text=why, violation=None, cause=None)
         return check
+
+
+def _failed_after_stop(journal: Journal, load: LoadStarted, ops: Sequence[Op]) -> bool:
+    """Whether the load had recovered when it was stopped, so that it got no time to do so again."""
+    stopped = next((each.t for each in journal.of(LoadEnded) if each.load == load.load), math.inf)
+    oldest = min((op.t for op in ops if op.end > stopped), default=math.inf)
+    return has_recovered([op for op in ops if op.end <= stopped], load.rate, oldest)
+
+
+def _explanation(
+    journal: Journal, load: LoadStarted, failed: Sequence[Op]
+) -> tuple[str, Cause | None]:
+    """The error that best explains why a load has not recovered, and its cause."""
+    if crash := crash_in_app(journal, load.app):
+        return crash.text, Cause.BROKEN
+    error = _error_of_pod(journal, load) or _prevailing_error(failed)
+    if not load.app and load_subject(journal, load.load) is Subject.APPLICATION:
+        # It is not known which pods serve this load, so its own error is told as well.
+        for crash in journal.derived(crashes):
+            if crash.pod in journal.hit_pods:
+                return f"{error}; {crash.text}", Cause.BROKEN
+    return error, None
+
+
+def _error_of_pod(journal: Journal, load: LoadStarted) -> str:
+    """The leader's error, or else one that is not the routine refusal of followers, or else ""."""
+    healed = journal.phase("recovery") or 0.0
+    errors = [each for each in journal.of(LastError) if each.load == load.load and each.t >= healed]
+    states = [each for each in journal.of(AppState) if each.app == load.app]
+    for each in reversed(errors):
+        if states and each.pod in states[-1].leaders:
+            return f"{each.error} (at the leader {each.pod.partition('/')[2]})"
+    for each in reversed(errors):
+        if not each.routine:
+            return f"{each.error} (at {each.pod.partition('/')[2]})"
+    return ""
+
+
+def _prevailing_error(failed: Sequence[Op]) -> str:
+    """The most frequent of the last errors. A full queue of the runner only follows from them."""
+    sent = [op for op in failed if op.error != NOT_SENT] or failed
+    errors = Counter(op.error or op.outcome for op in reversed(sent[-STREAK_MAX:]))
+    return errors.most_common(1)[0][0]

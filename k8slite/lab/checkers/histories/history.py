@@ -13,6 +13,7 @@ import attrs
 
 from k8slite.grammar.fields import record
 from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.checkers.crashes import crash_in_app
 from k8slite.lab.checkers.histories.circumstances import in_context, pod_name, pods_by_process
 from k8slite.lab.journal import Call, HistoryDoubted, Journal, LoadStarted
 from k8slite.lab.journal.verdict import Cause, Check, Mark, Measurement, Result, Violation
@@ -106,7 +107,12 @@ class HistoryChecker(Checker):
             if calls or load.app or load.load not in journal.ops:
                 calls.sort(key=attrgetter("invoked"))
                 checker = self.for_load(journal, load)
-                yield attrs.evolve(checker._check_load(journal, load, calls), name=load.load)
+                check = checker._check_load(journal, load, calls)
+                is_unread = check.cause is Cause.UNREAD and journal.complete
+                if is_unread and (crash := crash_in_app(journal, load.app)):
+                    text = f"the final state of {load.app} cannot be read, and {crash.text}"
+                    check = attrs.evolve(check, text=text)
+                yield attrs.evolve(check, name=load.load)
 
     def for_load(self, journal: Journal, load: LoadStarted) -> Self:
         """This checker with the options that the journal has for one load."""

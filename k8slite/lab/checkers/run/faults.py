@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from attrs import evolve
+
 from k8slite.lab.checkers.checker import Checker
-from k8slite.lab.journal import Journal
-from k8slite.lab.journal.verdict import Cause, Check, Measurement, Subject
+from k8slite.lab.journal import FaultEvidence, Journal
+from k8slite.lab.journal.records import INJECTOR_TROUBLE
+from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Subject
 
 
 class FaultsTookEffect(Checker):
@@ -24,4 +27,26 @@ class FaultsTookEffect(Checker):
         shown = Measurement(
             "with evidence", len(faults) - len(idle), limit=len(faults), at_least=True
         )
+        if trouble := _injector_trouble(journal):
+            return self.conclude("", (), [shown], trouble, cause=Cause.INJECTOR)
         return self.conclude("each fault took effect", (), [shown], doubt, cause=Cause.UNTESTED)
+
+
+def unless_injector_failed(check: Check, checker: Checker, journal: Journal) -> Check:
+    """The check, made inconclusive if a pod that the injector has left down can explain it."""
+    if check.result is not Result.FAIL or not (trouble := _injector_trouble(journal)):
+        return check
+    needs_healing = check.subject is Subject.RUN or check.cause is Cause.DIVERGED
+    if checker.safety and not needs_healing:
+        return check
+    text = f"{check.text}; but {trouble}"
+    return evolve(
+        check, result=Result.INCONCLUSIVE, text=text, violation=None, cause=Cause.INJECTOR
+    )
+
+
+def _injector_trouble(journal: Journal) -> str:
+    for each in journal.of(FaultEvidence):
+        if INJECTOR_TROUBLE in each.text:
+            return f"k8slite itself failed at {each.t:.2f}s: {each.text}"
+    return ""

@@ -5,7 +5,8 @@ from __future__ import annotations
 import contextlib
 import math
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from bisect import insort
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from operator import itemgetter
 from typing import Final, Literal, NamedTuple
 
@@ -18,7 +19,7 @@ from k8slite.api.selectors import from_object, parse_labels
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.checkers import Checker
-from k8slite.lab.checkers.application.serving import streak_of
+from k8slite.lab.checkers.application.serving import has_recovered
 from k8slite.lab.checkers.conditions.object_state import ObjectState, state_of
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.journal import (
@@ -94,17 +95,19 @@ class ApplicationObserver:
         self._steady_at = math.inf
         """When the first of the workloads that are settling will have stayed ready long enough."""
         self._rates: dict[str, float] = {}
-        self._has_worked: set[str] = set()
-        self._latest: dict[str, list[Op]] = {}
-        """By load, its latest requests after healing."""
+        self._last_success: dict[str, float] = {}
+        self._after_healing: dict[str, list[Op]] = {}
+        """By load, the requests after healing, in the order in which they were due."""
+        self._deadlines: dict[str, float] = {}
+        self.recorded_until: Callable[[str], float] = lambda load: math.inf
+        """When the oldest unanswered request of a load was due."""
 
     def saw_record(self, record: Record) -> None:
         if type(record) is Op:
             if record.outcome == "ok":
-                self._has_worked.add(record.load)
+                self._last_success[record.load] = record.end
             if record.t >= self._recovering and record.load in self._rates:
-                latest = sorted([*self._latest.get(record.load, ()), record], key=itemgetter(0))
-                self._latest[record.load] = latest[-streak_of(self._rates[record.load]) :]
+                insort(self._after_healing.setdefault(record.load, []), record, key=itemgetter(0))
         elif type(record) is LoadStarted:
             if not any(each.load in ("", record.load, record.kind) for each in self._outages):
                 self._rates[record.load] = record.rate
@@ -173,12 +176,29 @@ class ApplicationObserver:
     async def wait_for_loads(self, seconds: float, patience: float) -> None:
         """Wait until each load succeeds. One that never did is only given `patience`."""
         began = trio.current_time()
-        for load, rate in self._rates.items():
-            limit = max(seconds, patience) if load in self._has_worked else patience
-            with trio.move_on_at(began + limit):
-                while not _is_streak(self._latest.get(load, ()), rate):
-                    await trio.sleep(POLL_SECONDS / 5)
+        for load in self._rates:
+            limit = max(seconds, patience) if load in self._last_success else patience
+            self._deadlines[load] = began + limit
+        while any(self._is_awaited(load, self._recovering) for load in self._deadlines):
+            await trio.sleep(POLL_SECONDS / 5)
         self.served_since = self._journal.now()
+
+    async def confirm_loads(self) -> bool:
+        """After `wait_for_loads`: wait for those that have relapsed. Returns whether any had."""
+        since, has_relapsed = self._journal.now() - POLL_SECONDS, False
+        while any(self._is_awaited(load, since) for load in self._deadlines):
+            has_relapsed = True
+            await trio.sleep(POLL_SECONDS / 5)
+        return has_relapsed
+
+    def _is_awaited(self, load: str, since: float) -> bool:
+        """Whether a load has time left, and has not recovered or has been stalled `since` then."""
+        if trio.current_time() >= self._deadlines[load]:
+            return False
+        oldest = self.recorded_until(load)
+        is_stalled = oldest < since and self._last_success.get(load, 0.0) < since
+        ops = self._after_healing.get(load, ())
+        return is_stalled or not has_recovered(ops, self._rates[load], oldest)
 
     async def wait_for_workloads(self, seconds: float) -> None:
         """Wait until all workloads are ready, and have stayed so for a while."""
@@ -234,7 +254,7 @@ class ApplicationObserver:
             reason, text = waiting[0] if waiting else ("", "")
             return "unready", problem + text, Cause.BROKEN.value if reason in BROKEN else ""
         changes = [self._pods.changed.get(meta.key(pod), 0.0) for pod in pods]
-        disturbed = max([0.0, *changes, self._healed * self._was_hit(workload)])
+        disturbed = max([*changes, self._healed if self._was_hit(workload) else 0.0])
         needed = max([STEADY_SECONDS, *(2 * life for life in self._crash_lives(pods))])
         steady_at = disturbed + min(needed, STEADY_SECONDS_MAX)
         if disturbed > self._begun and self._journal.now() < steady_at:
@@ -287,14 +307,6 @@ def _is_about_readiness(entry: ObjectState) -> bool:
     return entry.equals is not None and bool(
         re.search("(?i)ready|available|phase|state", entry.path)
     )
-
-
-def _is_streak(latest: Sequence[Op], rate: float) -> bool:
-    """Whether enough requests succeeded, without one between them that is still unanswered."""
-    count = streak_of(rate)
-    if len(latest) < count or not all(op.outcome == "ok" for op in latest):
-        return False
-    return any(op.held for op in latest) or (latest[-1].t - latest[0].t) * rate < count - 0.5
 
 
 def _waiting(pod: Obj) -> Iterator[tuple[str, str]]:

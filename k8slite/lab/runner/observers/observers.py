@@ -157,9 +157,16 @@ class Observers:
                 await trio.sleep(stretched(STATUS_SECONDS))
         raise WorldError(f"the workloads cannot be listed before the first step: {cause}")
 
-    async def recover(self, seconds: float = 120.0) -> None:
-        """After healing: wait so long for the cluster's health, and again for the application."""
+    async def recover(
+        self, seconds: float = 120.0, recorded_until: Callable[[str], float] | None = None
+    ) -> None:
+        """After healing: wait so long for the cluster's health, and again for the application.
+
+        `recorded_until` is the method of `Loads`.
+        """
         self._recovering = self._journal.now()
+        if recorded_until is not None:
+            self._application.recorded_until = recorded_until
         self._application.healed()
         await self._sample(again=True)
         with trio.move_on_after(seconds):
@@ -179,6 +186,11 @@ class Observers:
             while self._components.problems:  # it has relapsed
                 await self.healthy()
         await self._pods.finish()
+
+    async def confirm_recovery(self) -> None:
+        """Just before the loads stop: give one that fails again the rest of its time to recover."""
+        if await self._application.confirm_loads():
+            await self._pods.finish()  # their logs may tell why
 
     @property
     def calm_seconds(self) -> float:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 from collections.abc import Iterator
 from typing import Final
 
@@ -13,6 +14,7 @@ from k8slite.api.kinds import KIND, PODS
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client, with_query
 from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.lab.checkers.fatal_errors import fatal_lines
 from k8slite.lab.journal import (
     FaultEvidence,
     FaultStarted,
@@ -21,7 +23,7 @@ from k8slite.lab.journal import (
     PodEvent,
     Record,
 )
-from k8slite.lab.journal.cluster_records import ContainerExit
+from k8slite.lab.journal.cluster_records import TERMINATED, ContainerExit
 from k8slite.lab.world import World
 
 __all__ = ["PodObserver", "containers_of"]
@@ -29,6 +31,8 @@ __all__ = ["PodObserver", "containers_of"]
 PODS_MAX: Final = 30
 """The most pods whose logs are read, since reading them is load on the cluster."""
 TAIL_LINES: Final = 200
+CRASH_LINES: Final = 5000
+"""How far back the error of a program is looked for, since long stack traces may follow it."""
 TEXT_MAX: Final = 500
 READ_SECONDS: Final = 3.0
 ROUND_SECONDS: Final = 1.0
@@ -57,8 +61,10 @@ class PodObserver:
         self._unread: dict[str, None] = {}
         self._lines: dict[str, dict[tuple[str, str], LogLine | None]] = {}
         """By pod, the lines that were read. Those that are in the journal are None."""
-        self._exits: set[tuple[str, str, float]] = set()
-        """The recorded exits, each by its pod, its container and the time of its last line."""
+        self._exits: dict[tuple[str, ...], float | None] = {}
+        """The recorded exits, by `_identity`, each with the time of its last line."""
+        self._events: set[tuple[str, int]] = set()
+        """The recorded Events, each by its uid and its count."""
 
     def time_of(self, timestamp: str) -> float:
         """The time in the journal for a timestamp of the cluster. Raises ValueError."""
@@ -125,6 +131,9 @@ class PodObserver:
         t = self.time_of(time) if time else -1.0
         if about.get("kind") == "Pod" and key in self._noted and t >= 0:
             count = event.get("count", 1)
+            if (meta.uid(event), count) in self._events:
+                return
+            self._events.add((meta.uid(event), count))
             text = event.get("message", "")[:TEXT_MAX]
             if count > 1:
                 text += f" ({count} times)"
@@ -136,35 +145,66 @@ class PodObserver:
         if key not in self.pods or self._world.kind == "simulation":  # its pods run no programs
             return
         for status in containers_of(self.pods[key]):
-            for before in (True, False) if previous and status.get("restartCount") else (False,):
-                query = {"container": status["name"], "tailLines": TAIL_LINES, "previous": before}
-                path = with_query(f"{PODS.path(*key.split('/'))}/log", query)
-                with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(READ_SECONDS):
-                    response = await self._client.raw("GET", f"{path}&timestamps=true")
-                    if response.status == 200:
-                        times = self._keep_lines(key, status["name"], response.body)
-                        ended = status.get("lastState" if before else "state", {}).get("terminated")
-                        if ended and times and key in self._noted:
-                            self._record_exit(key, status["name"], ended, times)
+            with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(2 * READ_SECONDS):
+                await self._read_container(key, status, previous=previous)
         if key in self._noted:
             self._record_lines(key)
 
-    def _record_exit(self, key: str, container: str, ended: Obj, times: list[float]) -> None:
-        """Record a container's exit once, from its state `terminated` and its lines' times."""
-        if (key, container, times[-1]) in self._exits:
+    async def _read_container(self, key: str, status: Obj, *, previous: bool) -> None:
+        """Read the logs of a container, and record the exits that its status tells of."""
+        name = status["name"]
+        states = (status.get(field, {}).get("terminated") for field in ("lastState", "state"))
+        exits = [each for each in states if each and _identity(key, name, each) not in self._exits]
+        if key not in self._noted:
+            exits = []
+        count = CRASH_LINES if exits else TAIL_LINES
+        # The container may restart at any moment. In this order, the log that ended is not missed.
+        bodies = [await self._read_log(key, name, count, previous=False)]
+        if exits or (previous and status.get("restartCount")):
+            bodies.insert(0, await self._read_log(key, name, count, previous=True))
+        if all(body is None for body in bodies):
+            return  # its kubelet may answer the next time
+        logs = [self._keep_lines(key, name, body or b"") for body in bodies]
+        for ended in exits:
+            # The log of a container that runs is not that of an exit.
+            candidates = logs[:1] if "running" in status.get("state", {}) else logs
+            self._record_exit(key, name, ended, [times for times in candidates if times])
+
+    async def _read_log(
+        self, key: str, container: str, count: int, *, previous: bool
+    ) -> bytes | None:
+        """The last lines of a log; None if it cannot be read."""
+        query: Obj = {"container": container, "tailLines": count, "previous": previous}
+        path = with_query(f"{PODS.path(*key.split('/'))}/log", query)
+        response = await self._client.raw("GET", f"{path}&timestamps=true")
+        return response.body if response.status == 200 else None
+
+    def _record_exit(self, key: str, container: str, ended: Obj, logs: list[list[float]]) -> None:
+        """Record an exit once, from its state `terminated` and the log that fits its lifetime."""
+        identity = _identity(key, container, ended)
+        if identity in self._exits:
             return
-        self._exits.add((key, container, times[-1]))
-        finished = self.time_of(ended["finishedAt"]) if ended.get("finishedAt") else 0.0
-        t = min(max(finished, times[-1]), self._journal.now())
-        how = (ended.get("exitCode", 0), ended.get("reason", ""))
-        logged = (round(times[0], 6), round(times[-1], 6))  # as the journal rounds a line's time
-        if t >= 0:
-            self._journal.write(ContainerExit(t, key, container, *how, logged))
+        started = self.time_of(ended["startedAt"]) if ended.get("startedAt") else -math.inf
+        now = self._journal.now()
+        finished = self.time_of(ended["finishedAt"]) if ended.get("finishedAt") else now
+        # The API tells these times only to the second, and a line may be stamped a little late.
+        fitting = (each for each in logs if started - 1 <= each[0] and each[-1] < finished + 2)
+        times = next((each for each in fitting if each[-1] not in self._exits.values()), None)
+        self._exits[identity] = times[-1] if times else None
+        t = min(max(finished, times[-1]) if times else finished, now)
+        if t < 0:
+            return
+        record = ContainerExit(t, key, container, ended.get("exitCode", 0), ended.get("reason", ""))
+        if times:  # rounded as the journal rounds the time of a line
+            record = record._replace(logged=(round(times[0], 6), round(times[-1], 6)))
+        self._journal.write(record)
+        if record.code and ended.get("message"):
+            self._journal.write(PodEvent(t, key, TERMINATED, ended["message"][-TEXT_MAX:], True))
 
     def _keep_lines(self, key: str, container: str, body: bytes) -> list[float]:
         """Remember the lines of a log, and return their times."""
         lines, times = self._lines.setdefault(key, {}), []
-        for line in body.decode(errors="replace").split("\n"):
+        for line in _abridged(body.decode(errors="replace").removesuffix("\n").split("\n")):
             stamp, _, text = line.partition(" ")
             with contextlib.suppress(ValueError):
                 # A node's clock may be skewed, and no record may lie in the future.
@@ -182,6 +222,20 @@ class PodObserver:
             if line is not None:
                 self._journal.write(line)
                 lines[identity] = None
+
+
+def _identity(key: str, container: str, ended: Obj) -> tuple[str, ...]:
+    """What tells one exit from all others."""
+    return key, container, ended.get("containerID") or ended.get("startedAt") or ""
+
+
+def _abridged(log: list[str]) -> list[str]:
+    """The last lines of a log with timestamps, after those with its error if these are earlier."""
+    cut = len(log) - TAIL_LINES
+    if cut <= 0:
+        return log
+    fatal = fatal_lines([line.partition(" ")[2][:TEXT_MAX] for line in log])
+    return [log[at] for at in fatal if at < cut] + log[cut:]
 
 
 def _is_ready(pod: Obj) -> bool:

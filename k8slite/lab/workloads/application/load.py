@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+import re
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any, ClassVar, Final, Literal, TypeVar
@@ -17,6 +18,7 @@ from k8slite.grammar.fields import NAME, Invalid, integer, option, unknown
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.histories.history import HistoryChecker
 from k8slite.lab.journal import AppState, FaultStarted, LoadStarted, Note, Op, Record
+from k8slite.lab.journal.application_records import LastError
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.objects.apps import are_all_made, pods_of
 from k8slite.lab.targets.apps import App
@@ -206,6 +208,9 @@ class Driver(w.LoadClient):
         self._has_followers = False
         self._failures = 0
         """The number of calls that have failed since the last success."""
+        self._last_errors: dict[tuple[str, bool], LastError] = {}
+        """The errors that no success has followed, by pod and by whether they are of a write."""
+        self._routine_errors: set[str] = set()
         self.last_value = 0
 
     # What a workload defines
@@ -250,6 +255,7 @@ class Driver(w.LoadClient):
         self._failures = 0 if answer.outcome == "ok" else self._failures + 1
         if not self._is_rejection(client, operation, answer):
             client.works = answer.outcome == "ok"
+            self._note_outcome(client, operation, answer)
         self.saw(client, operation, answer)
         return operation, answer
 
@@ -282,6 +288,19 @@ class Driver(w.LoadClient):
             self.pool.is_strict = False
         elif type(record) is AppState and record.app == self.app:
             self.leaders = record.leaders
+
+    def _note_outcome(self, client: Client, operation: Operation, answer: Answer) -> None:
+        pool, key = self.pool, (client.pod, self.load.is_write(operation))
+        if answer.outcome == "ok":
+            self._last_errors.pop(key, None)
+            return
+        # A follower's refusal often has the name or the address of the present leader.
+        pattern = re.sub(r"\S*\d\S*", "", answer.reason)
+        if pool.is_strict and answer.outcome == "fail":
+            self._routine_errors.add(pattern)
+        is_routine = pattern in self._routine_errors
+        now = pool.journal.now()
+        self._last_errors[key] = LastError(now, pool.load, client.pod, answer.reason, is_routine)
 
     async def _look_for_pods(self) -> None:
         pods = None
@@ -403,6 +422,8 @@ class Driver(w.LoadClient):
 
     async def finish(self) -> None:
         self.pool.is_strict = False
+        for error in self._last_errors.values():
+            self.pool.journal.write(error)
         try:
             await self.read_final_state()
         except w.Failed as failure:

@@ -11,6 +11,7 @@ from k8slite.cluster.processes import reports
 from k8slite.cluster.processes.logs import JsonLines
 from k8slite.lab.checkers.table import EXPECTATION
 from k8slite.lab.journal import FaultStarted, Finding, JournalWriter, LeaseWrite, LogLine, PodEvent
+from k8slite.lab.journal.records import ContainerExit
 from k8slite.lab.runner.observers import look
 from k8slite.lab.runner.observers.components import Components
 from k8slite.lab.runner.observers.pods import PodObserver
@@ -107,6 +108,30 @@ async def test_the_logs_of_a_crashed_pod_are_recorded_once_with_those_of_its_las
     observer.saw_pod(None, pod("a", 1), True)
     observer.saw_record(FaultStarted(9.0, 1, "chaos-mesh", "pod-kill", ("n/quiet",)))
     assert [line.source for line in written[3:]] == ["n/quiet/c"]
+
+
+async def test_an_exit_is_recorded_once_and_with_its_own_log_although_the_status_lags(
+    autojump_clock,
+):
+    journal, written = JournalWriter(None, trio.current_time), []
+    journal.listeners.append(written.append)
+    old = b"1970-01-01T00:00:01Z panic: torn\n" + b"1970-01-01T00:00:02Z \tframe\n" * 900
+
+    async def raw(method, path):
+        new = b"1970-01-01T00:00:02.%dZ running\n" % journal.now()
+        return types.SimpleNamespace(status=200, body=old if "previous=true" in path else new)
+
+    ended = {"exitCode": 2, "containerID": "1", "finishedAt": "1970-01-01T00:00:02Z"}
+    status = {"containerStatuses": [{"name": "c", "state": {"terminated": ended}}]}
+    world = types.SimpleNamespace(kind="processes", host=types.SimpleNamespace(now=lambda: 0.0))
+    observer = PodObserver(world, types.SimpleNamespace(raw=raw), journal)
+    await trio.sleep(3)
+    observer.saw_pod(None, {"metadata": {"name": "a", "namespace": "n"}, "status": status}, False)
+    observer.include("n/a")
+    with trio.move_on_after(4):
+        await observer.run(in_advance=True)
+    assert [each.logged for each in written if type(each) is ContainerExit] == [(1, 2)]
+    assert LogLine(1, "n/a/c", "panic: torn") in written
 
 
 def world_with(answer):

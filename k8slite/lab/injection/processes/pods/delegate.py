@@ -23,6 +23,7 @@ from k8slite.lab.injection.processes.active import SupervisorView
 from k8slite.lab.injection.processes.pods import channel
 from k8slite.lab.injection.processes.pods.requests import Begin, Begun, End, Prepare, ReadEvidence
 from k8slite.lab.injection.processes.targets import admin_context
+from k8slite.lab.journal.records import INJECTOR_TROUBLE
 from k8slite.lab.targets.resolution import NoTarget
 
 __all__ = ["PodFaults"]
@@ -37,6 +38,7 @@ LIST_SECONDS: Final = 10.0
 RETRY_SECONDS: Final = 0.02
 RESTART_SECONDS: Final = 0.5
 HTTPS_PORT: Final = 443
+NO_ANSWER: Final = f"{INJECTOR_TROUBLE}does not answer"
 ONLY_RELAYS: Final = (
     "pods are plain processes here: only TCP through Services is affected, not connections to a "
     "pod's own address"
@@ -75,7 +77,7 @@ class PodFaults:
             return Begun(answer.pods, (*answer.notes, *self._limits(fault), *remarks))
         self._nursery.start_soon(self._request, End(fault_id))
         path = self._cluster.layout.log("supervisor")
-        raise control.Refused(f"the injector for pods does not answer (see {path})")
+        raise control.Refused(f"{NO_ANSWER} (see {path})")
 
     async def end(self, fault_id: int, /) -> Evidence:
         """End a fault. If the injector is slow to answer, that goes on in the background."""
@@ -83,12 +85,12 @@ class PodFaults:
         with trio.move_on_after(END_SECONDS):
             return await self._request(request)
         self._nursery.start_soon(self._request, request)
-        return Evidence(False, "the injector for pods does not answer")
+        return Evidence(False, NO_ANSWER)
 
     async def evidence(self, fault_id: int, /) -> Evidence:
         with trio.move_on_after(END_SECONDS):
             return await self._request(ReadEvidence(fault_id))
-        return Evidence(False, "the injector for pods does not answer")
+        return Evidence(False, NO_ANSWER)
 
     def _limits(self, fault: Fault) -> list[str]:
         runtime = self._cluster.spec.runtime

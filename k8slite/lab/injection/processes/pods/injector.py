@@ -42,6 +42,7 @@ from k8slite.lab.injection.processes.pods.mechanisms import mechanism_of
 from k8slite.lab.injection.processes.pods.requests import Begin, Begun, End, Prepare, ReadEvidence
 from k8slite.lab.injection.processes.pods.signals import Signals
 from k8slite.lab.injection.processes.pods.volume_faults import VolumeFaults
+from k8slite.lab.journal.records import INJECTOR_TROUBLE
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import NoTarget
 
@@ -144,8 +145,11 @@ class _PodInjector:
                 await self._mechanism(part.effect).begin(part, rng)
             self._ledger.save()
         except (NoTarget, OSError, trio.TooSlowError, *REQUEST_ERRORS) as error:
+            had_begun = request.id in self._faults
             await self._end(request.id)
             self._ledger.forget(request.id)
+            if had_begun and isinstance(error, OSError):
+                raise control.Refused(f"{INJECTOR_TROUBLE}has failed: {error}") from error
             is_api = not isinstance(error, NoTarget | OSError)
             words = f"this fault of pods needs the API: {str(error) or 'it does not answer'}"
             raise control.Refused(words if is_api else str(error)) from error

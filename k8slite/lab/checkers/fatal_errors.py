@@ -1,0 +1,93 @@
+"""Finds the lines of a log in which a program says why it ends. Pure."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Sequence
+from typing import Final
+
+QUOTE_LENGTH_MAX: Final = 300
+SHUTDOWN_LINES_MAX: Final = 60
+"""How many lines, apart from stack frames, a program may log between its error and its end."""
+
+COLOUR: Final = re.compile(r"\x1b\[[0-9;]*m")
+TIMESTAMP: Final = re.compile(r"^\[?\d{4}[-/]\d\d[-/]\d\d[T ][\d:.,]+(Z|[+-][\d:]+| UTC)?\]?\s+")
+FRAME: Final = re.compile(
+    r"\t|\s\s+[^\s\d\[]|\s+(at |\d+: )|goroutine \d+ |created by |[\w./*()\[\]@-]+\(.*\)$"
+    r"|\[signal |exit status \d+$|stack backtrace:|note: run with |Node\.js v|r\w{1,5} +0x|\W*$"
+)
+"""A line of a stack trace, or one that a runtime prints around it."""
+PANIC: Final = re.compile(r"panic: |fatal error: |thread '.*'.* panicked at |terminate called ")
+"""How Go, Rust and C++ begin their last words."""
+EXCEPTION: Final = re.compile(
+    r"(Caused by: |Exception in thread \".*\" |Unhandled exception\. )[\w.$]+"
+    r"|[\w.$]*(Exception|Error)( \[\w+\])?(:|$)"
+)
+TRACEBACK: Final = "Traceback (most recent call last):"
+FATAL: Final = re.compile(r"(?i:\b(fatal|panic|crit|critical|emerg|ftl|assertion)\b)|^F\d{4} ")
+ERROR: Final = re.compile(r"(?i:\b(error|err|severe)\b)|^E\d{4} ")
+COMPLAINT: Final = re.compile(
+    r"(?i)\b(fail(ed|ure)?|cannot|can't|could not|unable|invalid|corrupt\w*|denied|bad|no such)\b"
+)
+LOW_LEVEL: Final = re.compile(
+    r"\b(INFO?|DEBUG|TRACE|WARN(ING)?|WRN)\b|(?i:(level\W{1,4}|\[)(info|debug|warn|note))"
+)
+FAREWELL: Final = re.compile(
+    r"(?i)(^|[\]:#-]\s|ERROR |FATAL )(aborting|exiting|shutting down|terminating)[\w .!]{0,40}$"
+)
+"""A line that only announces the end."""
+
+
+def fatal_lines(log: Sequence[str]) -> list[int]:
+    """The indexes of the one or two lines that explain the end of this log; none if it is blank."""
+    log = [COLOUR.sub("", line).rstrip() for line in log]
+    written = [at for at, line in enumerate(log) if line]
+    messages = [at for at in written if not FRAME.match(log[at])][-SHUTDOWN_LINES_MAX:]
+    if not messages:
+        return written[-1:]
+    found = _most_telling(log, messages)
+    is_continued = log[found].endswith(":") or log[found].startswith("terminate called")
+    following = [at for at in written if at > found][:1]
+    return [found, *following] if is_continued else [found]
+
+
+def _most_telling(log: Sequence[str], messages: Sequence[int]) -> int:
+    if panics := [at for at in messages if PANIC.match(log[at])]:
+        return panics[-1]
+    grave = [at for at in messages if not (LOW_LEVEL.search(log[at]) or FAREWELL.search(log[at]))]
+    # Python and Java both print the exception that matters last.
+    exceptions = [
+        at
+        for before, at in zip([messages[0], *messages], messages, strict=False)
+        if EXCEPTION.match(log[at]) or log[before].endswith(TRACEBACK)
+    ]
+    fatal = [at for at in grave if FATAL.search(log[at])]
+    errors = [at for at in grave if ERROR.search(log[at])]
+    complaints = [at for at in grave if COMPLAINT.search(log[at])]
+    for candidates in ([*exceptions, *fatal], errors, complaints):
+        if candidates:
+            best = max(candidates)
+            latest = max([best, *errors, *complaints])
+            # A program that went back to its ordinary work has survived the earlier error.
+            went_on = any(LOW_LEVEL.search(line) for line in log[best + 1 : latest])
+            return latest if went_on and best not in fatal else best
+    return (grave or messages)[-1]
+
+
+def fatal_error(log: Sequence[str]) -> str:
+    """The error with which a log ends, in one line; "" if the log is blank."""
+    text = " ".join(_message(log[at]) for at in fatal_lines(log))
+    return text if len(text) <= QUOTE_LENGTH_MAX else f"{text[:QUOTE_LENGTH_MAX]}..."
+
+
+def _message(line: str) -> str:
+    """A line without its colours and its time. Of JSON, which may be cut short, only the words."""
+    line = COLOUR.sub("", line).strip()
+    if line.startswith("{"):
+        texts = re.findall(r'"@?(?:msg|message|error|err)": ?("(?:[^"\\]|\\.)*")', line)
+        try:
+            return " ".join(": ".join(map(json.loads, texts)).split()) or line
+        except ValueError:
+            return line
+    return TIMESTAMP.sub("", line)
