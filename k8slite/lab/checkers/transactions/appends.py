@@ -13,8 +13,17 @@ from k8slite.grammar.fields import choice, option
 from k8slite.lab.checkers.histories.history import HistoryChecker, shown, when
 from k8slite.lab.checkers.transactions.analysis import Analysis
 from k8slite.lab.checkers.transactions.explanation import Explained
-from k8slite.lab.checkers.transactions.levels import LEVELS, LOST, Kind, Level, Order
-from k8slite.lab.journal import Call, Journal, LoadEnded, LoadStarted
+from k8slite.lab.checkers.transactions.levels import (
+    DIVERGED,
+    LEVELS,
+    LOST,
+    SYNONYMS,
+    Kind,
+    Level,
+    Order,
+)
+from k8slite.lab.checkers.transactions.lists import Lists
+from k8slite.lab.journal import Call, HistoryDoubted, Journal, LoadEnded, LoadStarted
 from k8slite.lab.journal.verdict import Cause, Check, Mark, Measurement, Result, Violation
 
 __all__ = ["AppendHistory"]
@@ -35,18 +44,26 @@ class AppendHistory(HistoryChecker):
     workload = "append"
     functions = ("txn",)
 
-    isolation: str = option(choice(*LEVELS), "the isolation level that must hold", "serializable")
+    isolation: str = option(
+        choice(*LEVELS, *SYNONYMS), "the isolation level that must hold", "serializable"
+    )
     final_from: float = attrs.field(default=math.inf, repr=False)
     """From when on reads are final, and must have all acknowledged appends. `for_load` sets it."""
 
     @property
+    def _level(self) -> Level:
+        return LEVELS[SYNONYMS.get(self.isolation, self.isolation)]
+
+    @property
     def uses_real_time(self) -> bool:
-        return LEVELS[self.isolation].order is Order.REALTIME
+        return self._level.order is Order.REALTIME
 
     def for_load(self, journal: Journal, load: LoadStarted) -> Self:
         checker = super().for_load(journal, load)
         ends = [each.t for each in journal.of(LoadEnded) if each.load == load.load]
-        if not (load.app and ends):
+        # If the wait for missing appends ended without a result, no read is final.
+        is_open = any(each.load == load.load for each in journal.of(HistoryDoubted))
+        if is_open or not (load.app and ends):
             return checker
         return attrs.evolve(checker, final_from=max(*ends, journal.phase("recovery") or 0.0))
 
@@ -72,7 +89,7 @@ class AppendHistory(HistoryChecker):
         return super().misfit(calls, functions) or _repeated_append(list(map(_scoped, calls)))
 
     def check_calls(self, calls: Sequence[Call]) -> Check:
-        level, analysis = LEVELS[self.isolation], Analysis([*map(_scoped, calls)], self.final_from)
+        level, analysis = self._level, Analysis([*map(_scoped, calls)], self.final_from)
         committed = sum(call.outcome == "ok" for call in calls)
         measured = [
             Measurement("transactions", len(calls)),
@@ -82,12 +99,14 @@ class AppendHistory(HistoryChecker):
         remark = "; ".join(_remarks(analysis, calls))
         if kind := analysis.plainest(level):
             explained = analysis.explain(kind)
-            violation = _violation(level, kind, explained, len(analysis.lists.lost))
+            violation = _violation(self.isolation, kind, explained, analysis.lists)
             check = self.conclude("", [violation], measured, remark=remark)
-            return attrs.evolve(check, marks=_marks(explained, calls, analysis.lists.lost))
+            return attrs.evolve(check, marks=_marks(explained, calls, analysis.lists))
         if doubt := _untested(analysis, len(calls), committed):
             return self.conclude("", (), measured, doubt, cause=Cause.UNTESTED)
-        check = self.conclude(f"the history satisfies {level.name}", (), measured, remark=remark)
+        check = self.conclude(
+            f"the history satisfies {self.isolation}", (), measured, remark=remark
+        )
         if level in analysis.satisfied:
             return check
         doubt = "the search for an order of the unread appends gave up; read every key at the end"
@@ -165,13 +184,13 @@ def _remarks(analysis: Analysis, calls: Sequence[Call]) -> Iterator[str]:
         yield f"undecided: {', '.join(level.name for level in analysis.undecided)}"
     if analysis.kinds:
         yield f"has {', '.join(kind.term for kind in analysis.kinds)}"
-    if (missing := len(analysis.lists.missing)) and LOST not in analysis.kinds:
+    if (missing := len(analysis.lists.missing)) and {LOST, DIVERGED}.isdisjoint(analysis.kinds):
         yield f"the last reads lack {missing:,} of the appends acknowledged before them"
     if len(calls) >= SMALL and all(0 < a.completed < b.invoked for a, b in pairwise(calls)):
         yield "no two transactions ran at the same time"
 
 
-def _violation(level: Level, kind: Kind, explained: Explained, lost: int) -> Violation:
+def _violation(level: str, kind: Kind, explained: Explained, lists: Lists) -> Violation:
     anomaly, calls = explained
     details = [
         f"{when(call)}: process {call.process}: {each.name}: "
@@ -182,18 +201,34 @@ def _violation(level: Level, kind: Kind, explained: Explained, lost: int) -> Vio
     details += [each.text for each in anomaly.dependencies[:TOLD_MAX]]
     if len(calls) > TOLD_MAX:
         details.append(f"and so on, through {len(calls):,} transactions; -o json has them all")
-    if kind is LOST:
-        t, text = calls[0].end, f"lost {lost:,} acknowledged append{'s' if lost > 1 else ''}"
+    if kind in (LOST, DIVERGED):
+        t, text = calls[0].end, _absence(lists)
         details.append(anomaly.conclusion)
     else:
         t = max(call.end for call in calls)
         term = "" if anomaly.kind.replace("-", " ") == anomaly.name else f" ({anomaly.kind})"
-        text = f"{anomaly.name}{term}, which {level.name} forbids: {anomaly.conclusion}"
+        text = f"{anomaly.name}{term}, which {level} forbids: {anomaly.conclusion}"
     return Violation(t, text, details, cause=kind.cause, anomaly=anomaly)
 
 
-def _marks(explained: Explained, calls: Sequence[Call], lost: Sequence[int]) -> list[Mark]:
-    """The transactions of the example, or else those whose appends are lost."""
-    if lost:
-        return [Mark(calls[n].load, calls[n].invoked, "lost") for n in sorted(set(lost))]
+def _absence(lists: Lists) -> str:
+    """The sentence on the appends that final reads lack."""
+    if not lists.lost:
+        return f"the replicas have diverged on {len(lists.diverged):,} of the appends"
+    acknowledged = sum(lists.calls[writer].outcome == "ok" for writer in lists.lost)
+    parts = []
+    if acknowledged:
+        noun = "append" if acknowledged == 1 else "appends"
+        parts.append(f"{acknowledged:,} acknowledged {noun}")
+    if only_read := len(lists.lost) - acknowledged:
+        noun = "append" if only_read == 1 else "appends"
+        parts.append(f"{only_read:,} unacknowledged {noun} that had been read")
+    return f"lost {', and '.join(parts)}"
+
+
+def _marks(explained: Explained, calls: Sequence[Call], lists: Lists) -> list[Mark]:
+    """The transactions whose appends final reads lack, or else those of the example."""
+    for label, writers in (("lost", lists.lost), ("missing", lists.diverged)):
+        if writers:
+            return [Mark(calls[n].load, calls[n].invoked, label) for n in sorted(set(writers))]
     return [Mark(call.load, call.invoked, "anomalous") for call in explained.calls]

@@ -88,8 +88,12 @@ def _flaw_text(lists: Lists, flaw: Flaw, story: _Story) -> str:
         at = next(n for n, pair in enumerate(zip(seen, again, strict=False)) if pair[0] != pair[1])
         found = f"{who} found {shown(seen[at])} and {whom} found {shown(again[at])}"
         return f"{found} in place {at + 1} of {key}, though a list only grows at its end"
+    appended = f"{writer} appended {element} to {key}"
+    if flaw.kind is levels.LOST and len(flaw.reads) > 1:
+        appended += f" and {whom} read it"
     return {
-        levels.LOST: f"{writer} appended {element} to {key}, but the final read, {who}, lacks it",
+        levels.LOST: f"{appended}, but the final read, {who}, lacks it",
+        levels.DIVERGED: f"{appended}; of the final reads, {whom} has it and {who} lacks it",
         levels.INVENTED: f"{who} found {element} in {key}, which nobody appended",
         levels.DUPLICATE: f"{who} found {element} more than once in {key}",
         levels.G1A: f"{who} found {element} in {key}, though {writer}, which appended it, failed",

@@ -72,8 +72,13 @@ LEVELS: Final = {
         Level("strict-serializable", Strength.SERIALIZABLE, Order.REALTIME),
     )
 }
+SYNONYMS: Final = {"strong-serializable": "strict-serializable", "repeatable-read": "serializable"}
+"""Elle's other names. Its repeatable read differs only in phantoms, which no list can show."""
 
 LOST: Final = Kind("lost-append", "lost write", Strength.READ_UNCOMMITTED, cause=Cause.LOST)
+DIVERGED: Final = Kind(
+    "diverged-replicas", "diverged replicas", Strength.READ_UNCOMMITTED, cause=Cause.DIVERGED
+)
 INVENTED: Final = Kind(
     "garbage-read", "invented element", Strength.READ_UNCOMMITTED, cause=Cause.INVENTED
 )
@@ -95,7 +100,7 @@ G_SI: Final = Kind("G-SI", "write conflict", Strength.SNAPSHOT)
 G2_ITEM: Final = Kind("G2-item", "write skew", Strength.SERIALIZABLE)
 
 PLAINEST_FIRST: Final = (
-    LOST, INVENTED, DUPLICATE, G1A, INCOMPATIBLE, REORDERED, G0, G1B, FUTURE_READ, G1C,
+    LOST, DIVERGED, INVENTED, DUPLICATE, G1A, INCOMPATIBLE, REORDERED, G0, G1B, FUTURE_READ, G1C,
     LOST_UPDATE, G_SINGLE, INTERNAL, G_NONADJACENT, G_SI, G2_ITEM,
 )  # fmt: skip
 KINDS: Final = tuple(kind.needing(order) for order in Order for kind in PLAINEST_FIRST)

@@ -53,7 +53,8 @@ class Versions:
 class Lists:
     """The versions of all lists of a history, and their flaws.
 
-    A read that begins at `final_from` or later must have all acknowledged appends.
+    The last read of a key and those that overlap it are final if they begin at `final_from` or
+    later. They must have every append that was acknowledged or read before.
     """
 
     def __init__(self, calls: Sequence[Call], final_from: float) -> None:
@@ -66,7 +67,9 @@ class Lists:
         self.missing: list[int] = []
         """For each acknowledged append that the last read of its key lacks, its transaction."""
         self.lost: list[int] = []
-        """The transactions of `missing` whose append is absent from a final read."""
+        """For each append that all final reads of its key lack, its transaction."""
+        self.diverged: list[int] = []
+        """For each append that only some of them lack, its transaction."""
         for index, call in enumerate(calls):
             self._add(index, call)
         for key, versions in self.keys.items():
@@ -74,7 +77,8 @@ class Lists:
                 self._infer_order(key, versions)
                 self._check_atomicity(key, versions)
                 self._check_updates(key, versions)
-                self._check_last_read(key, versions, final_from)
+                self._count_missing(versions)
+                self._check_final_reads(key, versions, final_from)
 
     def unread(self, versions: Versions) -> list[int]:
         """The committed transactions that appended after the longest read, in an unknown order."""
@@ -86,7 +90,7 @@ class Lists:
 
     def _note(self, flaw: Flaw) -> None:
         def shown_at(flaw: Flaw) -> int:
-            if flaw.kind is levels.LOST and flaw.writer is not None:
+            if flaw.kind in (levels.LOST, levels.DIVERGED) and flaw.writer is not None:
                 return self.calls[flaw.writer].completed
             return max(self.calls[reader].completed for reader, _ in flaw.reads)
 
@@ -188,8 +192,8 @@ class Lists:
             if first is not read:
                 self._note(Flaw(levels.LOST_UPDATE, key, [first, read]))
 
-    def _check_last_read(self, key: Atom, versions: Versions, final_from: float) -> None:
-        reader, seen = read = versions.reads[-1]
+    def _count_missing(self, versions: Versions) -> None:
+        reader, seen = versions.reads[-1]
         if len(seen) == len(versions.writers):
             return
         present, last = set(seen), self.calls[reader]
@@ -197,9 +201,39 @@ class Lists:
             call = self.calls[writer]
             if element not in present and call.outcome == "ok" and call.completed < last.invoked:
                 self.missing.append(writer)
-                if last.t >= final_from:
-                    self.lost.append(writer)
-                    self._note(Flaw(levels.LOST, key, [read], writer, element))
+
+    def _check_final_reads(self, key: Atom, versions: Versions, final_from: float) -> None:
+        calls, last = self.calls, self.calls[versions.reads[-1][0]]
+        if last.t < final_from:
+            return
+        finals = [
+            (reader, seen)
+            for reader, seen in versions.reads
+            if calls[reader].t >= final_from and calls[reader].completed > last.invoked
+        ]
+        everywhere = set.intersection(*(set(seen) for _, seen in finals))
+        for element, writer in versions.writers.items():
+            if element in everywhere:
+                continue
+            if calls[writer].outcome == "ok":
+                witnesses, certain = list[Read](), calls[writer].completed
+            elif witnesses := self._first_read(versions, element):
+                certain = calls[witnesses[0][0]].completed
+            else:
+                continue  # it may never have committed
+            having = [read for read in finals if element in read[1]]
+            lacking = [r for r in finals if r not in having and calls[r[0]].invoked > certain]
+            if lacking and having:
+                self.diverged.append(writer)
+                self._note(Flaw(levels.DIVERGED, key, [lacking[-1], having[0]], writer, element))
+            elif lacking:
+                self.lost.append(writer)
+                self._note(Flaw(levels.LOST, key, [lacking[-1], *witnesses], writer, element))
+
+    def _first_read(self, versions: Versions, element: Atom) -> list[Read]:
+        """The read that was the first to return an element, if one did."""
+        having = [read for read in versions.reads if element in read[1]]
+        return sorted(having, key=lambda read: self.calls[read[0]].completed)[:1]
 
 
 def _diverging(reads: Sequence[Read], other: Sequence[Atom]) -> Iterator[Read]:

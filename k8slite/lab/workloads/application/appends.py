@@ -17,7 +17,7 @@ from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.workloads.application import protocol
 from k8slite.lab.workloads.application.convergence import Reading, State
 from k8slite.lab.workloads.application.load import Driver, for_each, option_of
-from k8slite.lab.workloads.application.pool import Client
+from k8slite.lab.workloads.application.pool import Client, Reply
 from k8slite.lab.workloads.application.protocol import Answer, Nonsense, Operation
 from k8slite.lab.workloads.application.settling import SettlingDriver, SettlingLoad
 from k8slite.lab.workloads.workload import RATE
@@ -115,6 +115,8 @@ class _AppendDriver(SettlingDriver):
         self._count = 0
         self._room: dict[int, int] = {}
         """The keys in use, with the number of appends that each has left."""
+        self._recorded: dict[tuple[str, int], Any] = {}
+        """By pod and first key, the latest answer after the load that is in the history."""
 
     async def survey(self, client: Client) -> tuple[Operation, Answer]:
         """Skip the keys that an earlier run has used, whose elements would look invented."""
@@ -159,16 +161,15 @@ class _AppendDriver(SettlingDriver):
         acknowledged = trio.current_time() if answer.outcome == "ok" else math.inf
         for element in _appended(operation) if answer.outcome != "fail" else ():
             self.convergence.wrote(element, client.pod, invoked, acknowledged)
+        if answer.outcome == "ok":
+            self.convergence.saw(set(_elements(answer)), acknowledged)
         return operation, answer
 
     def _all_reads(self) -> Iterator[Operation]:
         return _reads(range(self._base + 1, self._base + self._count + 1))
 
     async def settle(self) -> None:
-        """Wait until it is clear which appends have lasted, and only then read into the history.
-
-        The checker calls an append lost if the last read of its key lacks it.
-        """
+        """Read until it is clear which appends have lasted. The last reads are the final ones."""
         state, reading = await self._round()
         while state is State.WAITING:
             if reading.views:
@@ -178,42 +179,51 @@ class _AppendDriver(SettlingDriver):
         if not reading.views:
             await self.leave_undecided(f"the lists of {self.app} cannot be read", Cause.UNREAD)
         elif state is State.UNDECIDED:
-            lacking = set().union(*map(self.convergence.missing, reading.views))
+            lacking = set().union(*map(self.convergence.missing, self.convergence.lags()))
             text = f"{len(lacking):,} appends have not reached every replica of {self.app}"
             await self.leave_undecided(text)
-        else:
-            worst = max(reading.views, key=lambda pod: len(self.convergence.missing(pod)))
-            await self._record(reading, reading.leader if state is State.LOST_BY_LEADER else worst)
 
     async def _round(self) -> tuple[State, Reading]:
-        """Read all keys beside every pod, outside of the history."""
+        """Read all keys beside every pod, decide, and record the very reads that have decided."""
         t, is_last, clients = trio.current_time(), self.is_overdue, self.one_for_each_pod()
+        groups = await self._read_beside(clients)
         views: dict[str, set[int | str]] = {}
-
-        async def look(client: Client) -> None:
-            found: set[int | str] = set()
-            for read in self._all_reads():
-                answer = (await self.pool.peek(client, read, READ_SECONDS)).answer
-                if answer.outcome != "ok":
-                    return
-                found.update(_elements(answer))
-            views[client.pod] = found
-
-        await for_each(clients, look)
+        for reply in itertools.chain.from_iterable(groups):
+            views.setdefault(reply.client.pod, set()).update(_elements(reply.answer))
         serving = {each.pod for each in clients if each.works or each.pod in self.leaders}
         leader = self.leaders[0] if len(self.leaders) == 1 else ""
         reading = Reading(t, views, leader, serving <= views.keys() and len(self.leaders) < 2)
         if not views:
             return State.UNDECIDED if is_last else State.WAITING, reading
-        return self.convergence.decide(reading, is_last=is_last), reading
+        state = self.convergence.decide(reading, is_last=is_last)
+        for replies in groups:
+            if state is State.WAITING:  # repeating the same answers would only swell the journal
+                self._record(
+                    [e for e in replies if self._recorded.get(_place(e)) != e.answer.value]
+                )
+            elif state is State.LOST_BY_LEADER:
+                self._record([each for each in replies if each.client.pod == leader])
+            else:
+                self._record(replies)
+        return state, reading
 
-    async def _record(self, reading: Reading, deciding: str) -> None:
-        """Record final reads beside every pod, as their orders may differ; `deciding` last."""
-        clients = [each for each in self.one_for_each_pod() if each.pod in reading.views]
+    async def _read_beside(self, clients: Sequence[Client]) -> list[list[Reply]]:
+        """For each range of keys, the overlapping replies of the clients that could read all."""
+        groups = []
         for read in self._all_reads():
-            others = [each for each in clients if each.pod != deciding]
-            await for_each(others, functools.partial(self.call, operation=read))
-            own = [each for each in clients if each.pod == deciding]
-            calls = await for_each(own, functools.partial(self.call, operation=read))
-            if not any(answer.outcome == "ok" for _, answer in calls):
-                await self.call_until_ok(read)
+            peek = functools.partial(self.pool.peek, operation=read, timeout=READ_SECONDS)
+            replies = await for_each(clients, peek)
+            clients = [each.client for each in replies if each.answer.outcome == "ok"]
+            groups.append(replies)
+        return [[each for each in replies if each.client in clients] for replies in groups]
+
+    def _record(self, replies: Sequence[Reply]) -> None:
+        if replies:
+            self.pool.record(*replies)
+            self._recorded.update((_place(each), each.answer.value) for each in replies)
+
+
+def _place(reply: Reply) -> tuple[str, int]:
+    """The pod and the first key of a read."""
+    _, key, _ = reply.operation.value[0]
+    return reply.client.pod, key

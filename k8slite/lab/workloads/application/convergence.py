@@ -48,6 +48,16 @@ class Reading(NamedTuple):
     """Whether every pod that serves clients has answered, and at most one pod leads."""
 
 
+class _Stage(Enum):
+    """How far the wait after the load has come. Each stage is content with less evidence."""
+
+    EARLY = auto()
+    LATE = auto()
+    """`PATIENCE_SECONDS` have passed."""
+    LAST = auto()
+    """The limit is reached."""
+
+
 class _Write(NamedTuple):
     pod: str
     invoked: float
@@ -63,6 +73,7 @@ class _Progress:
         self._began = self._changed = self._arrived = t
         self._been_there: set[Any] = set()
         self._been_missing = set(missing)
+        self._missing_since = dict.fromkeys(missing, t)
 
     def update(self, t: float, missing: Values) -> None:
         """Note what is missing now. A value counts once, as reads may alternate replicas."""
@@ -73,8 +84,14 @@ class _Progress:
             self._been_missing |= missing
             self._changed = t
         self.missing = missing
+        self._missing_since = {value: self._missing_since.get(value, t) for value in missing}
+
+    def missing_since(self, t: float) -> Values:
+        """The values that every reading from `t` on has lacked."""
+        return {value for value, since in self._missing_since.items() if since <= t}
 
     def has_stopped(self, t: float, steady: float) -> bool:
+        """Whether nothing has changed for `steady`, nor for as long as the last arrival took."""
         return t - self._changed >= max(steady, self._arrived - self._began)
 
 
@@ -90,7 +107,8 @@ class Convergence:
         """The values that were acknowledged or have been read, so that every replica needs them."""
         self._steady, self._waits_out = steady, waits_out
         self._writes: dict[Any, _Write] = {}
-        self._seen: set[Any] = set()
+        self._seen: dict[Any, float] = {}
+        """When each value was first read."""
         self._markers: set[Any] = set()
         self._markings = 0
         self._progress: dict[str | None, _Progress] = {}
@@ -102,8 +120,9 @@ class Convergence:
 
     def wrote(self, value: Any, pod: str, invoked: float, acknowledged: float = math.inf) -> None:
         """Take note of a write that has or may have taken effect."""
-        self._writes[value] = _Write(pod, invoked, acknowledged)
-        if math.isfinite(acknowledged) or value in self._seen:
+        certain = acknowledged if math.isfinite(acknowledged) else self._seen.get(value, math.inf)
+        self._writes[value] = _Write(pod, invoked, certain)
+        if math.isfinite(certain):
             self.expected.add(value)
             if invoked >= self._load_ended:
                 self._markers.add(value)
@@ -113,7 +132,8 @@ class Convergence:
         for value in (values - self.expected) & self._writes.keys():
             self._writes[value] = self._writes[value]._replace(certain=t)
             self.expected.add(value)
-        self._seen |= values
+        for value in values:
+            self._seen.setdefault(value, t)
 
     def end_load(self, t: float) -> None:
         """From now on, writes are markers: they show whether the system is prompt."""
@@ -121,14 +141,20 @@ class Convergence:
 
     def wants_markers(self) -> bool:
         """Whether to write through every pod now. Markers that a deposed leader took are gone."""
-        is_due = not self._markers or self._went_back > self._marked
-        is_missing = any(self._progress[pod].missing for pod in self._views)
-        return is_missing and is_due and (not self._markers or self._markings < MARKINGS_MAX)
+        if not any(map(self.missing, self._views)):
+            return False
+        if not self._markers:
+            return True
+        return self._went_back > self._marked and self._markings < MARKINGS_MAX
 
     def marked(self, t: float) -> None:
-        self._marked, self._markings = t, self._markings + bool(self._markers)
+        """Take note of an attempt to write markers. It counts only once one was acknowledged."""
+        self._marked = t
+        if self._markers:
+            self._markings += 1
 
     def observe(self, reading: Reading) -> None:
+        """Take note of what each pod lacks, and of what all of them do."""
         t, views = reading.t, reading.views
         for pod, found in views.items():
             self.saw(found, t)
@@ -158,43 +184,88 @@ class Convergence:
     def decide(self, reading: Reading, *, is_last: bool) -> State:
         """Observe a reading after the load. With `is_last`, the result is never WAITING."""
         self.observe(reading)
-        t, views, leader = reading.t, reading.views, reading.leader
-        is_late = is_last or t - self._load_ended >= PATIENCE_SECONDS
-        if not any(map(self.missing, views)):
-            if any(map(self.missing, self.silent(reading))):
-                return State.UNDECIDED if is_last else State.WAITING
-            is_steady = t - self._went_back >= self._steady
-            is_done = is_last or (is_steady and (reading.is_whole or is_late))
-            return State.COMPLETE if is_done else State.WAITING
-        may_end = is_last or not self._waits_out
-        agree = all(self.missing(pod) == self.missing() for pod in views)
-        # Unless a leader has the last word, a pod that has not answered may have the writes.
-        unheard = self.silent(reading) | (self.writers(self.missing()) - views.keys())
-        is_clear = agree and reading.is_whole and (bool(leader) or not unheard)
-        if may_end and (is_last or is_clear) and self._is_lost(None, reading, is_last):
+        stage = self._stage(reading.t, is_last)
+        if not any(map(self.missing, reading.views)):
+            if self._is_complete(reading, stage):
+                return State.COMPLETE
+        elif self._is_lost_everywhere(reading, stage):
             return State.LOST
-        if may_end and is_late and leader in views and self._is_lost(leader, reading, is_last):
+        elif self._is_lost_by_leader(reading, stage):
             return State.LOST_BY_LEADER
-        if not is_last:
-            return State.WAITING
-        return State.DIVERGED if self._has_diverged(reading) else State.UNDECIDED
+        elif stage is _Stage.LAST and self._has_diverged(reading):
+            return State.DIVERGED
+        return State.UNDECIDED if stage is _Stage.LAST else State.WAITING
 
-    def _is_lost(self, pod: str | None, reading: Reading, is_last: bool) -> bool:
-        missing = self.missing(pod)
-        if not missing or not self._progress[pod].has_stopped(reading.t, self._steady):
+    def _stage(self, t: float, is_last: bool) -> _Stage:
+        if is_last:
+            return _Stage.LAST
+        return _Stage.LATE if t - self._load_ended >= PATIENCE_SECONDS else _Stage.EARLY
+
+    def _is_complete(self, reading: Reading, stage: _Stage) -> bool:
+        """Whether to trust a reading in which nothing is missing."""
+        if any(map(self.missing, self.silent(reading))):
+            return False  # a pod that lacked writes has merely not answered
+        if stage is _Stage.LAST:
+            return True
+        if reading.t - self._went_back < self._steady:
+            return False  # writes have just vanished, and may do so again
+        return reading.is_whole or stage is _Stage.LATE
+
+    def _is_lost_everywhere(self, reading: Reading, stage: _Stage) -> bool:
+        gone = self._gone(None, reading.t)
+        if not gone:
             return False
-        found = reading.views[pod] if pod else set().union(*reading.views.values())
+        found = set().union(*reading.views.values())
+        if stage is not _Stage.LAST:
+            return self._is_unanimous(reading) and self._is_lost_early(gone, found)
+        has_vanished = not gone.isdisjoint(self._seen)
+        takes_no_writes = not self._markers and reading.is_whole
+        return has_vanished or takes_no_writes or bool(self._left_behind(gone, found))
+
+    def _is_lost_by_leader(self, reading: Reading, stage: _Stage) -> bool:
+        if stage is _Stage.EARLY or reading.leader not in reading.views:
+            return False
+        gone, found = self._gone(reading.leader, reading.t), reading.views[reading.leader]
+        if stage is _Stage.LAST:
+            return bool(self._left_behind(gone, found))
+        return bool(gone) and self._is_lost_early(gone, found)
+
+    def _gone(self, pod: str | None, t: float) -> Values:
+        """The values that a pod, or every pod, keeps lacking. None while others still arrive.
+
+        A value that only some reads lack is not gone: those may come from a replica that lags.
+        """
+        progress = self._progress[pod]
+        if not progress.has_stopped(t, self._steady):
+            return set()
+        return progress.missing_since(t - self._steady)
+
+    def _is_unanimous(self, reading: Reading) -> bool:
+        """Whether all pods that matter have answered, and lack the same writes."""
+        if not reading.is_whole or any(
+            self.missing(pod) != self.missing() for pod in reading.views
+        ):
+            return False
+        # Unless a leader has the last word, a pod that has not answered may have the writes.
+        unheard = self.silent(reading) | (self.writers(self.missing()) - reading.views.keys())
+        return bool(reading.leader) or not unheard
+
+    def _is_lost_early(self, gone: Values, found: Values) -> bool:
+        """Whether a loss is evident before the limit: the system is prompt, but for these."""
+        if self._waits_out:
+            return False
+        fresh = self._load_ended - FRESH_SECONDS
+        is_prompt = all(self._writes[value].invoked < fresh for value in gone)
+        return is_prompt and self._left_behind(gone, found) == gone
+
+    def _left_behind(self, missing: Values, found: Values) -> set[Any]:
+        """The missing values that a later write or a marker has overtaken."""
         overtaken = self._overtaken(missing, found)
         if self._markers & found:
             # A pod that takes no more writes cannot overtake its own, so any marker does.
             takers = self.writers(self._markers)
             overtaken |= {value for value in missing if self._writes[value].pod not in takers}
-        if not is_last:
-            fresh = self._load_ended - FRESH_SECONDS
-            return overtaken == missing and all(self._writes[v].invoked < fresh for v in missing)
-        has_vanished = pod is None and not missing.isdisjoint(self._seen)
-        takes_nothing = pod is None and not self._markers and reading.is_whole
-        return bool(overtaken) or has_vanished or takes_nothing
+        return overtaken
 
     def _overtaken(self, missing: Values, found: Values) -> set[Any]:
         """The missing values after which the same pod took a write that was found."""
@@ -205,17 +276,19 @@ class Convergence:
         return {v for v, write in writes if newest.get(write.pod, -math.inf) >= write.certain}
 
     def _has_diverged(self, reading: Reading) -> bool:
-        """Whether the differences have stopped changing, and lag does not explain them.
-
-        A replica that lags has the older writes of a pod and lacks the newer ones. Two replicas
-        that once got each other's writes, and have both ceased to, no longer replicate.
-        """
+        """Whether the differences have stopped changing, and lag does not explain them."""
         behind = {pod: found for pod, found in reading.views.items() if self.missing(pod)}
         stopped = (self._progress[pod].has_stopped(reading.t, self._steady) for pod in behind)
         if self.missing() or not all(stopped):
             return False
-        if any(self._overtaken(self.missing(pod), found) for pod, found in behind.items()):
-            return True
+        # A replica that only lags has the older writes of a pod, and lacks the newer ones.
+        has_gap = any(
+            self._overtaken(self._gone(pod, reading.t), found) for pod, found in behind.items()
+        )
+        return has_gap or self._has_split(behind)
+
+    def _has_split(self, behind: Mapping[str, Values]) -> bool:
+        """Whether two replicas once got each other's writes, and have both ceased to."""
         ceased = {
             (pod, writer)
             for pod, found in behind.items()

@@ -60,6 +60,13 @@ BUGS = [
     Case("lock", "forgetful", ("fail twoHolders",), "kill"),
     Case("lock", "diverged", ("fail twoHolders",), "partition", 2),
     Case("lock", "old tokens", ("fail oldToken",)),
+    Case("append", "lost", ("fail lost",), "partition", 2),
+    Case("append", "forgetful", ("fail lost",), "kill"),
+    Case("append", "commit in doubt undone", ("fail lost",)),
+    Case("append", "diverged", ("fail diverged",), "partition", 2),
+    Case("append", "invented", ("fail invented",)),
+    Case("append", "dirty", ("fail dirtyRead",)),
+    Case("append", "duplicated", ("fail duplicated",)),
 ]
 SHARED_HABITS = ("none", "timeouts", "retries", "slow answers", "followers refuse")
 HABITS = [
@@ -74,6 +81,9 @@ HABITS = [
     Case("queue", "lag beyond the limit", OPEN),
     Case("lock", "expires"),
     Case("lock", "stated lease"),
+    Case("append", "lag"),
+    Case("append", "stale snapshots"),
+    Case("append", "lag beyond the limit", OPEN, pods_min=2),
 ]
 BESIDE_BUGS = {"set": ("lag", "timeouts"), "queue": ("timeouts",)}
 """Habits that a service with a bug may have as well, and that must not hide the bug."""

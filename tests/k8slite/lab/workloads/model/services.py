@@ -1,4 +1,4 @@
-"""A replicated set, register, queue and lock. `traits` switch their bugs and habits on.
+"""A replicated set, register, queue, lock and database. `traits` switch their bugs and habits on.
 
 A fault hits the first pod. It is a partition or a kill, and a service is told of its start and end.
 """
@@ -17,8 +17,12 @@ def ok(value):
     return {**OK, "value": value}
 
 
+def appends(op):
+    return op["f"] == "txn" and any(f == "append" for f, _, _ in op["value"])
+
+
 class Service:
-    """What all four share: latency, a pod that the fault takes away, and clumsy answers."""
+    """What all of them share: latency, a pod that the fault takes away, and clumsy answers."""
 
     def __init__(self, traits, chance, pods):
         self.traits, self.chance, self.pods = traits, chance, pods
@@ -62,7 +66,7 @@ class Service:
         answer = self.apply(client, op)
         if "retries" in self.traits and self.may_repeat(op) and chance.random() < 0.2:
             self.apply(client, op)
-        if op["f"] in ("add", "enqueue") and self.once("dirty"):
+        if (op["f"] in ("add", "enqueue") or appends(op)) and self.once("dirty"):
             return DOWN
         return answer
 
@@ -255,4 +259,66 @@ class Lock(Service):
         return ok(self.token)
 
 
-SERVICES = {"set": Set, "register": Register, "queue": Queue, "lock": Lock}
+class Lists(Service):
+    """Transactions run one at a time. Only those that just read can get an older snapshot."""
+
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        self.lists = defaultdict(dict)
+        """For each key, its elements in order, each with the time of its commit."""
+        self._taken_alone, self._locked = set(), None
+        self._lag = 600 if "lag beyond the limit" in self.traits else self.chance.uniform(0.1, 8)
+
+    def needs_leader(self, op):
+        return appends(op)
+
+    def forget(self):
+        self.has_struck = True
+        self.lists.clear()
+
+    def end_fault(self):
+        super().end_fault()
+        for elements in self.lists.values() if "lost" in self.traits else ():
+            for element in self._taken_alone & elements.keys():
+                del elements[element]
+
+    def _snapshot(self, pod, op):
+        is_behind = pod == self.pods[0] and self.traits & {"lag", "lag beyond the limit"}
+        is_unlucky = "stale snapshots" in self.traits and self.chance.random() < 0.5
+        is_stale = (is_behind or is_unlucky) and not appends(op)
+        return trio.current_time() - self._lag if is_stale else math.inf
+
+    def apply(self, client, op):
+        steps, snapshot = op["value"], self._snapshot(client.pod, op)
+        if any(f == "append" and key == self._locked for f, key, _ in steps):
+            return REFUSED
+        done = [self._step(client.pod, snapshot, *step) for step in steps]
+        is_candidate = self.has_failed and self._locked is None and len(steps) == 1 and appends(op)
+        if "commit in doubt undone" in self.traits and is_candidate:
+            self._locked = steps[0][1]  # so that no later append shows the loss
+            return INFO
+        # Only the reads after the load are longer, and one of those could be the very last.
+        was_read = len(steps) <= 4 and any(key == self._locked for _, key, _ in steps)
+        if was_read and self.once("commit in doubt undone"):
+            self.lists[self._locked].popitem()
+        return ok(done)
+
+    def _step(self, pod, snapshot, f, key, element):
+        if f == "append":
+            self.lists[key][element] = trio.current_time()
+            if self.serves_alone(pod):
+                self._taken_alone.add(element)
+                self.has_struck = True
+            return [f, key, element]
+        hidden = self._taken_alone if pod != self.pods[0] else ()
+        found = [
+            each for each, t in self.lists[key].items() if t <= snapshot and each not in hidden
+        ]
+        if self.once("invented"):
+            found.append(10**6)
+        if found and self.once("duplicated"):
+            found.append(found[-1])
+        return [f, key, found]
+
+
+SERVICES = {"set": Set, "register": Register, "queue": Queue, "lock": Lock, "append": Lists}
