@@ -49,7 +49,7 @@ jobs:
     - name: Keep the reports
       if: always()
       uses: actions/upload-artifact@v6
-      with: {name: chaos-reports, path: reports}
+      with: {name: chaos-reports, path: reports, include-hidden-files: true}
     - name: Show the checks in the job's summary
       if: always() && hashFiles('reports/*/junit.xml') != ''
       uses: test-summary/action@v2

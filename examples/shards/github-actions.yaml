@@ -24,12 +24,12 @@ jobs:
       continue-on-error: true   # the verdict is that of the last job
       run: >-
         sudo env "PATH=$PATH" k8slite chaos search app.yaml --for 40m
-        --seed ${{ github.run_number }} --shard ${{ matrix.shard }}/4 --report out
+        --seed ${{ github.run_number }} --shard ${{ matrix.shard }}/4 --report out/${{ matrix.shard }}
     - if: always()
       run: if [ -d out ]; then sudo chown -R "$(id -u):$(id -g)" out; fi
     - uses: actions/upload-artifact@v6
       if: always()
-      with: {name: "shard-${{ matrix.shard }}", path: out}
+      with: {name: "shard-${{ matrix.shard }}", path: out, include-hidden-files: true}
   verdict:
     needs: shard
     if: always()
@@ -40,8 +40,8 @@ jobs:
       with: {python-version: "3.12"}
     - run: python -m pip install "k8slite @ $K8SLITE_URL"
     - uses: actions/download-artifact@v7
-      with: {pattern: shard-*, path: out}
+      with: {pattern: shard-*, path: out, merge-multiple: true}
     - run: k8slite chaos report out
     - uses: actions/upload-artifact@v6
       if: always()
-      with: {name: report, path: out}
+      with: {name: report, path: out, include-hidden-files: true}

@@ -2,7 +2,8 @@
 #   k8slite image build-rootfs k8slite:local --program k8slite --package k8slite
 #   kubectl create configmap scenario --from-file=scenario.yaml
 #   kubectl apply -f job.yaml
-#   kubectl logs --follow job/verdict --pod-running-timeout=5m
+#   kubectl wait job/verdict --for=jsonpath={.status.ready}=1 --timeout=5m
+#   kubectl logs --follow job/verdict
 # On several machines, the claim needs a class with ReadWriteMany. A pod that is replaced continues
 # its shard. Without --simulate, the pods must be privileged, since each starts a cluster.
 apiVersion: v1
@@ -23,6 +24,7 @@ spec:
   completions: 3
   parallelism: 3
   backoffLimitPerIndex: 2
+  podReplacementPolicy: Failed   # so that two pods never write one shard
   template:
     spec:
       restartPolicy: Never
@@ -40,7 +42,10 @@ spec:
         - |
           shard=$((JOB_COMPLETION_INDEX + 1))
           k8slite chaos search /scenario/scenario.yaml --simulate \
-            --for "$FOR" --seed "$SEED" --shard "$shard/$SHARDS" --report "/out/$shard"
+            --for "$FOR" --seed "$SEED" --shard "$shard/$SHARDS" --report "/out/$shard" &
+          # The shell would not pass SIGTERM on by itself.
+          trap 'kill $!; wait; exit 143' TERM
+          wait $!
           # A finding and an inconclusive search are results. Only an interruption is tried again.
           [ $? -lt 128 ] && touch "/out/$shard.ended"
 ---

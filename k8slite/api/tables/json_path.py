@@ -52,10 +52,19 @@ def is_supported(path: str) -> bool:
     return bool(_steps(path))
 
 
+def parts_of(path: str) -> list[str]:
+    """The text of each step of a supported path, such as `.items`, `[0]` and `.name`."""
+    return [match[0] for match in _TOKEN.finditer(_bare(path))]
+
+
+def _bare(path: str) -> str:
+    return path.strip().removeprefix("{").removesuffix("}").removeprefix("$")
+
+
 @memoised
 def _steps(path: str) -> tuple[_Step, ...]:
     steps: list[_Step] = []
-    text = path.strip().removeprefix("{").removesuffix("}").removeprefix("$")
+    text = _bare(path)
     at = 0
     while at < len(text):
         match = _TOKEN.match(text, at)

@@ -37,12 +37,16 @@ def address_of_kubelet(watch_cache: WatchCache, node: str) -> Address:
     return Address(host, endpoint.get("Port") or KUBELET_PORT)
 
 
-async def forward_to_pod(kubelet: Backend, pod: PodOnNode, address: Address) -> None:
+async def forward_to_pod(
+    kubelet: Backend, pod: PodOnNode, address: Address, *, inside: bool = False
+) -> None:
     """Turn a connection to a kubelet into one to a port of a pod on its node.
 
-    Raises BROKEN's errors.
+    `inside`: connect from the pod's own network. Raises BROKEN's errors.
     """
     path = f"/podDial/{quote(pod.namespace)}/{quote(pod.name)}?port={address.port}"
+    if inside:
+        path += "&inside=true"
     headers = [(b"Host", b"kubelet"), (b"Connection", b"Upgrade"), (b"Upgrade", b"tcp")]
     await kubelet.request("GET", path, headers)
     if kubelet.status != 101:

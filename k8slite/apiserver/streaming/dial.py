@@ -38,7 +38,9 @@ async def open_pod(
     """Connect to a pod through its node's kubelet. Raises ApiError 404, 500, 503."""
     kubelet = await open_kubelet(call, kubelet_address(call, pod.node))
     try:
-        await forward_to_pod(kubelet, pod, address)
+        # The laboratory asks so whether a pod leads, also while that pod is cut off.
+        inside = call.request.header(b"k8slite-dial") == "inside"
+        await forward_to_pod(kubelet, pod, address, inside=inside)
         return await secured(kubelet.detach(), address, tls)
     except BROKEN as error:
         await kubelet.aclose()

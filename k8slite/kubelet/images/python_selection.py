@@ -51,7 +51,7 @@ class Choice:
     """The result of `choose`, in absolute paths."""
 
     skipped: frozenset[str]
-    """Entries of the search path and of its site-packages that the image does without."""
+    """Entries of the search path and of its site-packages that are not copied into the image."""
     taken: frozenset[str]
     """The other entries that belong to packages."""
     outside: tuple[str, ...]

@@ -66,7 +66,7 @@ def imports_in(source: str) -> set[str]:
 
 
 def strings_in(source: str) -> frozenset[str]:
-    """The names with which strings begin, as in "pkg.module:Class", "db+driver://" or "tool -v"."""
+    """Names of modules or commands at the start of strings, as in "pkg.mod:Class" or "tool -v"."""
     return _with_parts(name for found in STRING.findall(source) for name in found if name)
 
 

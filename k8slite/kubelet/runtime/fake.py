@@ -326,7 +326,7 @@ class FakeRuntime:
     async def attach(self, container_id: str, client: Streams, *, stdin: bool) -> None:
         raise RuntimeFailure(f"cannot attach: {NOTHING_RUNS}")
 
-    async def port_forward(self, sandbox_id: str, port: int) -> trio.abc.Stream:
+    async def port_forward(self, sandbox_id: str, port: int, host: str = "") -> trio.abc.Stream:
         raise RuntimeFailure(f"nothing listens on port {port}: {NOTHING_RUNS}")
 
     async def probe(self, container_id: str, kind: str) -> bool | None:

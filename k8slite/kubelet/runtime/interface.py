@@ -458,8 +458,8 @@ class Runtime(Protocol):
         """
         ...
 
-    async def port_forward(self, sandbox_id: str, port: int) -> trio.abc.Stream:
-        """Connect to a port in the pod's network. Raises OSError, RuntimeFailure."""
+    async def port_forward(self, sandbox_id: str, port: int, host: str = "") -> trio.abc.Stream:
+        """Connect from inside the pod, to localhost by default. Raises OSError, RuntimeFailure."""
         ...
 
     async def probe(self, container_id: str, kind: str) -> bool | None:

@@ -6,7 +6,8 @@
     POST /run/NAMESPACE/POD[/UID]/CONTAINER?cmd=...
 
 An additional path, `/podDial/NAMESPACE/POD?port=...` with `Upgrade: tcp`, connects to the pod's
-address. It is for API servers without access to the pod network.
+address. It is for API servers without access to the pod network. With `inside=true`, the connection
+begins in the pod itself, so that no fault of the network is in its way.
 
 This module handles errors before the upgrade (404 and 400) and after it (the command's status, the
 error of a port). `k8slite.streaming` implements the protocols, and the runtime the commands.
@@ -209,8 +210,11 @@ class Streaming:
             raise Refused(502, f"pod {pod['metadata']['name']} has no address")
         try:
             with trio.fail_after(DIAL_SECONDS):
-                target = await connect(sandbox.ip or self.node_ip, ports[0])
-        except (OSError, trio.TooSlowError) as error:
+                if sandbox.ip and _TRUE.intersection(request.all("inside")):
+                    target = await self.runtime.port_forward(sandbox.id, ports[0], sandbox.ip)
+                else:
+                    target = await connect(sandbox.ip or self.node_ip, ports[0])
+        except (OSError, RuntimeFailure, trio.TooSlowError) as error:
             raise Refused(502, why(error)) from None
 
         async def run(stream: ByteStream) -> None:

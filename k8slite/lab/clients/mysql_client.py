@@ -38,7 +38,7 @@ LEVELS = {
 LEVEL = LEVELS.get(
     ISOLATION.lower().replace(" ", "-").removeprefix("strong-").removeprefix("session-")
 )
-UNKNOWN_DATABASE = 1049
+UNKNOWN_DATABASE, UNKNOWN_TABLE = 1049, 1146
 CONFLICTS = (1020, 1213)  # a row that has changed since the snapshot, a deadlock
 READ_ONLY = (1290, 1792, 1836)
 
@@ -70,7 +70,7 @@ def open_to(host: str) -> Any:
         host=host,
         port=int(ENV.get("CLIENT_PORT", 3306)),
         user=ENV.get("CLIENT_USER", "root"),
-        password=ENV.get("CLIENT_PASSWORD", ""),
+        password=os.fsencode(ENV.get("CLIENT_PASSWORD", "")),  # text would be sent as Latin-1
         client_flag=CLIENT.FOUND_ROWS,  # a row counts also if it has the new value already
         connect_timeout=TIMEOUT,
         read_timeout=TIMEOUT,
@@ -86,7 +86,13 @@ def prepare(cursor: Any) -> None:
             raise
         cursor.execute(f"CREATE DATABASE IF NOT EXISTS {DATABASE}")
         cursor.execute(f"USE {DATABASE}")
-    cursor.execute(CREATE)
+    try:  # With several primaries, even a CREATE without effect must not meet others' writes.
+        cursor.execute(f"SELECT 1 FROM {TABLE} LIMIT 0")
+    except pymysql.MySQLError as error:
+        if error.args[0] != UNKNOWN_TABLE:
+            raise
+        cursor.execute(CREATE)
+    cursor.connection.rollback()  # the isolation level applies only to later transactions
     # Otherwise the server would go on waiting long after this client has given up.
     cursor.execute(f"SET SESSION innodb_lock_wait_timeout = {math.ceil(TIMEOUT)}")
     if ENV["K8SLITE_WORKLOAD"] == "append":

@@ -32,6 +32,9 @@ __all__ = [
     "PodFault", "Pressure", "Shaping", "SignalEffect", "VolumeEffect",
 ]  # fmt: skip
 
+CORRELATION_MAX: Final = 0.99
+"""With a correlation of 1, the first packet would decide for all."""
+
 
 @attrs.frozen
 class Chance:

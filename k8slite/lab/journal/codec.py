@@ -6,6 +6,8 @@ Times are rounded to microseconds. A reader ignores types and fields that it doe
 
 from __future__ import annotations
 
+import json
+import re
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from types import UnionType
@@ -26,6 +28,10 @@ LATEST: Final = 1e9
 """The bound on the seconds between any time of a run and its start. Views can rely on it."""
 REPEATED: Final = frozenset({"load", "key", "member", "error", "source", "lease", "holder"})
 """Fields with few distinct texts, of which a large journal should hold one copy."""
+OF_USERS: Final = (b'{"type":"call"', b'{"type":"observation"', b'{"type":"run"')
+"""How the lines begin that can hold any value of a user."""
+LONG_INTEGER: Final = re.compile(rb"\d{19}")
+"""It may not fit into 64 bits, and orjson would then round it."""
 
 
 class _Field(NamedTuple):
@@ -109,7 +115,11 @@ def encode(record: Record) -> bytes:
     try:
         return orjson.dumps(found, _plain, options)
     except TypeError:
-        return orjson.dumps(_without_surrogates(found), _plain, options)
+        found = _without_surrogates(found)
+    try:
+        return orjson.dumps(found, _plain, options)
+    except TypeError:  # an integer beyond 64 bits, or very deep nesting
+        return json.dumps(found, default=_plain, separators=(",", ":")).encode() + b"\n"
 
 
 def _plain(value: Any) -> Any:
@@ -130,8 +140,9 @@ def _without_surrogates(value: Any) -> Any:
 def decode(line: bytes) -> Record | None:
     """The record of a line, or None if its type is unknown. Raises ValueError if it is damaged."""
     try:
-        found = orjson.loads(line)
-    except orjson.JSONDecodeError:
+        is_exact = line.startswith(OF_USERS) and LONG_INTEGER.search(line)
+        found = json.loads(line) if is_exact else orjson.loads(line)
+    except (ValueError, RecursionError):
         raise ValueError("it is not JSON") from None
     if type(found) is not dict or type(found.get("type")) is not str:
         raise ValueError("it is not an object with a type")

@@ -112,6 +112,8 @@ def read_value(text: str, at: int, depth: int = 0) -> tuple[Any, int]:
     token = found[0]
     if token in CLOSERS:
         return _collection(text, at, token, depth)
+    if text.startswith('#"', at) and (pattern := TOKEN.match(text, at + 1)):
+        return pattern[0][1:-1], pattern.end()  # Clojure's regular expressions have other escapes
     if token[0] == "#" and token[:2] not in ("##", "#'"):
         return read_value(text, found.end(), depth + 1)
     try:

@@ -210,9 +210,12 @@ def _of_applications(journal: Journal) -> Iterator[Failover]:
                 start = max([start, *served])
             earliest = max(start, new.earliest)
             written = first_write(journal, app, old, new, start)
-            if written is not None:  # without any write, clients waited to the end
-                written = min(written, new.end, journal.duration)
             led = new.start if written is None else min(new.start, written)
+            recovery = unserved = None
+            if written == math.inf:
+                unserved = min(new.end, journal.duration) - led
+            elif written is not None:
+                recovery = written - led
             yield Failover(
                 role=app,
                 start=start,
@@ -223,6 +226,7 @@ def _of_applications(journal: Journal) -> Iterator[Failover]:
                 detection=None,
                 election=led - start,
                 first_commit=None,
-                recovery=None if written is None else written - led,
+                recovery=recovery,
+                unserved=unserved,
                 uncertainty=led - earliest if written is None else 0.0,
             )

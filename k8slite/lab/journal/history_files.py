@@ -17,11 +17,12 @@ GZIP: Final = b"\x1f\x8b"
 UNPACKED_GIB_MAX: Final = 2
 SEPARATOR: Final = re.compile(r"[\s,\ufeff]*")
 EDN: Final = re.compile(r"[\s,\[]*+(?:[;(]|#[_a-z]|\{[\s,]*+[:;])")
+JSON: Final = re.compile(r"[\s\[]*+\{")
 LOGGED: Final = re.compile(
-    r"^(?:[^\n]*? - )?(\d+|:nemesis)[ \t]+:(invoke|ok|fail|info)[ \t]+:(\S+)[ \t]+(.*)",
+    r"^(?:[^\n]*?[ \t])??(\d+|:nemesis)[ \t]+:(invoke|ok|fail|info)[ \t]+:(\S+)[ \t]+(.*)",
     re.MULTILINE,
 )
-"""An operation in `history.txt` or `jepsen.log`."""
+"""An operation in `history.txt` or `jepsen.log`, after whatever the logger puts first."""
 
 
 class HistoryError(ValueError):
@@ -61,7 +62,7 @@ def entries(text: str) -> Iterator[tuple[int, Any]]:
     """
     if EDN.match(text):
         values = read_values(text)
-    elif text[:1] not in "[{" and LOGGED.search(text):
+    elif not JSON.match(text) and LOGGED.search(text):
         values = _logged(text)
     else:
         values = _json_values(text)

@@ -111,6 +111,8 @@ class Measurement:
     limit: float | None = None
     at_least: bool = False
     """Whether the limit is a minimum."""
+    ended: bool = True
+    """False for a time that did not end. The value is then only for how long it was watched."""
 
     @property
     def holds(self) -> bool:
@@ -129,6 +131,8 @@ class Measurement:
 
     def __str__(self) -> str:
         text = f"{self.name} {self.show(self.value)}"
+        if not self.ended:
+            text = f"{self.name} not over after {self.show(self.value)}"
         if self.limit is None:
             return text
         return f"{text} ({'at least' if self.at_least else 'limit'} {self.show(self.limit)})"
@@ -214,6 +218,13 @@ class Failover:
     """The seconds until a client's write was acknowledged again; None if no load shows it."""
     uncertainty: float = 0.0
     """By how much it may have been shorter, since pods are asked only now and then."""
+    unserved: float | None = None
+    """If no write succeeded under the new leader: the seconds for which that was watched."""
+
+    @property
+    def ended(self) -> bool:
+        """False if clients never got to write. The failover then has no duration."""
+        return self.unserved is None
 
     @property
     def phases(self) -> list[tuple[str, float]]:
@@ -224,7 +235,8 @@ class Failover:
 
     @property
     def total(self) -> float:
-        return sum(span for _, span in self.phases)
+        """Its duration. Unless it has `ended`, this is only for how long it was watched."""
+        return sum(span for _, span in self.phases) + (self.unserved or 0.0)
 
 
 @frozen
@@ -318,6 +330,7 @@ def _check_json(check: Check) -> dict[str, Any]:
                 "unit": each.unit,
                 "limit": each.limit,
                 "atLeast": each.at_least,
+                "ended": each.ended,
                 "holds": each.holds,
                 "text": str(each),
             }
@@ -345,5 +358,6 @@ def _failover_json(failover: Failover) -> dict[str, Any]:
         "term": failover.term,
         "cause": failover.cause,
         "phases": [{"name": name, "seconds": round(span, 6)} for name, span in failover.phases],
-        "total": round(failover.total, 6),
+        "total": round(failover.total, 6) if failover.ended else None,
+        "ended": failover.ended,
     }

@@ -74,7 +74,7 @@ def _banner(journal: Journal, verdict: Verdict) -> Html:
     # The rate of an application's clients is only a limit, so falling short of it is no news.
     limited = {load.load for load in journal.of(LoadStarted) if load.app}
     unsent = sum(each.load not in limited for each in journal.of(Unsent))
-    slowest = max((failover.total for failover in verdict.failovers), default=None)
+    slowest = max(verdict.failovers, key=lambda failover: failover.total, default=None)
     worlds = {"simulation": "virtual time", "history": None}
     known = {
         "Ran on": worlds.get(verdict.world, "real processes"),
@@ -83,7 +83,7 @@ def _banner(journal: Journal, verdict: Verdict) -> Html:
         "Requests": f"{sum(op.error != NOT_SENT for op in ops):,}" if ops else None,
         "Failed or unknown": f"{unanswered:,}" if ops else None,
         "Not sent by the runner": f"{unsent:,}" if unsent else None,
-        "Slowest failover": None if slowest is None else seconds(slowest),
+        "Slowest failover": slowest and (seconds(slowest.total) if slowest.ended else "not ended"),
         "Seed": None if verdict.seed is None else str(verdict.seed),
     }
     reason = verdict.headline + "." if verdict.decisive else _sentence(verdict.headline)

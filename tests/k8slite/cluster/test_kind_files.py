@@ -15,7 +15,11 @@ from k8slite.cluster.identity import user_kubeconfig
 from k8slite.cluster.identity.user_kubeconfig import BadKubeconfig, edit, edited, paths_of
 from k8slite.cluster.options.files import read_config
 from k8slite.cluster.options.kind.cluster import KUBERNETES
-from k8slite.cluster.spec import InvalidSpec
+from k8slite.cluster.spec import ClusterSpec, InvalidSpec
+from k8slite.lab.faults.values import Resolved
+from k8slite.lab.faults.vocabulary import parse_step
+from k8slite.lab.injection.processes.targets import limits_of
+from k8slite.lab.targets.resolution import Hit
 
 HEAD = "kind: Cluster\napiVersion: kind.x-k8s.io/v1alpha4\n"
 ROLE = "node-role.kubernetes.io/control-plane"
@@ -44,6 +48,18 @@ def test_nodes_have_kinds_names_and_roles(read):
     assert names == ["b-worker", "b-control-plane", "b-control-plane2", "b-worker2"]
     assert [len(node.taints) for node in options["nodes"]] == [0, 1, 1, 0]
     assert options["control_planes"] == 2
+
+
+def test_a_fault_of_a_control_planes_node_names_the_target_that_stops_it(read):
+    nodes = tuple(read("nodes: [{role: worker}, {}, {}]").options["nodes"])
+    spec = ClusterSpec(control_planes=2, nodes=3, node_settings=nodes)
+
+    def notes(node):
+        return limits_of(Resolved(parse_step({"kill": node}), Hit(nodes=(node,))), spec)
+
+    (note,) = notes("kind-control-plane2")
+    assert re.search("still runs.* kind-control-plane2,control-plane-2$", note)
+    assert notes("kind-worker") == []
 
 
 def test_ports_mounts_and_networking(read):

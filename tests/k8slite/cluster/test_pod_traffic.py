@@ -27,6 +27,11 @@ def delays(shaping, count=20_000, size=100, interval=0.0):
     return [shaper.delay_of(size, number * interval) for number in range(count)]
 
 
+def test_full_correlation_still_loses_only_a_share():
+    lost = [each is None for each in delays(Shaping(loss=Chance(0.25, 1.0)))]
+    assert statistics.mean(lost) == pytest.approx(0.25, abs=0.15)
+
+
 @pytest.mark.parametrize("correlation", [0, 0.75])
 def test_correlation_makes_bursts_but_keeps_the_share(correlation):
     lost = [each is None for each in delays(Shaping(loss=Chance(0.2, correlation)))]

@@ -396,11 +396,11 @@ class CriRuntime:
         answer = await self._client.call("Attach", container_id=container_id, **wants)
         await run_stream(str(answer.url), await self._client.peer(), client, wants)
 
-    async def port_forward(self, sandbox_id: str, port: int) -> trio.abc.Stream:
+    async def port_forward(self, sandbox_id: str, port: int, host: str = "") -> trio.abc.Stream:
         info = await self._info("PodSandboxStatus", pod_sandbox_id=sandbox_id)
         if not info.get("pid"):
             raise ContainerNotFound(f"sandbox {sandbox_id} is not ready")
-        return await connect_inside(info["pid"], port)
+        return await connect_inside(info["pid"], port, host)
 
     async def probe(self, container_id: str, kind: str) -> bool | None:
         return None

@@ -49,22 +49,24 @@ async def connect(host: str, port: int) -> trio.abc.Stream:
         raise OSError(f"failed to connect to {host}:{port}: {why(error)}") from None
 
 
-async def connect_inside(pid: int, port: int) -> trio.abc.Stream:
-    """Connect to localhost in the network namespace of a process. Raises OSError."""
+async def connect_inside(pid: int, port: int, host: str = "") -> trio.abc.Stream:
+    """Connect to `host` or localhost in the network namespace of a process. Raises OSError."""
     first: OSError | None = None
-    for family, host in ((socket.AF_INET, "127.0.0.1"), (socket.AF_INET6, "::1")):
+    for address in [host] if host else ["127.0.0.1", "::1"]:
+        family = socket.AF_INET6 if ":" in address else socket.AF_INET
         try:
             plain = await trio.to_thread.run_sync(socket_inside, f"/proc/{pid}/ns/net", family)
             made = trio.socket.from_stdlib_socket(plain)
             try:
-                await made.connect((host, port))
+                await made.connect((address, port))
             except BaseException:
                 made.close()
                 raise
             return trio.SocketStream(made)
         except OSError as error:
             first = first or error
-    assert first is not None, "both families have failed"
+    assert first is not None, "all addresses have failed"
+    place = f"{host or 'localhost'}:{port}"
     raise OSError(
-        f"failed to connect to localhost:{port} inside the pod's namespace: {why(first)}"
+        f"failed to connect to {place} inside the pod's namespace: {why(first)}"
     ) from None

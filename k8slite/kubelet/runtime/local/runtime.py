@@ -406,13 +406,13 @@ class ShimRuntime:
             raise ContainerNotFound(f"container {status.name} is not running")
         await attach(self._container_root / container_id, client, stdin=stdin)
 
-    async def port_forward(self, sandbox_id: str, port: int) -> trio.abc.Stream:
+    async def port_forward(self, sandbox_id: str, port: int, host: str = "") -> trio.abc.Stream:
         status = self._sandboxes.get(sandbox_id)
         if status is None or not status.ready:
             raise ContainerNotFound(f"sandbox {sandbox_id} is not ready")
         state = read_json(self._sandbox_root / sandbox_id / "state.json")
         if state is not None and not status.host_network:
-            return await connect_inside(state["pid"], port)
+            return await connect_inside(state["pid"], port, host)
         # Pods without a network namespace share the host's; only the pod's address is theirs.
         return await connect(status.ip or "127.0.0.1", port)
 

@@ -14,7 +14,8 @@ from k8slite.api.kinds import Kind, by_name
 from k8slite.api.meta import Obj
 from k8slite.api.schema import type_of
 from k8slite.api.selectors import parse_labels
-from k8slite.api.tables.json_path import find, is_supported
+from k8slite.api.tables.json_path import find, is_supported, parts_of
+from k8slite.api.values import quantity
 from k8slite.grammar.fields import (
     BOOLEAN,
     TEXT,
@@ -39,6 +40,8 @@ def _read_scalar(value: Any) -> str:
 
 
 _SCALAR: Final = Type(_read_scalar, {"type": ["string", "number", "boolean"]})
+_MAPS: Final = ("data", "binaryData", "labels", "annotations", "nodeSelector", "limits", "requests")
+"""Fields whose entries the API keeps even if they are zero."""
 
 
 @frozen(kw_only=True)
@@ -137,24 +140,52 @@ def _state(wanted: ObjectState, obj: Obj) -> tuple[bool, str]:
     if wanted.condition:
         parts.append(condition_state(obj, wanted.condition))
     if wanted.path:
-        parts.append(_field(wanted, find(obj, wanted.path)))
+        parts.append(_field(wanted, obj))
     wrong = [seen for ok, seen in parts if not ok]
     return not wrong, ", ".join(wrong or [seen for _, seen in parts]) or "it exists"
 
 
-def _field(wanted: ObjectState, values: list[Any]) -> tuple[bool, str]:
-    if not values:
-        # The API leaves out fields that are zero, such as readyReplicas.
-        zero = wanted.equals in (None, "0", "false", "") and not wanted.at_least
-        compared = wanted.equals is not None or wanted.at_least is not None
-        return zero and compared, f"{wanted.path} is not set"
-    for value in values:
-        seen = f"{wanted.path} is {_text(value)[:100]}"
-        if wanted.equals is not None and _text(value) != wanted.equals:
-            return False, f"{seen}, not {wanted.equals}"
-        number = type(value) in (int, float)
-        if wanted.at_least is not None and not (number and value >= wanted.at_least):
-            return False, f"{seen}, not at least {wanted.at_least}"
+def _field(wanted: ObjectState, obj: Obj) -> tuple[bool, str]:
+    values, unset = find(obj, wanted.path), f"{wanted.path} is not set"
+    if wanted.equals is None and wanted.at_least is None:
+        return _compare(wanted, values[-1]) if values else (False, unset)
+    results = [_compare(wanted, value) for value in values]
+    if _is_left_out(obj, wanted.path):
+        accepts_zero = wanted.equals in (None, "0", "false", "") and not wanted.at_least
+        results.append((accepts_zero, unset))
+    if not results:
+        return False, f"{wanted.path} matches nothing"
+    return next((each for each in results if not each[0]), results[-1])
+
+
+def _is_left_out(obj: Obj, path: str) -> bool:
+    """Whether the path's last field is missing from something that exists.
+
+    The API leaves out fields that are zero, such as readyReplicas. That does not hold for the items
+    of a list or the entries of a map, nor for the fields of something that is missing itself.
+    """
+    *above, last = parts_of(path)
+    names = [part.strip(".[]'\"") for part in above]
+    is_field = re.fullmatch(r"\.?(\w+|\[['\"]\w+['\"]\])", last)
+    if not is_field or ".." in above or (names and names[-1] in _MAPS):
+        return False
+    parents = find({"spec": {}, "status": {}, **obj}, "".join(above)) if above else [obj]
+    return any(isinstance(each, dict) and not find(each, last) for each in parents)
+
+
+def _compare(wanted: ObjectState, value: Any) -> tuple[bool, str]:
+    text = _text(value)
+    seen = f"{wanted.path} is {text[:100]}"
+    if wanted.equals is not None and text != wanted.equals:
+        return False, f"{seen}, not {wanted.equals}"
+    if wanted.at_least is None:
+        return True, seen
+    try:  # labels, quantities and the data of ConfigMaps are always text
+        number = quantity.parse(text.strip())
+    except ValueError:
+        return False, f"{seen}, which is no number"
+    if number < wanted.at_least:
+        return False, f"{seen}, not at least {wanted.at_least}"
     return True, seen
 
 

@@ -52,10 +52,15 @@ class FailoverTime(Expectation):
             doubt = f"{seen[-1].new} won an election, but was not seen to commit"
         if vague := next((f for f in seen if f.total > self.longest), None):
             doubt = f"{_sentence(vague)} or less: it was not asked often enough to tell"
-        longest = max((f.total for f in seen), default=0.0)
-        measured = (
-            [Measurement("longest failover", longest, "seconds", self.longest)] if seen else []
-        )
+        if seen and seen[-1] is all_[-1] and not seen[-1].ended:
+            doubt = _sentence(seen[-1])
+        measured = []
+        if slowest := max(seen, key=lambda each: each.total, default=None):
+            measured.append(
+                Measurement(
+                    "longest failover", slowest.total, "seconds", self.longest, ended=slowest.ended
+                )
+            )
         claim = f"each new leader of {self.of} took over in time"
         check = self.conclude(claim, found, measured, doubt)
         is_ours = role == "raft" or role in LEASES.values()
@@ -87,6 +92,8 @@ class FailoverTime(Expectation):
 
 def _sentence(failover: Failover) -> str:
     text = f"{failover.new} took over from {failover.old}"
+    if not failover.ended:
+        return f"{text}, but no write had succeeded after {seconds(failover.total)}"
     if failover.detection is None and failover.recovery is not None:
         return f"{text}, and clients waited for {seconds(failover.total)}"
     return f"{text} in {seconds(failover.total)}"

@@ -46,17 +46,19 @@ class Recovery(Limit):
             calm = Interval(part.stop, following.start)
             well, working = _healthy_from(journal, calm), _working_from(scope.ops, calm)
             until = min(max(well, working), calm.stop, journal.duration)
-            if max(well, working) < math.inf or until - calm.start > self.longest:
-                times.append(until - calm.start)
-            if until - calm.start > self.longest:
+            took, ended = until - calm.start, max(well, working) < math.inf
+            if ended or took > self.longest:
+                times.append((took, ended))
+            if took > self.longest:
                 what = "the cluster was unhealthy" if well > working else f"{scope.load} had errors"
-                text = (
-                    f"{what} for {seconds(until - calm.start)} after healing at {calm.start:.2f}s"
-                )
+                text = f"{what} for {seconds(took)} after healing at {calm.start:.2f}s"
+                if not ended:
+                    text += ", and was not seen to recover"
                 found.append(Violation(calm.start + self.longest, text))
         if not times:
             return self.conclude("", doubt="no recovery from a fault was seen to its end")
-        measured = [Measurement("longest recovery", max(times), "seconds", self.longest)]
+        took, ended = max(times)
+        measured = [Measurement("longest recovery", took, "seconds", self.longest, ended=ended)]
         return self.conclude(f"the cluster and {scope.load} recovered in time", found, measured)
 
 

@@ -41,7 +41,7 @@ class WriteGap(Limit):
         gaps = list(scope.gaps(succeeded)) if writes else []
         if not gaps:
             return self.conclude("", doubt=f"no write of {where} was due")
-        longest = max(gap.stop - gap.start for gap in gaps)
+        longest = max(gaps, key=lambda gap: gap.stop - gap.start)
         found, doubt, held_back, is_timed = [], "", scope.held_back(), True
         if not any(a <= op.end < b for a, b in scope.parts for op in writes if succeeded(op)):
             doubt = f"no write of {where} was acknowledged, but that time is within the limit"
@@ -62,7 +62,8 @@ class WriteGap(Limit):
                 is_timed = not self._was_refused(scope, gap)
                 break
             doubt = f"{without}, but too few were due to show a gap; raise the rate"
-        measured = [Measurement("longest gap", longest, "seconds", self.longest)]
+        length, ended = longest.stop - longest.start, _has_ended(writes, longest)
+        measured = [Measurement("longest gap", length, "seconds", self.longest, ended=ended)]
         claim, remark = f"writes of {where} went on", f"on the load {scope.load}"
         return evolve(self.conclude(claim, found, measured, doubt, remark), timed=is_timed)
 
@@ -73,6 +74,12 @@ class WriteGap(Limit):
         prompt = [op for op in ops if op.outcome == "fail" and op.end - op.t < self.longest]
         is_long = 2 * len(prompt) > len(ops) and prompt[-1].t - prompt[0].t > self.longest
         return is_long and load_subject(scope.journal, scope.load) is Subject.APPLICATION
+
+
+def _has_ended(writes: Sequence[Op], gap: Interval) -> bool:
+    """False if writes were tried after the gap began, and all failed until the end of the run."""
+    later = [op for op in writes if op.end > gap.start]
+    return not later or any(op.outcome == "ok" for op in later)
 
 
 def _waited(writes: Sequence[Op], gap: Interval) -> float:

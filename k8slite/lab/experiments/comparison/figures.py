@@ -80,7 +80,10 @@ def figures_of(journal: Journal, verdict: Verdict) -> dict[Figure, float | None]
         place = (next((e.load for e in loads if e.app == role), role), Subject.APPLICATION)
         is_ours = role == "raft" or role.startswith("kube-system/")
         figure = Figure("failover", role, *(cluster if is_ours else place))
-        found[figure] = max(failover.total, found.get(figure) or 0.0)
+        slowest = found.get(figure, 0.0)
+        found[figure] = (
+            max(failover.total, slowest) if failover.ended and slowest is not None else None
+        )
     for load in (each.load for each in loads):
         for metric, value in _of_requests(Scope(journal, load, parts)):
             found[Figure(metric, load, load, load_subject(journal, load))] = value
@@ -89,7 +92,11 @@ def figures_of(journal: Journal, verdict: Verdict) -> dict[Figure, float | None]
 
 def _measured(check: Check) -> dict[str, float]:
     """The measurements of a check by name, without those that it could not take."""
-    return {each.name: each.value for each in check.measurements if not math.isnan(each.value)}
+    return {
+        each.name: each.value
+        for each in check.measurements
+        if each.ended and not math.isnan(each.value)
+    }
 
 
 def _lost(check: Check) -> float | None:

@@ -21,7 +21,7 @@ from k8slite.grammar.fields import (
 from k8slite.lab.faults.effect_values import ClockOffset, DnsFailure
 from k8slite.lab.faults.mesh.kinds import KINDS, Spec
 from k8slite.lab.faults.options import Option
-from k8slite.lab.faults.pod_faults import PodFault, Pressure, Shaping
+from k8slite.lab.faults.pod_faults import CORRELATION_MAX, PodFault, Pressure, Shaping
 from k8slite.lab.faults.values import Fault, Platform
 
 __all__ = ["API_VERSION", "MESH", "ChaosMesh", "Manifest"]
@@ -119,7 +119,17 @@ def _read(value: Any) -> Manifest:
         fault = spec.fault(namespace)
     title = f"{manifest['kind']} {namespace}/{name}" if name else manifest["kind"]
     remarks = tuple(f"spec.{each} has no effect here, as in Chaos Mesh" for each in spec.ignored())
+    if isinstance(fault.effect, Shaping) and _greatest_correlation(fault.effect) > CORRELATION_MAX:
+        remarks += (
+            f"the correlation counts as {CORRELATION_MAX:.0%}, or one packet would decide for all",
+        )
     return Manifest(title, fault, spec.duration, json.dumps(manifest, default=str), remarks)
+
+
+def _greatest_correlation(shaping: Shaping) -> float:
+    chances = (shaping.loss, shaping.corruption, shaping.reordering)
+    of_delay = shaping.delay_correlation if shaping.jitter else 0.0
+    return max([of_delay, *(each.correlation for each in chances if 0 < each.share < 1)])
 
 
 def _read_text_or_mapping(value: Any) -> Manifest:

@@ -17,6 +17,7 @@ from k8slite.cluster.host.capabilities import what_containers_lack
 from k8slite.cluster.host.user_namespace import is_machines_root
 from k8slite.cluster.layout import find as find_cluster
 from k8slite.cluster.nodes.machines import zone_of
+from k8slite.cluster.nodes.system_pods import pods_of
 from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.spec import LEADERS, ClusterSpec, Component
 from k8slite.lab.faults import pods
@@ -250,6 +251,24 @@ def _check(resolved: Resolved, cluster: SupervisorView) -> Resolved:
 
 def limits_of(resolved: Resolved, spec: ClusterSpec) -> list[str]:
     """Messages for the user about differences from real machines."""
+    return [*_spared_control_planes(resolved, spec), *_limits_on_nodes(resolved, spec)]
+
+
+def _spared_control_planes(resolved: Resolved, spec: ClusterSpec) -> list[str]:
+    """In kind, a control plane lives in its node. Here its processes are only shown there."""
+    shown, notes = pods_of(spec), []
+    for number in range(1, spec.control_planes + 1):
+        server = f"apiserver-{number}"
+        node, _ = shown.get(server, ("", ""))
+        if node in resolved.hit.nodes and server not in resolved.hit.components:
+            notes.append(
+                f"the control plane of {node} still runs, since it is no part of the node here; "
+                f"to hit it too, use the target {node},control-plane-{number}"
+            )
+    return notes
+
+
+def _limits_on_nodes(resolved: Resolved, spec: ClusterSpec) -> list[str]:
     effect = resolved.fault.effect
     if not (resolved.hit.nodes or resolved.peers.nodes):
         return []

@@ -83,7 +83,8 @@ export function failoverRows(run, role) {
   const bars = run.failovers
     .filter((each) => each.role === role)
     .flatMap((failover) => {
-      const title = `${leaseTitle(failover.role)}: ${failover.old} to ${failover.new} in ${duration(failover.total)}`;
+      const outcome = failover.ended ? `in ${duration(failover.total)}` : "without any write";
+      const title = `${leaseTitle(failover.role)}: ${failover.old} to ${failover.new} ${outcome}`;
       const phases = phasesOf(failover);
       const lines = [title, ...phases.map(({ name, seconds }) => `${name}: ${duration(seconds)}`)];
       const parts = phases.map(({ from, seconds, colour, name }) => ({
@@ -94,6 +95,7 @@ export function failoverRows(run, role) {
         labels: [`${name} ${duration(seconds)}`, name, duration(seconds)],
         lines,
       }));
+      if (!failover.ended) return parts;
       const end = failover.start + failover.total;
       const labels = [`took ${duration(failover.total)}`, duration(failover.total)];
       return [

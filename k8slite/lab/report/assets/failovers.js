@@ -24,8 +24,9 @@ const swatch = (colour, css = {}) =>
 const number = (content) => el("td", { class: "number" }, content);
 
 function row(failover) {
-  const { start, total, role, old, term, cause } = failover;
+  const { start, ended, role, old, term, cause } = failover;
   const phases = phasesOf(failover);
+  const total = failover.total ?? phases.reduce((sum, phase) => sum + phase.seconds, 0);
   const cells = Object.keys(PHASE_COLOURS).map((name) =>
     phases.find((phase) => phase.name === name),
   );
@@ -48,13 +49,15 @@ function row(failover) {
     ),
     el("td", {}, el("div", { class: "split" }, bar)),
     cells.map((phase) => number(phase ? duration(phase.seconds) : "–")),
-    number(el("strong", {}, duration(total))),
+    number(el("strong", {}, ended ? duration(total) : "not ended")),
   );
 }
 
 export function showFailovers({ failovers }) {
   byId("failovers").hidden = !failovers.length;
-  const slowest = [...failovers].sort((a, b) => b.total - a.total).slice(0, LISTED_MAX);
+  const slowest = [...failovers]
+    .sort((a, b) => a.ended - b.ended || b.total - a.total)
+    .slice(0, LISTED_MAX);
   const head = el(
     "tr",
     {},

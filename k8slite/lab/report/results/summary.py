@@ -92,7 +92,7 @@ def _failovers(failovers: Sequence[Failover]) -> str:
             printable(f"{each.old} -> {each.new}"),
             f"{each.start:.2f}s",
             *("-" if span is None else seconds(span) for span in _phases(each)),
-            seconds(each.total),
+            seconds(each.total) if each.ended else "not ended",
         )
         for each in sorted(longest, key=lambda each: each.start)
     ]

@@ -95,11 +95,12 @@ class Questioner:
 
 
 async def _by_http(rule: LeaderRule, pod: PodInfo, client: Client) -> Answer:
-    """Ask a pod by HTTP, through its kubelet, so that no partition of pods stops the request."""
+    """Ask a pod by HTTP, from its own network, so that no partition stops the request."""
     port, _, path = rule.http.partition("/")
     target = f"{PODS.path(pod.namespace, pod.name)}:{port}/proxy/{path}"
     # `Client.raw` would repeat the request after 503, which is the usual answer of a follower.
     connection, headers = await client.dial()
+    headers = [*headers, ("K8slite-Dial", "inside")]
     try:
         head = await connection.request(encode_request("GET", target, "k8slite", headers, None))
         body = (await connection.receive_all()).decode(errors="replace")

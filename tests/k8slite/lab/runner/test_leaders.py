@@ -46,6 +46,13 @@ def test_writes_on_the_side_of_a_deposed_leader_do_not_end_a_failover():
     assert verdict_on(*split).check("failover").result == "fail"
 
 
+def test_a_failover_after_which_nothing_is_written_has_no_duration():
+    verdict = verdict_on(*fault("kill", 2, 9), state(4, B, earliest=3.5), *CLIENTS)
+    (told,) = (each for each in verdict.to_json()["failovers"] if each["role"] == "db")
+    assert (told["total"], [each["name"] for each in told["phases"]]) == (None, ["election"])
+    assert "no write had succeeded" in verdict.check("failover").text
+
+
 def test_writes_from_before_a_fault_took_effect_do_not_end_a_failover():
     seen_late = [*fault("partition", 2, 9), state(8, B, earliest=1), *CLIENTS]
     writes = [write(t, 1) for t in (2.1, 2.2, 6, 7, 8.1)]

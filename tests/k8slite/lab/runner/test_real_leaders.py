@@ -70,6 +70,8 @@ def test_each_rule_sees_the_same_failover(cluster):
         "setup": SETUP,
         "apps": [{"name": name, "pods": "app=db", "leader": rule} for name, rule in RULES.items()],
         "steps": [
+            {"partition": {"target": "pod:default/db-1"}},  # which stops none of the questions
+            {"run": "kubectl exec db-1 -- timeout 1 nslookup kubernetes || true"},
             {"run": move},
             {"apply": lease("db-1")},
             *({"wait": {"until": {"failover": name}}} for name in RULES),
@@ -80,7 +82,7 @@ def test_each_rule_sees_the_same_failover(cluster):
     assert outcome, outcome.verdict.headline
     changes = sorted((f.role, f.old, f.new) for f in outcome.verdict.failovers if f.role in RULES)
     assert changes == [(name, "db-0", "db-1") for name in sorted(RULES)]
-    assert outcome.journal.faults[0].fault.targets == ("default/db-1",)
+    assert outcome.journal.faults[1].fault.targets == ("default/db-1",)
     assert {state.pods for state in outcome.journal.of(AppState)} == {
         ("default/db-0", "default/db-1")
     }

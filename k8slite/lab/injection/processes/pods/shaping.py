@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from typing import Final
 
-from k8slite.lab.faults.pod_faults import Chance, Shaping
+from k8slite.lab.faults.pod_faults import CORRELATION_MAX, Chance, Shaping
 
 __all__ = ["PacketShaper"]
 
@@ -41,7 +41,7 @@ class PacketShaper:
 
     def _draw(self, purpose: str, correlation: float) -> float:
         """A number from 0 to 1. Repeating the last one correlates them without bias."""
-        if purpose not in self._draws or self._rng.random() >= correlation:
+        if purpose not in self._draws or self._rng.random() >= min(correlation, CORRELATION_MAX):
             self._draws[purpose] = self._rng.random()
         return self._draws[purpose]
 
