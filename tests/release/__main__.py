@@ -4,7 +4,7 @@ import argparse
 import sys
 
 from raftkv.base.version import VERSION
-from tests.release import commands, names, probes, record
+from tests.release import commands, defaults, names, probes, record
 from tests.release.check import RECORD, broken, promised
 
 
@@ -20,6 +20,7 @@ def main():
     found = broken((f for f in earlier if not (arguments.quick and f.kind == "probe")), seen)
     if arguments.renew and not found:
         seen.update(names.offered(fact for fact in earlier if fact.kind == "module"))
+        seen.update(defaults.offered([fact for fact in seen if fact.kind == "module"]))
         if added := seen - earlier:
             RECORD.write_text(RECORD.read_text() + record.section(VERSION, added))
         print(f"{RECORD.name} has {len(added)} new entries for {VERSION}")

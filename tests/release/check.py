@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from k8slite.moved import GONE
-from tests.release import names, record
+from tests.release import defaults, names, record
 from tests.release.record import Fact
 
 RECORD = names.ROOT / "tests/released.txt"
@@ -28,8 +28,14 @@ def broken(facts: Iterable[Fact], seen: Iterable[Fact] = ()) -> list[str]:
     present = {fact[:2]: fact.detail for fact in seen}
     found = set()
     for fact in facts:
-        is_python = fact.kind == "module"
-        detail = names.detail_of(*fact[:2]) if is_python else present.get(fact[:2])
+        if fact.kind == "module":
+            detail = names.detail_of(fact.group, fact.name)
+        elif fact.kind == "defaults":
+            detail = (
+                defaults.detail_of(fact.group.removeprefix("= "), fact.name) if fact.name else ""
+            )
+        else:
+            detail = present.get(fact[:2])
         problems = record.problems(fact.detail, detail, is_member="." in fact.name)
         found.update(f"{fact} {problem}" for problem in problems)
     return sorted(found)

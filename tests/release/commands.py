@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from collections.abc import Iterator
 
+from tests.release import defaults
 from tests.release.record import Fact
 
 COUNTS = {None: "1..1", "?": "0..1", "*": "0..inf", "+": "1..inf", argparse.REMAINDER: "0..inf"}
@@ -20,7 +21,7 @@ def offered() -> Iterator[Fact]:
 
 def facts_of(command: str, parser: argparse.ArgumentParser) -> Iterator[Fact]:
     """An argument without a flag is known by its position: `1`, `2` and so on."""
-    required, position = [], 0
+    required, position, values = [], 0, {}
     for action in parser._actions:
         if isinstance(action, argparse._SubParsersAction):
             for name, subcommand in action.choices.items():
@@ -31,7 +32,10 @@ def facts_of(command: str, parser: argparse.ArgumentParser) -> Iterator[Fact]:
             count = COUNTS.get(action.nargs, f"{action.nargs}..{action.nargs}")
             detail = " ".join(["values", count, *sorted(map(str, action.choices or ()))])
             yield from (Fact(command, name, detail) for name in names)
+            if action.default is not argparse.SUPPRESS:
+                values.update(dict.fromkeys(names, action.default))
             if action.required and not count.startswith("0"):
                 required.append(names[-1])
     yield Fact(command)
     yield Fact(command, "(required)", " ".join(["requires", *required]))
+    yield Fact(command, "(defaults)", defaults.written(values))

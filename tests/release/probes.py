@@ -11,7 +11,11 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
+from k8slite.cli.common import DEFAULT_NAME
+from tests.k8slite.cluster.real import Cluster
+from tests.ports import free_port
 from tests.raftkv.cli.support import Member, running
+from tests.release import routes
 from tests.release.names import ROOT
 from tests.release.record import Fact
 
@@ -85,7 +89,8 @@ def offered() -> Iterator[Fact]:
         directory = Path(name)
         (directory / "pause.yaml").write_text(SCENARIO)
         (directory / "lost.jsonl").write_text(HISTORY)
-        member = Member(directory / "member")
+        etcd = f"127.0.0.1:{free_port()}"
+        member = Member(directory / "member", "--etcd-listen", etcd)
         environment = os.environ | {
             "PYTHONPATH": str(ROOT),
             "K8SLITE_HOME": f"{name}/home",
@@ -109,6 +114,8 @@ def offered() -> Iterator[Fact]:
                     if line.endswith("-o json") and ran.stdout:
                         printed = json.loads(ran.stdout.replace(member.client.encode(), b"MEMBER"))
                         yield from (Fact(f"$ {line}", f) for f in fields_of(printed))
+                    if line.startswith("k8slite wait"):
+                        yield from routes.offered(Cluster(directory / "home", DEFAULT_NAME), etcd)
             finally:
                 run("k8slite down")
 

@@ -12,6 +12,7 @@ class Fact(NamedTuple):
     """Something that a release offered.
 
     `group` is a module, a command (`> raftkv get`), or a line that was run (`$ raftkv get a`).
+    The defaults in a module (`= raftkv.client`) and the routes of a server are groups too.
     `name` is a name, flag or JSON field in it, or empty for the group itself. `detail` says how it
     is used, as a word and its parts: `def a b= * c`, `values 1..1`, `code 2`.
     """
@@ -22,8 +23,8 @@ class Fact(NamedTuple):
 
     @property
     def kind(self) -> str:
-        """What the group is: `module`, `command` or `probe`."""
-        return {"$ ": "probe", "> ": "command"}.get(self.group[:2], "module")
+        """What the group is: `module`, `defaults`, `command` or `probe`."""
+        return {"$ ": "probe", "> ": "command", "= ": "defaults"}.get(self.group[:2], "module")
 
     def __str__(self) -> str:
         return ": ".join(filter(None, self[:2]))
@@ -81,6 +82,10 @@ def problems(former: str, present: str | None, *, is_member: bool = False) -> It
         yield from _calls(_Signature.of(before), _Signature.of(now))
     elif kind == "values":
         yield from _values(before, now)
+    elif kind == "defaults":
+        yield from _defaults(before, now)
+    elif kind == "serves":
+        yield from (f"no longer serves {verb}" for verb in before if verb not in now)
     elif kind in ("requires", "abstract"):
         yield from (f"newly requires {word}" for word in now if word not in before)
     else:
@@ -145,3 +150,10 @@ def _values(before: list[str], now: list[str]) -> Iterator[str]:
         yield f"now takes only {', '.join(now[1:])}"
     elif now[1:]:
         yield from (f"no longer takes `{choice}`" for choice in before[1:] if choice not in now)
+
+
+def _defaults(before: list[str], now: list[str]) -> Iterator[str]:
+    present = dict(word.split("=", 1) for word in now)
+    for name, value in (word.split("=", 1) for word in before):
+        if present.get(name) != value:
+            yield f"had `{name}={value}`, and has {present.get(name, 'another default')}"
