@@ -19,8 +19,11 @@ from k8slite.cluster.spec import InvalidSpec
 from k8slite.demo.rules import rules_of_ours
 from k8slite.grammar.fields import Invalid
 from k8slite.kubelet.images.builtin import find_busybox
+from k8slite.lab.checkers.verdicts import DATA_UNCHECKED
 from k8slite.lab.experiments.batch import run_and_show
 from k8slite.lab.experiments.experiment import Experiment, plan
+from k8slite.lab.journal.verdict import Verdict
+from k8slite.lab.report.results.summary import show_verdict
 from k8slite.lab.scenario.files import read_scenario, shipped
 from k8slite.lab.scenario.values import WantedCluster
 from k8slite.lab.world import WorldError
@@ -28,6 +31,9 @@ from k8slite.lab.world import WorldError
 __all__ = ["tell"]
 
 NAME: Final = "demo"
+SURVIVED: Final = (
+    "the cluster lost no write and its web site stayed up while its leaders were killed"
+)
 
 
 def tell(up: list[str]) -> int:
@@ -37,7 +43,9 @@ def tell(up: list[str]) -> int:
     assert experiment.spec is not None
     rules_before = rules_of_ours()
     try:
-        outcome = run_and_show(experiment, Path(tempfile.mkdtemp(prefix="k8slite-demo-")))
+        outcome = run_and_show(
+            experiment, Path(tempfile.mkdtemp(prefix="k8slite-demo-")), show=_show
+        )
     except WorldError as error:
         print(f"error: {error}", file=sys.stderr)
         return 1
@@ -51,6 +59,14 @@ def tell(up: list[str]) -> int:
         print("All checks succeeded, and nothing of the cluster is left on this machine.")
     print(f"Report: {outcome.report}")
     return 130 if outcome.is_interrupted else 0 if outcome and not left else 1
+
+
+def _show(verdict: Verdict) -> str:
+    """The verdict for a newcomer. The demo's web servers keep no data that could go unchecked."""
+    caveats = [each for each in verdict.caveats if each != DATA_UNCHECKED]
+    if verdict.decisive is not None:
+        return show_verdict(attrs.evolve(verdict, caveats=caveats))
+    return show_verdict(verdict, headline="; ".join([SURVIVED, verdict.reason, *caveats]))
 
 
 def _runtime_without_busybox(runtime: str | None, proxy: str | None) -> str:

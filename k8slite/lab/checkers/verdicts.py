@@ -32,6 +32,7 @@ from k8slite.lab.journal.verdict import Cause, Check, Result, Subject, Verdict, 
 __all__ = ["judge"]
 
 PLUGIN_HINT: Final = "name the file of your own checker with --plugin"
+DATA_UNCHECKED: Final = "faults hit your pods, and nothing checks their data"
 FAULT_LINGERS: Final = 60.0
 """For how long a healed fault is named as a possible cause."""
 
@@ -91,7 +92,7 @@ def _with_crash(verdict: Verdict, journal: Journal) -> Verdict:
 def _unchecked(journal: Journal, saw_data: bool) -> Iterator[str]:
     """What a run has left unchecked although a reader would expect it."""
     if journal.hit_pods and not saw_data:
-        yield "faults hit your pods, and nothing checks their data"
+        yield DATA_UNCHECKED
     if any(outage.is_permanent for outage in Outage.entries(journal)):
         yield "the scenario expects an outage until the end"
     if not journal.faults:

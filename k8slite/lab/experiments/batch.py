@@ -10,7 +10,7 @@ import re
 import shlex
 import sys
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -29,7 +29,7 @@ from k8slite.lab.experiments.experiment import (
 )
 from k8slite.lab.experiments.progress import close_with_progress, run_with_progress, several
 from k8slite.lab.journal.hiding import HIDDEN, Passwords
-from k8slite.lab.journal.verdict import GRAVEST_FIRST, Result
+from k8slite.lab.journal.verdict import GRAVEST_FIRST, Result, Verdict
 from k8slite.lab.report.directory import check_report
 from k8slite.lab.report.results import show_verdict
 from k8slite.lab.scenario.files import read_scenarios
@@ -221,6 +221,7 @@ def run_and_show(
     *,
     as_json: bool = False,
     names_report: bool = False,
+    show: Callable[[Verdict], str] = show_verdict,
 ) -> Outcome:
     """Run an experiment with its progress on standard error, and print its verdict.
 
@@ -233,7 +234,7 @@ def run_and_show(
             more = {"report": outcome.report and str(outcome.report), "cluster": outcome.cluster}
             print(json.dumps({**outcome.verdict.to_json(), **more}, indent=2), flush=True)
             return outcome
-        print(f"\n{show_verdict(outcome.verdict)}")
+        print(f"\n{show(outcome.verdict)}")
         if experiment.is_new and outcome.cluster:
             print(f"The cluster is kept. To delete it: k8slite down --name {outcome.cluster}")
         if names_report and outcome.report:

@@ -23,6 +23,8 @@ def test_the_demo_passes(runtime: str) -> None:
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     assert "All checks succeeded" in done.stdout
+    assert "PASS demo: the cluster lost no write" in done.stdout
+    assert "nothing checks" not in done.stdout
     report = Path(done.stdout.split()[-1])
     assert report.name == "report.html"
     assert report.exists()

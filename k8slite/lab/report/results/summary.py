@@ -42,17 +42,17 @@ def printable(text: str) -> str:
     return UNPRINTABLE.sub(lambda found: ascii(found[0])[1:-1], text.replace("\t", " "))
 
 
-def show_verdict(verdict: Verdict, color: bool = True) -> str:
+def show_verdict(verdict: Verdict, color: bool = True, *, headline: str = "") -> str:
     """The checks, the failovers, the first violation, and at the end the result with its headline.
 
-    Colours are used only if standard output shows them.
+    Colours are used only if standard output shows them. `headline` replaces the verdict's own.
     """
     result, check = verdict.result.value, verdict.decisive
     parts = [_checks(verdict.checks, color), _failovers(verdict.failovers)]
     if check is not None and check.violation is not None:
         parts.append("".join(f"{line}\n" for line in violation_lines(check.violation, LINE_MAX)))
     word = colour(result.upper(), COLOURS[result]) if color else result.upper()
-    last = f"{word} {printable(verdict.name)}: {printable(verdict.headline)}"
+    last = f"{word} {printable(verdict.name)}: {printable(headline or verdict.headline)}"
     if check is not None and verdict.command:
         last += f"\nRepeat it with: {printable(verdict.command)}"
     return "\n".join([*filter(None, parts), last])
