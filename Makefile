@@ -2,23 +2,24 @@
 
 PACKAGES := raftkv netsim k8slite bench
 WITH_VENV := PATH="$(CURDIR)/.venv/bin:$$PATH:/usr/sbin:/sbin"
-# One more than there are processors, since the worker of the serial lane mostly waits.
-WORKERS := $(shell echo $$(($$(nproc) + 1)))
-PYTEST := $(WITH_VENV) python -m pytest -q -n $(WORKERS)
+LANES := exec env $(WITH_VENV) python -m tests.lanes
 
-.PHONY: setup test test-long quick lint docs site demo soak lock clean
+.PHONY: setup test test-long test-all quick lint docs site demo soak lock clean
 
 setup:
 	@.ci/setup
 
-test: lint
-	$(PYTEST) -m "not long" --durations=15
+test: setup
+	$(LANES) short
 
 test-long: setup
-	$(PYTEST) -m long --durations=15
+	$(LANES) long
+
+test-all: setup
+	$(LANES) all
 
 quick: lint
-	$(PYTEST) --quick
+	$(WITH_VENV) python -m pytest -q -n auto --quick
 
 docs: setup
 	.venv/bin/python -m k8slite.codegen.pages

@@ -13,6 +13,8 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.sharing import assign_lanes, is_isolated, is_quick, is_simulation
+from tests.times import Times
 from tests.unforeseen import nothing_unforeseen
 
 # The suite starts hundreds of Python processes, so compiled bytecode must be cached, even where the
@@ -44,12 +46,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--quick", action="store_true", help="only tests that are fast and need no process or root"
     )
+    parser.addoption(
+        "--lane", choices=("main", "isolated"), help="only this lane of tests/lanes.py"
+    )
+    parser.addoption("--times", action="store_true", help="show the times of workers and files")
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     if config.getoption("--quick") and collection_path.is_file():
-        from tests.sharing import is_quick
-
         return None if is_quick(str(collection_path.relative_to(config.rootpath))) else True
     return None
 
@@ -94,6 +98,11 @@ def pytest_configure(config: pytest.Config) -> None:
     signal.signal(signal.SIGTERM, end)
 
 
+def pytest_sessionstart(session: pytest.Session) -> None:
+    if session.config.getoption("--times"):
+        session.config.pluginmanager.register(Times())
+
+
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_setupnodes() -> None:
     from xdist.workermanage import NodeManager
@@ -107,9 +116,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if config.getoption("--quick"):
         heavy = {"slow", "root", "tool", "machine", "long"}
         items[:] = [item for item in items if heavy.isdisjoint(m.name for m in item.iter_markers())]
+    if lane := config.getoption("--lane"):
+        items[:] = [item for item in items if is_isolated(item) == (lane == "isolated")]
     if hasattr(config, "workerinput"):
-        from tests.sharing import assign_lanes
-
         assign_lanes(items)
 
 
@@ -120,6 +129,8 @@ def pytest_keyboard_interrupt() -> None:
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
+    if hasattr(item.config, "workerinput") and is_simulation(item):
+        os.nice(19)  # for good, since only simulations follow
     if item.get_closest_marker("root") and os.geteuid() != 0:
         pytest.skip("needs root")
     for marker in item.iter_markers("tool"):

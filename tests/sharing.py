@@ -1,4 +1,4 @@
-"""Distributes tests over the workers of `pytest -n`.
+"""Distributes tests over the workers of `pytest -n`, and over the lanes of `tests/lanes.py`.
 
 Tests with the marker `machine` or `root` change the machine (namespaces, mounts, firewall rules) or
 compare its state before and after, so they must not run in parallel: one worker runs them all in
@@ -11,9 +11,43 @@ from typing import Final
 
 import pytest
 
-__all__ = ["assign_lanes", "is_quick"]
+__all__ = ["assign_lanes", "is_isolated", "is_quick", "is_simulation"]
 
 SERIAL: Final = "machine"
+
+ISOLATED: Final = (
+    *(
+        f"tests/k8slite/cluster/test_{name}.py"
+        for name in (
+            "chaos", "containers", "etcd", "examples", "interruptions", "killed", "missing_parts",
+            "node_edits", "paused_leaders", "pod_faults", "pod_restarts", "published_families",
+            "publishing", "root", "services", "system_pods", "workloads",
+        )
+    ),
+    "tests/examples/test_ml.py",
+    "tests/k8slite/cli/test_kind_ingress.py",
+    "tests/k8slite/kubelet/test_streaming.py",
+    "tests/k8slite/network/test_policy_kernel.py",
+)  # fmt: skip
+"""The files whose long tests run in namespaces of their own, beside the machine's serial tests.
+
+Such a test has only a loopback interface, and sees the other lanes' processes. It must neither use
+the disks of volumes nor restore a backup, because a restore syncs all disks of the machine.
+"""
+
+FIRST: Final = (
+    "tests/test_virtual_machine.py",
+    "tests/k8slite/lab/explorer/",
+    "tests/k8slite/lab/test_matrix.py",
+    "tests/k8slite/lab/clients/",
+    "tests/raftkv/bench/",
+    "tests/raftkv/etcd/",
+    "tests/test_",
+)
+"""Files that can take minutes. They start first, so that no worker is left alone with one."""
+
+SIMULATIONS: Final = ("tests/sim/", "tests/raftkv/raft/", "tests/k8slite/lab/workloads/model/")
+"""Their long tests only compute. They run last and at a low priority, to fill idle processors."""
 
 QUICK: Final = (
     "tests/netsim/",
@@ -48,13 +82,33 @@ def is_quick(file: str) -> bool:
     return file.startswith(QUICK)
 
 
-def _lane_of(item: pytest.Item) -> str:
-    is_serial = item.get_closest_marker("machine") or item.get_closest_marker("root")
-    return SERIAL if is_serial else item.nodeid.partition("::")[0]
+def is_isolated(item: pytest.Item) -> bool:
+    return item.nodeid.startswith(ISOLATED) and item.get_closest_marker("long") is not None
+
+
+def is_simulation(item: pytest.Item) -> bool:
+    is_long = item.get_closest_marker("long") is not None
+    return is_long and item.nodeid.startswith(SIMULATIONS) and not _is_serial(item)
+
+
+def _is_serial(item: pytest.Item) -> bool:
+    return bool(item.get_closest_marker("machine") or item.get_closest_marker("root"))
+
+
+def _rank(item: pytest.Item) -> tuple[int, int]:
+    if _is_serial(item):
+        # The long ones come when the other workers have less to do.
+        return 0, item.get_closest_marker("long") is not None
+    if is_simulation(item):
+        return 2, 0
+    return 1, next((n for n, each in enumerate(FIRST) if item.nodeid.startswith(each)), len(FIRST))
 
 
 def assign_lanes(items: list[pytest.Item]) -> None:
-    """Give each test its group for `--dist loadgroup`. The long serial lane starts first."""
+    """Give each test its group for `--dist loadgroup`. A simulation needs none."""
     for item in items:
-        item.add_marker(pytest.mark.xdist_group(_lane_of(item)))
-    items.sort(key=lambda item: _lane_of(item) != SERIAL)
+        if _is_serial(item):
+            item.add_marker(pytest.mark.xdist_group(SERIAL))
+        elif not is_simulation(item):
+            item.add_marker(pytest.mark.xdist_group(item.nodeid.partition("::")[0]))
+    items.sort(key=_rank)

@@ -12,7 +12,7 @@ import pytest
 
 from k8slite.moved import GONE
 from raftkv.base.version import VERSION
-from tests.release import commands, names, probes, record
+from tests.release import commands, defaults, names, probes, record
 from tests.release.check import RECORD, broken, entry_of, promised
 from tests.release.record import Fact
 
@@ -28,6 +28,11 @@ def assert_kept(kind, seen=()):
 def test_released_names_take_their_arguments():
     """If one has moved or has a new name, add it to k8slite/moved.py or raftkv/moved.py."""
     assert_kept("module")
+
+
+@pytest.mark.slow
+def test_released_names_have_their_defaults():
+    assert_kept("defaults")
 
 
 @pytest.mark.slow
@@ -75,7 +80,8 @@ def breaks(monkeypatch):
 
     def compare(before, now):
         load(before)
-        text = record.section("1", names.facts_of("tests.sample", "x"))
+        facts = list(names.facts_of("tests.sample", "x"))
+        text = record.section("1", [*facts, *defaults.offered(facts)])
         load(now)
         return broken(fact for fact in record.read(text)["1"] if fact.name)
 
@@ -94,6 +100,7 @@ def members(*lines):
     return "\n    ".join(["class x(ABC):", *lines])
 
 
+TUPLE = "from typing import NamedTuple\nclass x(NamedTuple): a: int"
 ABSTRACT = "@abstractmethod\n    def {}(self): ..."
 
 
@@ -101,6 +108,9 @@ ABSTRACT = "@abstractmethod\n    def {}(self): ..."
     ("before", "now", "problem"),
     [
         ("x = 1", "y = 1", "x is gone"),
+        (function("a=1"), function("a=2"), "had `a=1`, and has 2"),
+        (fields("a: str = 'b c'"), fields("a: str = None"), "has another default"),
+        (TUPLE, f"{TUPLE}; b: int = 0", "had `(length)=1`, and has 2"),
         (function("a, b=1"), function("a"), "no longer takes the argument `b`"),
         (function("a"), function("b"), "no longer takes the argument `a`"),
         (function("a"), function("b, **more"), "newly requires the argument `b`"),
@@ -137,7 +147,8 @@ def test_a_break_of_a_name_is_found(breaks, before, now, problem):
         (function("a"), function("a=1, b=2, *, c=3")),
         (function("*, a, b"), function("b, a")),
         (function("a, /"), function("b")),
-        (function("*, a=1"), function("**more")),
+        (function("*, a=None"), function("**more")),
+        (function("a=1"), function("a=1.0")),
         (fields("a: int"), fields("b: int = attrs.field(default=0, kw_only=True)", "a: int")),
         (members("def __init__(self): self.a = 1"), members("a = property(id)")),
     ],
@@ -158,6 +169,7 @@ def command(arguments):
     ("before", "now", "problem"),
     [
         ({"-o --output": {}}, {"--output": {}}, "> kv get: -o is gone"),
+        ({"-n": {"default": 3}}, {"-n": {"default": 5}}, "had `-n=3`, and has 5"),
         ({}, {"--in": {"required": True}}, "newly requires --in"),
         ({"key": {"nargs": "?"}}, {"key": {}}, "newly requires 1"),
         ({"key": {"nargs": "+"}}, {"key": {}}, "took 1..inf values, and takes 1..1"),
@@ -179,4 +191,12 @@ def test_another_exit_code_and_a_missing_field_are_found():
     assert broken(facts(0, {"a": [{"b": 1}]}), facts(1, {"a": [{"c": 1}]})) == [
         "$ kv: (exit) was `code 0`, and is `code 1`",
         "$ kv: .a[].b is gone",
+    ]
+
+
+def test_a_missing_route_and_a_missing_verb_are_found():
+    before = [Fact("$ api", path, "serves get list") for path in ("/a", "/b")]
+    assert broken(before, [Fact("$ api", "/a", "serves get watch")]) == [
+        "$ api: /a no longer serves list",
+        "$ api: /b is gone",
     ]

@@ -1,0 +1,74 @@
+"""Runs a suite in lanes side by side, and prints the time of each.
+
+    python -m tests.lanes short|long|all [OPTIONS OF PYTEST]
+
+The lane `main` shows its output as it comes, and the others when they end. `sharing.py` says which
+test belongs where. Without root, `main` has all tests.
+"""
+
+import contextlib
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+
+from tests.sharing import ISOLATED
+
+MARKERS = {"short": "not long", "long": "long", "all": ""}
+ISOLATE = ".ci/isolated"
+
+
+def can_isolate():
+    return subprocess.run([ISOLATE, "true"], stderr=subprocess.DEVNULL).returncode == 0
+
+
+def lanes_of(suite, options, *, isolates):
+    """The command of each lane."""
+    pytest = [sys.executable, "-m", "pytest", "-q", "--times", "-m", MARKERS[suite], *options]
+    # One more than there are processors, since the worker of the serial tests mostly waits.
+    workers = len(os.sched_getaffinity(0)) + 1
+    lanes = {"main": [*pytest, "-n", str(workers)]}
+    if suite != "short" and isolates:
+        lanes["main"].append("--lane=main")
+        lanes["isolated"] = [ISOLATE, *pytest, "--lane=isolated", *ISOLATED]
+    if suite != "long":
+        lanes["lint"] = ["make", "--no-print-directory", "lint"]
+    return lanes
+
+
+def run(lanes):
+    """Run all lanes to their ends. Returns whether all have passed."""
+    began, running, results = time.monotonic(), {}, {}
+
+    def pass_on(number, frame):
+        for pid in running:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, number)
+
+    signal.signal(signal.SIGTERM, pass_on)
+    # Ctrl-C reaches the lanes directly, and they need time to remove their clusters.
+    signal.signal(signal.SIGINT, lambda number, frame: None)
+    with contextlib.ExitStack() as stack:
+        for name, command in lanes.items():
+            log = None if name == "main" else stack.enter_context(tempfile.TemporaryFile())
+            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            running[process.pid] = name, process, log
+        while running:
+            ended = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOWAIT)
+            name, process, log = running.pop(ended.si_pid)
+            results[name] = process.wait(), time.monotonic() - began
+            if log:
+                log.seek(0)
+                print(f"\n--- lane {name}\n{log.read().decode(errors='replace')}", flush=True)
+    print(f"\n{'LANE':10}{'RESULT':8}MINUTES")
+    for name, (code, seconds) in results.items():
+        print(f"{name:10}{'FAILED' if code else 'passed':8}{seconds / 60:.1f}")
+    return not any(code for code, _ in results.values())
+
+
+if __name__ == "__main__":
+    if len(sys.argv) < 2 or sys.argv[1] not in MARKERS:
+        sys.exit(__doc__)
+    sys.exit(0 if run(lanes_of(sys.argv[1], sys.argv[2:], isolates=can_isolate())) else 1)

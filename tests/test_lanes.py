@@ -1,0 +1,36 @@
+"""The lanes run every test once, and hide no failure."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.sharing import ISOLATED
+
+ROOT = Path(__file__).parents[1]
+pytestmark = pytest.mark.slow
+
+
+def python(*words):
+    return subprocess.run([sys.executable, *words], cwd=ROOT, capture_output=True, text=True)
+
+
+def test_each_test_is_in_exactly_one_lane():
+    def collected(*options):
+        files = ("tests/k8slite/cluster/test_killed.py", "tests/test_lock.py")
+        listed = python("-m", "pytest", "--collect-only", "-q", *files, *options).stdout
+        return [line for line in listed.splitlines() if "::" in line]
+
+    main, isolated = collected("--lane=main"), collected("--lane=isolated")
+    assert (bool(main), bool(isolated)) == (True, True)
+    assert sorted(main + isolated) == sorted(collected())
+    assert [file for file in ISOLATED if not (ROOT / file).exists()] == []
+
+
+def test_one_failed_lane_fails_the_run_and_shows_its_output():
+    lanes = {"main": ["true"], "other": ["sh", "-c", "echo why >&2; exit 3"]}
+    output = python("-c", f"from tests.lanes import run; print(run({lanes}))").stdout
+    assert "--- lane other\nwhy" in output
+    assert "other     FAILED" in output
+    assert output.endswith("False\n")
