@@ -177,7 +177,7 @@ def _inject(arguments: argparse.Namespace) -> int:
 def _follow(arguments: argparse.Namespace, injection: Injection) -> dict[str, Any]:
     """Wait for what the fault leads to, print it, and return what it adds to the answer."""
     fault, is_text, later = injection.fault, arguments.output == "text", dict[str, Any]()
-    waits = not getattr(arguments, "no_wait", False)
+    waits = not (getattr(arguments, "no_wait", False) or injection.is_armed)
     is_momentary = waits and injection.seconds == 0 and fault.effect != Killed()
     try:
         if fault.ends_leaders and waits:
@@ -260,7 +260,9 @@ def _print_injected(arguments: argparse.Namespace, fault: Fault, answer: r.Injec
     else:
         print(*dict.fromkeys(map(fault_words, done)), sep="\n")
         until = "until Ctrl-C." if arguments.hold else "until `k8slite chaos heal`."
-        if seconds != 0:
+        if answer.injection and answer.injection.is_armed:
+            print("It waits for that point. `k8slite chaos list` shows what was seen until then.")
+        elif seconds != 0:
             print("This lasts " + (until if math.isinf(seconds) else f"{seconds:g} s."))
     for note in answer.notes:
         print(f"note: {note}")

@@ -7,12 +7,13 @@ no difference whether the kernel has written back what nobody synced.
 The process ends when the disk is unmounted. If it dies, the disk fails, and nothing waits for it.
 
 It runs as a script, with the standard library only: `disk_server.py FUSE IMAGE CONTROL UNDO`, which
-are open file descriptors. The file CONTROL has SETTINGS, which others write, and then COUNTERS.
-UNDO is an empty file.
+are open file descriptors. The file CONTROL has SETTINGS, which others write, then COUNTERS,
+and perhaps FAILING. UNDO is an empty file.
 """
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import errno
 import mmap
@@ -32,6 +33,11 @@ ON, OFF, READABLE = range(3)
 """The states of the power. A READABLE disk goes on answering, but will lose all that it gets."""
 COUNTERS = struct.Struct("<QQ")
 """How many flushes were delayed, and how many were held."""
+FAILING = struct.Struct("<d")
+"""Until when, on the monotonic clock, all writes outside of the file system's journal fail."""
+FAILING_OFFSET = SETTINGS.size + COUNTERS.size
+JOURNAL_EXTENT, JOURNAL_EXTENT_OFFSET = struct.Struct("<H2xI"), 1024 + 0x10C + 16
+"""The length and the first block of the journal, in ext4's superblock."""
 
 CLONE_NEWNS, MS_REC, MS_PRIVATE, MNT_DETACH = 0x20000, 0x4000, 1 << 18, 2
 PR_SET_IO_FLUSHER, PUNCH_HOLE = 57, 3
@@ -54,6 +60,12 @@ IDLE_SECONDS = 1.0
 HELD_SECONDS = 0.01
 
 _libc = ctypes.CDLL(None, use_errno=True)
+
+
+def fail_writes(control: str, seconds: float) -> None:
+    """Make the disk with this control file lose the data of files for a time, and say so."""
+    with contextlib.suppress(FileNotFoundError), open(control, "r+b") as file:
+        os.pwrite(file.fileno(), FAILING.pack(time.monotonic() + seconds), FAILING_OFFSET)
 
 
 class Image:
@@ -165,6 +177,8 @@ class Server:
             return os.pread(self._image.file, size, offset)
         if operation == WRITE:
             offset, size = TRANSFER.unpack_from(body)
+            if self._fails(offset):
+                raise OSError(errno.EIO, "a fault fails this write")
             data = body[TRANSFER.size : TRANSFER.size + size]
             self._has_committed |= data[: len(COMMIT_BLOCK)] == COMMIT_BLOCK
             return struct.pack("=I4x", self._image.write(data, offset))
@@ -185,6 +199,15 @@ class Server:
         if operation == OPEN:
             return struct.pack("=QI4x", 0, DIRECT_IO)
         raise OSError(errno.ENOSYS, "not needed for a disk")
+
+    def _fails(self, offset: int) -> bool:
+        """Whether a write fails. One of the journal never does, or ext4 would turn read-only."""
+        setting = os.pread(self._control, FAILING.size, FAILING_OFFSET)
+        if not setting or FAILING.unpack(setting)[0] < time.monotonic():
+            return False
+        extent = os.pread(self._image.file, JOURNAL_EXTENT.size, JOURNAL_EXTENT_OFFSET)
+        length, first = JOURNAL_EXTENT.unpack(extent)
+        return offset > 0 and offset // PAGE_BYTES not in range(first, first + length)
 
     def _flush(self) -> None:
         """ext4 flushes before and after a commit block. Both belong to one sync of a program, so

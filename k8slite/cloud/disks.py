@@ -99,6 +99,11 @@ class Disk:
         key = os.fsencode(os.path.relpath(self.directory, self.home))
         return self.home / hashlib.sha256(key).hexdigest()[:16] / name
 
+    @property
+    def control_file(self) -> Path:
+        """The file through which other processes set the faults of the disk's server."""
+        return self._file("control")
+
     def exists(self) -> bool:
         return self._file("image").exists()
 
@@ -140,7 +145,7 @@ class Disk:
     def counters(self) -> tuple[int, int]:
         """How many syncs were delayed, and how many were held."""
         with contextlib.suppress(FileNotFoundError, struct.error):
-            return COUNTERS.unpack(self._file("control").read_bytes()[SETTINGS.size :])
+            return COUNTERS.unpack_from(self.control_file.read_bytes(), SETTINGS.size)
         return 0, 0
 
     def power_off(self, *, keeps: bool = False) -> None:
@@ -257,6 +262,7 @@ class Disk:
                 if not _lock(stored, OFF_SECONDS):
                     raise OSError(f"the disk of {self.directory} is still in use")
             self._control(0, bytes(SETTINGS.size))
+            disk_server.fail_writes(str(self.control_file), 0.0)
             control = opened(os.open(self._file("control"), os.O_RDWR))
             undo = stack.enter_context(tempfile.TemporaryFile(dir=self._file("")))
             served = opened(_serve(stored, control, undo.fileno()))

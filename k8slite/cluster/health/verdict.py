@@ -64,7 +64,8 @@ def judge(status: Mapping[str, Any]) -> Health:
         reasons += sentences((name, _server_problem(row)) for name, row in servers.items())
         reasons += _elections(rows)
         reasons += _nodes(servers, status.get("deleted_machines", ()))
-    hidden = [f"chaos: {fault_words(fault)}" for fault in status["faults"] if _is_hidden(fault)]
+    acting = (fault for fault in status["faults"] if not fault.get("passive"))
+    hidden = [f"chaos: {fault_words(fault)}" for fault in acting if _is_hidden(fault)]
     reasons += dict.fromkeys(hidden)  # a fault has an entry for each of its hosts
 
     health = UNAVAILABLE if outage else DEGRADED if reasons else HEALTHY

@@ -24,6 +24,7 @@ from k8slite.lab.faults.effect_values import (
 )
 from k8slite.lab.faults.file_changes import FileChange
 from k8slite.lab.faults.pod_faults import PodFault, Pressure
+from k8slite.lab.faults.points import Traced
 
 __all__ = [
     "ApiDisturbance", "ClockOffset", "DiskLoss", "DiskPreparation", "DiskState", "DnsFailure",
@@ -45,4 +46,5 @@ Effect: TypeAlias = (
     | FileChange
     | ApiDisturbance
     | Scripted
+    | Traced
 )

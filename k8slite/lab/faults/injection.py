@@ -8,6 +8,8 @@ from typing import Any, Final
 
 import attrs
 
+from k8slite.cluster.messages import from_json, to_json
+from k8slite.lab.faults.points import CallsSeen
 from k8slite.lab.faults.values import Fault, Resolved
 from k8slite.lab.faults.vocabulary import parse_step, write_step
 from k8slite.lab.targets.affected import AffectedPods
@@ -34,6 +36,8 @@ class Evidence:
     """All pods that have been at the other end of a network fault."""
     sides: tuple[tuple[tuple[str, ...], ...], ...] = ()
     """For each part of a fault between pods, the pods at one end and the pods at the other."""
+    calls: CallsSeen | None = None
+    """What was seen of the pods' calls, for a fault that traces them."""
 
     def with_pods(self, own: Sequence[AffectedPods], peers: Sequence[AffectedPods]) -> Evidence:
         """A copy that lists the pods at both ends. Its text names those that were added later."""
@@ -74,6 +78,8 @@ class Injection:
     evidence: Evidence = Evidence()
     notes: tuple[str, ...] = ()
     """Remarks for the user, such as differences from real machines."""
+    is_armed: bool = False
+    """Whether it still waits for its point. Its `seconds` count from when it has struck."""
 
     def __attrs_post_init__(self) -> None:
         # Only the evidence knows of pods that were hit after the start.
@@ -106,10 +112,12 @@ class Injection:
             "began": self.began,
             "ended": self.ended,
             "active": self.active,
+            **({"armed": True} if self.is_armed else {}),
             "evidence": {
                 "tookEffect": evidence.took_effect,
                 "text": evidence.text,
                 "counters": dict(evidence.counters),
+                **({"calls": to_json(evidence.calls)} if evidence.calls else {}),
                 **(
                     {"sides": [[*map(list, pair)] for pair in evidence.sides]}
                     if evidence.sides
@@ -127,6 +135,7 @@ class Injection:
         evidence = stored["evidence"]
         pods, peers = (tuple(evidence.get(key, ())) for key in ("pods", "peers"))
         sides = tuple(tuple(map(tuple, pair)) for pair in evidence.get("sides", ()))
+        calls = from_json(CallsSeen, evidence["calls"]) if "calls" in evidence else None
         return cls(
             id=stored["id"],
             fault=parse_step(stored["fault"]),
@@ -139,7 +148,14 @@ class Injection:
             ended=stored.get("ended", 0.0),
             active=stored["active"],
             evidence=Evidence(
-                evidence["tookEffect"], evidence["text"], evidence["counters"], pods, peers, sides
+                evidence["tookEffect"],
+                evidence["text"],
+                evidence["counters"],
+                pods,
+                peers,
+                sides,
+                calls,
             ),
             notes=tuple(stored["notes"]),
+            is_armed=stored.get("armed", False),
         )

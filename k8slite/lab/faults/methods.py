@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.faults.injection import Evidence, Injection
 from k8slite.lab.faults.options import options_of
+from k8slite.lab.faults.points import TriggerLike
 from k8slite.lab.faults.scripted import ScriptedFault
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import FAULTS, make_fault, parse_step
@@ -99,11 +100,14 @@ class BasicFaultMethods(abc.ABC):
     def _inject(self, kind: str, **values: Any) -> ActiveFault:
         return self.inject(make_fault(kind, **values))
 
-    def kill(self, target: TargetLike, *, seconds: Time | None = "default") -> ActiveFault:
+    def kill(
+        self, target: TargetLike, *, seconds: Time | None = "default", at: TriggerLike | None = None
+    ) -> ActiveFault:
         """Kill the target with SIGKILL. It stays dead for `seconds`, or with None until it is
-        healed. The default is long enough for a standby to take over.
+        healed. The default is long enough for a standby to take over. With `at`, such as
+        {"before": "rename", "path": "*/db"}, pods are killed when they reach that point.
         """
-        return self._inject("kill", target=target, seconds=_dead_for(seconds))
+        return self._inject("kill", target=target, seconds=_dead_for(seconds), at=at)
 
     def api_fault(self, perturbation: str, identity: str, **options: Any) -> ActiveFault:
         """Disturb the requests and watches of a user, or of a service account ("namespace/name").
@@ -136,9 +140,11 @@ class FaultMethods(BasicFaultMethods):
 
     # --- processes ------------------------------------------------------------------------------
 
-    def pause(self, target: TargetLike, *, seconds: Time | None = None) -> ActiveFault:
+    def pause(
+        self, target: TargetLike, *, seconds: Time | None = None, at: TriggerLike | None = None
+    ) -> ActiveFault:
         """Stop the target with SIGSTOP."""
-        return self._inject("pause", target=target, seconds=seconds)
+        return self._inject("pause", target=target, seconds=seconds, at=at)
 
     def restart(self, target: TargetLike, *, seconds: Time | None = None) -> ActiveFault:
         """Shut the target down gracefully, and start it again: at once, or after `seconds`."""
@@ -150,9 +156,36 @@ class FaultMethods(BasicFaultMethods):
         *,
         seconds: Time | None = "default",
         keep: str = "0%",
+        at: TriggerLike | None = None,
     ) -> ActiveFault:
         """Like `kill`, but the target also loses what it has not synced. `keep` spares a share."""
-        return self._inject("power-loss", target=target, seconds=_dead_for(seconds), keep=keep)
+        return self._inject(
+            "power-loss", target=target, seconds=_dead_for(seconds), keep=keep, at=at
+        )
+
+    def io_error(
+        self,
+        target: TargetLike,
+        *,
+        at: TriggerLike,
+        error: Literal["EIO", "ENOSPC", "short-write"] = "EIO",
+        times: int | None = None,
+        then: Literal["kill", "power-loss"] | None = None,
+        seconds: Time | None = None,
+    ) -> ActiveFault:
+        """Make a call of pods fail: once, or all such calls for `seconds` after the first."""
+        options = {"at": at, "error": error, "times": times, "then": then}
+        return self._inject("io-error", target=target, **options, seconds=seconds)
+
+    def trace(
+        self,
+        target: TargetLike,
+        *,
+        start: Literal["first", "next"] | None = None,
+        seconds: Time | None = None,
+    ) -> ActiveFault:
+        """Observe where pods change their files. `evidence.calls.points` lists the points."""
+        return self._inject("trace", target=target, start=start, seconds=seconds)
 
     # --- the network ----------------------------------------------------------------------------
 

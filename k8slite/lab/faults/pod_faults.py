@@ -25,6 +25,7 @@ from k8slite.lab.faults.effect_values import (
     ShutDown,
 )
 from k8slite.lab.faults.file_changes import FileChange
+from k8slite.lab.faults.points import Traced
 from k8slite.lab.targets.pods import Pods
 
 __all__ = [
@@ -98,7 +99,15 @@ SignalEffect: TypeAlias = Killed | KilledOnce | Paused | Deleted
 VolumeEffect: TypeAlias = Killed | DiskLoss | DiskPreparation | DiskState | FileChange
 """The effects on the volumes of pods. `Killed` counts only if it has `power`."""
 PodEffect: TypeAlias = (
-    SignalEffect | ShutDown | Shaping | Resets | DnsFailure | VolumeEffect | Pressure | ClockOffset
+    SignalEffect
+    | ShutDown
+    | Shaping
+    | Resets
+    | DnsFailure
+    | VolumeEffect
+    | Pressure
+    | ClockOffset
+    | Traced
 )
 """All that can be done to pods. A new one is a type error until `pod_traits.py` describes it, and
 the injector's table has a mechanism for it."""

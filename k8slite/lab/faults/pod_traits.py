@@ -24,6 +24,7 @@ from k8slite.lab.faults.effect_values import (
 )
 from k8slite.lab.faults.file_changes import FileChange
 from k8slite.lab.faults.pod_faults import PodEffect, Pressure, Shaping
+from k8slite.lab.faults.points import FailingCalls, StoppedAtPoint, Traced
 
 __all__ = ["FILES_CHANGED", "SHUT_DOWN", "Need", "Traits", "traits_of"]
 
@@ -60,6 +61,8 @@ class Traits(NamedTuple):
 
 FILES_CHANGED: Final = "files changed"
 SHUT_DOWN: Final = "containers shut down"
+CALLS_HIT: Final = "calls hit"
+POINTS_SEEN: Final = "points seen"
 _ON_DISKS: Final = Need.VOLUMES | Need.DISKS
 _NO_PACKET: Final = "no packet of the pods was affected: they need traffic while the fault lasts"
 _NO_QUERY: Final = "the pods asked for none of the names while the fault lasted"
@@ -107,5 +110,11 @@ def traits_of(effect: PodEffect) -> Traits:
         # Clocks
         case ClockOffset():
             return Traits(Need.PROCESSES | Need.X86_64, _NO_SKEW)
+        # Calls
+        case StoppedAtPoint() | FailingCalls():
+            later = traits_of(effect.then).needs if effect.then else Need.NOTHING
+            return Traits(Need.PROCESSES | later, "the point was not reached", proof=CALLS_HIT)
+        case Traced():
+            return Traits(Need.PROCESSES, "no point was seen")
         case _:
             assert_never(effect)

@@ -20,6 +20,7 @@ from k8slite.lab.faults.kinds.network import NetworkFault
 from k8slite.lab.faults.mesh import ChaosMesh
 from k8slite.lab.faults.pod_faults import Bucket, Chance, PodEffect, PodFault, Pressure, Shaping
 from k8slite.lab.faults.pod_traits import Need, traits_of
+from k8slite.lab.faults.points import Traced
 from k8slite.lab.faults.values import Fault, TargetedFault
 from k8slite.lab.targets.notation import Host, LeaseHolder, Named, Role, Target, Zone, parts_of
 from k8slite.lab.targets.pods import PodInfo, Pods
@@ -48,6 +49,11 @@ def needs_cgroups(fault: Fault) -> bool:
 def needs_x86_64(fault: Fault) -> bool:
     """Whether this fault changes the machine code of pods."""
     return hits_pods(fault) and Need.X86_64 in _needs_of(fault)
+
+
+def traces_calls(fault: Fault) -> bool:
+    """Whether this fault follows the system calls of pods."""
+    return isinstance(_effect_on_pods(fault.effect), Traced)
 
 
 def _needs_of(fault: Fault) -> Need:

@@ -16,7 +16,7 @@ from typing import Any, Final
 from k8slite.grammar.fields import Invalid, Type, at, unknown
 from k8slite.lab.base.table import Table
 from k8slite.lab.faults.api_faults import ApiFault
-from k8slite.lab.faults.kinds import clocks, corrupt, disks, dns, network, processes, stress
+from k8slite.lab.faults.kinds import calls, clocks, corrupt, disks, dns, network, processes, stress
 from k8slite.lab.faults.mesh import ChaosMesh
 from k8slite.lab.faults.options import loosely, options_of
 from k8slite.lab.faults.scripted import StandIn
@@ -34,6 +34,7 @@ TARGETED: Final[tuple[type[Fault], ...]] = (
     dns.FailDns,
     disks.SlowDisk, disks.HangDisk, disks.Fill, disks.LoseDisk, disks.PrepareDisks,
     corrupt.Corrupt,
+    calls.IoError, calls.Trace,
     clocks.Skew,
     stress.Stress,
 )  # fmt: skip

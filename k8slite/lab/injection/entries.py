@@ -15,6 +15,7 @@ from k8slite.cluster.health.reasons import listed
 from k8slite.lab.faults.effects import DiskState, Effect, LinkState
 from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.kinds.network import NetworkFault
+from k8slite.lab.faults.points import Traced
 from k8slite.lab.faults.vocabulary import describe
 from k8slite.lab.targets.resolution import OTHERS, Flow, Hit
 
@@ -49,6 +50,8 @@ def entries_of(
         "seconds": max(0.0, seconds_left) if math.isfinite(seconds_left) else None,
         "id": injection.id,
     }
+    if injection.is_armed or type(fault.effect) is Traced:
+        common["passive"] = True  # it does nothing yet, so the cluster stays healthy
     if not injection.components:
         pods = f" ({listed(injection.targets)})" if injection.targets else ""
         words = describe(attrs.evolve(fault, seconds=None)) + pods

@@ -74,8 +74,12 @@ class Active(Generic[C]):
         self.update(notes=(*self.injection.notes, *notes))
 
     def last_for(self, seconds: float) -> None:
-        """Make the fault end this many seconds from now, unless it is healed earlier."""
-        self.until = self.timer.deadline = trio.current_time() + seconds
+        """Make the fault end this many seconds from now, unless it is healed earlier.
+
+        The time of a fault that waits for a point does not run yet.
+        """
+        left = math.inf if self.injection.is_armed else seconds
+        self.until = self.timer.deadline = trio.current_time() + left
         self.update(seconds=seconds)
 
     def heal(self) -> None:

@@ -194,4 +194,5 @@ def _key(active: Active[C]) -> str:
 
 
 def _aims(active: Active[C]) -> tuple[object, ...]:
-    return active.fault.ends(), getattr(active.fault, "direction", "")
+    fault = active.fault
+    return fault.ends(), getattr(fault, "direction", ""), getattr(fault, "at", None)

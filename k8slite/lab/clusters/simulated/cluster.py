@@ -36,6 +36,7 @@ from k8slite.lab.clusters.simulated.status import snapshot_of, status_of
 from k8slite.lab.faults.effects import Killed, Paused
 from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.methods import ActiveFault, FaultMethods, Time
+from k8slite.lab.faults.points import TriggerLike
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import targets_of
 from k8slite.lab.targets import notation as targets
@@ -222,10 +223,15 @@ class SimCluster(FaultMethods):
         self.world.restart_nowait(host)
 
     def pause(
-        self, target: TargetLike = "", *, seconds: Time | None = None, host: str = ""
+        self,
+        target: TargetLike = "",
+        *,
+        seconds: Time | None = None,
+        host: str = "",
+        at: TriggerLike | None = None,
     ) -> ActiveFault:
         """Stop the target, as SIGSTOP does. `host` is the former name of `target`."""
-        return super().pause(target or host, seconds=seconds)
+        return super().pause(target or host, seconds=seconds, at=at)
 
     def partition(
         self,

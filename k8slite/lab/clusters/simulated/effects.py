@@ -25,9 +25,11 @@ from k8slite.lab.clusters.simulated.process import SimProcess
 from k8slite.lab.faults import effects
 from k8slite.lab.faults.file_changes import FileChange
 from k8slite.lab.faults.injection import SCRIPTED, Evidence
+from k8slite.lab.faults.kinds.calls import NO_CALLS
 from k8slite.lab.faults.kinds.disks import NO_VOLUMES
 from k8slite.lab.faults.kinds.processes import NO_SHUTDOWN
 from k8slite.lab.faults.pod_faults import PodFault, Pressure, Shaping
+from k8slite.lab.faults.points import Traced
 from k8slite.lab.faults.states import clock_offset, disk_state
 from k8slite.lab.faults.values import Resolved
 from k8slite.lab.targets.resolution import NoTarget
@@ -92,6 +94,8 @@ class Effects:
                 return [nullcontext(lambda: SCRIPTED)]
             case effects.DnsFailure():
                 raise NoTarget("the simulation has no DNS")
+            case Traced():
+                raise NoTarget(NO_CALLS)
             case FileChange():
                 raise NoTarget(NO_VOLUMES)
             case effects.DiskPreparation() | Pressure():

@@ -8,7 +8,9 @@ import attrs
 
 from k8slite.grammar.fields import PERCENT, option
 from k8slite.lab.faults.effects import Killed, Paused, ShutDown
+from k8slite.lab.faults.kinds.calls import TriggeredFault
 from k8slite.lab.faults.kinds.disks import NO_VOLUMES
+from k8slite.lab.faults.points import StoppedAtPoint
 from k8slite.lab.faults.values import EvidenceWords, Platform, TargetedFault
 from k8slite.lab.targets.apps import AppPods
 from k8slite.lab.targets.notation import LeaseHolder, Named, Pods, Role, Zone
@@ -23,7 +25,7 @@ ONLY_SIMULATED: Final = (
 
 
 @attrs.frozen(kw_only=True)
-class Kill(TargetedFault):
+class Kill(TriggeredFault):
     """Kill the target with SIGKILL, and restart it after a while, so that others take over.
 
     By default a component stays dead for long enough that a standby takes over. The
@@ -31,12 +33,15 @@ class Kill(TargetedFault):
     """
 
     kind = "kill"
-    effect = Killed()
     on_pods = ends_leaders = True
     for_help = (
         "restart it after this time: 20s, 2m, 0, or inf (default: 20s, or 8s with `up --fast`)"
     )
     evidence = EvidenceWords("processes killed", "killed", "it was not running")
+
+    @property
+    def effect(self) -> Killed | StoppedAtPoint:
+        return StoppedAtPoint(self.at, Killed()) if self.at else Killed()
 
     def default_seconds(self, takeover_seconds: float) -> float:
         return 0.0 if all(isinstance(each, Pods) for each in self.targets()) else takeover_seconds
@@ -46,13 +51,16 @@ class Kill(TargetedFault):
 
 
 @attrs.frozen(kw_only=True)
-class Pause(TargetedFault):
+class Pause(TriggeredFault):
     """Stop the target with SIGSTOP: it keeps its memory, but does nothing."""
 
     kind = "pause"
-    effect = Paused()
     on_pods = True
     evidence = EvidenceWords("processes stopped", "paused", "it was not running")
+
+    @property
+    def effect(self) -> Paused | StoppedAtPoint:
+        return StoppedAtPoint(self.at) if self.at else Paused()
 
     def status_words(self, name: str) -> str:
         return f"{name} is paused"
@@ -84,7 +92,7 @@ class Restart(TargetedFault):
 
 
 @attrs.frozen(kw_only=True)
-class PowerLoss(TargetedFault):
+class PowerLoss(TriggeredFault):
     """Cut the target's power, so that it also loses what it has not synced to disk.
 
     Pods and nodes lose what is on the pods' volumes, which needs root. The control plane can
@@ -99,10 +107,13 @@ class PowerLoss(TargetedFault):
     keep: float = option(PERCENT, "the share of unsynced data that survives, by the seed", 0.0)
 
     @property
-    def effect(self) -> Killed:
-        return Killed(power=True, keep=self.keep)
+    def effect(self) -> Killed | StoppedAtPoint:
+        killed = Killed(power=True, keep=self.keep)
+        return StoppedAtPoint(self.at, killed) if self.at else killed
 
     def why_not(self, platform: Platform) -> str:
+        if self.at:
+            return super().why_not(platform)
         if platform.world == "simulation":
             if self.keep:
                 return "`keep` is for the volumes of real pods: leave it out in a simulation"

@@ -29,6 +29,7 @@ from k8slite.lab.faults.mesh.selectors import TEXTS, SomePods
 from k8slite.lab.faults.mesh.stress import STRESSORS, Stressors
 from k8slite.lab.faults.options import OFFSET
 from k8slite.lab.faults.pod_faults import Bucket, Chance, PodFault, Shaping
+from k8slite.lab.faults.points import FailingCalls, Trigger
 
 __all__ = ["KINDS", "Spec", "split_address"]
 
@@ -356,10 +357,55 @@ class _TimeChaos(Spec):
         return PodFault(effect=effect, pods=pods, containers=self.container_names)
 
 
+IO_METHODS: Final = {
+    "open": "open", "read": "read", "write": "write", "fsync": "sync", "fsyncdir": "sync",
+    "create": "create", "mknod": "create", "mkdir": "create", "link": "create", "symlink": "create",
+    "setattr": "truncate", "rename": "rename", "unlink": "delete", "rmdir": "delete",
+}  # fmt: skip
+"""The kind of call for each method of FUSE that an IOChaos can name."""
+
+
+@attrs.frozen(kw_only=True)
+class _IoChaos(Spec):
+    """Fails or delays the calls of containers on the files of a volume."""
+
+    action: str = option(choice("fault", "latency"), "what happens to the calls")
+    volume_path: str = option(matching("/.*", "an absolute path"), "where the volume is mounted")
+    path: str = option(TEXT, "a pattern of the files (default: all of the volume)", "")
+    methods: tuple[str, ...] = option(TEXTS, "the operations (default: all)", ())
+    percent: int = option(integer(0, 100), "the share of the calls that are hit", 100)
+    errno: int = option(integer(0, 4095), "for fault: the number of the error", 0)
+    delay: float = option(DURATION, "for latency: the delay of each call", 0.0)
+    container_names: tuple[str, ...] = option(TEXTS, "the containers (default: all)", ())
+    attr: None = _lacking("only the actions fault and latency are")
+    mistake: None = _lacking("use the fault `corrupt`")
+
+    def fault(self, namespace: str) -> PodFault:
+        needed = "errno" if self.action == "fault" else "delay"
+        if not getattr(self, needed):
+            raise Invalid(f"{needed!r} is missing, which the action {self.action} needs")
+        with at("methods"):
+            methods = [choice(*IO_METHODS).read(each.lower()) for each in self.methods]
+        # Our `*` also matches slashes, as `**` does there.
+        pattern = self.path.replace("**/", "*") or "*"
+        if not pattern.startswith("/"):
+            pattern = f"{self.volume_path.rstrip('/')}/{pattern}"
+        effect = FailingCalls(
+            Trigger(path=pattern),
+            calls=tuple(dict.fromkeys(IO_METHODS[each] for each in methods or IO_METHODS)),
+            errno=self.errno if self.action == "fault" else 0,
+            delay=self.delay if self.action == "latency" else 0.0,
+            share=self.percent / 100,
+        )
+        pods = (self.selection(namespace),)
+        return PodFault(effect=effect, pods=pods, containers=self.container_names)
+
+
 KINDS: Final[Mapping[str, Type]] = {
     "PodChaos": record(_PodChaos),
     "NetworkChaos": record(_NetworkChaos),
     "DNSChaos": record(_DnsChaos),
     "StressChaos": record(_StressChaos),
     "TimeChaos": record(_TimeChaos),
+    "IOChaos": record(_IoChaos),
 }

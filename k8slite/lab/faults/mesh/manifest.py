@@ -22,6 +22,7 @@ from k8slite.lab.faults.effect_values import ClockOffset, DnsFailure
 from k8slite.lab.faults.mesh.kinds import KINDS, Spec
 from k8slite.lab.faults.options import Option
 from k8slite.lab.faults.pod_faults import CORRELATION_MAX, PodFault, Pressure, Shaping
+from k8slite.lab.faults.points import Traced
 from k8slite.lab.faults.values import Fault, Platform
 
 __all__ = ["API_VERSION", "MESH", "ChaosMesh", "Manifest"]
@@ -168,7 +169,7 @@ _MANIFEST: Final = Type(_read_text_or_mapping, SCHEMA, _write)
 
 @attrs.frozen(kw_only=True)
 class ChaosMesh(Fault):
-    """Inject a PodChaos, NetworkChaos, DNSChaos, StressChaos or TimeChaos manifest of Chaos Mesh.
+    """Inject a PodChaos, NetworkChaos, DNSChaos, StressChaos, TimeChaos or IOChaos of Chaos Mesh.
 
     By default it lasts for the duration in the manifest.
     """
@@ -193,6 +194,7 @@ class ChaosMesh(Fault):
             "DNSChaos": isinstance(effect, DnsFailure),
             "StressChaos": isinstance(effect, Pressure),
             "TimeChaos": isinstance(effect, ClockOffset),
+            "IOChaos": isinstance(effect, Traced),
             "externalTargets": self.effect.addresses,
             "reorder": shaping.reordering.share,
             "correlation": any(correlations) or (shaping.delay_correlation and shaping.jitter),

@@ -7,6 +7,7 @@ from typing import Final
 import trio
 
 from k8slite.lab.faults.injection import Evidence
+from k8slite.lab.faults.points import Traced
 from k8slite.lab.injection.processes.active import Active, Mechanism, SupervisorView
 from k8slite.lab.injection.processes.pods.delegate import PodFaults
 
@@ -30,9 +31,18 @@ class OnPods(Mechanism):
         result = await self.delegate.begin(active.id, active.resolved.fault, active.seed)
         self._begun.add(active.id)
         active.update(targets=result.pods)
+        if isinstance(effect := active.fault.effect, Traced) and effect.waits:
+            active.update(is_armed=True)
+            self._nursery.start_soon(self._strike, active)
         active.last_for(active.injection.seconds)  # from now on, as it is wholly in effect
         active.note(*result.notes)
         self._nursery.start_soon(self._list_later_pods, active)
+
+    async def _strike(self, active: Active) -> None:
+        evidence = await self.delegate.strike(active.id, active.seed)
+        if active.id in self._begun:
+            active.update(is_armed=False, evidence=evidence)
+            active.last_for(active.injection.seconds)
 
     async def _list_later_pods(self, active: Active) -> None:
         """Keep the targets of a fault up to date for `status`, which asks for no evidence."""

@@ -13,6 +13,7 @@ from k8slite.lab.faults import effects
 from k8slite.lab.faults.file_changes import FileChange
 from k8slite.lab.faults.pod_faults import PodFault, Pressure
 from k8slite.lab.faults.pods import hits_pods, needs_disks
+from k8slite.lab.faults.points import Traced
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.injection.processes import targets
 from k8slite.lab.injection.processes.active import Active, Mechanism, SupervisorView
@@ -63,7 +64,7 @@ class FaultInjector(ServedInjector[SupervisedProcess]):
                 return self._api
             case effects.DnsFailure() | effects.DiskPreparation() | FileChange():
                 return self.pods
-            case Pressure() | PodFault():
+            case Pressure() | PodFault() | Traced():
                 return self.pods
             case _ if active.resolved.on_pods and not active.injection.components:
                 return self.pods

@@ -33,6 +33,7 @@ from k8slite.lab.faults.effects import (
 from k8slite.lab.faults.file_changes import FileChange
 from k8slite.lab.faults.kinds.processes import ONLY_SIMULATED
 from k8slite.lab.faults.pod_faults import Pressure
+from k8slite.lab.faults.points import Traced
 from k8slite.lab.faults.values import Fault, Platform, Resolved, resolve
 from k8slite.lab.injection.processes.active import SupervisorView
 from k8slite.lab.injection.processes.faulty_host import FaultyHost
@@ -77,6 +78,8 @@ def why_not(fault: Fault, spec: ClusterSpec) -> str:
 def _lack_of_machine(fault: Fault, is_root: bool) -> str:
     if pods.needs_x86_64(fault) and platform.machine() != "x86_64":
         return f"skew of pods needs the architecture x86_64, not {platform.machine()}"
+    if pods.traces_calls(fault) and platform.machine() not in ("x86_64", "aarch64"):
+        return f"faults at calls need the architecture x86_64 or aarch64, not {platform.machine()}"
     if pods.needs_cgroups(fault) and not is_root:
         return "stress needs root, to join the cgroups of containers: run k8slite as root"
     if not pods.needs_disks(fault):
@@ -229,7 +232,7 @@ def _pin(fault: Fault, snapshot: Snapshot, rng: random.Random) -> Resolved:
 def _check(resolved: Resolved, cluster: SupervisorView) -> Resolved:
     """Leave out what this cluster cannot break. Raises NoTarget if nothing remains."""
     hit, effect = resolved.hit, resolved.fault.effect
-    if isinstance(effect, DiskPreparation | FileChange | Pressure):
+    if isinstance(effect, DiskPreparation | FileChange | Pressure | Traced):
         raise NoTarget(f"{resolved.fault.kind} hits only pods, not {hit.names[0]}")
     if isinstance(effect, Killed) and effect.power:  # a Lease may have led to a component
         for process in (each for each in hit.processes if each.node not in hit.nodes):

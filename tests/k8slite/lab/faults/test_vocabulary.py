@@ -50,6 +50,8 @@ def random_step(rng):
         "delay": {"by": rng.choice(TIMES), "jitter": rng.choice(TIMES)},
         "bandwidth": {"rate": rng.choice(["1mbit", "56kbit", "1.5KiB/s", "20B/s"])},
         "reset": {"every": rng.choice(TIMES)},
+        "io-error": {"at": {"before": "sync", "path": "a,b *"}, "error": "ENOSPC"},
+        "kill": rng.choice([{}, {"at": "after=rename,to=*/db,nth=3,hold=1s"}]),
         "slow-disk": {"by": rng.choice(TIMES)},
         "skew": {"by": rng.choice(["-", "+", ""]) + rng.choice(TIMES)},
         "fail-dns": {"names": rng.sample(["*.example.com", "db"], rng.randint(0, 2))},

@@ -13,7 +13,7 @@ import attrs
 from k8slite.lab.faults.effect_values import Deleted, DnsFailure
 from k8slite.lab.faults.injection import Evidence
 from k8slite.lab.faults.mesh.kinds import split_address
-from k8slite.lab.faults.pod_faults import PodFault, Shaping
+from k8slite.lab.faults.pod_faults import PodEffect, PodFault, Shaping
 from k8slite.lab.faults.pod_traits import Need, traits_of
 from k8slite.lab.injection.processes.pods.packets import packed
 from k8slite.lab.injection.processes.pods.traffic import Filter
@@ -38,6 +38,10 @@ class AimedAction:
         """Take note of these pods. Returns those that the action applies to, and its peers."""
         pods = [pod for pod in pods if _has_effect(self.fault, pod)]
         return self.pods.among(pods), self.peers.among(pods)
+
+    def with_effect(self, effect: PodEffect) -> AimedAction:
+        """Another action on the same pods."""
+        return attrs.evolve(self, fault=attrs.evolve(self.fault, effect=effect))
 
 
 @attrs.frozen

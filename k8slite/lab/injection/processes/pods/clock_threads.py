@@ -1,7 +1,7 @@
 """Holds and resumes the threads of other processes with ptrace, and reads the clock in one.
 
-A stop is only looked at, never consumed. So if the tracer dies at any moment, the kernel resumes
-each thread and delivers the signal that it was stopped for. Standard library only.
+A stop for a signal is only looked at, never consumed. So if the tracer dies at any moment, the
+kernel resumes each thread and delivers the signal that it was stopped for. Standard library only.
 """
 
 from __future__ import annotations
@@ -12,16 +12,18 @@ import os
 import signal
 import struct
 import time
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from k8slite.lab.injection.processes.pods.vdso import PROBE, PROBE_DONE, PROBE_SAVES, Vdso, layout
 
 # From linux/ptrace.h.
-CONT, GETREGS, SETREGS, DETACH = 7, 12, 13, 17
+CONT, GETREGS, SETREGS, DETACH, SYSCALL = 7, 12, 13, 17, 24
 GETEVENTMSG, SEIZE, INTERRUPT, LISTEN = 0x4201, 0x4206, 0x4207, 0x4208
 EVENT_FORK, EVENT_VFORK, EVENT_CLONE, EVENT_EXEC, EVENT_STOP = 1, 2, 3, 4, 128
 BIRTHS: Final = (EVENT_FORK, EVENT_VFORK, EVENT_CLONE)
-OPTIONS: Final = sum(1 << event for event in (*BIRTHS, EVENT_EXEC))
+TRACESYSGOOD, CALL_TRAP = 1, signal.SIGTRAP | 0x80
+OPTIONS: Final = TRACESYSGOOD | sum(1 << event for event in (*BIRTHS, EVENT_EXEC))
 WAIT_FLAGS: Final = os.WEXITED | os.WSTOPPED | os.WNOHANG | os.WNOWAIT | 0x40000000  # __WALL
 
 REGISTERS: Final = (
@@ -57,6 +59,11 @@ class Stop(NamedTuple):
         return not self.signal
 
     @property
+    def is_at_call(self) -> bool:
+        """Whether the thread is about to begin a system call, or has just finished one."""
+        return self.signal == CALL_TRAP
+
+    @property
     def is_interruption(self) -> bool:
         """Whether the tracer's `interrupt` has caused this stop, and not a SIGSTOP."""
         return self.event == EVENT_STOP and self.signal == signal.SIGTRAP
@@ -70,8 +77,8 @@ class Position(NamedTuple):
     address: int
 
 
-def _call(request: int, tid: int, data: object = 0) -> None:
-    if _ptrace(request, tid, 0, data) < 0:
+def ptrace(request: int, tid: int, data: object = 0, address: int = 0) -> None:
+    if _ptrace(request, tid, address, data) < 0:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
 
 
@@ -115,7 +122,7 @@ def seize(pid: int) -> None:
 
 def _seize_thread(tid: int) -> None:
     try:
-        _call(SEIZE, tid, OPTIONS)
+        ptrace(SEIZE, tid, OPTIONS)
     except PermissionError:
         status = status_of(tid)
         tracer = int(status["TracerPid"])
@@ -137,32 +144,42 @@ def next_stop(tid: int = 0) -> Stop | None:
     return Stop(found.si_pid, *divmod(found.si_status if is_stop else 0, 256))
 
 
+def consume(stop: Stop) -> None:
+    """Keep `next_stop` from returning a stop at a call again. The thread stays stopped."""
+    with contextlib.suppress(ChildProcessError):
+        os.waitid(os.P_PID, stop.tid, WAIT_FLAGS & ~(os.WNOWAIT | os.WEXITED))
+
+
 def born_at(stop: Stop) -> int:
     """The thread or process that was created at one of the BIRTHS. Raises OSError."""
     message = ctypes.c_ulong()
-    _call(GETEVENTMSG, stop.tid, ctypes.byref(message))
+    ptrace(GETEVENTMSG, stop.tid, ctypes.byref(message))
     return message.value
 
 
 def interrupt(tid: int) -> None:
     """Make a thread stop before it runs any more code of its program."""
     with contextlib.suppress(ProcessLookupError):
-        _call(INTERRUPT, tid)
+        ptrace(INTERRUPT, tid)
 
 
-def resume(stop: Stop) -> None:
-    """Let a thread do what it would have done without a tracer."""
+def resume(stop: Stop, until_call: bool = False) -> None:
+    """Let a thread do what it would have done without a tracer.
+
+    `until_call`: it stops again at the next beginning or end of a system call.
+    """
+    go_on = SYSCALL if until_call else CONT
     with contextlib.suppress(ProcessLookupError, FileNotFoundError, ChildProcessError):
         if stop.is_exit:
             os.waitid(os.P_PID, stop.tid, WAIT_FLAGS & ~(os.WNOWAIT | os.WSTOPPED))
-        elif stop.event:
+        elif stop.event or stop.is_at_call:
             is_paused = stop.event == EVENT_STOP and not stop.is_interruption
-            _call(LISTEN if is_paused else CONT, stop.tid)
+            ptrace(LISTEN if is_paused else go_on, stop.tid)
         else:
             # The first process of a container cannot crash while it is traced: it would repeat
             # the faulty instruction forever.
             is_crash = stop.signal in CRASHES and not _catches(stop.tid, stop.signal)
-            _call(DETACH if is_crash else CONT, stop.tid, stop.signal)
+            ptrace(DETACH if is_crash else go_on, stop.tid, stop.signal)
 
 
 def _catches(tid: int, number: int) -> bool:
@@ -199,7 +216,9 @@ def _sleep(deadline: float) -> None:
     time.sleep(POLL_SECONDS)
 
 
-def leave_entries(vdso: Vdso, positions: dict[int, Position]) -> bool:
+def leave_entries(
+    vdso: Vdso, positions: dict[int, Position], let_run: Callable[[Stop], None] = resume
+) -> bool:
     """Let held threads run on until none is at an unsafe address. Returns whether that worked.
 
     A signal handler may also return to one. The stack shows that, but it may have such an address
@@ -215,12 +234,21 @@ def leave_entries(vdso: Vdso, positions: dict[int, Position]) -> bool:
             is_safe = position.address not in unsafe and not any(each in stack for each in saved)
             if is_safe or not (stop := next_stop(tid)) or not stop.is_interruption:
                 break
-            resume(stop)
+            let_run(stop)
             time.sleep(POLL_SECONDS)
             position = hold([tid]).get(tid, Position(False, 0, 0))
         if position.address in unsafe:
             return False
     return True
+
+
+def leave_call(tid: int, let_run: Callable[[Stop], None]) -> None:
+    """Bring a held thread from its stops at a system call to an interruption. Raises OSError."""
+    deadline = time.monotonic() + STOP_SECONDS / 10
+    while (stop := _await_stop(tid, deadline)).is_at_call:
+        consume(stop)
+        interrupt(tid)
+        let_run(stop)
 
 
 def read_skew(vdso: Vdso, tid: int) -> int | None:
@@ -238,7 +266,7 @@ def read_skew(vdso: Vdso, tid: int) -> int | None:
     _set_registers(tid, saved | probe)
     deadline, skew = time.monotonic() + STOP_SECONDS / 2, None
     while True:
-        _call(CONT, tid)
+        ptrace(CONT, tid)
         time.sleep(POLL_SECONDS)
         interrupt(tid)
         stop = _await_stop(tid, deadline + STOP_SECONDS)
@@ -273,9 +301,9 @@ def _after_restart(registers: dict[str, int]) -> dict[str, int]:
 
 def _registers(tid: int) -> dict[str, int]:
     values = (ctypes.c_long * len(REGISTERS))()
-    _call(GETREGS, tid, values)
+    ptrace(GETREGS, tid, values)
     return dict(zip(REGISTERS, values, strict=True))
 
 
 def _set_registers(tid: int, registers: dict[str, int]) -> None:
-    _call(SETREGS, tid, (ctypes.c_long * len(REGISTERS))(*(registers[n] for n in REGISTERS)))
+    ptrace(SETREGS, tid, (ctypes.c_long * len(REGISTERS))(*(registers[n] for n in REGISTERS)))

@@ -1,18 +1,25 @@
-"""The process that keeps the wall clock of one pod skewed: `clock_tracer.py LISTENER`.
+"""The tracer of one pod, for its clock and its calls: `clock_tracer.py LISTENER [EVENTS]`.
 
 It traces the pod's processes, so that it can redirect the vDSO of each new program before its first
-instruction. Processes that enter the pod from outside announce themselves on the socket LISTENER
-(`kubelet/runtime/shim/tracing.py`). When its input ends, it sets all clocks right and exits.
+instruction. A thread can have only one tracer, so `call_tracer.py` runs in this process too.
+Processes that enter the pod from outside announce themselves on the socket LISTENER
+(`kubelet/runtime/shim/tracing.py`). It writes a byte to the pipe EVENTS when a rule hits its first
+call. When its input ends, it sets all clocks right, lets all threads go, and exits.
 
 Each line of its input is a request in JSON, and gets one line as its answer:
 
     offsets    nanoseconds by the name of a container; "" stands for all others
     pids       the processes of each container, by its name
     isolated   whether containers have mount namespaces of their own
+    rules      the fields of a `Rule` for each fault of calls, by its id
+    volumes    the mount path of each volume, by the directory that the pod's programs see
+    disks      the control file of each of its disks, by the directory of the volume
 
     measured   the skew that a process of each container has seen since its offset was set
     refused    why the kernel keeps us from a container, by its name
     missed     the programs whose clocks cannot be skewed
+    watches    what was seen for each rule
+    unseen     the ways in which programs write without a call that can be seen
 
 It runs as a script, with the standard library only.
 """
@@ -29,13 +36,16 @@ import socket
 import struct
 import sys
 import time
-from collections.abc import Iterator
-from typing import Any, Final, NamedTuple
+from collections.abc import Callable, Iterator
+from typing import Any, Final
 
 if __name__ == "__main__":  # executed by path and isolated
     sys.path.append(__file__.rpartition("/k8slite/lab/")[0])
 
 from k8slite.lab.injection.processes.pods import clock_threads as threads
+from k8slite.lab.injection.processes.pods import system_calls
+from k8slite.lab.injection.processes.pods.call_tracer import CallTracer, Origin
+from k8slite.lab.injection.processes.pods.interrupted_waits import InterruptedWaits
 from k8slite.lab.injection.processes.pods.vdso import Vdso, open_vdso
 
 RENEW_SECONDS: Final = 0.5
@@ -52,18 +62,15 @@ NO_PTRACE: Final = (
 NO_WRITES: Final = "the kernel does not allow writes to its code (proc_mem.force_override)"
 
 
-class Origin(NamedTuple):
-    """Where a traced process belongs."""
-
-    container: str
-    outside: str = ""
-    """The mount namespace of the OCI runtime that has started it, whose own clock stays right."""
-
-
 class Tracer:
     """Follows the processes of a pod, and keeps their clocks at their containers' offsets."""
 
-    def __init__(self) -> None:
+    def __init__(self, notify: Callable[[], None] = lambda: None) -> None:
+        self._calls = CallTracer(notify)
+        self._waits = InterruptedWaits()
+        self._has_skewed = False
+        self._processes: dict[int, int] = {}
+        """The process of each thread that is not its first."""
         self._offsets: dict[str, int] = {}
         self._is_isolated = False
         self._origins: dict[int, Origin] = {}
@@ -75,13 +82,29 @@ class Tracer:
         former = {name: self._offset(name) for name in self._measured}
         self._offsets, self._is_isolated = request["offsets"], request["isolated"]
         self._measured = {n: ns for n, ns in self._measured.items() if former[n] == self._offset(n)}
+        self._has_skewed |= bool(self._offsets)
         self._refused = {}
+        followed = set(self._origins) if self._calls.watches else set()
+        self._calls.configure(
+            request.get("rules", {}), request.get("volumes", {}), request.get("disks", {})
+        )
         for name, pids in request["pids"].items():
             for pid in pids:
                 self._adopt(pid, Origin(name))
+        if self._calls.watches:
+            for pid in self._origins.keys() - followed:
+                self._follow_calls(pid)
         self.settle()
         missed = sorted(self._missed)[:PROGRAMS_MAX]
-        return {"measured": self._measured, "refused": self._refused, "missed": missed}
+        clocks = {"measured": self._measured, "refused": self._refused, "missed": missed}
+        return clocks | self._calls.report()
+
+    def _follow_calls(self, pid: int) -> None:
+        """Stop the threads of a process once, so that they can be resumed until their next call."""
+        with contextlib.suppress(OSError):
+            for tid in threads.threads_of(pid):
+                threads.interrupt(tid)
+            self._calls.look_at(pid)
 
     def admit(self, connection: socket.socket) -> None:
         """Trace a process that is about to enter a container."""
@@ -91,13 +114,24 @@ class Tracer:
             (pid,) = struct.unpack(
                 "i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 4)
             )
-            if name and self._offset(name) is not None:
+            if name and (self._calls.watches or self._offset(name) is not None):
                 outside = threads.mount_namespace_of(pid) if self._is_isolated else ""
-                self._adopt(pid, Origin(name, outside))
+                self._adopt(pid, Origin(name, outside, time.monotonic()))
 
     def heal(self) -> None:
         self._offsets = {}
+        self._calls.configure({}, {}, {})
         self.settle()
+        deadline = time.monotonic() + threads.STOP_SECONDS
+        while self._calls.is_changing_calls and time.monotonic() < deadline:
+            time.sleep(threads.POLL_SECONDS)
+            self.resume_all()
+
+    def run_timers(self) -> float:
+        """End the delays and waits whose time is over. Returns the seconds until the next."""
+        for tid in self._calls.release():
+            threads.resume(threads.Stop(tid, signal=threads.CALL_TRAP), until_call=True)
+        return max(0.0, min(self._waits.end_overdue(), self._calls.seconds_to_release()))
 
     def settle(self) -> None:
         """Give all processes their offsets. Those that fail are tried again the next time."""
@@ -110,18 +144,64 @@ class Tracer:
 
     def resume_all(self) -> bool:
         """Handle the stops of threads. Returns whether there may be more."""
+        at_calls: list[threads.Stop] = []
         for _ in range(STOPS_MAX):
             if (stop := threads.next_stop()) is None:
-                return False
-            if stop.event == threads.EVENT_EXEC:
+                break
+            if stop.is_at_call:
+                # The kernel always names the same thread first, so a busy one would starve the
+                # others if it were resumed at once.
+                threads.consume(stop)
+                at_calls.append(stop)
+            elif stop.is_exit:
+                self._on_exit(stop)
+            elif stop.event == threads.EVENT_EXEC:
                 self._on_exec(stop)
-                continue
-            if stop.is_exit:
-                self._origins.pop(stop.tid, None)
-            elif stop.event in threads.BIRTHS:
-                self._on_birth(stop)
-            threads.resume(stop)
-        return True
+            else:
+                if stop.event in threads.BIRTHS:
+                    self._on_birth(stop)
+                self._resume(stop)
+        for each in at_calls:
+            self._resume(each)
+        return stop is not None
+
+    def _resume(self, stop: threads.Stop) -> None:
+        """Let a thread go on, unless a rule holds it at its call."""
+        tid, origin = stop.tid, self._watched_origin(stop.tid)
+        with contextlib.suppress(OSError):
+            if stop.is_at_call:
+                self._on_call(tid, origin)
+            elif stop.is_interruption or not stop.event:
+                self._waits.stopped(tid)
+        if not self._calls.holds(tid):
+            threads.resume(stop, origin is not None or self._waits.follows(tid))
+
+    def _watched_origin(self, tid: int) -> Origin | None:
+        """The origin of a thread whose calls are to be followed; None for any other."""
+        if not self._calls.watches:
+            return None
+        try:
+            origin = self._origin_of(tid)
+        except (OSError, KeyError):
+            return None
+        return None if origin.outside else origin
+
+    def _on_call(self, tid: int, origin: Origin | None) -> None:
+        found = system_calls.entry_or_result(tid)
+        if isinstance(found, int):
+            self._calls.left(tid, found)
+            self._waits.left(tid, found)
+            return
+        self._waits.entered(tid, found)
+        if origin is not None:
+            self._calls.entered(tid, origin, found)
+
+    def _on_exit(self, stop: threads.Stop) -> None:
+        self._origins.pop(stop.tid, None)
+        self._processes.pop(stop.tid, None)
+        self._calls.forget(stop.tid)
+        self._waits.forget(stop.tid)
+        threads.resume(stop)
 
     def _offset(self, container: str) -> int | None:
         """A container's offset in nanoseconds; None without a skew, and 0 if skews cancel."""
@@ -147,17 +227,19 @@ class Tracer:
         with contextlib.suppress(OSError, KeyError):
             child = threads.born_at(stop)
             if int(threads.status_of(child)["Tgid"]) == child:
-                self._origins[child] = self._origin_of(stop.tid)
+                self._origins.setdefault(child, self._origin_of(stop.tid))
 
     def _origin_of(self, tid: int) -> Origin:
         """The origin of a thread's process, or else of its parent. Raises OSError and KeyError.
 
         A child's first stops can come before that of its parent.
         """
+        tid = self._processes.get(tid, tid)
         if tid not in self._origins:
             status = threads.status_of(tid)
             pid = int(status["Tgid"])
             if pid != tid:
+                self._processes[tid] = pid
                 return self._origin_of(pid)
             self._origins[pid] = self._origins[int(status["PPid"])]
         return self._origins[tid]
@@ -166,7 +248,10 @@ class Tracer:
         """Skew the clock of a new program, whose single thread has not begun yet."""
         is_unmeasured = False
         with contextlib.suppress(OSError, KeyError):
-            name = self._origin_of(stop.tid).container
+            origin = self._origin_of(stop.tid)
+            if origin.outside and threads.mount_namespace_of(stop.tid) != origin.outside:
+                self._origins[stop.tid] = origin._replace(outside="")
+            name = origin.container
             with self._opened(stop.tid) as vdso:
                 if vdso and (offset := self._offset(name)) is not None:
                     vdso.set_offset(offset)
@@ -174,7 +259,7 @@ class Tracer:
                     is_unmeasured = name not in self._measured
         if is_unmeasured:  # now, since the program may be brief
             threads.interrupt(stop.tid)
-        threads.resume(stop)
+        self._resume(stop)
         if is_unmeasured:
             self._update(stop.tid)
 
@@ -204,10 +289,10 @@ class Tracer:
             vdso.restore()
             return True
         if not vdso.is_redirected():
-            if not threads.leave_entries(vdso, positions):
+            if not threads.leave_entries(vdso, positions, self._resume):
                 return False
             vdso.redirect()
-        skew = None if name in self._measured else _measure(vdso, positions, offset)
+        skew = None if name in self._measured else _measure(vdso, positions, offset, self._resume)
         if skew is not None:
             self._measured[name] = skew
         return name in self._measured
@@ -215,7 +300,8 @@ class Tracer:
     @contextlib.contextmanager
     def _opened(self, pid: int) -> Iterator[Vdso | None]:
         """The vDSO of a process; None if its clock is to stay as it is."""
-        tids, outside = threads.threads_of(pid), self._origins[pid].outside
+        tids = threads.threads_of(pid) if self._has_skewed else []
+        outside = self._origins[pid].outside
         if not tids or (outside and threads.mount_namespace_of(tids[0]) == outside):
             yield None
             return
@@ -234,7 +320,12 @@ class Tracer:
             self._refused[container] = NO_WRITES
 
 
-def _measure(vdso: Vdso, positions: dict[int, threads.Position], offset: int) -> int | None:
+def _measure(
+    vdso: Vdso,
+    positions: dict[int, threads.Position],
+    offset: int,
+    let_run: Callable[[threads.Stop], None],
+) -> int | None:
     """The skew that a held thread reads; None unless that confirms the offset.
 
     Threads in system calls are preferred, since others may be in a restartable sequence.
@@ -242,6 +333,7 @@ def _measure(vdso: Vdso, positions: dict[int, threads.Position], offset: int) ->
     waiting = [tid for tid in positions if positions[tid].is_in_system_call]
     for tid in (waiting or list(positions))[:ROUNDS_MAX]:
         with contextlib.suppress(TimeoutError):
+            threads.leave_call(tid, let_run)
             skew = threads.read_skew(vdso, tid)
             if skew is not None and 0 <= skew - offset <= ERROR_NANOSECONDS_MAX:
                 return skew
@@ -253,9 +345,14 @@ def _is_32_bit(tid: int) -> bool:
         return file.read(5) == b"\x7fELF\1"
 
 
-def serve(listener: socket.socket) -> None:
+def serve(listener: socket.socket, events: int | None = None) -> None:
     """Follow requests and threads until the input ends or SIGTERM arrives."""
-    tracer, renewed_at = Tracer(), 0.0
+
+    def notify() -> None:
+        if events is not None:
+            os.write(events, b"!")
+
+    tracer, renewed_at = Tracer(notify), 0.0
     signals, wake = os.pipe2(os.O_NONBLOCK)
     signal.set_wakeup_fd(wake, warn_on_full_buffer=False)
     for number in (signal.SIGCHLD, signal.SIGTERM):
@@ -263,13 +360,14 @@ def serve(listener: socket.socket) -> None:
     try:
         while True:
             seconds = 0.0 if tracer.resume_all() else RENEW_SECONDS
+            seconds = min(seconds, tracer.run_timers())
             ready = select.select([0, signals, listener.fileno()], [], [], seconds)[0]
             if signals in ready and signal.SIGTERM in os.read(signals, 1 << 16):
                 return
             if 0 in ready:
                 if not (line := sys.stdin.buffer.readline()).endswith(b"\n"):
                     return
-                os.write(1, json.dumps(tracer.answer(json.loads(line))).encode() + b"\n")
+                print(json.dumps(tracer.answer(json.loads(line))), flush=True)
                 renewed_at = time.monotonic()
             elif listener.fileno() in ready and renewed_at:
                 tracer.admit(listener.accept()[0])
@@ -282,4 +380,4 @@ def serve(listener: socket.socket) -> None:
 
 if __name__ == "__main__":
     with contextlib.suppress(BrokenPipeError):
-        serve(socket.socket(fileno=int(sys.argv[1])))
+        serve(socket.socket(fileno=int(sys.argv[1])), *map(int, sys.argv[2:]))

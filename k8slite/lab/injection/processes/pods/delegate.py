@@ -21,7 +21,14 @@ from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import targets_of, write_step
 from k8slite.lab.injection.processes.active import SupervisorView
 from k8slite.lab.injection.processes.pods import channel
-from k8slite.lab.injection.processes.pods.requests import Begin, Begun, End, Prepare, ReadEvidence
+from k8slite.lab.injection.processes.pods.requests import (
+    Begin,
+    Begun,
+    End,
+    Prepare,
+    ReadEvidence,
+    Strike,
+)
 from k8slite.lab.injection.processes.targets import admin_context
 from k8slite.lab.journal.records import INJECTOR_TROUBLE
 from k8slite.lab.targets.resolution import NoTarget
@@ -91,6 +98,10 @@ class PodFaults:
         with trio.move_on_after(END_SECONDS):
             return await self._request(ReadEvidence(fault_id))
         return Evidence(False, NO_ANSWER)
+
+    async def strike(self, fault_id: int, seed: int, /) -> Evidence:
+        """Wait until a fault has hit its pods at its point, or has ended."""
+        return await self._request(Strike(fault_id, seed))
 
     def _limits(self, fault: Fault) -> list[str]:
         runtime = self._cluster.spec.runtime

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 import random
+import time
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, Final
@@ -23,10 +24,12 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.informer import Informer, open_informer
 from k8slite.cluster import control
 from k8slite.cluster.context import Context
+from k8slite.lab.faults.effect_values import Killed, Paused
 from k8slite.lab.faults.injection import Evidence
 from k8slite.lab.faults.pod_faults import PodEffect
 from k8slite.lab.faults.pod_traits import traits_of
 from k8slite.lab.faults.pods import translate
+from k8slite.lab.faults.points import CallsSeen, FailingCalls, StoppedAtPoint
 from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.injection.processes.pods import aiming, channel
 from k8slite.lab.injection.processes.pods.aiming import AimedFault
@@ -39,7 +42,14 @@ from k8slite.lab.injection.processes.pods.mechanism import (
     PodMechanism,
 )
 from k8slite.lab.injection.processes.pods.mechanisms import mechanism_of
-from k8slite.lab.injection.processes.pods.requests import Begin, Begun, End, Prepare, ReadEvidence
+from k8slite.lab.injection.processes.pods.requests import (
+    Begin,
+    Begun,
+    End,
+    Prepare,
+    ReadEvidence,
+    Strike,
+)
 from k8slite.lab.injection.processes.pods.signals import Signals
 from k8slite.lab.injection.processes.pods.volume_faults import VolumeFaults
 from k8slite.lab.journal.records import INJECTOR_TROUBLE
@@ -88,6 +98,12 @@ class _PodInjector:
         self._turn = trio.Lock()
         self._dirty = trio.Event()
         self._fault_ended = trio.Event()
+        self._reconciled = trio.Event()
+        self._troubles: dict[int, str] = {}
+        """Why a fault could not hit the pods that had reached its point."""
+        self._striking = trio.Lock()
+        """Held while a fault hits its pods at their point, so that it does not end meanwhile."""
+        self._cluster.tracers.on_event = self._wake
         informer.add_handler(self._pod_changed)
 
     def _mechanism(self, effect: PodEffect) -> PodMechanism[Any]:
@@ -105,6 +121,7 @@ class _PodInjector:
             Begin: self._begin_once,
             ReadEvidence: self._evidence,
             End: self._evidence,
+            Strike: self._strike,
         }
 
     async def _prepare(self, request: Prepare) -> None:
@@ -120,12 +137,18 @@ class _PodInjector:
         aimed, ends = self._faults.get(request.id, AimedFault((), ())), isinstance(request, End)
         await self._try_to_reconcile()  # which also counts
         if ends:
-            await self._end(request.id)
+            async with self._striking:
+                await self._finish_strike(request.id)
+                await self._end(request.id)
         else:
             self._ledger.save()
         counters, observed = self._ledger.counters[request.id], self._ledger.observed[request.id]
         evidence = aiming.evidence_of(aimed, counters, observed)
+        evidence = attrs.evolve(evidence, calls=self._ledger.calls.get(request.id))
+        if trouble := self._troubles.get(request.id):
+            evidence = attrs.evolve(evidence, took_effect=False, text=trouble)
         if ends:
+            self._troubles.pop(request.id, None)
             self._ledger.forget(request.id)
         return evidence
 
@@ -168,15 +191,63 @@ class _PodInjector:
         aimed = aiming.aim(parts, self._pods.all(), rng)
         for each in _parts_of(request.id, aimed, self._pods.all()):
             notes = await self._mechanism(each.effect).check(each)
+            if isinstance(each.effect, StoppedAtPoint | FailingCalls) and each.effect.then:
+                notes += await self._check_outcome(each, each.effect.then)
             aimed = attrs.evolve(aimed, notes=(*aimed.notes, *notes))
         return aimed
+
+    async def _check_outcome(self, part: Part[PodEffect], effect: Killed | Paused) -> list[str]:
+        """Refuse a fault now if what it does at its point is impossible. Raises NoTarget."""
+        later = Part(part.id, effect, part.aimed.with_effect(effect), part.pods)
+        return await self._mechanism(effect).check(later) if part.pods else []
+
+    async def _strike(self, request: Strike) -> Evidence:
+        await self._until_reached(request.id, 1)
+        if aimed := self._faults.get(request.id):
+            part = _parts_of(request.id, aimed, self._pods.all())[0]
+            if isinstance(part.effect, StoppedAtPoint):
+                waited = time.time() - self._ledger.calls[request.id].reached
+                with trio.move_on_after(max(0.0, part.effect.at.together - waited)):
+                    await self._until_reached(request.id, len(part.pods))
+                await trio.sleep(part.effect.at.hold)
+                async with self._striking:
+                    await self._add_effect(request.id, part.effect.then, request.seed)
+        return await self._evidence(ReadEvidence(request.id))
+
+    async def _until_reached(self, fault_id: int, count: int) -> None:
+        """Wait until so many pods have reached the point of a fault, or that has ended."""
+        while fault_id in self._faults and len(self._ledger.calls[fault_id].pods) < count:
+            await self._reconciled.wait()
+
+    async def _finish_strike(self, fault_id: int) -> None:
+        """Before a fault ends: carry out what it still owes to pods that have reached its point."""
+        if fault_id in self._faults and self._ledger.calls.get(fault_id, CallsSeen()).reached:
+            effect = self._faults[fault_id].parts[0].fault.effect
+            if isinstance(effect, StoppedAtPoint | FailingCalls) and effect.then:
+                await self._add_effect(fault_id, effect.then, fault_id)
+
+    async def _add_effect(self, fault_id: int, effect: Killed | Paused, seed: int) -> None:
+        """Give a fault of calls its second part, on the same pods, unless it has that already."""
+        aimed = self._faults.get(fault_id)
+        if aimed is None or len(aimed.parts) > 1:
+            return
+        parts = (*aimed.parts, aimed.parts[0].with_effect(effect))
+        aimed = self._faults[fault_id] = attrs.evolve(aimed, parts=parts)
+        self._ledger.save()
+        part = _parts_of(fault_id, aimed, self._pods.all())[1]
+        try:
+            await self._mechanism(effect).begin(part, random.Random(seed))
+            await self._reconcile()
+        except (NoTarget, OSError) as error:
+            self._troubles[fault_id] = f"{INJECTOR_TROUBLE}has failed at the point: {error}"
 
     async def _end(self, fault_id: int) -> None:
         aimed = self._faults.pop(fault_id, AimedFault((), ()))
         self._ledger.save()
         await self._try_to_reconcile()
         for part in _parts_of(fault_id, aimed, self._pods.all()):
-            for pod in part.pods if traits_of(part.effect).holds else ():
+            ends_containers = traits_of(part.effect).holds or isinstance(part.effect, FailingCalls)
+            for pod in part.pods if ends_containers else ():
                 self._cluster.nursery.start_soon(self._forget_back_off, pod)
         ended, self._fault_ended = self._fault_ended, trio.Event()
         ended.set()
@@ -204,8 +275,14 @@ class _PodInjector:
             fault_id
             for fault_id, aimed in self._faults.items()
             for part in aimed.parts
-            if traits_of(part.fault.effect).holds and part.pods.includes(pod)
+            if self._holds(fault_id, part.fault.effect) and part.pods.includes(pod)
         }
+
+    def _holds(self, fault_id: int, effect: PodEffect) -> bool:
+        if isinstance(effect, FailingCalls) and effect.then:
+            # A program that has exited at the error would find lost data still in the page cache.
+            return bool(self._ledger.calls[fault_id].reached)
+        return traits_of(effect).holds
 
     async def _wait_for_faults(self, pod: PodInfo, counted: set[int]) -> None:
         while holding := self._holding(pod):
@@ -215,6 +292,9 @@ class _PodInjector:
             await self._fault_ended.wait()
 
     # --- reconciling ----------------------------------------------------------------------------
+
+    def _wake(self) -> None:
+        self._dirty.set()
 
     def _pod_changed(self, old: Obj | None, new: Obj | None) -> None:
         """Show each version of a pod to the faults, so that they see its labels at its creation."""
@@ -259,6 +339,8 @@ class _PodInjector:
                     await mechanism.apply(parts.get(mechanism, []))
                 except OSError as error:  # the faults of the others must still begin and end
                     errors.append(error)
+            self._reconciled.set()
+            self._reconciled = trio.Event()
             if errors:
                 raise errors[0]
 

@@ -11,6 +11,7 @@ import attrs
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.messages import from_json, to_json
 from k8slite.kubelet.runtime.local.records import read_json, start_time, write_json
+from k8slite.lab.faults.points import CallsSeen
 from k8slite.lab.injection.processes.pods import channel
 from k8slite.lab.injection.processes.pods.aiming import AimedFault
 
@@ -28,6 +29,7 @@ class _Saved:
     counters: dict[str, int]
     counted: tuple[str, ...]
     observed: tuple[str, ...] = ()
+    calls: CallsSeen | None = None
 
 
 class Ledger:
@@ -40,6 +42,8 @@ class Ledger:
         """The counters of each fault. A fault has taken effect once one of them is above 0."""
         self.observed: defaultdict[int, list[str]] = defaultdict(list)
         """Evidence in words, which follows the counters."""
+        self.calls: defaultdict[int, CallsSeen] = defaultdict(CallsSeen)
+        """What the tracers have seen, for each fault of calls."""
         self.stopped = channel.stopped_processes(layout)
         """The start times of the processes that faults have stopped, by pid, parents first."""
         self._counted: defaultdict[int, set[str]] = defaultdict(set)
@@ -48,6 +52,8 @@ class Ledger:
             self.counters[saved.id] = Counter(saved.counters)
             self.observed[saved.id] = list(saved.observed)
             self._counted[saved.id] = set(saved.counted)
+            if saved.calls:
+                self.calls[saved.id] = saved.calls
 
     def count_once(self, fault_id: int, counter: str, key: str) -> bool:
         """Count something, such as a container by its id, unless this fault has counted it.
@@ -65,12 +71,19 @@ class Ledger:
 
     def forget(self, fault_id: int) -> None:
         """Drop the evidence of a fault that has ended."""
-        for each in (self.counters, self.observed, self._counted):
+        for each in (self.counters, self.observed, self.calls, self._counted):
             each.pop(fault_id, None)
 
     def save(self) -> None:
         faults = [
-            _Saved(i, aimed, self.counters[i], tuple(self._counted[i]), tuple(self.observed[i]))
+            _Saved(
+                i,
+                aimed,
+                self.counters[i],
+                tuple(self._counted[i]),
+                tuple(self.observed[i]),
+                self.calls.get(i),
+            )
             for i, aimed in self.faults.items()
         ]
         try:

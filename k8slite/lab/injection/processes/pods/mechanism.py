@@ -18,6 +18,7 @@ from k8slite.lab.injection.processes.pods.aiming import AimedAction
 from k8slite.lab.injection.processes.pods.known_pods import KnownPods
 from k8slite.lab.injection.processes.pods.ledger import Ledger
 from k8slite.lab.injection.processes.pods.processes import ProcessTable
+from k8slite.lab.injection.processes.pods.tracers import Tracers
 from k8slite.lab.injection.processes.pods.traffic import Traffic
 from k8slite.lab.targets.pods import PodInfo
 
@@ -41,6 +42,7 @@ class PodCluster:
         self.context, self.client, self.pods, self.nursery = context, client, pods, nursery
         self.traffic = Traffic(random.Random())
         self.ledger = Ledger(context.layout, self.traffic.counters)
+        self.tracers = Tracers(context, nursery)
         self._admitted: dict[str, tuple[float, float]] = {}
         """By the uid of a pod: when a start was last allowed, on trio's clock and since 1970."""
 

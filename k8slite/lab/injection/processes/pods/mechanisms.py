@@ -7,6 +7,8 @@ from typing import Any, assert_never
 from k8slite.lab.faults import effect_values as effects
 from k8slite.lab.faults.file_changes import FileChange
 from k8slite.lab.faults.pod_faults import PodEffect, Pressure, Shaping
+from k8slite.lab.faults.points import Traced
+from k8slite.lab.injection.processes.pods.calls import PodCalls
 from k8slite.lab.injection.processes.pods.clocks import PodClocks
 from k8slite.lab.injection.processes.pods.filters import PacketFilters
 from k8slite.lab.injection.processes.pods.mechanism import PodMechanism
@@ -40,5 +42,7 @@ def mechanism_of(effect: PodEffect) -> type[PodMechanism[Any]]:
             return PodStress.of(effect)
         case effects.ClockOffset():
             return PodClocks.of(effect)
+        case Traced():
+            return PodCalls.of(effect)
         case _:
             assert_never(effect)

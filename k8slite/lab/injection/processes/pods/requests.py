@@ -54,3 +54,15 @@ class End(Request[Evidence]):
 
     op = "end"
     id: int
+
+
+@attrs.frozen
+class Strike(Request[Evidence]):
+    """Waits until the pods of a fault have reached its point, and hits them there.
+
+    The answer also comes if the fault ends before.
+    """
+
+    op = "strike"
+    id: int
+    seed: int

@@ -1,0 +1,114 @@
+"""What one fault asks of a pod's tracer, and what the tracer has seen for it. Pure.
+
+The tracer imports this, so it needs only the standard library.
+"""
+
+from __future__ import annotations
+
+import random
+from collections import Counter, deque
+from collections.abc import Sequence
+from typing import Any, Final, NamedTuple
+
+from k8slite.lab.base.path_patterns import matches
+
+POINTS_MAX: Final = 300
+RECENT_MAX: Final = 12
+SHORT_WRITE: Final = -1
+"""In place of an errno: only a part of the bytes is written."""
+
+
+class Rule(NamedTuple):
+    """Which calls a fault waits for, and what happens to them."""
+
+    calls: Sequence[str] = ()
+    """The kinds of the calls. Without any, the rule only observes."""
+    is_after: bool = False
+    path: str = ""
+    """A pattern. Without one, all files on the pod's volumes match."""
+    to: str = ""
+    following: str = ""
+    nth: int = 1
+    containers: Sequence[str] = ()
+    only_new: bool = False
+    """Whether it ignores the processes that ran before it."""
+    times: int = 1
+    """How many calls it hits; 0 for all."""
+    share: float = 1.0
+    error: int = 0
+    delay: float = 0.0
+    """Without an error and a delay, the thread is held for as long as the rule exists."""
+    freezes: bool = False
+    """Whether all other threads are then held too, at their next system call."""
+
+
+class Event(NamedTuple):
+    """A call of a program on a file."""
+
+    time: float
+    kind: str
+    path: str
+    to: str
+    following: str
+    """The kind of the program's previous call on this file, if that was seen."""
+    patterns: tuple[str, str]
+    """`path` and `to` without their numbers and random parts."""
+    is_on_volume: bool
+
+
+class Watch:
+    """The state of one rule, which was given to the tracer at the time `since`."""
+
+    def __init__(self, rule: Rule, since: float, rng: random.Random) -> None:
+        self.rule, self.since, self._rng = rule, since, rng
+        self.hits = 0
+        self._matched = 0
+        self._first_hit: Event | None = None
+        self._points: Counter[tuple[str, ...]] = Counter()
+        self._recent: deque[Event] = deque(maxlen=RECENT_MAX)
+
+    def observe(self, event: Event) -> None:
+        """Count a call for the list of the program's points."""
+        if event.kind in ("open", "read") or not (event.is_on_volume or self._fits_path(event)):
+            return
+        point = (event.kind, *event.patterns, event.following)
+        if point in self._points or len(self._points) < POINTS_MAX:
+            self._points[point] += 1
+        if not self.hits:
+            self._recent.append(event)
+
+    def wants(self, event: Event) -> bool:
+        """Count a call that matches. Returns whether it is to be hit."""
+        rule = self.rule
+        if event.kind not in rule.calls or not self._fits_path(event):
+            return False
+        # Once calls fail, the program's order of calls is another.
+        if rule.following not in ("", event.following) and not self.hits:
+            return False
+        self._matched += 1
+        is_spent = 0 < rule.times <= self.hits
+        return self._matched >= rule.nth and not is_spent and self._rng.random() < rule.share
+
+    def hit(self, event: Event) -> None:
+        self.hits += 1
+        self._first_hit = self._first_hit or event
+
+    def _fits_path(self, event: Event) -> bool:
+        rule = self.rule
+        if rule.to:
+            return matches(rule.to, event.to) and matches(rule.path or "*", event.path)
+        if not rule.path:
+            return event.is_on_volume
+        return any(matches(rule.path, each) for each in (event.path, event.to) if each)
+
+    def report(self) -> dict[str, Any]:
+        """What was seen, as JSON. `recent` ends with the first call that was hit."""
+        recent = [each for each in self._recent if each is not self._first_hit]
+        if self._first_hit:
+            recent.append(self._first_hit)
+        return {
+            "hits": self.hits,
+            "matched": self._matched,
+            "points": [[*point, count] for point, count in self._points.items()],
+            "recent": [[each.time, each.kind, each.path, each.to] for each in recent],
+        }

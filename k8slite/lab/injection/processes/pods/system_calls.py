@@ -1,0 +1,163 @@
+"""Reads and changes the system call of a thread that ptrace has stopped, on x86-64 and arm64.
+
+All functions raise OSError if the thread was killed meanwhile. Standard library only.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import struct
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from k8slite.lab.injection.processes.pods.clock_threads import ptrace
+
+# From linux/ptrace.h, linux/elf.h and linux/audit.h.
+GETREGSET, SETREGSET, GET_SYSCALL_INFO = 0x4204, 0x4205, 0x420E
+NT_PRSTATUS, NT_ARM_SYSTEM_CALL = 1, 0x404
+INFO_ENTRY: Final = 1
+INFO: Final = struct.Struct("=B3xI16x7q")
+SKIPPED: Final = -1
+"""The number of a call that the kernel does not carry out."""
+PATH_BYTES_MAX: Final = 4096
+ADDRESS_MASK: Final = (1 << 56) - 1
+"""arm64 allows a tag in the top byte of a pointer."""
+
+NUMBERS: Final[dict[str, tuple[int, int | None]]] = {
+    "open": (2, None), "creat": (85, None), "openat": (257, 56), "openat2": (437, 437),
+    "mkdir": (83, None), "mkdirat": (258, 34), "link": (86, None), "linkat": (265, 37),
+    "symlink": (88, None), "symlinkat": (266, 36),
+    "write": (1, 64), "pwrite64": (18, 68), "writev": (20, 66), "pwritev": (296, 70),
+    "pwritev2": (328, 287), "sendfile": (40, 71), "splice": (275, 76),
+    "copy_file_range": (326, 285),
+    "fsync": (74, 82), "fdatasync": (75, 83), "syncfs": (306, 267), "msync": (26, 227),
+    "truncate": (76, 45), "ftruncate": (77, 46), "fallocate": (285, 47),
+    "rename": (82, None), "renameat": (264, 38), "renameat2": (316, 276),
+    "unlink": (87, None), "rmdir": (84, None), "unlinkat": (263, 35),
+    "read": (0, 63), "pread64": (17, 67), "readv": (19, 65), "preadv": (295, 69),
+    "mmap": (9, 222), "io_uring_enter": (426, 426), "io_submit": (209, 2),
+    "epoll_wait": (232, None), "epoll_pwait": (281, 22), "epoll_pwait2": (441, 441),
+    "rt_sigtimedwait": (128, 137), "semop": (65, 193), "semtimedop": (220, 192),
+    "io_getevents": (208, 4), "accept": (43, 202), "accept4": (288, 242),
+    "recvfrom": (45, 207), "recvmsg": (47, 212), "sendto": (44, 206), "sendmsg": (46, 211),
+}  # fmt: skip
+"""The calls that the tracer looks at, with their numbers on x86-64 and on arm64."""
+
+
+class Architecture(NamedTuple):
+    """Where a processor keeps the parts of a call, as indexes of its general registers."""
+
+    audit: int
+    column: int
+    """Its position in the values of NUMBERS."""
+    registers: int
+    arguments: tuple[int, ...]
+    result: int
+    number: int | None
+    """None if the number of the call is in a register set of its own."""
+
+
+X86_64: Final = Architecture(0xC000003E, 0, 27, (14, 13, 12, 7, 9, 8), result=10, number=15)
+ARM64: Final = Architecture(0xC00000B7, 1, 34, (0, 1, 2, 3, 4, 5), result=0, number=None)
+OURS: Final = ARM64 if os.uname().machine == "aarch64" else X86_64
+NAMES: Final = {numbers[OURS.column]: name for name, numbers in NUMBERS.items()}
+FOREIGN: Final = "32-bit"
+"""The name of all calls of a 32-bit program, which have other numbers."""
+
+
+class Entry(NamedTuple):
+    """A call that is about to begin. Its name is empty unless it is one of NUMBERS."""
+
+    name: str
+    arguments: Sequence[int]
+
+
+_info = ctypes.create_string_buffer(INFO.size)
+
+
+def entry_or_result(tid: int) -> Entry | int:
+    """At the stop before a call, that call. At the stop after it, its result or -errno."""
+    ptrace(GET_SYSCALL_INFO, tid, _info, INFO.size)
+    operation, audit, value, *arguments = INFO.unpack(_info)
+    if operation != INFO_ENTRY:
+        return int(value)
+    return Entry(NAMES.get(value, "") if audit == OURS.audit else FOREIGN, arguments)
+
+
+def last_call(tid: int) -> tuple[Entry, int] | None:
+    """At any other stop, the call that the thread is leaving, and its result.
+
+    None on arm64, whose kernel has forgotten the call by then.
+    """
+    if OURS.number is None:
+        return None
+    values = _registers(tid)
+    arguments = [values[index] for index in OURS.arguments]
+    return Entry(NAMES.get(values[OURS.number], ""), arguments), values[OURS.result]
+
+
+def skip(tid: int, result: int) -> None:
+    """Before a call: make it return this result without doing anything."""
+    _change(tid, {OURS.result: result}, SKIPPED)
+
+
+def replace(tid: int, entry: Entry) -> None:
+    """Before a call: make another one. `restore_arguments` must follow at its end."""
+    changes = dict(zip(OURS.arguments, entry.arguments, strict=True))
+    _change(tid, changes, NUMBERS[entry.name][OURS.column])
+
+
+def restore_arguments(tid: int, entry: Entry) -> None:
+    """After a call: put its arguments back, since a program may rely on these registers."""
+    changes = dict(zip(OURS.arguments, entry.arguments, strict=True))
+    changes.pop(OURS.result, None)
+    _change(tid, changes)
+
+
+def set_result(tid: int, result: int) -> None:
+    """After a call: replace its result."""
+    _change(tid, {OURS.result: result})
+
+
+def read_memory(tid: int, address: int, size: int) -> bytes:
+    """Bytes of a thread's memory; fewer than `size` if its mapping ends before."""
+    memory = os.open(f"/proc/{tid}/mem", os.O_RDONLY)
+    try:
+        return os.pread(memory, size, address & ADDRESS_MASK)
+    finally:
+        os.close(memory)
+
+
+def read_words(tid: int, address: int, count: int) -> tuple[int, ...]:
+    """So many 64-bit numbers of a thread's memory."""
+    data = read_memory(tid, address, 8 * count)
+    return struct.unpack(f"={count}q", data.ljust(8 * count, b"\0"))
+
+
+def read_text(tid: int, address: int) -> str:
+    return os.fsdecode(read_memory(tid, address, PATH_BYTES_MAX).partition(b"\0")[0])
+
+
+def _registers(tid: int) -> ctypes.Array[ctypes.c_long]:
+    values = (ctypes.c_long * OURS.registers)()
+    _transfer(GETREGSET, tid, NT_PRSTATUS, values)
+    return values
+
+
+def _change(tid: int, changes: dict[int, int], number: int | None = None) -> None:
+    values = _registers(tid)
+    for index, value in changes.items():
+        values[index] = value
+    if number is not None and OURS.number is not None:
+        values[OURS.number] = number
+    _transfer(SETREGSET, tid, NT_PRSTATUS, values)
+    if number is not None and OURS.number is None:
+        _transfer(SETREGSET, tid, NT_ARM_SYSTEM_CALL, ctypes.c_int(number))
+
+
+def _transfer(
+    request: int, tid: int, register_set: int, values: ctypes.Array[ctypes.c_long] | ctypes.c_int
+) -> None:
+    vector = (ctypes.c_size_t * 2)(ctypes.addressof(values), ctypes.sizeof(values))
+    ptrace(request, tid, vector, register_set)
