@@ -20,6 +20,7 @@ class Crash(NamedTuple):
 
     pod: str
     text: str
+    error: str
 
 
 def crashes(journal: Journal) -> list[Crash]:
@@ -30,7 +31,9 @@ def crashes(journal: Journal) -> list[Crash]:
             exits.setdefault((each.pod, each.container), []).append(each)
     lasting = [same for same in exits.values() if _is_still_down(journal, same)]
     lasting.sort(key=lambda same: same[-1].code == 0)
-    return [Crash(same[-1].pod, _sentence(journal, same)) for same in lasting]
+    return [
+        Crash(same[-1].pod, _sentence(journal, same), _error_of(journal, same)) for same in lasting
+    ]
 
 
 def crash_in_app(journal: Journal, app: str) -> Crash | None:
@@ -80,9 +83,13 @@ def _sentence(journal: Journal, exits: Sequence[ContainerExit]) -> str:
         return f"{name} is killed for lack of memory (OOMKilled)"
     verb = "keeps exiting" if len(exits) > 1 else "has exited"
     text = f"{name} {verb} with code {last.code}"
+    return f"{text}: {error}" if (error := _error_of(journal, exits)) else text
+
+
+def _error_of(journal: Journal, exits: Sequence[ContainerExit]) -> str:
+    last = exits[-1]
     alike = [each for each in reversed(exits) if each.code == last.code]
     logs = [[line.text for line in log_of(journal, each)] for each in alike]
     messages = [e for e in journal.of(PodEvent) if e.pod == last.pod and e.reason == TERMINATED]
     logs += [each.text.splitlines() for each in messages[-1:]]
-    error = next(filter(None, map(fatal_error, logs)), "")
-    return f"{text}: {error}" if error else text
+    return next(filter(None, map(fatal_error, logs)), "")

@@ -16,6 +16,7 @@ from attrs import evolve
 from k8slite.lab.checkers.loads import load_subject
 from k8slite.lab.journal import Health, Journal, ProcessorTime, Step
 from k8slite.lab.journal.causes import cause_of
+from k8slite.lab.journal.fault_records import NeverServed
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Subject, seconds
 
 __all__ = ["unless_starved", "was_starved"]
@@ -84,6 +85,7 @@ def _cause(check: Check, t: float, journal: Journal) -> Starvation | None:
     # Nothing was measured: something has not happened by the end of a wait.
     recovery = journal.phase("recovery")
     was_long = t - wait.t >= PATIENCE_SECONDS if wait else recovery is not None and t >= recovery
+    was_long |= any(each.end - each.t >= PATIENCE_SECONDS for each in journal.of(NeverServed))
     was_healthy = _was_healthy(journal, t if wait else journal.duration)
     if was_long and was_healthy and check.subject is not Subject.CONTROL_PLANE:
         return None

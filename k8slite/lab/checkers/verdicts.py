@@ -27,6 +27,7 @@ from k8slite.lab.checkers.table import CHECKERS, always_applied, expect_entry, h
 from k8slite.lab.journal import AppState, ClientStarted, Journal, LoadStarted
 from k8slite.lab.journal.contents import without_collector
 from k8slite.lab.journal.failovers import failovers
+from k8slite.lab.journal.fault_records import NeverServed
 from k8slite.lab.journal.verdict import Cause, Check, Result, Subject, Verdict, Violation
 
 __all__ = ["judge"]
@@ -48,7 +49,8 @@ def _judge(journal: Journal) -> Verdict:
     run = journal.run
     checkers, checks = _checkers(journal)
     doubt, cause = "the journal is damaged" if journal.holes else "", None
-    if run.always and Baseline().check(journal).result is not Result.PASS:
+    has_baseline = run.always and not journal.of(NeverServed)  # or else a fault came first
+    if has_baseline and Baseline().check(journal).result is not Result.PASS:
         doubt, cause = "the system was unhealthy before", Cause.UNHEALTHY
     began = not run.always or journal.phase("steps") is not None
     saw_data, caveats = False, []

@@ -121,7 +121,8 @@ def perform(etcd: Etcd3Client, operation: dict[str, Any]) -> dict[str, Any]:
             call(etcd, "/kv/put", key=encode(f"{name}/{text}"), value=encode(text))
         case "read" if ENV["K8SLITE_WORKLOAD"] == "set":
             found = call(etcd, "/kv/range", **keys_below(name), serializable=serializable)
-            result = values(found.get("kvs", []))
+            # Each key is put once, so a higher version shows a put that was applied twice.
+            result = values([e for e in found.get("kvs", []) for _ in range(int(e["version"]))])
         case "read":
             found = call(etcd, "/kv/range", key=key, serializable=serializable)
             result = [*values(found.get("kvs", [])), None][0]

@@ -12,6 +12,7 @@ from typing import Final, TextIO
 
 from k8slite.lab import journal as j
 from k8slite.lab.experiments.experiment import Experiment, Outcome
+from k8slite.lab.journal.fault_records import FaultArmed
 from k8slite.lab.report.results.summary import printable
 from k8slite.lab.scenario.passwords import shown_parameters
 from k8slite.lab.scenario.steps import expand, planned_seconds
@@ -132,6 +133,8 @@ class RunProgress:
                 self._began = record.t if record.name == "steps" else self._began
                 self._turn_to(ACTIVITIES[record.name])
                 return PHASES[record.name], "bold"
+            case FaultArmed():
+                return f"armed: {record.text}", ""
             case j.FaultStarted():
                 self._faults[record.id] = record.text
                 names = [name for name in record.targets if name not in record.text.split()]

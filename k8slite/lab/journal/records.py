@@ -37,6 +37,7 @@ from k8slite.lab.journal.component_records import (
     LeaseWrite,
     RoleChanged,
 )
+from k8slite.lab.journal.fault_records import CallsTraced, EmptyDirLost, FaultArmed, NeverServed
 from k8slite.lab.journal.operator_records import (
     Checkpoint,
     ObjectChanged,
@@ -373,6 +374,10 @@ Record = (
     | FaultStarted
     | FaultEvidence
     | FaultEnded
+    | FaultArmed
+    | CallsTraced
+    | EmptyDirLost
+    | NeverServed
     | LoadStarted
     | LoadEnded
     | Op

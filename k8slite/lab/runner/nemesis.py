@@ -10,22 +10,26 @@ import contextlib
 import itertools
 import math
 import random
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from typing import Final
 
 import attrs
 import trio
 
 from k8slite.lab.faults.injection import Injection
+from k8slite.lab.faults.kinds.processes import Kill
+from k8slite.lab.faults.points import Traced
 from k8slite.lab.faults.scripted import ScriptedFault, StandIn
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import command_of, write_step
 from k8slite.lab.faults.world import FaultWorld
 from k8slite.lab.journal import FaultEnded, FaultEvidence, FaultStarted, JournalWriter, Note
+from k8slite.lab.journal.fault_records import CallsTraced, FaultArmed
 from k8slite.lab.runner.aiming import Aimed, aimed, questions
 from k8slite.lab.runner.scripts import Script
 from k8slite.lab.targets.apps import AppPods
 from k8slite.lab.targets.notation import Target
+from k8slite.lab.targets.pods import PodInfo, Pods
 from k8slite.lab.world import CannotInject, WorldError
 from raftkv.base.nursery import open_background
 
@@ -36,6 +40,9 @@ SHAPE_PARTS: Final = ("minority", "bridge", "ring")
 HEAL_SECONDS: Final = 150.0
 """The limit for healing at the end, which cannot be cancelled."""
 UPDATE_SECONDS: Final = 0.25
+ARMED_UPDATE_SECONDS: Final = 0.1
+POINT_SECONDS: Final = 30.0
+"""How long the end of the steps waits for a fault whose point was not reached yet."""
 ANSWER_SECONDS: Final = 30.0
 OVERLAP_SECONDS: Final = 5.0
 """By how much an update overlaps the last one, in case the machine's clock was set back."""
@@ -81,6 +88,26 @@ class RunningFault:
     timer: trio.CancelScope = attrs.field(factory=trio.CancelScope)
     """Cancelled when the fault is to be healed, or has ended."""
     healed: trio.Event = attrs.field(factory=trio.Event)
+    armed: float = 0.0
+    """When it was injected. For a fault that waits for a point, that is before its `start`."""
+    started: trio.Event = attrs.field(factory=trio.Event)
+    """Set when the journal has its start."""
+
+    @property
+    def only_observes(self) -> bool:
+        """Whether it is a trace, which no verdict may take for a cause."""
+        return type(self.injection.fault.effect) is Traced
+
+    @property
+    def singled_out(self) -> tuple[str, ...]:
+        """The pods that it has hit, or the side that the shape of a partition has set apart."""
+        choices = self.injection.choices
+        side = choices.get("minority") or choices.get("bridge") or self.injection.targets
+        return tuple(pod for pod in side if "/" in pod)
+
+    @property
+    def is_armed(self) -> bool:
+        return not (self.started.is_set() or self.only_observes)
 
 
 class Nemesis:
@@ -112,6 +139,21 @@ class Nemesis:
         """The latest faults, by the id and the start in the cluster's record."""
         self.active: dict[int, RunningFault] = {}
         """The faults that are not healed yet, by id."""
+
+    @property
+    def has_struck(self) -> bool:
+        """Whether any fault has begun, or may strike at any moment."""
+        return not all(each.only_observes for each in self.recorded.values())
+
+    def spare_id(self) -> int:
+        """An id for the records of something that the cluster does not know as a fault."""
+        return next(self._spare_ids)
+
+    async def select(self, target: Target, pods: Sequence[PodInfo]) -> list[PodInfo]:
+        """Those of the pods that a target stands for, in random order. Raises CannotInject."""
+        parts = (await self._with_pods(Kill(target=target))).fault.targets()
+        found = [pod for pod in pods if any(isinstance(p, Pods) and p.matches(pod) for p in parts)]
+        return self._rng.sample(found, len(found))
 
     async def start(self, fault: Fault, name: str = "") -> RunningFault:
         """Start a fault, which ends by itself after its time. Raises WorldError.
@@ -145,11 +187,10 @@ class Nemesis:
         injection = attrs.evolve(injection, fault=fault, choices={**injection.choices, **choices})
         running = self._record(injection, began, name, on_pods)
         if name:
-            singled_out = injection.choices.get("minority") or injection.choices.get("bridge")
-            self._hit[name] = tuple(pod for pod in singled_out or injection.targets if "/" in pod)
-        running.timer.deadline = trio.current_time() + (
-            injection.seconds if injection.active else 0
-        )
+            self._hit[name] = running.singled_out
+        if not injection.is_armed:  # or else `update` learns of its end
+            seconds = injection.seconds if injection.active else 0
+            running.timer.deadline = trio.current_time() + seconds
         await self._nursery.start(self._follow, running)
         return running
 
@@ -170,8 +211,12 @@ class Nemesis:
     async def wait_for_timed(self) -> None:
         """Wait for the end of the faults that it must heal, if they end by themselves."""
         await self.update()
+        with trio.move_on_after(POINT_SECONDS):
+            for each in list(self.active.values()):
+                if each.is_armed and each.must_heal:
+                    await each.started.wait()
         for each in list(self.active.values()):
-            if each.must_heal and math.isfinite(each.injection.seconds):
+            if each.must_heal and not each.is_armed and math.isfinite(each.injection.seconds):
                 # Whoever else has injected it may still make it last until it is healed.
                 with trio.move_on_after(math.inf if each.is_own else each.injection.seconds):
                     await each.healed.wait()
@@ -205,6 +250,8 @@ class Nemesis:
             running = self.recorded[key]
             if not running.is_own:
                 running.injection = injection
+            if running.is_armed and not injection.is_armed:
+                self._announce(running, injection)
             if not (injection.active or running.timer.cancel_called):
                 running.end = max(running.start, self._time_of(injection.ended))
                 running.timer.cancel()
@@ -229,14 +276,38 @@ class Nemesis:
         self.active[id_] = self.recorded[_key(injection)] = running
         if len(self.recorded) > RECORDED_MAX:
             del self.recorded[next(k for k, f in self.recorded.items() if f.healed.is_set())]
-        started = started_record(t, id_, injection, name)
-        self._journal.write(started._replace(command=command_of(sent)))
+        running.armed = t
+        if injection.is_armed:
+            self._journal.write(FaultArmed(t, id_, injection.fault.title()))
+        elif not running.only_observes:
+            self._announce(running, injection)
         choices = injection.choices
         shapes = [f"{part}: {', '.join(choices[part])}" for part in SHAPE_PARTS if part in choices]
         origin = [] if is_own else [f"`{injection.fault.label()}` was injected from elsewhere"]
         for note in (*origin, *shapes, *injection.notes):
             self._journal.write(Note(self._journal.now(), note))
         return running
+
+    def _announce(self, running: RunningFault, latest: Injection) -> None:
+        """Record the start of a fault. One at a point starts when that is reached, if ever."""
+        fault, calls = running.injection.fault, latest.evidence.calls
+        if calls and isinstance(fault.effect, Traced):
+            running.start = self._time_of(calls.reached) if calls.reached else self._journal.now()
+        injection = attrs.evolve(latest, fault=fault)
+        started = started_record(running.start, running.id, injection, running.name)
+        self._journal.write(started._replace(command=command_of(running.sent)))
+        running.started.set()
+
+    def _record_calls(self, running: RunningFault) -> None:
+        if calls := running.injection.evidence.calls:
+            points = [(*attrs.astuple(each.point), each.count) for each in calls.points]
+            recent = [(self._time_of(c.time), c.call, c.path, c.to) for c in calls.recent]
+            record = CallsTraced(running.armed, self._journal.now(), running.id, running.name)
+            self._journal.write(
+                record._replace(
+                    reached=calls.pods, points=points, recent=recent, unseen=calls.unseen
+                )
+            )
 
     async def _follow(
         self, running: RunningFault, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
@@ -258,6 +329,7 @@ class Nemesis:
                     await trio.sleep_forever()
             finally:
                 due = running.start + running.injection.seconds
+                injected = max(injected, running.start)
                 running.in_force = injected, min(self._journal.now(), running.end, due)
 
         try:
@@ -286,6 +358,14 @@ class Nemesis:
                 running.injection = await self._world.heal(running.injection)
         if script:
             running.injection = attrs.evolve(running.injection, evidence=script.evidence)
+        self._record_calls(running)
+        if running.only_observes:
+            seen = running.injection.evidence.text
+            journal.write(Note(journal.now(), f"{running.injection.fault.title()}: {seen}"))
+            return
+        if running.is_armed:
+            self._announce(running, running.injection)
+            running.in_force, running.end = (running.start, running.start), journal.now()
         t = journal.now() if script else min(journal.now(), running.end)
         journal.write(evidence_record(t, running.id, running.injection))
         if ends:
@@ -314,7 +394,8 @@ async def open_nemesis(
     async def keep_updating() -> None:
         while True:
             await nemesis.update()
-            await trio.sleep(UPDATE_SECONDS)
+            is_armed = any(each.is_armed for each in nemesis.active.values())
+            await trio.sleep(ARMED_UPDATE_SECONDS if is_armed else UPDATE_SECONDS)
 
     async with open_background() as nursery:
         nemesis = Nemesis(world, journal, seed, nursery, directory)

@@ -8,11 +8,13 @@ recovery:  heal all faults, wait until the cluster is healthy again, read the fi
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 from collections.abc import AsyncIterator, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final
 
+import attrs
 import trio
 
 from k8slite.lab.base.user_code import first_error, user_error
@@ -21,6 +23,7 @@ from k8slite.lab.faults.world import FaultWorld
 from k8slite.lab.journal import End, JournalWriter, Phase, Run, Step
 from k8slite.lab.journal.hiding import Passwords
 from k8slite.lab.objects.client import ManifestRefused, ObjectClient
+from k8slite.lab.runner.first_start import open_first_start
 from k8slite.lab.runner.nemesis import open_nemesis
 from k8slite.lab.runner.observers import Observers, open_observers
 from k8slite.lab.runner.setup import Setup, set_up
@@ -31,6 +34,7 @@ from k8slite.lab.scenario.steps import Step as ScenarioStep
 from k8slite.lab.scenario.steps import Wait, expand
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.workloads import NotReady, open_loads
+from k8slite.lab.workloads.loads import Loads
 from k8slite.lab.world import WorldError
 from raftkv.base.version import VERSION
 
@@ -100,7 +104,7 @@ def _header(scenario: Scenario, world: FaultWorld, passwords: Passwords) -> Run:
 async def _experiment(
     scenario: Scenario, world: FaultWorld, journal: JournalWriter, seed: int, keep: bool
 ) -> None:
-    directory, apps = scenario.directory, scenario.apps
+    directory, apps, steps = scenario.directory, scenario.apps, expand(scenario.steps, seed)
     journal.write(Phase(journal.now(), "setup"))
     async with (
         open_nemesis(world, journal, seed, directory) as nemesis,
@@ -108,31 +112,40 @@ async def _experiment(
         open_observers(world, journal, scenario.checkers, directory) as observers,
     ):
         await _wait_healthy(world, observers)
-        setup = Setup(scenario, world, objects, journal)
-        await setup.carry_out()
+        async with open_first_start(scenario, steps, nemesis, observers, journal) as start:
+            if start.may_be_hit:  # it then decides when to give up
+                scenario = attrs.evolve(scenario, setup_timeout=math.inf)
+            setup = Setup(scenario, world, objects, journal)
+            await setup.carry_out()
 
-        async def until_ready() -> None:
-            await setup.finish()
-            await observers.follow(apps, scenario.setup_timeout)
+            async def until_ready() -> None:
+                await setup.finish()
+                await observers.follow(apps, scenario.setup_timeout)
 
-        nemesis.find_pods = observers.resolve
-        async with open_loads(
-            scenario.loads, world, journal, seed, directory, apps, until_ready
-        ) as loads:
-            nemesis.before_fault = loads.before_fault
-            steps = expand(scenario.steps, seed)
-            await trio.sleep(_margin_before(steps) if apps else MARGIN_SECONDS)
-            await _wait_healthy(world, observers)  # the setup or the load may be too much for it
-            await observers.begin(scenario)
-            journal.write(Phase(journal.now(), "steps"))
-            async with nemesis.in_charge():
-                await run_steps(steps, world, journal, nemesis, objects, directory, observers.apps)
-            journal.write(Phase(journal.now(), "recovery"))
-            await observers.recover(scenario.recovery_timeout, loads.recorded_until)
-            # The load has already shown what is normal while the pods proved to stay ready.
-            await trio.sleep(max(0.0, MARGIN_SECONDS - (observers.calm_seconds if apps else 0.0)))
-            await observers.confirm_recovery()
-            await loads.finish()
+            nemesis.find_pods = observers.resolve
+            async with open_loads(
+                scenario.loads, world, journal, seed, directory, apps, until_ready, start.may_be_hit
+            ) as loads:
+                start.has_served, nemesis.before_fault = True, loads.before_fault
+                await trio.sleep(_margin_before(steps) if apps else MARGIN_SECONDS)
+                await _wait_healthy(world, observers)  # the setup or the load may be too much
+                await observers.begin(scenario)
+                journal.write(Phase(journal.now(), "steps"))
+                async with nemesis.in_charge():
+                    await run_steps(
+                        steps, world, journal, nemesis, objects, directory, observers.apps
+                    )
+                journal.write(Phase(journal.now(), "recovery"))
+                await _recover(scenario, observers, loads)
+
+
+async def _recover(scenario: Scenario, observers: Observers, loads: Loads) -> None:
+    """Wait until all works again, and read the final state."""
+    await observers.recover(scenario.recovery_timeout, loads.recorded_until, scenario.is_hurried)
+    # The load has already shown what is normal while the pods proved to stay ready.
+    await trio.sleep(max(0.0, MARGIN_SECONDS - (observers.calm_seconds if scenario.apps else 0.0)))
+    await observers.confirm_recovery()
+    await loads.finish(observers.dead_loads)
 
 
 def _margin_before(steps: Sequence[ScenarioStep]) -> float:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 from collections.abc import Mapping, Sequence
 from typing import Final
 
@@ -13,10 +14,11 @@ from k8slite.grammar.fields import duration_text
 from k8slite.lab.base.command_field import command_text
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.table import CONDITIONS
-from k8slite.lab.journal import JournalWriter, LogLine, Step
+from k8slite.lab.journal import JournalWriter, LogLine, Note, Step
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.objects.client import ManifestRefused, ObjectClient
 from k8slite.lab.objects.requests import label_of
+from k8slite.lab.runner.maintenance import Maintainer
 from k8slite.lab.runner.nemesis import Nemesis
 from k8slite.lab.runner.observers import look
 from k8slite.lab.runner.observers.apps import AppObserver
@@ -28,8 +30,11 @@ from raftkv.base.nursery import open_background
 __all__ = ["describe_step", "run_command", "run_steps"]
 
 LOOK_SECONDS: Final = 0.2
+GLANCE_SECONDS: Final = 0.03
+NOTE_SECONDS: Final = 10.0
 OUTPUT_LINES_MAX: Final = 50
 NAMED_MAX: Final = 3
+SILENCING: Final = ("kill", "pause", "restart", "power-loss", "partition", "lose-disk", "corrupt")
 WAITS: Final[Mapping[type, str]] = {s.Wait: "sleep", s.WaitUntil: "wait"}
 
 
@@ -42,6 +47,12 @@ def describe_step(step: s.Step) -> str:
             return f"wait until {word}"
         case s.WaitUntil(until=s.FailedOver(app)):
             return f"wait until {app} has failed over"
+        case s.WaitUntil(until=s.Serving(app)):
+            return f"wait until {app} serves"
+        case s.WaitUntil(until=s.Ended(name)):
+            return f"wait until {name} has ended"
+        case s.Maintenance():
+            return f"maintenance {step.task}"
         case s.WaitUntil(until=Condition() as condition):
             written = CONDITIONS[condition.kind].write(condition)
             words = written.values() if isinstance(written, dict) else [written]
@@ -79,16 +90,28 @@ class _Steps:
     apps: Mapping[str, AppObserver]
     nursery: trio.Nursery
     """Runs the background commands. Cancelling it ends all steps."""
+    maintainer: Maintainer
+    tasks: list[s.Maintenance] = attrs.Factory(list)
+    """The tasks that have not ended."""
 
     async def run(self, step: s.Step) -> None:
         match step:
             case s.Sequence():
                 for each in step.steps:
+                    await trio.lowlevel.checkpoint_if_cancelled()
                     await self.run(each)
             case s.Parallel():
                 async with trio.open_nursery() as nursery:
                     for each in step.steps:
                         nursery.start_soon(self.run, each)
+            case s.Inject(is_at_first_start=True):
+                pass  # it was armed before the setup
+            case s.Maintenance():
+                self.tasks.append(step)
+                if step.background:
+                    self.nursery.start_soon(self._maintain, step)
+                else:
+                    await self._maintain(step)
             case s.Inject():
                 with contextlib.suppress(CannotInject):  # its record makes the run inconclusive
                     await self.nemesis.start(step.fault, step.name)
@@ -98,6 +121,15 @@ class _Steps:
                 self.nursery.start_soon(self._record, step)
             case _:
                 await self._record(step)
+
+    async def _maintain(self, step: s.Maintenance) -> None:
+        began = self.journal.now()
+        if error := await self.maintainer.perform(step):
+            end, text = self.journal.now(), describe_step(step)
+            self.journal.write(Step(began, end, text, error, "", "maintenance"))
+            self.nursery.cancel_scope.cancel()
+            await trio.lowlevel.checkpoint()
+        self.tasks.remove(step)
 
     async def _perform(self, step: s.Action) -> None:
         began, following = self.journal.now(), None
@@ -142,6 +174,7 @@ class _Steps:
     async def _wait_until(self, step: s.WaitUntil) -> tuple[str, str]:
         """Wait for a step's condition. Returns the error and its cause, or ("", "") if none."""
         seen, cause = "no answer", Cause.TIMEOUT
+        note_at = trio.current_time() + NOTE_SECONDS
         with trio.move_on_after(step.timeout):
             while True:
                 if isinstance(step.until, str):
@@ -150,16 +183,41 @@ class _Steps:
                     cause = Cause.BROKEN if is_broken(status) else Cause.TIMEOUT
                 elif isinstance(step.until, s.FailedOver):
                     holds, seen = self.apps[step.until.app].has_failed_over()
+                    if not (holds or step.required) and self._lacks_majority(step.until.app):
+                        break
+                elif isinstance(step.until, s.Serving):
+                    holds, seen = self.apps[step.until.app].serves()
+                elif isinstance(step.until, s.Ended):
+                    holds, seen = self._has_ended(step.until.name), "it has not ended"
                 else:
                     holds, seen = await look(step.until, self.world, self.directory)
                 if holds:
                     return "", ""
-                await trio.sleep(
-                    step.until.every if isinstance(step.until, Condition) else LOOK_SECONDS
-                )
-        if not step.required:
+                if trio.current_time() > note_at:
+                    note_at += NOTE_SECONDS
+                    self.journal.write(Note(self.journal.now(), f"{describe_step(step)}: {seen}"))
+                await trio.sleep(_pause_of(step))
+        if step.or_stop:
+            self.journal.write(Note(self.journal.now(), f"the other steps are skipped: {seen}"))
+            self.nursery.cancel_scope.cancel()
+        if step.or_stop or not step.required:
             return "", ""
         return f"not within {duration_text(step.timeout)}: {seen}", cause.value
+
+    def _has_ended(self, name: str) -> bool:
+        running = [each.name for each in self.nemesis.active.values()]
+        return name not in running and not any(task.name == name for task in self.tasks)
+
+    def _lacks_majority(self, app: str) -> bool:
+        """Whether faults that only a later step heals keep most pods from an election.
+
+        Of two pods one can take over, as it does under Patroni.
+        """
+        lasting = (f for f in self.nemesis.active.values() if math.isinf(f.injection.seconds))
+        silencing = (f for f in lasting if f.injection.fault.kind in SILENCING and not f.is_armed)
+        down = {pod for fault in silencing for pod in fault.singled_out}
+        pods = self.apps[app].pods
+        return len(down & pods) > 1 and 2 * len(down & pods) >= len(pods)
 
     async def _change(self, step: s.Apply | s.Delete) -> str:
         change = self.objects.apply if isinstance(step, s.Apply) else self.objects.delete
@@ -174,6 +232,13 @@ class _Steps:
         return ""
 
 
+def _pause_of(step: s.WaitUntil) -> float:
+    """The time between two looks at a condition. Some cost nothing, and so hardly need any."""
+    if isinstance(step.until, Condition):
+        return step.until.every
+    return GLANCE_SECONDS if isinstance(step.until, s.Serving | s.Ended) else LOOK_SECONDS
+
+
 async def run_steps(
     steps: Sequence[s.Step],
     world: World,
@@ -185,6 +250,12 @@ async def run_steps(
 ) -> None:
     """Run expanded steps, and let their faults run out. A step that fails ends all others."""
     async with open_background() as nursery:
-        runner = _Steps(world, journal, nemesis, objects, directory, apps or {}, nursery)
+        declared = [each.app for each in (apps or {}).values()]
+        maintainer = Maintainer(world, journal, nemesis, declared, directory)
+        runner = _Steps(
+            world, journal, nemesis, objects, directory, apps or {}, nursery, maintainer
+        )
         await runner.run(s.Sequence(tuple(steps)))
+        while runner.tasks:
+            await trio.sleep(GLANCE_SECONDS)
         await nemesis.wait_for_timed()

@@ -140,28 +140,53 @@ def scenario_in(
 
 
 def _extending(
-    directory: Path, data: Any, name: str, extensions: Sequence[type], settings: Mapping[str, str]
+    directory: Path,
+    data: Any,
+    name: str,
+    extensions: Sequence[type],
+    settings: Mapping[str, str],
+    visited: Sequence[Path] = (),
 ) -> Scenario:
-    """The scenario of a document with `extends`, whose `parameters` are values as for --set."""
+    """The scenario of a document with `extends`, whose `parameters` are values as for --set.
+
+    `visited` has the files through which this document was reached.
+    """
     spec = _spec_of(data.as_written() if isinstance(data, Document) else data)
     with at("spec", "parameters"):
         values = {key: text_of(each) for key, each in mapping(spec.get("parameters")).items()}
     with at("spec", "extends"):
-        file = TEXT.read(spec["extends"])
-        path = directory / os.path.expanduser(file)
-        path = path if path.is_file() else shipped().get(file, path)
+        path = _extended_file(directory, spec["extends"])
         try:
             documents = read_documents(path)
         except OSError as error:
             raise Invalid(f"{path} cannot be read: {error.strerror}") from None
-        if len(documents) != 1 or "extends" in _spec_of(documents[0].data):
-            raise Invalid(f"{path} must have exactly one scenario, which extends no other")
-    with documents[0].located():
-        base = scenario_in(path.parent, documents[0], name, extensions, {**values, **settings})
+        if len(documents) != 1:
+            raise Invalid(f"{path} must have exactly one scenario")
+        if path.resolve() in visited:
+            raise Invalid(f"{path} extends itself: the chain needs a file that extends no other")
+    document, settings = documents[0], {**values, **settings}
+    with document.located():
+        if "extends" in _spec_of(document.data):
+            visited = (*visited, path.resolve())
+            base = _extending(path.parent, document, name, extensions, settings, visited)
+        else:
+            base = scenario_in(path.parent, document, name, extensions, settings)
     with extended(base.extensions), as_invalid():
         include = functools.partial(include_from, directory)
         own = data.data if isinstance(data, Document) else data
         return scenario_from(own, name=name, include=include, base=base)
+
+
+def _extended_file(directory: Path, written: Any) -> Path:
+    """The file that `extends` names. Of a list of places, it is the first that exists."""
+    is_list = isinstance(written, list | tuple)
+    names: Sequence[str] = (
+        list_of(TEXT, at_least=1).read(written) if is_list else [TEXT.read(written)]
+    )
+    paths = [directory / os.path.expanduser(each) for each in names]
+    if len({path.name for path in paths}) > 1:
+        raise Invalid("a scenario extends only one: a list has the places where that file may be")
+    return next((path for path in paths if path.is_file()), shipped().get(names[0], paths[-1]))
 
 
 def read_scenarios(

@@ -31,7 +31,7 @@ from k8slite.lab.scenario.manifests import is_chaos_mesh, objects_of
 from k8slite.lab.scenario.parameters import allowing_references
 from k8slite.lab.scenario.ranges import DURATION_OR_RANGE, with_ranges
 from k8slite.lab.scenario.references import check_references
-from k8slite.lab.scenario.values import Scenario
+from k8slite.lab.scenario.values import Scenario, holds_under_any_faults
 from k8slite.lab.workloads.table import load_entry
 
 __all__ = ["Include", "dump", "json_schema", "mapping_of", "scenario_from", "yaml_of"]
@@ -42,6 +42,8 @@ ANCHORS: Final = "x-"
 """Keys with this prefix are ignored, as a place for YAML's anchors."""
 OVERRIDABLE: Final = ("description", "seed", "steps", "expect", "recoveryTimeout")
 """The fields that a scenario can have besides `extends` and `parameters`."""
+ONLY_FINAL: Final = "final"
+"""As `expect` beside `extends`: the other file's entries, without its limits and windows."""
 
 Include = Callable[[str, Callable[[Any], Any]], list[Any]]
 """Given a file's name and a reader, returns what the reader makes of each document of the file."""
@@ -148,8 +150,8 @@ def _with_name(schema: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 def _wait() -> Type:
-    failover = _holding(s.FailedOver, NAME)
-    kinds = {**CONDITIONS, "failover": failover}
+    named = {cls.kind: _holding(cls, NAME) for cls in (s.FailedOver, s.Serving, s.Ended)}
+    kinds = {**CONDITIONS, **named}
     condition = one_of("condition", kinds, lambda value: value.kind)
 
     def read_until(value: Any) -> Any:
@@ -211,6 +213,7 @@ def _step(include: Include) -> tuple[Type, Mapping[str, Any]]:
     which = Type(lambda value: TEXT.read("all" if value in (None, {}) else value), TEXT.schema)
     kinds = {
         "wait": _wait(),
+        "maintenance": s.MAINTENANCE_STEP,
         **{
             word: _applying(include, only_faults=True) if cls is ChaosMesh else _fault(cls)
             for cls in vocabulary.FAULTS.values()
@@ -316,6 +319,9 @@ def _over(base: Scenario, spec: Mapping[str, Any], include: Include) -> Scenario
         if key not in ("extends", "parameters", *OVERRIDABLE):
             others = ", ".join(["parameters", *OVERRIDABLE])
             raise Invalid(f"belongs into the file that this one extends; here can be {others}", key)
+    if spec.get("expect") == ONLY_FINAL:
+        base = attrs.evolve(base, expect=tuple(filter(holds_under_any_faults, base.expect)))
+        spec = {key: value for key, value in spec.items() if key != "expect"}
     own = _spec(include).read({key: spec[key] for key in OVERRIDABLE if key in spec})
     fields = {key_of(each): each.name for each in attrs.fields(Scenario) if each.metadata}
     names = [fields[key] for key in OVERRIDABLE if key in spec]
@@ -370,7 +376,12 @@ def json_schema() -> dict[str, Any]:
         "annotations": {"type": "object"},
     }
     spec = allowing_references(_spec(_no_files).schema)
-    extends = {**TEXT.schema, "description": "a scenario that gives all fields that this one lacks"}
+    extends = {
+        "anyOf": [TEXT.schema, list_of(TEXT, at_least=1).schema],
+        "description": "a scenario that gives all fields that this one lacks",
+    }
+    expect = spec["properties"]["expect"]
+    spec["properties"]["expect"] = {**expect, "pattern": f"{expect['pattern']}|^{ONLY_FINAL}$"}
     schema = {
         "$schema": "http://json-schema.org/draft-07/schema#",
         "title": "k8slite scenario",

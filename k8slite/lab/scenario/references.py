@@ -11,9 +11,19 @@ from k8slite.lab import checkers as judging
 from k8slite.lab.checkers.limits.failover import FailoverTime
 from k8slite.lab.faults.values import resolve
 from k8slite.lab.faults.vocabulary import targets_of
-from k8slite.lab.scenario.steps import FailedOver, Heal, Inject, WaitUntil, walk
+from k8slite.lab.scenario.steps import (
+    Ended,
+    FailedOver,
+    Heal,
+    Inject,
+    Maintenance,
+    Serving,
+    WaitUntil,
+    walk,
+)
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.targets.apps import OF_LEADER, RESERVED, AppPods
+from k8slite.lab.targets.notation import Pods, parts_of
 from k8slite.lab.targets.resolution import NoTarget, NotNow, Snapshot
 from k8slite.lab.workloads.application.load import ApplicationLoad
 
@@ -26,6 +36,8 @@ def check_references(scenario: Scenario) -> None:
     faults = [step for _, step in steps if isinstance(step, Inject)]
     loads = [word for load in scenario.loads for word in (load.name, load.kind)]
     names = [word for step in faults for word in (step.name, step.fault.kind) if word]
+    tasks = [step for _, step in steps if isinstance(step, Maintenance)]
+    names += [word for step in tasks for word in (step.name, "maintenance") if word]
     with at("expect"):
         judging.check_references(scenario.expect, dict.fromkeys(loads), dict.fromkeys(names))
     _check_apps(scenario)
@@ -40,6 +52,21 @@ def check_references(scenario: Scenario) -> None:
                 words += [each.name, each.fault.kind, *map(str, targets_of(each.fault))]
             known = dict.fromkeys(filter(None, words))
             raise Invalid(unknown("fault", step.which, known), *path, "heal")
+        if isinstance(step, WaitUntil) and isinstance(step.until, Ended):
+            given = [each.name for each in faults] + [each.name for each in tasks]
+            if step.until.name not in given:
+                problem = unknown("step", step.until.name, list(filter(None, given)))
+                raise Invalid(problem, *path, "wait", "until", "ended")
+        if isinstance(step, Inject) and step.is_at_first_start:
+            with at(*path, step.fault.kind, "target"):
+                _check_first_start(step)
+
+
+def _check_first_start(step: Inject) -> None:
+    for target in step.fault.targets():
+        is_role = isinstance(target, AppPods) and target.which != "app"
+        if is_role or not (isinstance(target, Pods) and target.follows):
+            raise Invalid(f"there is no {target} before the first start: aim at app:NAME")
 
 
 def _check_apps(scenario: Scenario) -> None:
@@ -57,10 +84,15 @@ def _check_apps(scenario: Scenario) -> None:
 
     earlier: dict[str, Inject] = {}
     for path, step in walk(scenario.steps, "steps"):
-        if isinstance(step, WaitUntil) and isinstance(step.until, FailedOver):
-            with at(*path, "wait", "until", "failover"):
-                check(step.until.app, True)
-        for target in step.fault.targets() if isinstance(step, Inject) else ():
+        if isinstance(step, WaitUntil) and isinstance(step.until, FailedOver | Serving):
+            with at(*path, "wait", "until", step.until.kind):
+                check(step.until.app, isinstance(step.until, FailedOver))
+        targets = step.fault.targets() if isinstance(step, Inject) else []
+        if isinstance(step, Maintenance):
+            targets = list(parts_of(step.target))
+            with at(*path, "maintenance"):
+                step.app_among(scenario.apps)
+        for target in targets:
             if isinstance(target, AppPods):
                 with at(*path):
                     if target.which == "hit":

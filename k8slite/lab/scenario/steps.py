@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 import random
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Collection, Iterator
 from typing import ClassVar, Final, TypeAlias
 
 import attrs
@@ -16,17 +16,24 @@ import attrs
 from k8slite.api.meta import Obj
 from k8slite.grammar.fields import (
     BOOLEAN,
+    NAME,
     POSITIVE_DURATION,
     Invalid,
     Key,
     integer,
     option,
+    record,
+    unknown,
 )
 from k8slite.lab.base.command_field import COMMAND, Command
 from k8slite.lab.checkers.conditions.condition import Condition
+from k8slite.lab.faults.points import Traced
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import targets_of
 from k8slite.lab.scenario.ranges import DURATION_OR_RANGE, Range, drawn
+from k8slite.lab.targets.apps import App
+from k8slite.lab.targets.notation import TARGET, Target
+from k8slite.lab.targets.tasks import CLUSTER_TASKS, KUBERNETES_TASKS
 
 __all__ = [
     "Action", "Apply", "Delete", "Heal", "Inject", "Manifests", "Parallel", "Random", "Repeat",
@@ -53,6 +60,11 @@ class Inject:
 
     fault: Fault
     name: str = ""
+
+    @property
+    def is_at_first_start(self) -> bool:
+        """Whether the runner arms it before the setup, wherever it stands among the steps."""
+        return isinstance(effect := self.fault.effect, Traced) and effect.at.start == "first"
 
 
 @attrs.frozen
@@ -82,14 +94,33 @@ class FailedOver:
 
 
 @attrs.frozen
+class Serving:
+    """The loads of an application have succeeded since the last fault ended."""
+
+    kind: ClassVar = "serving"
+    app: str
+
+
+@attrs.frozen
+class Ended:
+    """The fault or the task with this name is over."""
+
+    kind: ClassVar = "ended"
+    name: str
+
+
+@attrs.frozen
 class WaitUntil:
     """Wait for a condition. The experiment fails if it does not come true in time."""
 
-    until: Condition | FailedOver | str = option(
-        None, "`healthy`, `failover: APP`, or a condition as in `expect`"
+    until: Condition | FailedOver | Serving | Ended | str = option(
+        None, "`healthy`, `failover: APP`, `serving: APP`, `ended: NAME`, or as in `expect`"
     )
     timeout: float = option(POSITIVE_DURATION, "how long it may take (default: 2m)", 120.0)
     required: bool = option(BOOLEAN, "false: go on after the timeout, and do not fail", True)
+    or_stop: bool = option(
+        BOOLEAN, "true: after the timeout, skip all further steps, and do not fail", False
+    )
 
 
 @attrs.frozen
@@ -131,6 +162,36 @@ class Run:
     command: Command = option(COMMAND, "a line for the shell, or a list of words")
     timeout: float = option(POSITIVE_DURATION, "how long it may take (default: 2m)", 120.0)
     background: bool = option(BOOLEAN, "go on at once, and kill it at the end of the run", False)
+
+
+@attrs.frozen
+class Maintenance:
+    """Run a task of maintenance. The experiment fails if it fails before any fault."""
+
+    task: str = option(NAME, f"one that `apps` declares, or {', '.join(KUBERNETES_TASKS)}")
+    app: str = option(NAME, "its application (default: the only one with this task)", "")
+    target: Target | None = option(TARGET, "the pod (default: the leader, or the first)", None)
+    background: bool = option(BOOLEAN, "go on at once; the run still waits for its end", False)
+    timeout: float = option(POSITIVE_DURATION, "how long it may take (default: the task's)", 0.0)
+    name: str = option(NAME, "for `wait: {until: {ended: NAME}}`", "")
+
+    def app_among(self, apps: Collection[App]) -> App | None:
+        """The application of the task; None for a task of the cluster. Raises Invalid."""
+        named = [app for app in apps if self.app in ("", app.name)]
+        if self.app and not named:
+            raise Invalid(unknown("application", self.app, [app.name for app in apps]), "app")
+        able = [app for app in named if app.task(self.task) or self.task in KUBERNETES_TASKS]
+        if len(able) > 1:
+            raise Invalid(f"'app' is missing: one of {', '.join(app.name for app in able)}")
+        if able or (self.task in CLUSTER_TASKS and not self.app):
+            return next(iter(able), None)
+        if self.task in KUBERNETES_TASKS:
+            raise Invalid(f"{self.task} needs an application: declare one in `apps`")
+        declared = [task.name for app in named for task in app.maintenance]
+        raise Invalid(unknown("task", self.task, [*declared, *KUBERNETES_TASKS, *CLUSTER_TASKS]))
+
+
+MAINTENANCE_STEP: Final = record(Maintenance, short="task")
 
 
 @attrs.frozen
@@ -193,6 +254,7 @@ Step: TypeAlias = (
     | Parallel
     | Repeat
     | Random
+    | Maintenance
 )
 
 

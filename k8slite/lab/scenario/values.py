@@ -21,6 +21,7 @@ from k8slite.grammar.fields import (
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.control_plane.writes import Writes
 from k8slite.lab.checkers.table import EXPECTATION
+from k8slite.lab.checkers.windows import Expectation
 from k8slite.lab.scenario.parameters import PARAMETERS
 from k8slite.lab.scenario.steps import STEPS_MAX, Manifests, Run, Step, WaitUntil, size
 from k8slite.lab.targets.apps import APP, App
@@ -80,6 +81,8 @@ class Scenario:
     )
     checks_cluster: bool = True
     """False if only an application is under test: then no load or observer of the cluster runs."""
+    is_hurried: bool = False
+    """True if no wait outlasts `recovery_timeout`, for a run that only guides a search."""
     directory: str = attrs.field(default=".", eq=False)
     """Where its commands run: the directory of its file."""
     passwords: tuple[str, ...] = attrs.field(default=(), eq=False, repr=False)
@@ -121,3 +124,9 @@ class Scenario:
         for index, load in enumerate(self.loads):
             if reason := load.why_not(cluster):
                 raise Invalid(reason + remedy, "spec", "load", index)
+
+
+def holds_under_any_faults(checker: Checker) -> bool:
+    """Whether an entry of `expect` is about the end of a run, and not about times or windows."""
+    is_about_end = not isinstance(checker, Expectation) or checker.window == "after"
+    return is_about_end and not checker.timed and checker.kind != "outage"

@@ -15,12 +15,14 @@ from k8slite.grammar.fields import (
     Invalid,
     Type,
     at,
+    list_of,
     matching,
     option,
     record,
 )
 from k8slite.lab.base.command_field import COMMAND, Command
 from k8slite.lab.targets.pods import PodInfo, Pods, parse_pods
+from k8slite.lab.targets.tasks import Task
 
 __all__ = [
     "APP",
@@ -87,10 +89,20 @@ class App:
     name: str = option(NAME, "its name in loads, in targets such as leader:NAME, and in the report")
     pods: str = option(Type(_read_pods, TEXT.schema), "its pods, such as default/app=redis")
     leader: LeaderRule | None = option(record(LeaderRule), "how to tell which pod leads", None)
+    maintenance: tuple[Task, ...] = option(
+        list_of(record(Task)), "what its operators do to it, such as an upgrade", ()
+    )
 
     def __attrs_post_init__(self) -> None:
         if self.name in RESERVED:
             raise Invalid(f"{self.name!r} is a part of the cluster: choose another name", "name")
+        for index, task in enumerate(self.maintenance):
+            if self.task(task.name) is not task:
+                raise Invalid(f"two tasks are called {task.name!r}", "maintenance", index, "name")
+
+    def task(self, name: str) -> Task | None:
+        """The task of maintenance that the scenario declares under this name."""
+        return next((each for each in self.maintenance if each.name == name), None)
 
     @property
     def selection(self) -> Pods:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import math
 import random
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Final
 
@@ -12,7 +13,8 @@ import trio
 
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.user_code import blamed
-from k8slite.lab.journal import JournalWriter, LoadEnded, LoadStarted, Note
+from k8slite.lab.journal import HistoryDoubted, JournalWriter, LoadEnded, LoadStarted, Note
+from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.targets.apps import App
 from k8slite.lab.workloads.schedule import TIMEOUT, Sender
 from k8slite.lab.workloads.workload import (
@@ -24,12 +26,13 @@ from k8slite.lab.workloads.workload import (
     Workload,
 )
 from k8slite.lab.world import World, WorldError
-from raftkv.base.nursery import open_background
+from raftkv.base.nursery import first_leaf, open_background
 
 __all__ = ["Loads", "NotReady", "open_clients", "open_loads"]
 
 PREPARE_SECONDS: Final = 60.0
 FINISH_SECONDS: Final = 45.0
+DEAD_FINISH_SECONDS: Final = 6.0
 RETRY_SECONDS: Final = 0.2
 
 
@@ -46,6 +49,19 @@ class _Running:
             self.sender = Sender(self.load, self.client, journal)
             await self.sender.run(self.schedule)
         self.ended.set()
+
+    async def prepare(self, is_patient: bool) -> None:
+        while True:
+            try:
+                if problem := await self.retry(self.client.prepare, PREPARE_SECONDS):
+                    raise NotReady(f"the load {self.load.name} fails without any fault: {problem}")
+                return
+            except* NotReady as errors:
+                error = first_leaf(errors)
+                assert isinstance(error, NotReady)
+                if not is_patient or error.cause is Cause.BAD_CLIENT:
+                    raise error from None
+            await trio.sleep(RETRY_SECONDS)
 
     async def observe(self) -> None:
         with blamed(f"the load {self.load.name}", type(self.client)):
@@ -91,18 +107,28 @@ class Loads:
             for each in self._running:
                 nursery.start_soon(each.before_fault)
 
-    async def finish(self) -> None:
-        """Stop sending, wait for the requests under way, and record the final state."""
+    async def finish(self, dead: Collection[str] = ()) -> None:
+        """Stop sending, wait for the requests under way, and record the final state.
+
+        The `dead` loads have failed throughout the recovery, so their reads get little time.
+        """
         for each in self._running:
             each.schedule.cancel()
             self._journal.write(LoadEnded(self._journal.now(), each.load.name))
         async with trio.open_nursery() as nursery:
             for each in self._running:
-                nursery.start_soon(self._finish, each)
+                nursery.start_soon(self._finish, each, each.load.name in dead)
 
-    async def _finish(self, running: _Running) -> None:
+    async def _finish(self, running: _Running, is_dead: bool) -> None:
         await running.ended.wait()
-        if problem := await running.retry(running.client.finish, FINISH_SECONDS):
+        app, problem = running.client.app, ""
+        with trio.move_on_after(DEAD_FINISH_SECONDS if is_dead and app else math.inf) as limit:
+            problem = await running.retry(running.client.finish, FINISH_SECONDS)
+        if limit.cancelled_caught:
+            text = f"the final state of {app} cannot be read: it has not recovered"
+            now, load = self._journal.now(), running.load.name
+            self._journal.write(HistoryDoubted(now, load, text, cause=Cause.UNREAD.value))
+        elif problem:
             text = f"the final state of the load {running.load.name} cannot be read: {problem}"
             self._journal.write(Note(self._journal.now(), text))
 
@@ -166,16 +192,17 @@ async def open_loads(
     directory: str = ".",
     apps: Sequence[App] = (),
     until_ready: Callable[[], Awaitable[None]] | None = None,
+    is_patient: bool = False,
 ) -> AsyncIterator[Loads]:
     """Run the loads during the block, and remove their data afterwards.
 
+    If it `is_patient`, it waits for the first success without a limit.
     Raises NotReady, Invalid and UserCodeError.
     """
     async with open_clients(loads, world, journal, seed, directory, apps, until_ready) as clients:
         running = list(map(_Running, loads, clients))
         for each in running:
-            if problem := await each.retry(each.client.prepare, PREPARE_SECONDS):
-                raise NotReady(f"the load {each.load.name} fails without any fault: {problem}")
+            await each.prepare(is_patient)
         async with open_background() as nursery:
             for each in running:
                 load, app = each.load, each.client.app

@@ -10,6 +10,7 @@ from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.crashes import Crash, crashes
 from k8slite.lab.journal import Journal, WorkloadState
 from k8slite.lab.journal.causes import cause_of
+from k8slite.lab.journal.fault_records import NeverServed
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
 
 HINT: Final = "If that is intended, expect it: by an `object`, or `outage: {window: after}`."
@@ -21,6 +22,8 @@ class ApplicationReady(Checker):
     timed = True
 
     def check(self, journal: Journal) -> Iterator[Check]:
+        for record in journal.of(NeverServed):
+            yield self.conclude("", [_never_served(journal, record)])
         histories: dict[str, list[WorkloadState]] = {}
         for each in journal.of(WorkloadState):
             histories.setdefault(each.name, []).append(each)
@@ -50,6 +53,14 @@ class ApplicationReady(Checker):
             yield self.conclude(
                 "the workloads are ready again after healing", found, measured, doubt
             )
+
+
+def _never_served(journal: Journal, record: NeverServed) -> Violation:
+    waited = seconds(record.end - record.t)
+    text = f"the application does not serve {waited} after a fault at its first start"
+    for crash in journal.derived(crashes)[:1]:
+        return Violation(record.t, f"{text}; {crash.text}", cause=Cause.BROKEN)
+    return Violation(record.end, text)
 
 
 def _crash_of(journal: Journal, workload: str) -> Crash | None:

@@ -14,6 +14,7 @@ from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.loads import HELD_BACK_REMEDY
 from k8slite.lab.journal import Journal, LoadEnded, LoadStarted, Op, Unsent
 from k8slite.lab.journal.causes import cause_of
+from k8slite.lab.journal.fault_records import FaultArmed
 from k8slite.lab.journal.records import NOT_SENT
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Subject
 
@@ -78,7 +79,9 @@ def _gaps_in_load(journal: Journal) -> Iterator[str]:
             reasons = [each.error for each in journal.of(Unsent) if each.load == load.load]
             held = f": {HELD_BACK_REMEDY}" if any(op.held for op in ops) else ""
             yield text + (f": {reasons[0]}" if reasons else held)
-    for span in journal.faults:
+    armed_early = {e.id for e in journal.of(FaultArmed) if e.t < (journal.phase("steps") or 0.0)}
+    # No load can run before an application's first start.
+    for span in (each for each in journal.faults if each.fault.id not in armed_early):
         bounds = (span.start - NEAR_SECONDS, span.end + NEAR_SECONDS)
         found = (
             [bisect_left(ops, t, key=itemgetter(0)) for t in bounds] for ops in journal.ops.values()

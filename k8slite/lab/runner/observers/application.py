@@ -191,6 +191,9 @@ class ApplicationObserver:
             await trio.sleep(POLL_SECONDS / 5)
         return has_relapsed
 
+    def dead_loads(self) -> list[str]:
+        return [e for e in self._deadlines if self._last_success.get(e, 0.0) < self._recovering]
+
     def _is_awaited(self, load: str, since: float) -> bool:
         """Whether a load has time left, and has not recovered or has been stalled `since` then."""
         if trio.current_time() >= self._deadlines[load]:

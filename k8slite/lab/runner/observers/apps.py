@@ -10,10 +10,12 @@ from typing import Final
 import attrs
 import trio
 
+from k8slite.api import meta
 from k8slite.client.client import Client
 from k8slite.lab.journal import AppState, FaultStarted, JournalWriter, Note
 from k8slite.lab.runner.observers.leadership import Answer, Questioner
 from k8slite.lab.runner.observers.pods import PodObserver
+from k8slite.lab.runner.observers.service import ServiceObserver
 from k8slite.lab.targets.apps import RANKED, App, AppPods, LeaderRule
 from k8slite.lab.targets.notation import Target, parse_target
 from k8slite.lab.targets.pods import PodInfo, Pods
@@ -54,6 +56,7 @@ class AppObserver:
 
     def __init__(self, app: App, client: Client, journal: JournalWriter, pods: PodObserver) -> None:
         self.app = app
+        self.service = ServiceObserver(app.name)
         self._client, self._journal, self._pods = client, journal, pods
         self._members: dict[str, _Member] = {}
         self._recorded: tuple[object, ...] = ()
@@ -142,6 +145,21 @@ class AppObserver:
         for leader in self._leaders()[-1:]:
             if {leader.pod.key, leader.pod.node} & fault.aims:
                 self._deposed = leader
+
+    @property
+    def pods(self) -> set[str]:
+        """Its pods, as NAMESPACE/NAME."""
+        return {each.pod.key for each in self._members.values()}
+
+    def serves(self) -> tuple[bool, str]:
+        """Whether its loads succeed, or without any whether its pods are ready; and why not."""
+        if self.service.has_loads:
+            problem = self.service.problem()
+        else:
+            pods = (each.pod for each in self._members.values())
+            unready = [pod.name for pod in pods if not meta.condition_is(pod.obj, "Ready")]
+            problem = f"{unready[0]} is not ready" if unready else self.problem()
+        return not problem, problem
 
     def has_failed_over(self) -> tuple[bool, str]:
         """Whether another pod has taken over from the leader that a fault hit, and what is seen."""

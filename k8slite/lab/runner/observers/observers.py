@@ -35,7 +35,16 @@ from k8slite.lab.runner.observers.looking import why_impossible
 from k8slite.lab.runner.observers.objects import ObjectObserver
 from k8slite.lab.runner.observers.pods import PodObserver
 from k8slite.lab.runner.observers.probes import Prober
-from k8slite.lab.scenario.steps import Action, Apply, Inject, Manifests, Run, WaitUntil, walk
+from k8slite.lab.scenario.steps import (
+    Action,
+    Apply,
+    Inject,
+    Maintenance,
+    Manifests,
+    Run,
+    WaitUntil,
+    walk,
+)
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.targets.apps import App, AppPods
 from k8slite.lab.targets.notation import Target
@@ -150,6 +159,7 @@ class Observers:
                     await self._application.begin(manifests, self._started)
                     steps = [step for _, step in walk(scenario.steps) if isinstance(step, Inject)]
                     may_delete = any(isinstance(step.fault, ChaosMesh) for step in steps)
+                    may_delete |= any(isinstance(e, Maintenance) for _, e in walk(scenario.steps))
                     self._nursery.start_soon(partial(self._pods.run, in_advance=may_delete))
                     return
                 except REQUEST_ERRORS as error:
@@ -158,12 +168,17 @@ class Observers:
         raise WorldError(f"the workloads cannot be listed before the first step: {cause}")
 
     async def recover(
-        self, seconds: float = 120.0, recorded_until: Callable[[str], float] | None = None
+        self,
+        seconds: float = 120.0,
+        recorded_until: Callable[[str], float] | None = None,
+        is_hurried: bool = False,
     ) -> None:
         """After healing: wait so long for the cluster's health, and again for the application.
 
-        `recorded_until` is the method of `Loads`.
+        `recorded_until` is the method of `Loads`. Unless it `is_hurried`, loads and leaders get
+        some time also if `seconds` is short.
         """
+        patience = 0.0 if is_hurried else self._load_patience
         self._recovering = self._journal.now()
         if recorded_until is not None:
             self._application.recorded_until = recorded_until
@@ -177,15 +192,26 @@ class Observers:
             nursery.start_soon(self._prober.after_healing)
             if is_healthy:
                 nursery.start_soon(self._compare_checksums)
-                nursery.start_soon(self._application.wait_for_loads, seconds, self._load_patience)
+                nursery.start_soon(self._application.wait_for_loads, seconds, patience)
                 nursery.start_soon(self._application.wait_for_workloads, seconds)
         for app in self.apps.values() if is_healthy else ():
-            await app.recover(self._recovering + seconds + SETTLE_SECONDS - self._journal.now())
+            left = self._recovering + seconds - self._journal.now()
+            with trio.move_on_after(max(left, 2 * STATUS_SECONDS) if is_hurried else math.inf):
+                await app.recover(left + SETTLE_SECONDS)
         await self._prober.after_recovery()
         with trio.move_on_after(min(seconds, RELAPSE_SECONDS) if is_healthy else 0):
             while self._components.problems:  # it has relapsed
                 await self.healthy()
         await self._pods.finish()
+
+    async def read_logs(self) -> None:
+        """Record the logs of the pods that were hit, for a run that ends without `recover`."""
+        await self._pods.finish()
+
+    @property
+    def dead_loads(self) -> list[str]:
+        """After `recover`: the loads of which no request has succeeded since the healing."""
+        return self._application.dead_loads()
 
     async def confirm_recovery(self) -> None:
         """Just before the loads stop: give one that fails again the rest of its time to recover."""
@@ -204,8 +230,9 @@ class Observers:
         self._application.saw_record(record)
         self._prober.saw_record(record)
         self._pods.saw_record(record)
-        if isinstance(record, FaultStarted):
-            for app in self.apps.values():
+        for app in self.apps.values():
+            app.service.saw_record(record)
+            if isinstance(record, FaultStarted):
                 app.saw_fault(record)
 
     async def _compare_checksums(self) -> None:
@@ -270,7 +297,7 @@ class Observers:
 async def _check_subjects(client: Client, scenario: Scenario) -> None:
     """Raise Invalid for a condition whose kind or namespace does not exist, and no step makes."""
     steps = list(walk(scenario.steps, "steps"))
-    if any(isinstance(step, Run | Action) for _, step in steps):
+    if any(isinstance(step, Run | Action | Maintenance) for _, step in steps):
         return  # a command can make anything
     applied = (step.manifests.objects for _, step in steps if isinstance(step, Apply))
     coming = [obj for objects in applied for obj in objects]

@@ -19,6 +19,7 @@ from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.histories.history import HistoryChecker
 from k8slite.lab.journal import AppState, FaultStarted, LoadStarted, Note, Op, Record
 from k8slite.lab.journal.application_records import LastError
+from k8slite.lab.journal.fault_records import FaultArmed
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.objects.apps import are_all_made, pods_of
 from k8slite.lab.targets.apps import App
@@ -284,7 +285,7 @@ class Driver(w.LoadClient):
 
     def saw_record(self, record: Record) -> None:
         """Take note of a record of the run. A subclass that overrides this calls it too."""
-        if type(record) is FaultStarted:
+        if type(record) in (FaultStarted, FaultArmed):
             self.pool.is_strict = False
         elif type(record) is AppState and record.app == self.app:
             self.leaders = record.leaders

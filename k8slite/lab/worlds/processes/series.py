@@ -24,7 +24,7 @@ from k8slite.kubelet.paths import Paths
 from k8slite.lab.objects.ownership import Footprint, Inventory, first_change
 from k8slite.lab.objects.removal import Remover
 from k8slite.lab.objects.requests import label_of
-from k8slite.lab.scenario.steps import Apply, Manifests, Run, walk
+from k8slite.lab.scenario.steps import Apply, Maintenance, Manifests, Run, walk
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.world import WorldError
 from k8slite.lab.worlds.processes import clusters
@@ -170,7 +170,9 @@ def _footprint(scenario: Scenario, cluster: _Cluster, world: ProcessWorld) -> Fo
         is_shared=not cluster.is_ours,
         manifests=[obj for each in files if isinstance(each, Manifests) for obj in each.objects],
         namespaces={app.namespace or "default" for app in scenario.apps},
-        commands=world.command_times if any(isinstance(each, Run) for each in entries) else (),
+        commands=world.command_times
+        if any(isinstance(each, Run | Maintenance) for each in entries)
+        else (),
     )
 
 

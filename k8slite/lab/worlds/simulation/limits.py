@@ -16,7 +16,7 @@ from k8slite.lab.faults.mesh import ChaosMesh
 from k8slite.lab.faults.values import Fault, Platform
 from k8slite.lab.faults.vocabulary import targets_of
 from k8slite.lab.scenario.references import check_targets
-from k8slite.lab.scenario.steps import Inject, Run, WaitUntil, walk
+from k8slite.lab.scenario.steps import Inject, Maintenance, Run, WaitUntil, walk
 from k8slite.lab.scenario.values import Scenario, WantedCluster
 from k8slite.lab.targets.apps import App
 from k8slite.lab.targets.notation import (
@@ -84,6 +84,8 @@ def _parts(scenario: Scenario) -> Iterator[tuple[tuple[Key, ...], object]]:
 def _why_not(part: object, cluster: WantedCluster) -> str:
     if isinstance(part, Run | CommandProbe):
         return NOT_SIMULATED
+    if isinstance(part, Maintenance):
+        return "maintenance needs real processes: run without --simulate"
     if isinstance(part, App) and part.leader and (part.leader.exec or part.leader.http):
         return "simulated pods run no programs, so they cannot be asked whether they lead"
     if isinstance(part, HttpProbe) and part.url:

@@ -1,0 +1,51 @@
+"""The records of a journal about faults at points, and about maintenance. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+MAINTENANCE: Final = "maintenance"
+"""The kind of a `FaultStarted` that stands for a task of maintenance."""
+
+
+class FaultArmed(NamedTuple):
+    """A fault begins to wait for its point. Its `FaultStarted` has the time at which it strikes."""
+
+    t: float
+    id: int
+    text: str
+
+
+class CallsTraced(NamedTuple):
+    """What a fault has seen of its pods' calls on files, from `t` to `end`."""
+
+    t: float
+    end: float
+    id: int
+    name: str = ""
+    """The name that the scenario gave the fault."""
+    reached: Sequence[str] = ()
+    """The pods that have reached its point."""
+    points: Sequence[tuple[str, str, str, str, int]] = ()
+    """For each point: the call, its path, the new path, the call before it, and a count."""
+    recent: Sequence[tuple[float, str, str, str]] = ()
+    """The time, call and paths of the first pod's last calls, up to the one at the point."""
+    unseen: Sequence[str] = ()
+    """How the programs write without a call that can be seen."""
+
+
+class EmptyDirLost(NamedTuple):
+    """The task with this id has deleted a pod, and with it the data of these volumes."""
+
+    t: float
+    id: int
+    pod: str
+    volumes: Sequence[str] = ()
+
+
+class NeverServed(NamedTuple):
+    """A fault at an application's first start ended at `t`, and it had not served by `end`."""
+
+    t: float
+    end: float

@@ -1,0 +1,114 @@
+"""Replaces pods as Kubernetes does: by a rolling restart, an eviction or a deletion.
+
+Each function returns when the pods are back and ready, so the caller limits the time. They raise
+NotReplaceable and the errors of requests.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+import trio
+
+from k8slite.api import meta
+from k8slite.api.kinds import PODS, Kind, by_gvk
+from k8slite.api.meta import Obj
+from k8slite.api.status import ApiError
+from k8slite.client.client import Client
+from k8slite.lab.objects.apps import pods_of
+from k8slite.lab.targets.apps import App
+from k8slite.lab.targets.pods import PodInfo
+
+POLL_SECONDS: Final = 0.2
+BUDGET_SECONDS: Final = 10.0
+"""For how long an eviction is repeated while a disruption budget forbids it."""
+TOO_MANY_REQUESTS: Final = 429
+RESTARTED_AT: Final = "kubectl.kubernetes.io/restartedAt"
+
+
+class NotReplaceable(Exception):
+    """Kubernetes would not replace these pods. The message says why."""
+
+
+class Replacer:
+    """Replaces pods of one application. `gone` is told of each pod that no longer exists."""
+
+    def __init__(self, app: App, client: Client, gone: Callable[[PodInfo], None]) -> None:
+        self._app, self._client, self._gone = app, client, gone
+
+    async def restart_all(self, pods: Sequence[PodInfo], stamp: str) -> None:
+        """Do what `kubectl rollout restart` does to the workloads of these pods."""
+        workloads = dict.fromkeys([await self._workload_of(pod) for pod in pods])
+        patch = {"spec": {"template": {"metadata": {"annotations": {RESTARTED_AT: stamp}}}}}
+        for kind, name in workloads:
+            await self._client.patch(kind, name, self._app.namespace, patch)
+        await self._until_replaced(pods, len(pods))
+
+    async def evict(self, pod: PodInfo) -> None:
+        """Evict a pod, as the drain of its node does."""
+        count = await self._count_with(pod)
+        metadata = {"name": pod.name, "namespace": pod.namespace}
+        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata}
+        deadline = trio.current_time() + BUDGET_SECONDS
+        while True:
+            try:
+                await self._client.create(PODS, eviction, name=pod.name, subresource="eviction")
+                break
+            except ApiError as error:
+                if error.code != TOO_MANY_REQUESTS:
+                    raise
+            if trio.current_time() > deadline:
+                raise NotReplaceable(f"a disruption budget forbids the eviction of {pod.name}")
+            await trio.sleep(5 * POLL_SECONDS)
+        await self._until_replaced([pod], count)
+
+    async def reschedule(self, pod: PodInfo) -> None:
+        """Delete a pod whatever its budget says, so that it comes back at a new address."""
+        count = await self._count_with(pod)
+        await self._client.delete(
+            PODS, pod.name, pod.namespace, grace_period_seconds=1, uid=pod.uid
+        )
+        await self._until_replaced([pod], count)
+
+    async def _count_with(self, pod: PodInfo) -> int:
+        """The number of the application's pods, if a controller would bring this one back."""
+        _controller_of(pod.obj)
+        return sum(each.is_active for each in await pods_of(self._app, self._client))
+
+    async def _workload_of(self, pod: PodInfo) -> tuple[Kind, str]:
+        obj = pod.obj
+        while True:
+            owner = _controller_of(obj)
+            kind = by_gvk(owner["apiVersion"], owner["kind"])
+            if kind is None or owner["apiVersion"] != "apps/v1":
+                raise NotReplaceable(
+                    f"{pod.name} belongs to a {owner['kind']}, which has no rollouts"
+                )
+            obj = await self._client.get(kind, owner["name"], pod.namespace)
+            strategy = obj["spec"].get("updateStrategy") or {}
+            if strategy.get("type") == "OnDelete" or strategy.get("rollingUpdate", {}).get(
+                "partition"
+            ):
+                raise NotReplaceable(f"the updateStrategy of {owner['name']} keeps its pods")
+            if owner["kind"] != "ReplicaSet":
+                return kind, owner["name"]
+
+    async def _until_replaced(self, old: Sequence[PodInfo], count: int) -> None:
+        left = {pod.uid: pod for pod in old}
+        while True:
+            pods = await pods_of(self._app, self._client)
+            for uid in left.keys() - {pod.uid for pod in pods if not meta.deleting(pod.obj)}:
+                self._gone(left.pop(uid))
+            ready = [pod for pod in pods if pod.is_active and meta.condition_is(pod.obj, "Ready")]
+            if not left and len(ready) == len(pods) >= count:
+                return
+            await trio.sleep(POLL_SECONDS)
+
+
+def _controller_of(obj: Obj) -> Obj:
+    owners: list[Obj] = obj["metadata"].get("ownerReferences") or []
+    for owner in owners:
+        if owner.get("controller"):
+            return owner
+    raise NotReplaceable(f"{meta.name(obj)} has no controller that would bring it back")

@@ -1,0 +1,184 @@
+"""Carries out the steps `maintenance`. The journal has each like a fault, so all views show it."""
+
+from __future__ import annotations
+
+import contextlib
+import tempfile
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from typing import Final
+
+import attrs
+import trio
+
+from k8slite.client.client import Client
+from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.grammar.fields import duration_text
+from k8slite.lab.journal import FaultEnded, FaultEvidence, FaultStarted, JournalWriter, LogLine
+from k8slite.lab.journal.fault_records import MAINTENANCE, EmptyDirLost
+from k8slite.lab.objects.apps import pods_of
+from k8slite.lab.objects.replacement import NotReplaceable, Replacer
+from k8slite.lab.runner.nemesis import Nemesis
+from k8slite.lab.scenario.steps import MAINTENANCE_STEP, Maintenance
+from k8slite.lab.targets import tasks
+from k8slite.lab.targets.apps import App, AppPods
+from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.world import CannotInject, CommandResult, World
+from raftkv.base.python import module_command
+
+OUTPUT_LINES_MAX: Final = 50
+OUTPUT_BYTES_MAX: Final = 64 * 1024
+QUOTED_LINES_MAX: Final = 5
+RETRY_SECONDS: Final = 1.0
+CONTROL_PLANES: Final = range(3, 6)
+"""The sizes between which a cluster is scaled. A smaller one would survive no fault."""
+
+
+class _Failed(Exception):
+    """A task has run, and has not succeeded."""
+
+
+@attrs.define
+class Maintainer:
+    """Runs the tasks of one run, one at a time as a careful operator does."""
+
+    _world: World
+    _journal: JournalWriter
+    _nemesis: Nemesis
+    _apps: Sequence[App]
+    _directory: str
+    _turn: trio.Lock = attrs.Factory(trio.Lock)
+    _begun: int = 0
+
+    async def perform(self, step: Maintenance) -> str:
+        """Run a task. Returns its error if it has failed although nothing has disturbed it."""
+        app, journal = step.app_among(self._apps), self._journal
+        task = app.task(step.task) if app else None
+        seconds = step.timeout or (task.timeout if task else tasks.TASK_SECONDS)
+        async with self._turn, self._world.open_api(2) as client:
+            id_, has_run, error = self._nemesis.spare_id(), True, ""
+            self._begun += 1
+            try:
+                pods = await self._pods_for(step, app, client) if app else []
+            except (CannotInject, *REQUEST_ERRORS) as refusal:
+                pods, has_run, error = [], False, str(refusal)
+            keys, written = [pod.key for pod in pods], {MAINTENANCE: MAINTENANCE_STEP.write(step)}
+            text = f"{MAINTENANCE} {step.task}"
+            journal.write(
+                FaultStarted(journal.now(), id_, MAINTENANCE, text, keys, step.name, written)
+            )
+            try:
+                if has_run:
+                    with trio.fail_after(seconds):
+                        await self._carry_out(step.task, id_, app, pods, client)
+            except NotReplaceable as refusal:
+                has_run, error = False, str(refusal)
+            except trio.TooSlowError:
+                error = f"it did not end within {duration_text(seconds)}"
+            except (_Failed, *REQUEST_ERRORS) as failure:
+                error = str(failure)
+            finally:
+                journal.write(FaultEnded(journal.now(), id_))
+            journal.write(FaultEvidence(journal.now(), id_, error or "it succeeded", has_run, keys))
+        is_disturbed = self._nemesis.has_struck or self._begun > 1
+        # Pods that Kubernetes has replaced and that do not come back are the checkers' concern.
+        is_command = task is not None or app is None
+        return error if has_run and is_command and not is_disturbed else ""
+
+    async def _pods_for(self, step: Maintenance, app: App, client: Client) -> list[PodInfo]:
+        """The pods that a task works on. Raises CannotInject."""
+        pods, task = [p for p in await pods_of(app, client) if p.is_active], app.task(step.task)
+        if task.run if task else step.task == tasks.ROLLING_RESTART:
+            return pods
+        leader = AppPods(which="leader", app=app.name) if app.leader else None
+        if target := step.target or leader:
+            pods = await self._nemesis.select(target, pods)
+        if not pods:
+            raise CannotInject(f"no running pod of {app.name} matches {target or app.pods}")
+        return pods[:1]
+
+    async def _carry_out(
+        self, name: str, id_: int, app: App | None, pods: Sequence[PodInfo], client: Client
+    ) -> None:
+        def note_loss(pod: PodInfo) -> None:
+            volumes = pod.obj["spec"].get("volumes") or ()
+            if names := [each["name"] for each in volumes if "emptyDir" in each]:
+                self._journal.write(EmptyDirLost(self._journal.now(), id_, pod.key, names))
+
+        if app is None:
+            await self._change_cluster(name)
+        elif (task := app.task(name)) and task.exec:
+            self._check(await _execute(task, pods[0], client))
+        elif task:
+            result = await self._world.run_command(task.run, self._directory)
+            left = {pod.uid for pod in await pods_of(app, client)}
+            for pod in (pod for pod in pods if pod.uid not in left):
+                note_loss(pod)
+            self._check(result)
+        elif name == tasks.ROLLING_RESTART:
+            stamp = datetime.fromtimestamp(self._world.host.now(), UTC).isoformat()
+            await Replacer(app, client, note_loss).restart_all(pods, stamp)
+        elif name == tasks.EVICT:
+            await Replacer(app, client, note_loss).evict(pods[0])
+        else:
+            await Replacer(app, client, note_loss).reschedule(pods[0])
+
+    async def _change_cluster(self, name: str) -> None:
+        status = await self._world.status()
+        cluster = ["--name", status["name"]]
+        if name == tasks.BACKUP:
+            with tempfile.TemporaryDirectory() as directory:
+                self._check(await self._k8slite("backup", f"{directory}/backup", *cluster))
+            return
+        count = sum(each["role"] == "apiserver" for each in status["components"].values())
+        for size in _sizes(name, count):
+            # A change that a fault has interrupted goes on when its command is repeated.
+            while True:
+                result = await self._k8slite("scale", "--control-planes", str(size), *cluster)
+                if not (result.code and self._nemesis.has_struck):
+                    break
+                self._log(result)
+                await trio.sleep(RETRY_SECONDS)
+            self._check(result)
+
+    async def _k8slite(self, *words: str) -> CommandResult:
+        return await self._world.run_command(tuple(module_command("k8slite", *words)), ".")
+
+    def _log(self, result: CommandResult) -> list[str]:
+        lines = result.output.strip().splitlines()[-OUTPUT_LINES_MAX:]
+        for line in lines:
+            self._journal.write(LogLine(self._journal.now(), "command", line))
+        return lines
+
+    def _check(self, result: CommandResult) -> None:
+        """Record a command's output. Raises _Failed if its exit code is not 0."""
+        output = " / ".join(self._log(result)[-QUOTED_LINES_MAX:])
+        if result.code:
+            raise _Failed(f"exit code {result.code}: {output or 'it printed nothing'}")
+
+
+def _sizes(name: str, count: int) -> list[int]:
+    """The numbers of control planes through which a task takes a cluster of `count`."""
+    if name == tasks.ADD and count < CONTROL_PLANES[-1]:
+        return [count + 1]
+    if name == tasks.REMOVE and count > CONTROL_PLANES[0]:
+        return [count - 1]
+    if name == tasks.REMOVE or count == 1:
+        return [count + 1, count]
+    return [count - 1, count]
+
+
+async def _execute(task: tasks.Task, pod: PodInfo, client: Client) -> CommandResult:
+    from k8slite.client.execution import Execution  # with WebSockets, which few runs need
+
+    container = task.container or pod.obj["spec"]["containers"][0]["name"]
+    is_line = isinstance(task.exec, str)
+    command = ["sh", "-c", f"exec </dev/null\n{task.exec}"] if is_line else task.exec
+    started, output = (
+        await Execution.start(client, pod.namespace, pod.name, container, command),
+        b"",
+    )
+    async with contextlib.aclosing(started):
+        while part := await started.read():
+            output = (output + part)[-OUTPUT_BYTES_MAX:]
+        return CommandResult(started.exit_code(), output.decode(errors="replace"))
