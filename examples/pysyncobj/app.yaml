@@ -3,12 +3,14 @@
 #   k8slite chaos search app.yaml --set python=/tmp/old --for 20m --report out
 # As root it may first find that a power loss of all pods loses writes, also in 0.3.16, because the
 # journal is never synced. To look past that, add --faults kill,restart,pause,partition,delay
+# With --set compaction=100, it finds that 0.3.17 loses writes if all pods crash after a dump.
 apiVersion: k8slite.io/v1
 kind: Scenario
 metadata: {name: pysyncobj}
 spec:
   parameters:
     python: python3   # an interpreter or environment that has PySyncObj
+    compaction: 5000   # the entries after which it writes a dump
   cluster: {controlPlanes: 1, nodes: 1, fast: false}
   setup:
   - run: k8slite image build-python db:1 server.py --python "$(params.python)" --name "$K8SLITE_CLUSTER"
@@ -35,7 +37,9 @@ spec:
           - name: db
             image: db:1
             imagePullPolicy: Never
-            env: [{name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]
+            env:
+            - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: COMPACTION, value: "$(params.compaction)"}
             volumeMounts: [{name: data, mountPath: /data}]
   apps:
   - name: db

@@ -12,6 +12,7 @@ class Numbers(SyncObj):
         settings = SyncObjConf(
             journalFile="/data/journal",
             fullDumpFile="/data/dump",
+            logCompactionMinEntries=int(os.environ["COMPACTION"]),
             bindAddress="0.0.0.0:4321",
             dnsFailCacheTime=0.5,  # the other pods get their names while this one starts
         )

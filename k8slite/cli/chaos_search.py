@@ -16,7 +16,8 @@ __all__ = ["add_commands"]
 DESCRIPTION: Final = """\
 Look for a failure that nobody has scripted: run the scenario's setup and load under ever new
 schedules of faults, and shrink the first that fails. The scenario needs no steps. The faults are
-aimed at its `apps`, or without any at k8slite's control plane.
+aimed at its `apps`, or without any at k8slite's control plane. They strike at random times, during
+`maintenance`, and at each point at which a program changes its files.
 
 A finding is a violation of safety, such as a lost write, or a system that does not recover. It is
 written to DIR/failure.yaml, an ordinary scenario. The same command continues a search that was
@@ -25,6 +26,7 @@ interrupted. Ctrl-C while shrinking keeps the best so far.
 EPILOG: Final = """\
 examples:
   k8slite chaos search app.yaml --for 10m --report out     then: k8slite chaos run out/failure.yaml
+  k8slite chaos search app.yaml --keep-going               one failure does not hide the next
   k8slite chaos search app.yaml --faults fair,corrupt
   k8slite chaos search leader-kill --simulate --for 1m     look for bugs in k8slite's own store
   k8slite chaos search app.yaml --shard 2/3 --report out/2 then: k8slite chaos report out
@@ -45,39 +47,92 @@ def _duration(text: str) -> float:
 
 
 def add_commands(actions: Any) -> None:
-    words = "look for a schedule of faults that breaks an application"
-    parser = add_command(actions, "search", words, _run, DESCRIPTION)
+    parser = add_command(
+        actions,
+        "search",
+        "look for a schedule of faults that breaks an application",
+        _run,
+        DESCRIPTION,
+    )
     parser.epilog = EPILOG
     add = parser.add_argument
     add("file", metavar="FILE", help="a scenario file, or the name of a shipped one")
-    words = "start no trial after this time (default: 10m)"
-    add("--for", dest="seconds", metavar="TIME", type=_duration, default=600.0, help=words)
+    add(
+        "--for",
+        dest="seconds",
+        metavar="TIME",
+        type=_duration,
+        default=600.0,
+        help="start no trial after this time (default: 10m)",
+    )
     add("--trials", metavar="N", type=whole_number, help="stop after so many, if that comes first")
-    words = "how long shrinking may take besides (default: 5m)"
-    add("--shrink-for", metavar="TIME", type=_duration, default=300.0, help=words)
-    words = "decides the schedules (default: the scenario's; else random, or 0 with --shard)"
-    add("--seed", metavar="N", type=seed_number, help=words)
-    words = "write failure.yaml, report.html and junit.xml there (default: NAME-search)"
-    add("--report", metavar="DIR", type=Path, help=words)
+    add(
+        "--shrink-for",
+        metavar="TIME",
+        type=_duration,
+        default=300.0,
+        help="how long shrinking may take besides (default: 5m)",
+    )
+    add(
+        "--seed",
+        metavar="N",
+        type=seed_number,
+        help="decides the schedules (default: the scenario's; else random, or 0 with --shard)",
+    )
+    add(
+        "--report",
+        metavar="DIR",
+        type=Path,
+        help="write failure.yaml, report.html and junit.xml there (default: NAME-search)",
+    )
     add(
         "--faults",
         metavar="A,B",
         type=lambda text: [word.strip() for word in text.split(",")],
         default=["fair"],
         help="the kinds to use. The default, fair, is kill, restart, pause, partition, delay, "
-        "power-loss and slow-disk. There are also skew, corrupt and lose-disk",
+        "power-loss, slow-disk, io-error, rolling-restart, evict and reschedule. There are also "
+        "skew, corrupt, lose-disk and those of plug-ins",
     )
-    words = "let skew, corrupt and lose-disk hit a majority too"
-    add("--spare-none", action="store_true", help=words)
-    words = "run part K of N; `chaos report` merges their directories"
-    add("--shard", metavar="K/N", type=shard_of, default=(1, 1), help=words)
-    words = "trials at once, each on its own cluster (default: as many as the machine bears)"
-    add("-j", "--jobs", metavar="N", type=whole_number, help=words)
+    add(
+        "--no-points",
+        action="store_true",
+        help="aim no faults at the calls of programs on their files",
+    )
+    add(
+        "--keep-going",
+        action="store_true",
+        help="search on after a finding, and report each distinct failure once",
+    )
+    add(
+        "--spare-none",
+        action="store_true",
+        help="let skew, corrupt and lose-disk hit a majority too",
+    )
+    add(
+        "--shard",
+        metavar="K/N",
+        type=shard_of,
+        default=(1, 1),
+        help="run part K of N; `chaos report` merges their directories",
+    )
+    add(
+        "-j",
+        "--jobs",
+        metavar="N",
+        type=whole_number,
+        help="trials at once, each on its own cluster (default: as many as the machine bears)",
+    )
     where = parser.add_mutually_exclusive_group()
     where.add_argument("--simulate", action="store_true", help="run on virtual time")
     where.add_argument("--name", metavar="CLUSTER", help="use this running cluster")
-    words = "set a parameter of the scenario, or a field of its cluster"
-    add("--set", metavar="NAME=VALUE", type=setting, action="append", help=words)
+    add(
+        "--set",
+        metavar="NAME=VALUE",
+        type=setting,
+        action="append",
+        help="set a parameter of the scenario, or a field of its cluster",
+    )
     add("-o", "--output", choices=("text", "json"), default="text", help="default: text")
 
 
@@ -101,6 +156,8 @@ def _run(arguments: argparse.Namespace) -> int:
             simulate=arguments.simulate,
             name=arguments.name,
             parameters=dict(arguments.set or ()),
+            points=not arguments.no_points,
+            keep_going=arguments.keep_going,
         )
     except (BadFile, Invalid, NoSuchCluster) as error:
         raise UsageError(str(error)) from None

@@ -1,6 +1,6 @@
-"""`k8slite chaos search`: makes schedules of faults, runs them, and shrinks the first that fails.
+"""`k8slite chaos search`: makes schedules of faults, runs them, and shrinks those that fail.
 
-subject -> generator -> schedule -> the runner -> trials -> shrinker -> results -> page
+subject -> planner -> schedule -> the runner -> trials -> shrinker -> results -> page
 
-`run.py` is the loop, and `directory.py` keeps its state. The rest is pure.
+`run.py` is the loop, `workers.py` forks the trials, and `directory.py` keeps the files.
 """

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
+import fcntl
+import functools
 import json
 import os
 import types
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from enum import Enum
 from pathlib import Path
 from typing import Any, Final, get_args, get_origin, get_type_hints
@@ -13,6 +16,7 @@ from typing import Any, Final, get_args, get_origin, get_type_hints
 import attrs
 
 from k8slite.grammar.documents import BadFile
+from k8slite.grammar.fields import Invalid
 from k8slite.lab.report.directory import report_files
 from k8slite.lab.report.results import write_junit
 from k8slite.lab.search.page import search_page
@@ -22,7 +26,50 @@ from raftkv.base.version import VERSION
 __all__ = ["STATE", "merge", "parts_in", "read_part", "save_part", "write_reports"]
 
 STATE: Final = "search.json"
-FORMAT: Final = 1
+FORMAT: Final = 2
+FORMATS: Final = (1, FORMAT)
+"""Format 1 lacks points, tasks and further findings. All their fields have defaults."""
+FILE: Final = "failure.yaml"
+RUN: Final = "failure"
+"""The directory with the report of the failing run."""
+TRIALS: Final = "trials"
+JOURNALS_BYTES_MAX: Final = 100 << 20
+
+
+@contextlib.contextmanager
+def locked(directory: Path) -> Iterator[None]:
+    """Keep other searches out of a directory during the block. Raises Invalid and OSError."""
+    handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        try:
+            fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise Invalid(
+                f"another search is using {directory}: wait, or choose another --report"
+            ) from None
+        except OSError:
+            pass  # NFS locks no directories
+        yield
+    finally:
+        os.close(handle)
+
+
+def clear(directory: Path, finding: str = "") -> None:
+    """Delete what an earlier search has written, or only the files of one finding."""
+    names = [finding] if finding else [RUN, f"{RUN}-[0-9]*", TRIALS]
+    report_files(directory).remove(*(f"{name}.yaml" for name in names), "report.html", "junit.xml")
+    for place in (each for name in names for each in directory.glob(name) if each.is_dir()):
+        report_files(place).remove("*")
+
+
+def keep_journal(directory: Path, number: int, journal: bytes) -> None:
+    """Keep the journal of a trial, and delete the oldest ones if all take too much space."""
+    files, total = report_files(directory / TRIALS), 0
+    files.write(f"{number}.jsonl", journal)
+    for path in sorted(files.directory.glob("*.jsonl"), key=os.path.getmtime, reverse=True):
+        total += path.stat().st_size
+        if total > JOURNALS_BYTES_MAX:
+            files.remove(path.name)
 
 
 def save_part(part: Part, directory: Path) -> None:
@@ -36,7 +83,7 @@ def read_part(directory: Path) -> Part:
     path = directory / STATE
     try:
         state = json.loads(path.read_bytes())
-        if (state["kind"], state["version"]) == ("Search", FORMAT):
+        if state["kind"] == "Search" and state["version"] in FORMATS:
             part: Part = _read(Part, state)
             return part
     except OSError as error:
@@ -46,12 +93,15 @@ def read_part(directory: Path) -> Part:
     raise BadFile(f"{path} has the format {state['version']}: use a newer k8slite")
 
 
+_hints_of: Final = functools.cache(get_type_hints)
+
+
 def _read(hint: Any, value: Any) -> Any:
     """The value of this type that `attrs.asdict` has turned into JSON."""
     if isinstance(hint, types.UnionType):
         return None if value is None else _read(get_args(hint)[0], value)
     if attrs.has(hint):
-        hints = get_type_hints(hint)
+        hints = _hints_of(hint)
         return hint(**{name: _read(hints[name], value[name]) for name in hints if name in value})
     if get_origin(hint) is tuple:
         items = get_args(hint)
@@ -95,13 +145,13 @@ def merge(directories: Iterable[Path]) -> SearchResult:
 def write_reports(result: SearchResult, directory: Path) -> Path:
     """Write `junit.xml` and `report.html`, and return the path of the page. Raises OSError."""
     write_junit([result.verdict()], directory)
-    scenario, link = "", None
-    if result.failing and result.file:
-        place = Path(result.failing[1])
-        page = place / (
-            "report.html" if result.failing[0].unit == "seed" else "failure/report.html"
-        )
-        link = os.path.relpath(page, directory) if page.exists() else None
-        if os.path.isfile(result.file):
-            scenario = Path(result.file).read_text(encoding="utf-8", errors="replace")
-    return report_files(directory).write("report.html", search_page(result, scenario, link))
+    files = []
+    for finding in result.findings:
+        file, is_seed = Path(finding.file), finding.part.unit == "seed"
+        page = Path(finding.place, "" if is_seed else file.stem, "report.html")
+        text = file.read_text(encoding="utf-8", errors="replace") if file.is_file() else ""
+        files.append((text, os.path.relpath(page, directory) if page.exists() else None))
+    scenario, link = files[0] if files else ("", None)
+    return report_files(directory).write(
+        "report.html", search_page(result, scenario, link, files[1:])
+    )

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import shlex
 import textwrap
+from collections.abc import Sequence
 
 import attrs
 
+from k8slite.lab.base.table import extended
 from k8slite.lab.report.results.summary import printable
-from k8slite.lab.scenario.format import dump, mapping_of
-from k8slite.lab.scenario.passwords import passwords_of, shown_parameters
+from k8slite.lab.scenario.format import ONLY_FINAL, dump, mapping_of
+from k8slite.lab.scenario.passwords import shown_parameters
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.search.shrinker import Failure
+from k8slite.lab.search.trials import Trial
 
 __all__ = ["failure_file", "secret_parameters"]
 
@@ -22,22 +25,36 @@ def secret_parameters(scenario: Scenario) -> list[str]:
     return [name for name, value in scenario.parameters if shown[name] != value]
 
 
-def failure_file(scenario: Scenario, base: str, failure: Failure, sentence: str, cut: bool) -> str:
+def failure_file(
+    scenario: Scenario, base: str | list[str], failure: Failure, sentence: str, cut: bool
+) -> str:
     """The text of a scenario that extends the file `base` with the steps of a failure.
 
     `cut` says that the search has left out some of the scenario's `expect`.
     """
+    best = failure.proven().best
+    return trial_file(scenario, base, best, "failure", [f"{sentence}.", best.reason], cut)
+
+
+def trial_file(
+    scenario: Scenario,
+    base: str | list[str],
+    trial: Trial,
+    suffix: str,
+    notes: Sequence[str],
+    cut: bool,
+) -> str:
+    """The text of a scenario that repeats a trial. `notes` become its first lines."""
     secret = secret_parameters(scenario)
-    document = mapping_of(attrs.evolve(scenario, steps=failure.best.schedule.steps()))
-    spec = {"extends": base, "seed": failure.best.seed, "steps": document["spec"]["steps"]}
+    with extended(scenario.extensions):
+        document = mapping_of(attrs.evolve(scenario, steps=trial.schedule.steps()))
+    spec = {"extends": base, "seed": trial.seed, "steps": document["spec"]["steps"]}
     if values := {name: value for name, value in scenario.parameters if name not in secret}:
         spec["parameters"] = values
     if cut:
-        spec["expect"] = passwords_of(scenario).hide_document(document)["spec"].get("expect", [])
-    notes = [f"{sentence}.", failure.best.reason]
-    notes += [f"Run it with --set {shlex.quote(name)}=..." for name in secret]
+        spec["expect"] = ONLY_FINAL
+    notes = [*notes, *(f"Run it with --set {shlex.quote(name)}=..." for name in secret)]
     lines = (line for note in notes for line in textwrap.wrap(printable(note), 98))
     header = "".join(f"# {line}\n" for line in lines)
-    return header + dump(
-        {**document, "metadata": {"name": f"{scenario.name}-failure"}, "spec": spec}
-    )
+    metadata = {"name": f"{scenario.name}-{suffix}"}
+    return header + dump({**document, "metadata": metadata, "spec": spec})

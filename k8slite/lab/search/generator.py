@@ -1,4 +1,4 @@
-"""Makes the schedule of the next trial from a seed and the earlier trials. Pure.
+"""Makes a schedule of faults at random times, from a seed and the earlier trials. Pure.
 
 Each trial draws a subset of the kinds of faults (swarm testing: Groce et al., ISSTA 2012). Each of
 its faults is the most promising of a few that are drawn: one that forms singles, pairs and triples
@@ -9,20 +9,15 @@ from __future__ import annotations
 
 import random
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 import attrs
 
 from k8slite.lab.faults.options import LIFETIME
 from k8slite.lab.journal.verdict import Result
-from k8slite.lab.search.schedule import (
-    CONTROL_GROUPS,
-    RETURN_SECONDS,
-    SHAPES,
-    PlannedFault,
-    Schedule,
-)
+from k8slite.lab.search.planned import CONTROL_GROUPS, RETURN_SECONDS, SHAPES, PlannedFault
+from k8slite.lab.search.schedule import Schedule
 from k8slite.lab.search.trials import Trial
 
 __all__ = ["FAIR", "KINDS", "Experience", "Group", "Space", "generate"]
@@ -48,6 +43,7 @@ KINDS: Final[Mapping[str, _Kind]] = {
     "corrupt": _Kind("damage", 3, is_fair=False),
     "lose-disk": _Kind("damage", 3, is_fair=False),
 }
+OF_PLUG_INS: Final = _Kind("plug-in", 3)
 FAIR: Final = tuple(word for word, kind in KINDS.items() if kind.is_fair)
 ROLES: Final = {
     "leader": 3.5, "follower": 4, "any": 4, "same": 2, "all": 2.5, "majority": 1,
@@ -66,14 +62,22 @@ follows, and whom that hits."""
 SUSPECT_FACTOR: Final = 2.5
 LENGTHS: Final = (1, 2, 4, 8)
 """The numbers of faults in the first trials."""
-LENGTH_MAX: Final = 18
-SECONDS_MAX: Final = 45.0
+LENGTH_MAX: Final = 50
+SECONDS_MAX: Final = 50.0
 """No further fault is added to a schedule that is this long."""
 DRAWS: Final = 8
 USUAL_FAILOVER_SECONDS: Final = 2.0
 FIRST_PATIENCE_SECONDS: Final = 45.0
 """How long a leader is kept away for the first failover, whose duration nobody knows."""
 FUTILE_TRIES: Final = 3
+FIRST_SETTLE_SECONDS: Final = 30.0
+SETTLE_SECONDS_MIN: Final = 8.0
+SHORT_WAIT_SECONDS_MIN: Final = 6.0
+SLOW_SECONDS: Final = 8.0
+"""A kind of fault is slow if it takes so much longer than planned, as a restart of a program does
+that ignores SIGTERM."""
+WIDE_ROLES: Final = ("all", "majority", "followers")
+"""The roles without which no quorum is left."""
 
 Feature = tuple[object, ...]
 
@@ -88,6 +92,31 @@ class Group:
     """The number of its members, unless a trial has seen another."""
     has_leader: bool = False
     weight: float = 1.0
+    point_kinds: tuple[str, ...] = ()
+    """The kinds of faults that are aimed at its points."""
+    tasks: tuple[str, ...] = ()
+    """The tasks of maintenance that must succeed without faults."""
+    tasks_in_pods: tuple[str, ...] = ()
+    """Those of the tasks that run in one pod."""
+    routines: tuple[str, ...] = ()
+    """What Kubernetes does to it, such as an eviction."""
+    options: tuple[tuple[str, tuple[tuple[str, Any], ...]], ...] = ()
+    """The options for each kind of fault of a plug-in."""
+
+    def without(self, words: Collection[str]) -> Group:
+        """The group without these kinds of faults and these tasks."""
+
+        def others(names: tuple[str, ...]) -> tuple[str, ...]:
+            return tuple(name for name in names if name not in words)
+
+        return attrs.evolve(
+            self,
+            kinds=others(self.kinds),
+            # All faults at points end with a kill or worse.
+            point_kinds=() if "kill" in words else others(self.point_kinds),
+            tasks=others(self.tasks),
+            routines=others(self.routines),
+        )
 
 
 @attrs.frozen
@@ -113,23 +142,53 @@ class Experience:
     """By group, how often a failover was awaited."""
     idle: dict[tuple[str, str], list[str] | None] = attrs.Factory(dict)
     """By kind and group, why such faults had no effect. None once one has had an effect."""
+    slow: set[str] = attrs.Factory(set)
+    """The kinds of faults that have taken much longer than planned."""
+    slowest_settling: float = 0.0
+    slowest_recovery: float = 0.0
 
     def learn(self, trial: Trial) -> None:
+        """Take note of a trial whose schedule `generate` has made."""
         faults = trial.schedule.faults
-        self.trials += bool(faults)
+        if faults:
+            self.trials += 1
+        self.learn_times(trial)
+        for index, (fault, seen) in enumerate(zip(faults, trial.seen, strict=False)):
+            if fault.patience:
+                self.awaited[fault.group] += 1
+            elif fault.kind == "restart" and seen.end - seen.start > fault.hold + SLOW_SECONDS:
+                self.slow.add(fault.kind)
+            if trial.result is not Result.INCONCLUSIVE:
+                self.tried.update(feature for feature, _ in _features(faults[:index], fault))
+                self.new_states[_single(fault)] += min(seen.new_states, 1)
+            reasons = self.idle.setdefault((fault.kind, fault.group), [])
+            if seen.took_effect:
+                self.idle[fault.kind, fault.group] = None
+            elif reasons is not None:
+                reasons.append(seen.evidence)
+
+    def learn_times(self, trial: Trial) -> None:
+        """Take note of the sizes and durations that any trial shows."""
         self.sizes |= {app: count for app, count in trial.pods if count}
         for role, seconds in trial.failovers:
             self.failovers[role] = [*self.failovers.get(role, ())[-8:], seconds]
-        for index, (fault, seen) in enumerate(zip(faults, trial.seen, strict=False)):
-            self.awaited[fault.group] += bool(fault.patience)
-            if trial.result is not Result.INCONCLUSIVE:
-                self.tried.update(feature for feature, _ in _features(faults[:index], fault))
-                self.new_states[_single(fault)] += bool(seen.new_states)
-            reasons = self.idle.get((fault.kind, fault.group), [])
-            is_idle = reasons is not None and not seen.took_effect
-            self.idle[fault.kind, fault.group] = (
-                [*(reasons or ()), seen.evidence] if is_idle else None
-            )
+        if trial.result is Result.PASS:
+            self.slowest_settling = max(self.slowest_settling, trial.settling_seconds)
+            self.slowest_recovery = max(self.slowest_recovery, trial.recovery_seconds)
+
+    @property
+    def settle_seconds(self) -> float:
+        """How long a schedule waits for the application between two faults."""
+        if not self.sizes or not self.slowest_settling:
+            return FIRST_SETTLE_SECONDS
+        return round(max(SETTLE_SECONDS_MIN, 2.5 * self.slowest_settling))
+
+    @property
+    def short_wait(self) -> float:
+        """A wait after which the application is unlikely to recover any more."""
+        return round(
+            max(SHORT_WAIT_SECONDS_MIN, 1.5 * self.slowest_recovery, 1.5 * self.slowest_settling)
+        )
 
     def futile(self) -> dict[tuple[str, str], str]:
         """The kinds that never take effect on a group, with the reason. They are not drawn."""
@@ -141,80 +200,167 @@ class Experience:
         return times[(len(times) - 1) // 2] if times else None
 
 
+def kind_of(word: str) -> _Kind:
+    return KINDS.get(word, OF_PLUG_INS)
+
+
 def generate(
     space: Space, experience: Experience, rng: random.Random, pending: Sequence[Schedule] = ()
 ) -> Schedule:
     """The schedule to run beside the `pending` ones. It has no faults if none can hit anything."""
-    futile = experience.futile()
-    groups = [
-        attrs.evolve(group, size=experience.sizes.get(group.name, group.size))
-        for group in space.groups
-    ]
-    choices = [
-        (kind, group)
-        for group in groups
-        for kind in group.kinds
-        if (kind, group.name) not in futile and roles_of(kind, group, space.spares_majority)
-    ]
-    used = {kind for kind, _ in experience.idle} | {f.kind for e in pending for f in e.faults}
-    swarm = _swarm(dict.fromkeys(kind for kind, _ in choices), used, rng)
-    choices = [(kind, group) for kind, group in choices if kind in swarm]
     count = experience.trials + len(pending)
-    length = LENGTHS[count] if count < len(LENGTHS) else rng.randint(LENGTHS[-1], LENGTH_MAX)
-    faults: list[PlannedFault] = []
-    tried, seconds = Counter(experience.tried), 0.0
-    for others in (each.faults for each in pending):
-        for index, fault in enumerate(others):
-            tried.update(feature for feature, _ in _features(others[:index], fault))
+    draft = _Draft(space, experience, rng, pending, is_brisk=count >= len(LENGTHS) - 1)
+    length = LENGTHS[count] if count < len(LENGTHS) else LENGTH_MAX
+    while len(draft.faults) < length and draft.seconds < SECONDS_MAX and draft.choices():
+        draft.add_fault()
+    return Schedule(round(rng.uniform(1.0, 2.0), 1), tuple(draft.faults)).without(())
 
-    def longer(kind: str, group: Group) -> list[PlannedFault]:
-        """The schedule with one more fault, which begins at a time that is drawn too."""
-        linked = [_with_gap(each, experience, rng) for each in faults[-1:]]
-        return [*faults[:-1], *linked, _draw(kind, group, faults, space, experience, rng)]
 
-    def promise(candidate: list[PlannedFault]) -> float:
-        *earlier, fault = candidate
+class _Draft:
+    """A schedule that grows by one fault at a time.
+
+    A brisk one has shorter faults, and rests only until its application serves again.
+    """
+
+    def __init__(
+        self,
+        space: Space,
+        experience: Experience,
+        rng: random.Random,
+        pending: Sequence[Schedule],
+        is_brisk: bool,
+    ) -> None:
+        self._space, self._experience, self._rng, self._is_brisk = space, experience, rng, is_brisk
+        self.faults: list[PlannedFault] = []
+        self._used = {kind for kind, _ in experience.idle}
+        self._tried = Counter(experience.tried)
+        for others in (each.faults for each in pending):
+            for index, fault in enumerate(others):
+                self._count(others[:index], fault)
+        possible = list(_possible(space, experience))
+        swarm = _swarm(dict.fromkeys(kind for kind, _ in possible), self._used, rng)
+        self._possible = [(kind, group) for kind, group in possible if kind in swarm]
+
+    @property
+    def seconds(self) -> float:
+        """How long the faults will probably take."""
+        usual = self._experience.failover_seconds
+        return sum(
+            each.seconds + min(each.patience, usual(each.group) or 10) for each in self.faults
+        )
+
+    def choices(self) -> list[tuple[str, Group]]:
+        """The kinds and groups for the next fault. Kinds that no trial has used come first."""
+        allowed = [each for each in self._possible if self._may_follow(*each)]
+        return [each for each in allowed if each[0] not in self._used] or allowed
+
+    def add_fault(self) -> None:
+        """Draw a few faults, and keep the most promising."""
+        choices = self.choices()
+        weights = [kind_of(kind).weight * group.weight for kind, group in choices]
+        drawn = self._rng.choices(choices, weights, k=DRAWS)
+        self.faults = max((self._longer(*each) for each in drawn), key=self._promise)
+        self._count(self.faults[:-1], self.faults[-1])
+
+    def _may_follow(self, kind: str, group: Group) -> bool:
+        own = [each.kind for each in self.faults if each.group == group.name]
+        if kind in self._experience.slow and kind in own:
+            return False
+        if kind_of(kind).is_fair or not self._space.spares_majority:
+            return True
+        # A later fault cannot be aimed at the same components, so it might hit a majority.
+        return group.name not in CONTROL_GROUPS or all(kind_of(each).is_fair for each in own)
+
+    def _count(self, earlier: Sequence[PlannedFault], fault: PlannedFault) -> None:
+        self._used.add(fault.kind)
+        self._tried.update(feature for feature, _ in _features(earlier, fault))
+
+    def _longer(self, kind: str, group: Group) -> list[PlannedFault]:
+        """The faults with one more, which begins at a time that is drawn too."""
+        linked = [self._with_gap(each) for each in self.faults[-1:]]
+        fault = draw_fault(kind, group, self.faults, self._space, self._experience, self._rng)
+        if self._is_brisk and group.name not in CONTROL_GROUPS:
+            fault = _briefer(fault, self._rng)
+        return [*self.faults[:-1], *linked, fault]
+
+    def _promise(self, faults: list[PlannedFault]) -> float:
+        *earlier, fault = faults
+        tried = self._tried
         novelty = sum(worth / (1 + tried[each]) ** 2 for each, worth in _features(earlier, fault))
-        yields = experience.new_states[_single(fault)] / (1 + tried[_single(fault)])
+        yields = self._experience.new_states[_single(fault)] / (1 + tried[_single(fault)])
         return novelty * (1 + yields)
 
-    while choices and len(faults) < length and seconds < SECONDS_MAX:
-        pool = [each for each in choices if each[0] not in used] or choices
-        weights = [KINDS[kind].weight * group.weight for kind, group in pool]
-        faults = max((longer(*each) for each in rng.choices(pool, weights, k=DRAWS)), key=promise)
-        used.add(faults[-1].kind)
-        tried.update(feature for feature, _ in _features(faults[:-1], faults[-1]))
-        waits = (
-            min(each.patience, experience.failover_seconds(each.group) or 10) for each in faults
-        )
-        seconds = sum(each.gap for each in faults) + sum(waits)
-    return Schedule(round(rng.uniform(1.0, 2.0), 1), tuple(faults)).without(())
+    def _with_gap(self, fault: PlannedFault) -> PlannedFault:
+        """Draw when the next fault follows the last one."""
+        rng, experience, hold = self._rng, self._experience, fault.hold
+        stops_all = fault.role in WIDE_ROLES and experience.sizes.get(fault.group) != 1
+        is_brisk = self._is_brisk and fault.group not in CONTROL_GROUPS
+        weights = {"overlap": 4.0, "return": 3.0, "rest": 4.0 if stops_all else 2.0}
+        if hold < (0.5 if is_brisk else 1) or self._is_second_outage(fault):
+            weights["overlap"] = 0.0
+        if is_brisk and fault.role in WIDE_ROLES:  # mostly, the next should meet a serving system
+            weights = {"overlap": weights["overlap"] / 20, "return": 0.6, "rest": 9.0}
+        link = rng.choices(list(weights), list(weights.values()))[0]
+        if link == "overlap":
+            gap = hold * rng.uniform(0.2, 0.85)
+        elif link == "return":
+            gap = hold + rng.uniform(0.1, RETURN_SECONDS - 0.1)
+        elif is_brisk:
+            fault, gap = (
+                attrs.evolve(fault, settle=experience.settle_seconds),
+                rng.uniform(0.0, 0.3),
+            )
+        else:
+            gap = hold + rng.uniform(RETURN_SECONDS + 0.1, 3.0)
+            if stops_all:  # the next fault should meet a system that has taken writes again
+                gap += min(experience.failover_seconds(fault.group) or USUAL_FAILOVER_SECONDS, 5.0)
+        return attrs.evolve(fault, gap=round(gap, 1))
+
+    def _is_second_outage(self, fault: PlannedFault) -> bool:
+        """Whether the last fault overlaps another, and only a later step heals one of them.
+
+        A third fault would then wait for a leader that cannot be elected.
+        """
+        before = self.faults[-2:-1]
+        return any(e.link == "overlap" and (e.patience or fault.patience) for e in before)
+
+
+def _possible(space: Space, experience: Experience) -> Iterator[tuple[str, Group]]:
+    """Each kind of fault with each group that it can hit."""
+    futile = experience.futile()
+    for each in space.groups:
+        group = attrs.evolve(each, size=experience.sizes.get(each.name, each.size))
+        for kind in group.kinds:
+            if (kind, group.name) not in futile and roles_of(kind, group, space.spares_majority):
+                yield kind, group
 
 
 def roles_of(kind: str, group: Group, spares_majority: bool) -> list[str]:
     """Whom of a group a kind of fault can hit."""
     size, is_app = group.size, group.name not in CONTROL_GROUPS
-    if not KINDS[kind].is_fair and spares_majority:
-        # Only in an application can later faults be aimed at the same members.
-        few = ["leader", "follower"] if group.has_leader else ["any"]
-        return [*few, *["minority"] * (size >= 5)] if size >= 3 else []
-    is_network = kind in ("partition", "delay")
-    if size == 1:
-        return ["all"]
     roles = ["leader", "follower"] if group.has_leader else ["any"]
-    roles += ["all"] * (kind != "partition") + ["same"] * is_app
-    roles += ["majority", *["followers"] * group.has_leader] * (size >= 3 and not is_network)
-    roles += ["minority"] * (size >= 5)
-    if kind == "partition" and (is_app or group.name == "raft"):
-        roles += ["bridge"] * (size >= 3) + ["halves", "ring"] * (size >= 4)
+    minority = ["minority"] if size >= 5 else []
+    if not kind_of(kind).is_fair and spares_majority:
+        return roles + minority if size >= 3 else []
+    if size == 1 or "target" in dict(dict(group.options).get(kind, ())):
+        return ["all"]
+    if kind != "partition":
+        roles.append("all")
+    if is_app:
+        roles.append("same")
+    if size >= 3 and kind not in ("partition", "delay"):
+        roles += ["majority", "followers"] if group.has_leader else ["majority"]
+    roles += minority
+    if kind == "partition" and (is_app or group.name == "raft") and size >= 3:
+        roles += ["bridge", "halves", "ring"] if size >= 4 else ["bridge"]
     return roles
 
 
 def _swarm(kinds: Iterable[str], used: set[str], rng: random.Random) -> set[str]:
     """A random subset of the kinds, with one of those that weigh most and some not `used` yet."""
     known = list(kinds)
-    swarm = {kind for kind in known if rng.random() < KINDS[kind].weight / 5}
-    strong = [kind for kind in known if KINDS[kind].weight >= 3]
+    swarm = {kind for kind in known if rng.random() < kind_of(kind).weight / 5}
+    strong = [kind for kind in known if kind_of(kind).weight >= 3]
     if not swarm.intersection(strong) and (strong or not swarm):
         swarm.update(rng.sample(strong or known, min(1, len(known))))
     # Chance alone would keep a kind out of a short search too often.
@@ -222,7 +368,7 @@ def _swarm(kinds: Iterable[str], used: set[str], rng: random.Random) -> set[str]
     return swarm.union([kind for kind in new if kind in strong] or new[:1])
 
 
-def _draw(
+def draw_fault(
     kind: str,
     group: Group,
     earlier: Sequence[PlannedFault],
@@ -236,14 +382,13 @@ def _draw(
     roles = [r for r in roles_of(kind, group, space.spares_majority) if r != "same" or singles]
     role = rng.choices(roles, [ROLES[each] for each in roles])[0]
     fault = PlannedFault(id=len(earlier) + 1, kind=kind, group=group.name, role=role)
-    damaged = [each for each in own if not KINDS[each.kind].is_fair]
-    if damaged and not KINDS[kind].is_fair and space.spares_majority:
-        if group.name in CONTROL_GROUPS:  # components cannot be named again, so one must do
-            return _draw("kill", group, earlier, space, experience, rng)
+    damaged = [each for each in own if not kind_of(each.kind).is_fair]
+    if damaged and not kind_of(kind).is_fair and space.spares_majority:
         fault = _again(fault, damaged[0])
     elif role == "same":
         fault = _again(fault, singles[-1])
-    fault = attrs.evolve(fault, options=tuple(_options(kind, rng).items()))
+    options = dict(group.options).get(kind) or tuple(_options(kind, rng).items())
+    fault = attrs.evolve(fault, options=options)
     return _timed(fault, group, experience, rng)
 
 
@@ -265,7 +410,7 @@ def _timed(
     """Draw how long a fault lasts."""
     known = experience.failover_seconds(group.name)
     failover = min(known or USUAL_FAILOVER_SECONDS, FIRST_PATIENCE_SECONDS)
-    family, patience = KINDS[fault.kind].family, 0.0
+    family, patience = kind_of(fault.kind).family, 0.0
     ends_process = family in ("crash", "power", "damage")
     deposes = fault.aim in ("leader", "minority") and family not in ("slowness", "clock")
     can_await = group.has_leader and group.name not in CONTROL_GROUPS
@@ -282,20 +427,15 @@ def _timed(
     return attrs.evolve(fault, hold=round(hold, 1), patience=patience)
 
 
-def _with_gap(fault: PlannedFault, experience: Experience, rng: random.Random) -> PlannedFault:
-    """Draw when the next fault follows this one."""
-    hold, is_alone = fault.hold, experience.sizes.get(fault.group) == 1
-    stops_all = fault.role in ("all", "majority", "followers") and not is_alone
-    link = rng.choices(["overlap", "return", "rest"], [4 * (hold >= 1), 3, 2 + 2 * stops_all])[0]
-    if link == "overlap":
-        gap = hold * rng.uniform(0.2, 0.85)
-    elif link == "return":
-        gap = hold + rng.uniform(0.1, RETURN_SECONDS - 0.1)
-    else:
-        # After the loss of a quorum, the next fault should meet a system that has taken writes.
-        election = (experience.failover_seconds(fault.group) or USUAL_FAILOVER_SECONDS) * stops_all
-        gap = hold + rng.uniform(RETURN_SECONDS + 0.1, 3.0) + min(election, 5.0)
-    return attrs.evolve(fault, gap=round(gap, 1))
+def _briefer(fault: PlannedFault, rng: random.Random) -> PlannedFault:
+    """Mostly, the fault with a fraction of its duration. Some stay long enough for timeouts."""
+    stops_service = fault.role in WIDE_ROLES
+    if rng.random() < (0.1 if stops_service else 0.25):
+        return fault
+    if stops_service and kind_of(fault.kind).family in ("crash", "power"):
+        return attrs.evolve(fault, hold=0.0)
+    longest = 0.6 if stops_service else 1.2
+    return attrs.evolve(fault, hold=min(fault.hold, round(rng.uniform(longest / 2, longest), 1)))
 
 
 def _is_suspect(first: PlannedFault, second: PlannedFault) -> bool:
@@ -316,9 +456,9 @@ def _features(
     """
 
     def broadly(each: PlannedFault) -> Feature:
-        return KINDS[each.kind].family, each.group, "shape" if each.aim in SHAPES else each.aim
+        return kind_of(each.kind).family, each.group, "shape" if each.aim in SHAPES else each.aim
 
-    worth = (KINDS[fault.kind].weight * ROLES[fault.aim]) ** 0.25
+    worth = (kind_of(fault.kind).weight * ROLES[fault.aim]) ** 0.25
     yield _single(fault), worth * (1.2 if fault.aim == "leader" else 1)
     if earlier:
         last = earlier[-1]

@@ -1,4 +1,4 @@
-"""The page of a search: its finding, the way of the shrinking, all trials, and the coverage."""
+"""The page of a search: findings, points, attempts at shrinking, trials, and the coverage."""
 
 from __future__ import annotations
 
@@ -7,10 +7,12 @@ from typing import Final
 from urllib.parse import quote
 
 from k8slite.lab.experiments.progress import several
+from k8slite.lab.faults.points import Point
 from k8slite.lab.journal.verdict import Result, seconds
 from k8slite.lab.report.views import asset
-from k8slite.lab.search.generator import KINDS
-from k8slite.lab.search.results import ROLE_ORDER, SearchResult
+from k8slite.lab.search.generator import kind_of
+from k8slite.lab.search.point_map import TREATMENTS, Place, PointMap, Treatment
+from k8slite.lab.search.results import ROLE_ORDER, Finding, SearchResult
 from k8slite.lab.search.shrinker import Failure
 from k8slite.lab.search.trials import Trial
 from raftkv.base.page import Child, Html, badge, banner, code, command, facts, page, section, tag
@@ -18,21 +20,32 @@ from raftkv.base.page import table as plain_table
 
 __all__ = ["search_page"]
 
+FAMILIES: Final = {"maintenance": "task", "trace": "trace", "io-error": "damage"}
 LANE: Final = 19
 """The height of a row of faults, in pixels."""
 LETTER_SHARE: Final = 0.0072
 """The width of a letter of a label, as a share of the time axis."""
 
 
-def search_page(result: SearchResult, scenario: str = "", link: str | None = None) -> str:
-    """One HTML document. `scenario` is the text of `failure.yaml`, and `link` leads to its run."""
-    failure = result.failing[0].failure if result.failing else None
-    unit = result.parts[0].unit
+def search_page(
+    result: SearchResult,
+    scenario: str = "",
+    link: str | None = None,
+    further: Sequence[tuple[str, str | None]] = (),
+) -> str:
+    """One HTML document. `scenario` is the text of `failure.yaml`, and `link` leads to its run.
+
+    `further` has these two for each later finding.
+    """
+    unit, points, findings = result.parts[0].unit, result.points(), result.findings
+    with_files = enumerate(zip(findings, [(scenario, link), *further], strict=False), 1)
+    shrunk = [(n, e.failure) for n, e in enumerate(findings, 1) if e.failure and e.failure.attempts]
     return page(
         f"{result.result.value}: {result.name}",
         _banner(result),
-        _finding(result, failure, scenario, link) if result.failing else None,
-        _shrinking(failure) if failure and failure.attempts else None,
+        [_finding(number, finding, *files) for number, (finding, files) in with_files],
+        [_points(points, group) for group in points.groups],
+        [_shrinking(number, failure) for number, failure in shrunk],
         section(f"All {unit}s", _trials(unit.capitalize(), result.trials), anchor="trials"),
         _coverage(result) if unit == "trial" else None,
         style=asset("search/page.css"),
@@ -48,34 +61,83 @@ def _banner(result: SearchResult) -> Html:
         ("Changes of leaders", f"{result.elections:,}"),
         ("Time", seconds(result.seconds)),
     ]
-    known += [("Seed", str(first.seed))] * (first.unit == "trial")
-    known += [("Shards", f"{len(result.parts)} of {first.shard[1]}")] * (first.shard[1] > 1)
+    if first.unit == "trial":
+        known.append(("Seed", str(first.seed)))
+    if first.shard[1] > 1:
+        known.append(("Shards", f"{len(result.parts)} of {first.shard[1]}"))
+    if len(result.findings) > 1:
+        known.append(("Findings", str(len(result.findings))))
     words = tag("strong", f"{result.headline}.")
     return banner(result.result.value, result.name, words, facts(known))
 
 
-def _finding(
-    result: SearchResult, failure: Failure | None, scenario: str, link: str | None
-) -> Html:
-    best = failure.best if failure else None
+def _finding(number: int, finding: Finding, scenario: str, link: str | None) -> Html:
+    best = finding.failure.proven().proof if finding.failure else None
     span = _span([best] if best else [])
     return section(
-        "The failing run",
+        "The failing run" if number == 1 else f"Finding {number}",
+        tag("p", tag("strong", f"{finding.headline}.")) if number > 1 else None,
         tag("p", best.reason) if best else None,
         tag("div", _timeline(best, span), _axis(span)) if best and best.seen else None,
+        _crash(best) if best and best.calls else None,
         tag("p", tag("a", "Open its report", href=quote(link))) if link else None,
-        command(result.command) if result.command else None,
-        code(scenario) if scenario else None,
+        command(finding.command) if finding.command else None,
+        tag("details", tag("summary", finding.name), code(scenario)) if scenario else None,
         note="The dashed line marks the violation." if best and best.seen else None,
-        anchor="finding",
+        anchor="finding" if number == 1 else f"finding-{number}",
     )
 
 
-def _shrinking(failure: Failure) -> Html:
-    runs = [failure.first, *failure.attempts]
-    before, after = (len(each.schedule.faults) for each in (failure.first, failure.best))
+def _crash(run: Trial) -> Html:
+    """The calls that led to the point, beside what the program logged afterwards."""
+    pairs = zip(run.schedule.faults, run.seen, strict=False)
+    fault = [each for each, seen in pairs if seen.reached][-1]
+    rows: list[list[Child]] = [
+        [
+            f"{1000 * each.time:,.1f} ms",
+            each.call,
+            " → ".join(filter(None, (each.path, each.to))),
+            "",
+        ]
+        for each in run.calls
+    ]
+    rows[-1][-1] = badge("fail", str(Treatment.of(fault)))
+    calls = plain_table(["Time", "Call", "File", ""], rows, numeric=["Time"])
+    logged = code("\n".join(run.logged)) if run.logged else tag("p", "Nothing.", class_="muted")
+    return tag(
+        "div",
+        tag("div", tag("h3", f"The last calls of {run.calls[0].pod}"), calls),
+        tag("div", tag("h3", "What it logged from then on"), logged),
+        class_="crash-site",
+    )
+
+
+def _points(points: PointMap, group: str) -> Html:
+    def cell(point: Point, places: Sequence[Place], treatment: Treatment) -> Child:
+        if outcome := points.outcome(places, treatment):
+            return badge(outcome.value)
+        return tag("span", "·", class_="muted") if point.call in TREATMENTS[treatment] else ""
+
+    rows = (
+        [
+            tag("code", str(point)),
+            ", ".join(dict.fromkeys(str(each.occasion) for each in places)),
+            *(cell(point, places, each) for each in TREATMENTS),
+        ]
+        for point, places in points.points(group).items()
+    )
+    table = plain_table(["Point", "Seen during", *map(str, TREATMENTS)], rows)
+    note = f"The search {points.coverage(group)[0]}. A dot: not tried. # stands for a number."
+    return section(f"Points of {group}", tag("div", table, class_="points"), note=note)
+
+
+def _shrinking(number: int, failure: Failure) -> Html:
+    runs = _trials("Run", [failure.first, *failure.attempts], numbered=True)
+    before, after = (len(each.schedule.faults) for each in (failure.first, failure.proven().best))
     note = f"From {several(before, 'fault')} to {after} in {several(len(failure.attempts), 'run')}."
-    return section("Shrinking", _trials("Run", runs, numbered=True), note=note, anchor="shrinking")
+    if number == 1:
+        return section("Shrinking", runs, note=note, anchor="shrinking")
+    return section(f"Shrinking of finding {number}", runs, note=note)
 
 
 def _trials(heading: str, trials: Sequence[Trial], numbered: bool = False) -> Html:
@@ -83,14 +145,25 @@ def _trials(heading: str, trials: Sequence[Trial], numbered: bool = False) -> Ht
 
     def row(position: int, trial: Trial) -> list[Child]:
         reason = tag("div", trial.reason, class_="muted reason", title=trial.reason)
-        faults = [_timeline(trial, span), reason if trial.reason else None]
+        faults = [
+            _timeline(trial, span) or _without_faults(trial),
+            reason if trial.reason else None,
+        ]
+        result = badge(trial.result.value, "not recovered yet" if trial.is_suspect else None)
         number = position if numbered else trial.number
-        return [number, badge(trial.result.value), faults, seconds(trial.seconds)]
+        return [number, result, faults, seconds(trial.seconds)]
 
     columns = [heading, "Result", "Faults", "Took"]
     rows = [row(*each) for each in enumerate(trials, 1)]
-    rows += [["", "", _axis(span), ""]] * any(trial.seen for trial in trials)
+    if any(trial.seen for trial in trials):
+        rows.append(["", "", _axis(span), ""])
     return tag("div", plain_table(columns, rows, numeric=[heading, "Took"]), class_="trials")
+
+
+def _without_faults(trial: Trial) -> Html | None:
+    if trial.schedule.faults or not trial.schedule.lead:
+        return None
+    return tag("div", f"{trial.schedule.lead:g}s of load without faults", class_="muted reason")
 
 
 def _span(trials: Sequence[Trial]) -> float:
@@ -114,8 +187,8 @@ def _timeline(trial: Trial, span: float) -> Html | None:
 
     def bars() -> Iterator[Html]:
         for fault, seen in zip(trial.schedule.faults, trial.seen, strict=False):
-            label, left = f"{fault.kind} {fault.aim}", seen.start / span
-            width = max((seen.end - seen.start) / span, 0.004)
+            label, left = fault.label, max(0.0, seen.start) / span
+            width = max(seen.end / span - left, 0.004)
             length = LETTER_SHARE * len(label)
             text_x = left if length <= width else left + width
             lane = next((n for n, end in enumerate(ends) if end <= left), len(ends))
@@ -126,7 +199,9 @@ def _timeline(trial: Trial, span: float) -> Html | None:
                 tag("title", f"{fault.words(True)}: {times}"),
                 tag("rect", x=f"{left:.2%}", y=lane * LANE, width=f"{width:.2%}", height=17, rx=3),
                 tag("text", label, x=f"{text_x:.2%}", dx=5, y=lane * LANE + 12.5),
-                class_=KINDS[fault.kind].family if seen.took_effect else "idle",
+                class_=FAMILIES.get(fault.kind, kind_of(fault.kind).family)
+                if seen.took_effect
+                else "idle",
             )
 
     shapes, x = list(bars()), f"{min(max(trial.at / span, 0.0), 0.995):.2%}"

@@ -5,14 +5,17 @@ from __future__ import annotations
 import shlex
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import attrs
 
 from k8slite.cluster.health.reasons import listed
 from k8slite.lab.experiments.progress import several
 from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict, Violation
-from k8slite.lab.search.schedule import WORDS_FAULTS_MAX
+from k8slite.lab.search.findings import finding_words, is_known
+from k8slite.lab.search.generator import KINDS
+from k8slite.lab.search.planned import TRACE, PlannedFault
+from k8slite.lab.search.point_map import TREATMENTS, PointMap
 from k8slite.lab.search.shrinker import Failure
 from k8slite.lab.search.trials import Trial
 from raftkv.base.version import VERSION
@@ -50,6 +53,45 @@ class Part:
     problem: str = ""
     """Why the search could not go on."""
     is_finished: bool = False
+    further: tuple[Failure, ...] = ()
+    """The failures that `--keep-going` has found after the first."""
+    repeated: tuple[PlannedFault, ...] = ()
+    """The faults that have brought about one of the failures once more."""
+
+    @property
+    def findings(self) -> tuple[Failure, ...]:
+        return (self.failure, *self.further) if self.failure else ()
+
+
+def finding_name(index: int) -> str:
+    """The name of a finding's directory, and with `.yaml` of its scenario."""
+    return f"failure-{index + 1}" if index else "failure"
+
+
+class Finding(NamedTuple):
+    """A failure, or without one a failing seed, with its part and its directory."""
+
+    part: Part
+    place: str
+    name: str
+    failure: Failure | None
+
+    @property
+    def file(self) -> str:
+        """The path of the scenario that repeats it, or ""."""
+        return f"{self.place}/{self.name}".removeprefix("./") if self.name else ""
+
+    @property
+    def command(self) -> str:
+        command = f"k8slite chaos run {shlex.quote(self.file)} {self.part.flags}"
+        return command.strip() if self.file else ""
+
+    @property
+    def headline(self) -> str:
+        if self.failure is None:
+            first = next(each for each in self.part.trials if each.result is Result.FAIL)
+            return f"{self.part.unit} {first.number} fails: {first.reason}"
+        return finding_words(self.part.subject, self.failure, self.part.is_simulated)
 
 
 @attrs.frozen
@@ -60,7 +102,7 @@ class SearchResult:
     places: tuple[str, ...]
     """The directory of each part."""
     is_one_shard: bool = False
-    """Whether this is the view of one shard's own process, which cannot miss the others."""
+    """If true, the other shards are not reported as missing."""
 
     def __bool__(self) -> bool:
         return self.result is Result.PASS
@@ -97,17 +139,28 @@ class SearchResult:
         return min(failed, key=size, default=None)
 
     @property
+    def findings(self) -> list[Finding]:
+        """The distinct failures of all parts, beginning with the first one of `failing`."""
+        if self.failing is None:
+            return []
+        first = self.failing[0]
+        found = [Finding(*self.failing, first.file, first.failure)]
+        for part, place in zip(self.parts, self.places, strict=True):
+            for index, failure in enumerate(part.findings):
+                others = [e.failure for e in found if e.failure and e.part is not part]
+                if failure is not first.failure and not is_known(failure.best, others):
+                    found.append(Finding(part, place, f"{finding_name(index)}.yaml", failure))
+        return found
+
+    @property
     def file(self) -> str | None:
-        """The path of the scenario that repeats the failure."""
-        part, place = self.failing or (None, "")
-        return f"{place}/{part.file}".removeprefix("./") if part and part.file else None
+        """The path of the scenario that repeats the first failure."""
+        return (self.findings[0].file or None) if self.failing else None
 
     @property
     def command(self) -> str:
-        """The command that repeats the failure, or ""."""
-        if not (self.failing and self.file):
-            return ""
-        return f"k8slite chaos run {shlex.quote(self.file)} {self.failing[0].flags}".strip()
+        """The command that repeats the first failure, or ""."""
+        return self.findings[0].command if self.failing else ""
 
     @property
     def missing(self) -> list[int]:
@@ -157,12 +210,8 @@ class SearchResult:
             text = f"no failure in {several(passed, unit)}"
             if doubt := next(self._doubts(), ""):
                 return f"{text}, but {doubt}" if passed else doubt
-            return text + f"; {others:,} more showed nothing" * bool(others)
-        part = self.failing[0]
-        if part.failure is None:
-            first = next(each for each in part.trials if each.result is Result.FAIL)
-            return f"{unit} {first.number} fails: {first.reason}"
-        return finding_words(part.subject, part.failure, part.is_simulated)
+            return f"{text}; {others:,} more showed nothing" if others else text
+        return self.findings[0].headline
 
     def covered(self) -> dict[str, dict[str, int]]:
         """By kind and role, how many faults took effect in trials that passed or failed."""
@@ -170,11 +219,21 @@ class SearchResult:
         for trial in self.trials:
             if trial.result in (Result.PASS, Result.FAIL):
                 pairs = zip(trial.schedule.faults, trial.seen, strict=False)
-                counts.update((each.kind, each.aim) for each, seen in pairs if seen.took_effect)
+                working = (each for each, seen in pairs if seen.took_effect)
+                done = (each.provocation if each.kind == TRACE else each for each in working)
+                counts.update((each.task or each.kind, each.aim) for each in done if each)
         covered: dict[str, dict[str, int]] = {}
         for kind, role in sorted(counts, key=lambda key: (key[0], ROLE_ORDER.index(key[1]))):
             covered.setdefault(kind, {})[role] = counts[kind, role]
         return covered
+
+    def points(self) -> PointMap:
+        """The points of the applications, and what was done at each."""
+        failures = (each.proven() for part in self.parts for each in part.findings)
+        schedules = [each.best.schedule for each in failures if each.best is not each.first]
+        causes = [fault for each in schedules for fault in each.faults]
+        causes += [fault for part in self.parts for fault in part.repeated]
+        return PointMap.of(self.trials, causes)
 
     @property
     def elections(self) -> int:
@@ -201,9 +260,14 @@ class SearchResult:
         unit = self.parts[0].unit
         violation = Violation(0.0, self.headline, repeat=self.command) if self.failing else None
         checks = [Check("search", self.result, self.headline, (), violation, subject=Subject.RUN)]
+        for number, each in enumerate(self.findings[1:], 2):
+            violation = Violation(0.0, each.headline, repeat=each.command)
+            checks.append(Check(f"finding {number}", Result.FAIL, each.headline, (), violation))
         for trial in self.trials:
             is_clear = trial.result in (Result.PASS, Result.FAIL)
-            text = "; ".join(filter(None, (trial.reason, trial.schedule.words(trial.pods))))
+            text = "; ".join(
+                filter(None, (trial.reason, trial.schedule.words(trial.pods, trial.seen)))
+            )
             result = trial.result if is_clear else Result.SKIPPED
             checks.append(Check(f"{unit} {trial.number}", result, text))
         world = "simulation" if self.parts[0].is_simulated else "processes"
@@ -228,38 +292,53 @@ class SearchResult:
             "file": self.file,
             "command": self.command,
             "failure": failure and _failure_json(failure),
+            "findings": [
+                {
+                    "headline": e.headline,
+                    "file": e.file,
+                    "command": e.command,
+                    **_failure_json(e.failure),
+                }
+                for e in self.findings
+                if e.failure
+            ],
+            "points": list(_points_json(self.points())),
         }
 
 
-def finding_words(subject: str, failure: Failure, is_simulated: bool) -> str:
-    """What goes wrong under which faults, and how often."""
-    kind, schedule = failure.first.kinds[0], failure.best.schedule
-    who = "k8slite's control plane" if kind.is_ours else subject
-    when = f"if {schedule.words(failure.first.pods)}" if schedule.faults else "without any fault"
-    if len(schedule.faults) > WORDS_FAULTS_MAX:
-        when = f"under a schedule of {len(schedule.faults)} faults"
-    failed, runs = failure.rate()
-    often = f"This failed {failed} of {several(runs, 'run')}"
-    if is_simulated:
-        often = "The simulation repeats this exactly"
-    elif failed == 1 < runs:
-        often += ", so see its journal"
-    smaller = (
-        "" if failure.is_minimal or len(schedule.faults) < 2 else ", and may need fewer faults"
-    )
-    return f"{who} {kind.words} {when}. {often}{smaller}"
-
-
 def _labels(trial: Trial) -> Sequence[str]:
-    return [each.step().fault.label() for each in trial.schedule.faults]
+    # The faults of a plug-in cannot be read without it.
+    faults = trial.schedule.faults
+    return [e.step().fault.label() if e.kind in KINDS or e.point else e.label for e in faults]
+
+
+def _points_json(points: PointMap) -> Iterator[dict[str, Any]]:
+    for group in points.groups:
+        for point, places in points.points(group).items():
+            outcomes = ((each, points.outcome(places, each)) for each in TREATMENTS)
+            yield {
+                "app": group,
+                **attrs.asdict(point),
+                "occasions": [str(each.occasion) for each in places],
+                "crashed": points.was_crashed(places),
+                "faults": {str(each): result.value for each, result in outcomes if result},
+            }
 
 
 def _trial_json(trial: Trial) -> dict[str, Any]:
-    fields = {"number": trial.number, "seed": trial.seed, "result": trial.result.value}
-    return {**fields, "reason": trial.reason, "seconds": trial.seconds, "faults": _labels(trial)}
+    return {
+        "number": trial.number,
+        "seed": trial.seed,
+        "result": trial.result.value,
+        "reason": trial.reason,
+        "seconds": trial.seconds,
+        "faults": _labels(trial),
+        "phases": attrs.asdict(trial.phases),
+    }
 
 
 def _failure_json(failure: Failure) -> dict[str, Any]:
+    failure = failure.proven()
     failed, runs = failure.rate()
     return {
         "trial": failure.first.number,
@@ -271,5 +350,7 @@ def _failure_json(failure: Failure) -> dict[str, Any]:
         "failedRuns": failed,
         "runs": runs,
         "minimal": failure.is_minimal,
+        "calls": [attrs.asdict(each) for each in failure.best.calls],
+        "logged": list(failure.best.logged),
         "attempts": [_trial_json(each) for each in failure.attempts],
     }

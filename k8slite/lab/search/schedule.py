@@ -2,120 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
-from typing import Any, Final, Literal
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import Final
 
 import attrs
 
-from k8slite.lab.faults.options import LIFETIME
-from k8slite.lab.faults.vocabulary import parse_fault
 from k8slite.lab.scenario import steps as s
+from k8slite.lab.search.planned import (
+    CONTROL_GROUPS,
+    SHAPES,
+    SINGLE_ROLES,
+    TAIL_SECONDS,
+    Link,
+    PlannedFault,
+    Seen,
+    Stage,
+)
 
 __all__ = ["CONTROL_GROUPS", "SHAPES", "WORDS_FAULTS_MAX", "Link", "PlannedFault", "Schedule"]
 
-Link = Literal["overlap", "return", "rest"]
-"""When a fault begins: while the one before lasts, just after its healing, or later."""
-
-CONTROL_GROUPS: Final = ("raft", "apiserver", "scheduler", "controller-manager")
-SHAPES: Final = ("halves", "bridge", "ring")
-RETURN_SECONDS: Final = 1.25
-"""For how long after its healing a target counts as having just come back."""
 REST_SECONDS_MAX: Final = 5.0
-TAIL_SECONDS: Final = 1.0
 WORDS_FAULTS_MAX: Final = 4
 """A sentence about more faults would be unreadable."""
-
-_WHO: Final = {
-    "leader": "the leader{of}",
-    "follower": "a follower{of}",
-    "followers": "all followers{of}",
-    "any": "one {member}{of}",
-    "minority": "a minority{of}",
-    "majority": "a majority{of}",
-    "all": "every {member}{of}",
-}
-_OURS: Final = {
-    "raft": "the store",
-    "apiserver": "the API servers",
-    "scheduler": "the schedulers",
-    "controller-manager": "the controller managers",
-}
-_SPLIT: Final = {"halves": "in halves", "bridge": "around a bridge", "ring": "into a ring"}
-_WHAT: Final = {
-    "kill": "{be} killed",
-    "pause": "{be} paused",
-    "restart": "{be} restarted",
-    "partition": "{be} cut off",
-    "power-loss": "lose{s} power",
-    "delay": "get{s} a slow network",
-    "slow-disk": "get{s} a slow disk",
-    "skew": "get{s} a wrong clock",
-    "lose-disk": "lose{s} a disk",
-    "corrupt": "get{s} damaged files",
-}
-
-
-@attrs.frozen(kw_only=True)
-class PlannedFault:
-    """One fault of a schedule. Its times count from its start, or from the failover it awaits."""
-
-    id: int
-    kind: str
-    group: str
-    """The name of an application, or one of CONTROL_GROUPS."""
-    role: str
-    """Whom of the group it hits, such as `leader` or `all`, or one of SHAPES."""
-    same_as: int = 0
-    """The id of an earlier fault, whose pods it hits again. `role` is then that fault's."""
-    options: tuple[tuple[str, Any], ...] = ()
-    hold: float = 0.0
-    """The time until it is healed."""
-    gap: float = TAIL_SECONDS
-    """The time until the next fault begins."""
-    patience: float = 0.0
-    """If not 0: it first lasts until another pod leads, but at most so long."""
-
-    @property
-    def aim(self) -> str:
-        """Its role, or `same` if it hits the pods of an earlier fault."""
-        return "same" if self.same_as else self.role
-
-    @property
-    def link(self) -> Link:
-        """How the next fault follows this one."""
-        if self.gap < self.hold:
-            return "overlap"
-        return "return" if self.gap < self.hold + RETURN_SECONDS else "rest"
-
-    def step(self, name: str = "") -> s.Inject:
-        """The step that starts it. Raises Invalid."""
-        role = "all" if self.role in SHAPES else self.role
-        target = f"{'app' if role == 'all' else role}:{self.group}"
-        if self.same_as or self.group in CONTROL_GROUPS:
-            target = f"hit:{_name(self.same_as)}" if self.same_as else f"{self.group}-{role}"
-        body = {"target": target, **dict(self.options)}
-        body |= {"shape": self.role} if self.aim in SHAPES else {}
-        body["for"] = "inf" if self.patience else LIFETIME.write(self.hold)
-        return s.Inject(parse_fault(self.kind, body), name)
-
-    def words(self, with_group: bool, is_alone: bool = False) -> str:
-        """What happens, such as "the leader is killed". `is_alone`: its group has one member."""
-        is_ours = self.group in CONTROL_GROUPS
-        group = _OURS.get(self.group, self.group)
-        member, of = "member" if is_ours else "pod", f" of {group}" * (with_group or is_ours)
-        if self.aim in SHAPES:
-            return f"{group} is split {_SPLIT[self.role]}"
-        if self.same_as:
-            who = "that pod" if self.role in ("leader", "follower", "any") else "that side"
-        else:
-            who = ("the {member}{of}" if is_alone else _WHO[self.role]).format(member=member, of=of)
-        what = _WHAT.get(self.kind, f"{{be}} hit by {self.kind}")
-        forms = {"be": "are", "s": ""} if self.aim == "followers" else {"be": "is", "s": "s"}
-        return f"{who} {what.format(**forms)}"
-
-
-def _name(id_: int) -> str:
-    return f"fault-{id_}"
+ORDINALS: Final = ("first", "second", "third")
 
 
 @attrs.frozen
@@ -124,25 +33,28 @@ class Schedule:
 
     lead: float
     faults: tuple[PlannedFault, ...] = ()
+    short_wait: float = attrs.field(default=0.0, eq=False)
+    """If not 0: the recovery is awaited only so long, and not for the scenario's timeout."""
 
     @property
     def seconds(self) -> float:
-        """How long it lasts, without the waits for failovers."""
-        return self.lead + sum(each.gap for each in self.faults)
+        """How long it lasts, without the waits for failovers, points and recoveries."""
+        return self.lead + sum(each.seconds for each in self.faults)
 
-    def steps(self) -> tuple[s.Step, ...]:
-        """The steps of an ordinary scenario."""
+    def steps(self, *, named: bool = False) -> tuple[s.Step, ...]:
+        """The steps of an ordinary scenario. Unless `named`, faults have names only if needed."""
         referred = {each.same_as for each in self.faults}
-        steps: list[s.Step] = [s.Wait(self.lead)]
+        is_at_first_start = self.faults and self.faults[0].stage is Stage.FIRST_START
+        steps: list[s.Step] = [] if is_at_first_start else [s.Wait(self.lead)]
         to_heal: dict[str, float] = {}
         for each in self.faults:
-            name = _name(each.id) if each.patience or each.id in referred else ""
-            steps.append(each.step(name))
-            if each.patience:
-                steps.append(s.WaitUntil(s.FailedOver(each.group), each.patience, required=False))
-                to_heal[name] = each.hold
+            if each.moment:
+                steps += each.steps_at(each.moment)
+            else:
+                needs_name = named or each.patience or each.settle or each.id in referred
+                steps += _steps_of(each, each.name if needs_name else "", to_heal)
             steps += _waiting(each.gap, to_heal)
-        return (*steps, *_waiting(max(to_heal.values(), default=0.0), to_heal))
+        return (*steps, *_healing_all(to_heal))
 
     def without(self, ids: Collection[int], *, keep_lead: bool = False) -> Schedule:
         """The schedule without these faults.
@@ -151,42 +63,125 @@ class Schedule:
         that is left also keeps its time, for failures that need a certain amount of data.
         """
         kept: list[PlannedFault] = []
-        lead, heirs = self.lead, dict[int, int]()
-        for each in self.faults:
-            if each.id in ids:
-                if kept:
-                    last = kept[-1]
-                    gap = max(last.gap, min(last.gap + each.gap, last.hold + REST_SECONDS_MAX))
-                    kept[-1] = attrs.evolve(last, gap=round(gap, 2))
-                elif keep_lead:
-                    lead = round(lead + each.gap, 2)
-            elif each.same_as in ids:  # the first that is left draws the pods for the others
-                kept.append(attrs.evolve(each, same_as=heirs.get(each.same_as, 0)))
-                heirs.setdefault(each.same_as, each.id)
-            else:
+        lead = self.lead
+        for each in _with_heirs(self.faults, ids):
+            if each.id not in ids:
                 kept.append(each)
-        kept = [_without_shape(each) for each in kept]
+            elif kept and not kept[-1].settle:
+                last = kept[-1]
+                gap = min(last.gap + each.seconds, last.hold + REST_SECONDS_MAX)
+                kept[-1] = attrs.evolve(last, gap=round(max(last.gap, gap), 2))
+            elif keep_lead and not kept:
+                lead = round(lead + each.seconds, 2)
         if kept:
-            kept[-1] = attrs.evolve(kept[-1], gap=round(kept[-1].hold + TAIL_SECONDS, 2))
+            rest = 0.0 if kept[-1].settle else kept[-1].hold
+            kept[-1] = attrs.evolve(kept[-1], gap=round(rest + TAIL_SECONDS, 2))
         return Schedule(lead, tuple(kept))
 
-    def words(self, pods: Iterable[tuple[str, int]] = ()) -> str:
+    def with_wait_for(self, fault: PlannedFault, seconds: float) -> Schedule:
+        """The schedule with a wait in the place of one fault. All other times stay."""
+        index = [each.id for each in self.faults].index(fault.id)
+        faults = _with_heirs(self.faults, [fault.id])
+        before = Schedule(self.lead, tuple(faults[:index])).prolonged(seconds)
+        return Schedule(before.lead, (*before.faults, *faults[index + 1 :]))
+
+    def prolonged(self, seconds: float) -> Schedule:
+        """The schedule with so much more load after its last fault."""
+        if not self.faults:
+            return Schedule(round(self.lead + seconds, 1))
+        last = self.faults[-1]
+        return self.replacing(attrs.evolve(last, gap=round(last.gap + seconds, 1)))
+
+    def replacing(self, *others: PlannedFault) -> Schedule:
+        """The schedule with these faults in place of those that have their ids."""
+        by_id = {each.id: each for each in others}
+        return Schedule(self.lead, tuple(by_id.get(each.id, each) for each in self.faults))
+
+    def words(self, pods: Iterable[tuple[str, int]] = (), seen: Sequence[Seen] = ()) -> str:
         """Its faults as a clause, such as "a follower is paused, and then the leader is killed".
 
-        `pods` says how many each application has.
+        `pods` says how many each application has, and `seen` what became of the faults in a run.
         """
         alone = [app for app, count in pods if count == 1]
-        with_group = len({each.group for each in self.faults}) > 1
-        words = [each.words(with_group, each.group in alone) for each in self.faults]
-        parts = words[:1]
-        for number, before in enumerate(self.faults[:-1], 1):
-            if before.patience and before.group == self.faults[number].group:
-                words[number] = words[number].replace("the leader", "the new leader")
-            after = "meanwhile" if before.link == "overlap" else "then"
-            is_last = number == len(words) - 1
-            again = " again" * (words[number] == words[number - 1] and before.role == "all")
-            parts.append(f"{'and ' * is_last}{after} {words[number]}{again}")
+        clauses = [self._clause(index, alone, seen) for index in range(len(self.faults))]
+        parts = clauses[:1]
+        for index, before in enumerate(self.faults[:-1], 1):
+            overlaps = before.link == "overlap"
+            if index < len(seen):
+                overlaps = seen[index].start < seen[index - 1].end
+            part = f"{'meanwhile' if overlaps else 'then'} {clauses[index]}"
+            if clauses[index] == clauses[index - 1] and before.role == "all":
+                part += " again"
+            parts.append(f"and {part}" if index == len(clauses) - 1 else part)
         return ", ".join(parts)
+
+    def _clause(self, index: int, alone: Collection[str], seen: Sequence[Seen]) -> str:
+        fault = self.faults[index]
+        who = fault.who(len({each.group for each in self.faults}) > 1, fault.group in alone)
+        if fault.same_as and not fault.members:
+            who = self._earlier_target(index) or who
+        if index >= len(seen):
+            return fault.clause(who)
+        if self._hits_new_leader(index, seen):
+            who = who.replace("the leader", "the new leader")
+        own = seen[index]
+        clause = fault.clause(who, "one" if 0 < own.reached < len(own.members) else "it")
+        if own.lost_volumes:
+            clause += f", which deletes the emptyDir {' and '.join(own.lost_volumes)}"
+        return clause
+
+    def _earlier_target(self, index: int) -> str:
+        """Words for the pods of an earlier fault; "" if the fault just before has hit them too."""
+        fault, before = self.faults[index], self.faults[index - 1]
+        if fault.same_as in (before.id, before.same_as):
+            return ""
+        position = [each.id for each in self.faults].index(fault.same_as)
+        noun = "pod" if fault.role in SINGLE_ROLES else "side"
+        if position < len(ORDINALS):
+            return f"the {noun} of the {ORDINALS[position]} fault"
+        return f"the {noun} of fault {position + 1}"
+
+    def _hits_new_leader(self, index: int, seen: Sequence[Seen]) -> bool:
+        """Whether a fault has met another leader than the last fault that was aimed at one."""
+        leaders = [
+            own.members
+            for fault, own in zip(self.faults[: index + 1], seen, strict=False)
+            if fault.aim == "leader" and fault.group == self.faults[index].group
+            if own.members and not fault.members
+        ]
+        return len(leaders) > 1 and leaders[-1] != leaders[-2]
+
+
+def _steps_of(fault: PlannedFault, name: str, to_heal: dict[str, float]) -> Iterator[s.Step]:
+    """The steps of a fault without a point. One that a step must heal is added to `to_heal`."""
+    yield fault.starting(name)
+    if fault.patience:
+        yield s.WaitUntil(s.FailedOver(fault.group), fault.patience, required=False)
+        to_heal[name] = fault.hold
+    if fault.settle:
+        yield from _healing_all(to_heal)
+        if not (fault.task or fault.patience):
+            yield s.WaitUntil(s.Ended(name), required=False)
+        yield fault.until_served()
+
+
+def _with_heirs(faults: Sequence[PlannedFault], leaving: Collection[int]) -> list[PlannedFault]:
+    """The faults, of which none refers to one that is leaving.
+
+    Of those that did, the first draws the pods for the others.
+    """
+    heirs, changed = dict[int, int](), []
+    for each in faults:
+        if each.same_as in leaving and each.id not in leaving:
+            changed.append(_without_shape(attrs.evolve(each, same_as=heirs.get(each.same_as, 0))))
+            heirs.setdefault(each.same_as, each.id)
+        else:
+            changed.append(each)
+    return changed
+
+
+def _healing_all(to_heal: dict[str, float]) -> Iterator[s.Step]:
+    return _waiting(max(to_heal.values(), default=0.0), to_heal)
 
 
 def _without_shape(fault: PlannedFault) -> PlannedFault:

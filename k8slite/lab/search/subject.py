@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterator, Sequence
-from typing import Final, NamedTuple
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final, NamedTuple
 
 import attrs
 
-from k8slite.grammar.fields import Invalid
-from k8slite.lab.checkers import Checker
-from k8slite.lab.checkers.windows import Expectation
+from k8slite.grammar.fields import Invalid, unknown
+from k8slite.lab.base.user_code import is_ours
 from k8slite.lab.experiments.experiment import Experiment
 from k8slite.lab.faults.vocabulary import FAULTS
-from k8slite.lab.scenario.steps import Inject
-from k8slite.lab.scenario.values import Scenario
-from k8slite.lab.search.generator import KINDS, Group, Space, roles_of
+from k8slite.lab.scenario.format import mapping_of
+from k8slite.lab.scenario.steps import Inject, Manifests, Run
+from k8slite.lab.scenario.values import Scenario, holds_under_any_faults
+from k8slite.lab.search.generator import FAIR, KINDS, Group, Space, roles_of
+from k8slite.lab.search.planned import IO_ERROR, TRACE
+from k8slite.lab.search.point_map import CRASHES
 from k8slite.lab.search.schedule import PlannedFault
+from k8slite.lab.search.trials import Trial
+from k8slite.lab.targets.tasks import CLUSTER_TASKS, KUBERNETES_TASKS
 from k8slite.lab.worlds.processes import clusters
 from k8slite.lab.worlds.simulation.workers import cores
 
@@ -24,7 +27,9 @@ __all__ = ["Subject", "holds_under_any_faults", "jobs_of", "limits_of", "subject
 
 JOBS_MAX: Final = 4
 """Each cluster takes about half a gigabyte, so more are the user's decision."""
-SHARED: Final = re.compile("hostPath|hostPort|hostNetwork")
+SHARED: Final = ("hostPath", "hostPort", "hostNetwork")
+ALSO_FAIR: Final = (IO_ERROR, *KUBERNETES_TASKS, *CLUSTER_TASKS)
+"""What `--faults fair` has besides the kinds that strike at random times."""
 
 
 class Subject(NamedTuple):
@@ -37,36 +42,144 @@ class Subject(NamedTuple):
     left_out: tuple[str, ...]
 
 
-def holds_under_any_faults(checker: Checker) -> bool:
-    """Whether an entry of `expect` is about the end of a run, and not about times or windows."""
-    is_about_end = not isinstance(checker, Expectation) or checker.window == "after"
-    return is_about_end and not checker.timed and checker.kind != "outage"
+def asked_kinds(words: Sequence[str]) -> list[str]:
+    """The kinds of faults and the tasks that the words of `--faults` stand for. Raises Invalid."""
+    plug_ins = [kind for kind, cls in FAULTS.items() if not is_ours(cls)]
+    known = dict.fromkeys([*KINDS, *ALSO_FAIR, *plug_ins])
+    for word in words:
+        if word not in ("fair", *known):
+            raise Invalid(unknown("fault", word, ["fair", *known]))
+    fair = {*FAIR, *ALSO_FAIR}.difference(plug_ins) if "fair" in words else set()
+    return [kind for kind in known if kind in words or kind in fair]
 
 
-def subject_of(experiment: Experiment, kinds: Sequence[str], spares_majority: bool) -> Subject:
+def subject_of(
+    experiment: Experiment, kinds: Sequence[str], spares_majority: bool, points: bool = True
+) -> Subject:
     """The groups of a scenario, each with those of the `kinds` that its cluster can do to it."""
-    scenario = experiment.scenario
-    groups, refused, needs_disks = [], dict[str, str](), False
-    for group in _groups(experiment):
-        possible = []
-        for kind in kinds:
-            options = tuple(FAULTS[kind].example.items())
-            fault = PlannedFault(id=1, kind=kind, group=group.name, role="any", options=options)
-            try:
-                probe = _checked(experiment, fault.step())
-            except Invalid as error:
-                refused.setdefault(kind, error.message)
-                continue
-            possible.append(kind)
-            needs_disks |= experiment.spec is not None and clusters.wants_disks(probe)
-        groups.append(attrs.evolve(group, kinds=tuple(possible)))
+    scenario, abilities = experiment.scenario, _Abilities(experiment, kinds)
+    groups = [abilities.with_tasks(abilities.with_faults(each)) for each in _groups(experiment)]
+    if points and scenario.apps:
+        groups = [abilities.with_points(each) for each in groups]
+    refused, needs_disks = abilities.refused, abilities.needs_disks
     unused = (kind for kind in refused if not any(kind in group.kinds for group in groups))
     left_out = [f"{kind}: {refused[kind]}" for kind in unused]
-    if unasked := [kind for kind in KINDS if kind not in kinds]:
+    offered = (IO_ERROR, *KUBERNETES_TASKS) if scenario.apps else CLUSTER_TASKS
+    if unasked := [kind for kind in (*KINDS, *offered) if kind not in kinds]:
         left_out.append(f"{', '.join(unasked)}: --faults does not ask for them")
+    if scenario.apps and not points:
+        left_out.append("faults at points: --no-points leaves them out")
     loaded = [app.name for app in scenario.apps if _is_loaded(scenario, app.name)]
     name = " and ".join(loaded or [app.name for app in scenario.apps]) or "the application"
     return Subject(Space(tuple(groups), spares_majority), name, needs_disks, tuple(left_out))
+
+
+@attrs.define
+class _Abilities:
+    """Finds out which of the kinds of faults and tasks the cluster of an experiment allows."""
+
+    _experiment: Experiment
+    _asked: Sequence[str]
+    refused: dict[str, str] = attrs.Factory(dict)
+    """Why each of the others is impossible."""
+    needs_disks: bool = False
+
+    def with_faults(self, group: Group) -> Group:
+        timed = [kind for kind in self._asked if kind in KINDS or _is_plug_in(kind)]
+        kinds = tuple(kind for kind in timed if self._allows(kind, group, kind))
+        options = tuple((kind, _options_of(kind)) for kind in kinds if _is_plug_in(kind))
+        return attrs.evolve(group, kinds=kinds, options=options)
+
+    def with_points(self, group: Group) -> Group:
+        kinds = [kind for kind in CRASHES if kind in group.kinds]
+        if IO_ERROR in self._asked and not _is_plug_in(IO_ERROR):
+            kinds.append(IO_ERROR)
+        if not kinds or _is_plug_in(TRACE) or not self._allows(TRACE, group, "faults at points"):
+            return group
+        if not _may_have_volumes(self._experiment):
+            self.refused["faults at points"] = "no pod of the setup mounts a volume"
+            return group
+        return attrs.evolve(group, point_kinds=tuple(kinds))
+
+    def with_tasks(self, group: Group) -> Group:
+        spec, apps = self._experiment.spec, self._experiment.scenario.apps
+        asked = [each for each in self._asked if not _is_plug_in(each)]
+        if spec is None:
+            self.refused["maintenance"] = "it needs real processes"
+            return group
+        for app in (each for each in apps if each.name == group.name):
+            return attrs.evolve(
+                group,
+                tasks=tuple(task.name for task in app.maintenance),
+                tasks_in_pods=tuple(task.name for task in app.maintenance if task.exec),
+                routines=tuple(e for e in KUBERNETES_TASKS if e in asked and not app.task(e)),
+            )
+        if not (self._experiment.is_new and spec.raft_members):
+            self.refused["maintenance"] = "it changes only clusters on raftkv that it has made"
+            return group
+        tasks = tuple(each for each in CLUSTER_TASKS if each in asked)
+        return attrs.evolve(group, routines=tasks) if group.name == "raft" else group
+
+    def _allows(self, kind: str, group: Group, what: str) -> bool:
+        fault = PlannedFault(
+            id=1, kind=kind, group=group.name, role="any", options=_options_of(kind)
+        )
+        try:
+            probe = _checked(self._experiment, fault.step())
+        except Invalid as error:
+            self.refused.setdefault(what, error.message)
+            return False
+        self.needs_disks |= self._experiment.spec is not None and clusters.wants_disks(probe)
+        return True
+
+
+def _is_plug_in(kind: str) -> bool:
+    return kind in FAULTS and not is_ours(FAULTS[kind])
+
+
+def _options_of(kind: str) -> tuple[tuple[str, Any], ...]:
+    """The options that a fault needs. They have a `target` if it cannot be aimed at a group."""
+    cls, options = FAULTS[kind], dict(FAULTS[kind].example)
+    if "target" not in attrs.fields_dict(cls):
+        options["target"] = None
+    elif _is_plug_in(kind) and cls.roles:
+        options.setdefault("target", f"{cls.roles[0]}-any")
+    return tuple(options.items())
+
+
+def _may_have_volumes(experiment: Experiment) -> bool:
+    """False if manifests make all pods, and mount nothing."""
+    setup = experiment.scenario.setup
+    objects = [obj for each in setup if isinstance(each, Manifests) for obj in each.objects]
+    has_others = not experiment.is_new or any(isinstance(each, Run) for each in setup)
+    has_operator = any(each["kind"] == "CustomResourceDefinition" for each in objects)
+    return has_others or has_operator or _mentions(objects, ["volumeMounts"])
+
+
+def _mentions(data: object, words: Sequence[str]) -> bool:
+    """Whether a document sets a field with one of these names, or a command in it has the word."""
+    if isinstance(data, Mapping):
+        return any(
+            (key in words and value) or _mentions(value, words) for key, value in data.items()
+        )
+    if isinstance(data, list | tuple):
+        return any(_mentions(each, words) for each in data)
+    return isinstance(data, str) and any(word in data for word in words)
+
+
+def unlearnt(trials: Sequence[Trial]) -> Iterator[str]:
+    """What the first looks at an application could not see or do, with the reason."""
+    for trial in trials:
+        for trace in trial.traced:
+            for way in trace.unseen:
+                yield f"points of {trace.group}: its writes through {way} cannot be seen"
+        for fault, seen in zip(trial.schedule.faults, trial.seen, strict=False):
+            is_alone = fault.task and len(trial.schedule.faults) == 1
+            if not seen.took_effect and (is_alone or fault.kind == TRACE):
+                yield f"{fault.task or 'points'} of {fault.group}: {seen.evidence}"
+    traces = [trace for trial in trials for trace in trial.traced]
+    for group in {each.group for each in traces} - {each.group for each in traces if each.points}:
+        yield f"points of {group}: it was not seen to change a file on a volume"
 
 
 def jobs_of(experiment: Experiment) -> int:
@@ -75,7 +188,11 @@ def jobs_of(experiment: Experiment) -> int:
     if spec is None or not experiment.is_new or spec.publish or spec.etcd_servers:
         return 1
     is_confined = spec.runtime == "oci" or not scenario.setup
-    if not is_confined or scenario.cluster.options.get("port") or SHARED.search(str(scenario)):
+    if (
+        not is_confined
+        or scenario.cluster.options.get("port")
+        or _mentions(mapping_of(scenario), SHARED)
+    ):
         return 1
     return min(cores() + 1, JOBS_MAX)
 

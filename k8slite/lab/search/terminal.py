@@ -3,18 +3,24 @@
 from __future__ import annotations
 
 import sys
+import textwrap
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from k8slite.lab.experiments.progress import say, several, show
+from k8slite.lab.faults.points import Point
 from k8slite.lab.report.results.summary import COLOURS, printable
-from k8slite.lab.search.results import SearchResult
+from k8slite.lab.search.results import Finding, SearchResult
 from k8slite.lab.search.run import Progress
 from raftkv.base.cli.colour import colour
 
 __all__ = ["TerminalProgress", "summary"]
 
+TURN_SECONDS: Final = 2
+CALLS_SHOWN: Final = 5
+LINE_CHARS_MAX: Final = 200
+LINES_SHOWN: Final = 5
 QUIET_SECONDS: Final = 30.0
 """In a log, the runs that go on get a line after so long without any."""
 
@@ -31,8 +37,9 @@ class TerminalProgress(Progress):
 
     def waiting(self, runs: Sequence[str]) -> None:
         minutes, seconds = divmod(int(time.monotonic() - self._began), 60)
-        names = runs if len(runs) == 1 else [each.partition(":")[0] for each in runs]
-        text = printable(f"{minutes}:{seconds:02} running {', '.join(names)}")
+        if sys.stderr.isatty() and runs:  # a line has room for one, so they take turns
+            runs = [runs[seconds // TURN_SECONDS % len(runs)]]
+        text = printable(f"{minutes}:{seconds:02} {'; '.join(runs)}")
         if sys.stderr.isatty():
             show(text)
         elif time.monotonic() > self._said + QUIET_SECONDS:
@@ -41,18 +48,48 @@ class TerminalProgress(Progress):
 
 def summary(result: SearchResult) -> str:
     """What was covered and left out, and at the end the result with its headline."""
-    lines = []
-    if not result.failing and result.parts[0].unit == "trial":
-        if covered := result.covered():
-            lines.append("Faults that took effect:")
-        for kind, roles in covered.items():
-            lines.append(f"  {kind:11}{', '.join(f'{role} {n}' for role, n in roles.items())}")
-        speed = f"{result.trials_per_minute:.1f} trials a minute"
-        lines.append(f"Leaders changed {several(result.elections, 'time')}; {speed}.")
-        lines += ["Left out:"] * bool(result.left_out)
-        lines += [f"  {printable(text)}" for text in result.left_out]
-    word = colour(result.result.upper(), COLOURS[result.result])
-    name = "" if result.failing and result.failing[0].failure else f"{printable(result.name)}: "
-    lines.append(f"{word} {name}{printable(result.headline)}{':' * bool(result.command)}")
-    lines += [f"    {printable(result.command)}"] * bool(result.command)
-    return "\n".join(lines)
+    word, name = colour(result.result.upper(), COLOURS[result.result]), printable(result.name)
+    if not result.failing:
+        covered = map(printable, _coverage(result)) if result.parts[0].unit == "trial" else ()
+        return "\n".join([*covered, f"{word} {name}: {printable(result.headline)}"])
+    blocks = []
+    for finding in result.findings:
+        headline = printable(finding.headline if finding.failure else f"{name}: {finding.headline}")
+        if finding.command:
+            headline += f":\n    {printable(finding.command)}"
+        blocks.append("\n".join([*map(printable, _evidence(finding)), f"{word} {headline}"]))
+    return "\n\n".join(blocks)
+
+
+def _coverage(result: SearchResult) -> Iterator[str]:
+    if covered := result.covered():
+        yield "Faults that took effect:"
+    width = max([10, *map(len, covered)])
+    for kind, roles in covered.items():
+        yield f"  {kind:{width}} {', '.join(f'{role} {n}' for role, n in roles.items())}"
+    speed = f"{result.trials_per_minute:.1f} trials a minute"
+    yield f"Leaders changed {several(result.elections, 'time')}; {speed}."
+    points = result.points()
+    for sentence, others in map(points.coverage, points.groups):
+        yield f"The search {sentence}. Not at:" if others else f"The search {sentence}."
+        yield from (f"  {each}" for each in others)
+    if result.left_out:
+        yield "Left out:"
+    yield from (f"  {text}" for text in result.left_out)
+
+
+def _evidence(finding: Finding) -> Iterator[str]:
+    """For a finding at a point, the calls before it and the log after it; else the violation."""
+    if finding.failure is None or (run := finding.failure.proven().proof) is None:
+        return
+    if run.calls:
+        yield f"The last calls of {run.calls[0].pod}:"
+        yield from (
+            f"  {Point(each.call, each.path, each.to)}" for each in run.calls[-CALLS_SHOWN:]
+        )
+    if run.logged:
+        yield "The end of its log since then:"
+        yield from (
+            f"  {textwrap.shorten(line, LINE_CHARS_MAX)}" for line in run.logged[-LINES_SHOWN:]
+        )
+    yield run.reason

@@ -10,8 +10,13 @@ from typing import Final
 
 import attrs
 
-from k8slite.lab.journal import AppState, Call, Journal, LogLine, ProcessorTime, RoleChanged
+from k8slite.lab.checkers.crashes import crashes
+from k8slite.lab.faults.points import SeenCall
+from k8slite.lab.journal import AppState, Call, Journal, LogLine, ProcessorTime, RoleChanged, Step
+from k8slite.lab.journal.fault_records import MAINTENANCE
 from k8slite.lab.journal.verdict import Cause, Check, Result, Subject, Verdict
+from k8slite.lab.search.planned import Seen
+from k8slite.lab.search.run_summary import Phases, RunSummary, Survey
 from k8slite.lab.search.schedule import Schedule
 
 __all__ = ["Kind", "Seen", "Trial", "trial_of"]
@@ -54,24 +59,16 @@ class Kind:
         return cls(check.name, check.cause.value if check.cause else "", is_ours)
 
     @property
+    def is_about_recovery(self) -> bool:
+        return self.check == NOT_RECOVERED
+
+    @property
     def words(self) -> str:
         """What the subject does, such as "loses writes"."""
-        if self.check == NOT_RECOVERED:
+        if self.is_about_recovery:
             return "does not recover"
         known = (words for cause, words in _OUTCOMES.items() if cause == self.cause)
         return next(known, f"fails the check {self.check}")
-
-
-@attrs.frozen
-class Seen:
-    """What became of one planned fault. Times count from the first step."""
-
-    start: float
-    end: float
-    took_effect: bool
-    evidence: str = ""
-    """Why it had no effect."""
-    new_states: int = 0
 
 
 @attrs.frozen(kw_only=True)
@@ -91,7 +88,7 @@ class Trial:
     starved: float = 0.0
     """The share of its time after the setup in which it lacked processors."""
     kinds: tuple[Kind, ...] = ()
-    """Its violations, the gravest first."""
+    """Its violations in the order of their times, but a failure to recover last."""
     at: float = 0.0
     """The time of the first of them."""
     seen: tuple[Seen, ...] = ()
@@ -103,29 +100,47 @@ class Trial:
     """Digests of the states that no earlier trial had reached."""
     is_unfit: bool = False
     """Whether the system did not work before the first fault, for a reason that would stay."""
+    phases: Phases = attrs.Factory(Phases)
+    recovery_seconds: float = 0.0
+    """How long after the last healing it worked again."""
+    settling_seconds: float = 0.0
+    """The longest time from the end of a fault until a request succeeded."""
+    traced: tuple[Survey, ...] = ()
+    tasks: tuple[tuple[str, str, float], ...] = ()
+    """The group, name and duration of each task of maintenance that has run."""
+    task_error: str = ""
+    """The task that has failed without any fault, with its output."""
+    error: str = ""
+    """For a failure to recover: the program's own error, without its numbers."""
+    calls: tuple[SeenCall, ...] = ()
+    """For a failure: the calls up to the last point that was hit. Times count from that."""
+    logged: tuple[str, ...] = ()
+    """What the pod of these calls has logged from then on."""
+
+    @classmethod
+    def planned(cls, number: int, seed: int, schedule: Schedule) -> Trial:
+        """A trial that has not run yet. It is an error if nothing more becomes known of it."""
+        return cls(number=number, seed=seed, schedule=schedule, result=Result.ERROR)
+
+    @property
+    def is_suspect(self) -> bool:
+        """Whether it had not recovered when a wait ended that was shorter than the scenario's."""
+        return self.result is Result.INCONCLUSIVE and bool(self.kinds)
 
 
 def trial_of(
     planned: Trial, journal: Journal, verdict: Verdict, known: Container[int] = ()
 ) -> Trial:
     """The planned trial with what its run has shown. `known`: the states of earlier trials."""
-    begin = journal.phase("steps") or 0.0
-    starts, new = [span.start for span in journal.faults], dict[int, int]()
-    for t, state in _states(journal) if starts else ():
-        digest = zlib.crc32(state.encode(errors="replace"))
-        if digest not in known and t >= starts[0] and len(new) < STATES_MAX:
-            new.setdefault(digest, bisect_right(starts, t) - 1)
-    seen = []
-    for index, span in enumerate(journal.faults):
-        works = any(each.effective for each in span.evidence)
-        why = "" if works or not span.evidence else span.evidence[-1].text
-        times = (round(span.start - begin, 2), round(span.end - begin, 2))
-        seen.append(Seen(*times, works, why, sum(each == index for each in new.values())))
+    summary = RunSummary(planned.schedule, journal)
+    begin, seen = summary.begin, list(summary.seen())
+    new = _new_states(journal, [begin + each.start for each in seen], known)
+    seen = [attrs.evolve(e, new_states=[*new.values()].count(n)) for n, e in enumerate(seen)]
     failed = [c for c in verdict.checks if c.result is Result.FAIL and c.subject is not Subject.RUN]
     failed.sort(key=lambda check: (check.timed, check.violation.t if check.violation else 0.0))
     result, reason = _result(verdict, failed, any(each.took_effect for each in seen))
-    baseline = next((each for each in verdict.checks if each.name == "baseline"), None)
-    is_unwell = baseline is not None and baseline.result is not Result.PASS
+    calls, logged = summary.last_crash() if failed else ((), ())
+    broken = (each for each in journal.of(Step) if each.kind == MAINTENANCE and each.error)
     starved = [each.starved for each in journal.of(ProcessorTime) if each.t >= begin]
     return attrs.evolve(
         planned,
@@ -138,8 +153,40 @@ def trial_of(
         failovers=tuple((each.role, round(each.total, 2)) for each in verdict.failovers),
         pods=tuple({e.app: len(e.pods) for e in journal.of(AppState) if e.t <= begin}.items()),
         states=tuple(new),
-        is_unfit=is_unwell and baseline is not None and baseline.cause is not Cause.STARVED,
+        is_unfit=_is_unfit(journal, verdict),
+        phases=Phases.of(journal),
+        recovery_seconds=summary.recovery_seconds(),
+        settling_seconds=summary.settling_seconds(),
+        traced=tuple(summary.traced()),
+        tasks=tuple(summary.tasks()),
+        task_error=next((f"`{each.text}`: {each.error}" for each in broken), ""),
+        error=_error_of(journal) if failed and failed[0].timed else "",
+        calls=calls,
+        logged=logged,
     )
+
+
+def _new_states(journal: Journal, starts: list[float], known: Container[int]) -> dict[int, int]:
+    """The digests of the states that are not known, each with the index of the fault before it."""
+    new: dict[int, int] = {}
+    for t, state in _states(journal) if starts else ():
+        digest = zlib.crc32(state.encode(errors="replace"))
+        if digest not in known and t >= starts[0] and len(new) < STATES_MAX:
+            new.setdefault(digest, bisect_right(starts, t) - 1)
+    return new
+
+
+def _is_unfit(journal: Journal, verdict: Verdict) -> bool:
+    if journal.phase("steps") is None and journal.hit_pods:
+        return False  # a fault at the first start may have broken the setup
+    baseline = (each for each in verdict.checks if each.name == "baseline")
+    return any(e.result is not Result.PASS and e.cause is not Cause.STARVED for e in baseline)
+
+
+def _error_of(journal: Journal) -> str:
+    """What tells one failure to recover from another: the error with which a pod exits, if any."""
+    errors = [each.error for each in journal.derived(crashes)]
+    return " ".join(VARIABLE.sub("", errors[0]).split()) if errors else ""
 
 
 def _time_of(check: Check, journal: Journal) -> float:

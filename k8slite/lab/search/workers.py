@@ -12,6 +12,7 @@ import signal
 import time
 import warnings
 from collections.abc import Callable, Iterator
+from contextvars import ContextVar
 from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
 from typing import Final
@@ -37,6 +38,18 @@ CALM: Final = 0.15
 CROWDED: Final = 0.4
 """Limits for `Trial.starved`. After a trial below CALM, one more trial may run at once. After one
 above CROWDED, one fewer."""
+
+
+ACTIVITY_CHARS_MAX: Final = 120
+
+_parent: ContextVar[Connection | None] = ContextVar("parent", default=None)
+
+
+def tell_activity(text: str) -> None:
+    """In a worker: say what its trial waits for. That becomes the `reason` of the pending trial."""
+    if parent := _parent.get():
+        with contextlib.suppress(OSError):  # the trial was given up
+            parent.send(text[:ACTIVITY_CHARS_MAX])
 
 
 @attrs.define
@@ -77,15 +90,8 @@ class Workers:
 
         Meanwhile it calls `tick` now and then.
         """
-        awaited = list(self._busy)[:1] if self.is_simulated else list(self._busy)
-        while not (ready := wait(awaited, TICK_SECONDS)):
-            tick()
-        connection = next(each for each in awaited if each in ready)
-        planned, began = self._busy.pop(connection)
-        try:
-            answer = connection.recv()
-        except (EOFError, OSError):
-            answer = attrs.evolve(planned, reason="its process was killed"), b""
+        connection, answer = self._next_answer(tick)
+        _, began = self._busy.pop(connection)
         if isinstance(answer, Invalid):
             raise answer
         trial, journal = answer
@@ -98,8 +104,25 @@ class Workers:
             self._dismiss(connection)
         now, before = time.monotonic(), self._last_ended
         self._last_ended = now
-        times = {"seconds": round(now - began, 1), "elapsed": round(now - before, 1)}
-        return attrs.evolve(trial, **times), journal
+        seconds, elapsed = round(now - began, 1), round(now - before, 1)
+        return attrs.evolve(trial, seconds=seconds, elapsed=elapsed), journal
+
+    def _next_answer(
+        self, tick: Callable[[], None]
+    ) -> tuple[Connection, tuple[Trial, bytes] | Invalid]:
+        awaited = list(self._busy)[:1] if self.is_simulated else list(self._busy)
+        while True:
+            ready = wait(awaited, TICK_SECONDS)
+            for connection in (each for each in awaited if each in ready):
+                planned, began = self._busy[connection]
+                try:
+                    answer = connection.recv()
+                except (EOFError, OSError):
+                    answer = attrs.evolve(planned, reason="its process was killed"), b""
+                if not isinstance(answer, str):
+                    return connection, answer
+                self._busy[connection] = attrs.evolve(planned, reason=answer), began
+            tick()
 
     def cancel(self) -> None:
         """Give up the trials that are running."""
@@ -148,6 +171,7 @@ class Workers:
         signal.signal(signal.SIGINT, signal.default_int_handler)
         signal.signal(signal.SIGPIPE, signal.SIG_IGN)
         kernel.libc.prctl(kernel.PR_SET_PDEATHSIG, signal.SIGINT, 0, 0, 0)
+        _parent.set(None if self.is_simulated else parent)
         for inherited in self._processes:
             inherited.close()
         try:

@@ -12,7 +12,7 @@ from k8slite.lab.experiments.experiment import Experiment
 from k8slite.lab.journal import Note
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.scenario.files import read_scenario
-from k8slite.lab.search import run
+from k8slite.lab.search import loop
 from k8slite.lab.search.directory import read_part, save_part
 from k8slite.lab.search.results import Part
 from k8slite.lab.search.shrinker import Failure
@@ -56,8 +56,8 @@ def modelled(monkeypatch):
         made = trial(planned.schedule, fails[0](planned), planned.number)
         return attrs.evolve(made, seed=planned.seed, pods=())
 
-    monkeypatch.setattr(run, "Workers", lambda _, least, *rest: VirtualWorkers(run_one, least))
-    monkeypatch.setattr(run.Search, "_write_run", lambda search: None)
+    monkeypatch.setattr(loop, "Workers", lambda _, least, *rest: VirtualWorkers(run_one, least))
+    monkeypatch.setattr(loop.Search, "_write_run", lambda search: None)
     return fails
 
 
@@ -220,7 +220,7 @@ def test_the_state_is_read_as_it_was_saved_and_damage_is_named(chaos, tmp_path):
     for damaged, words in [
         (text[:200], "is damaged"),
         (text.replace('"number":1', '"number":"x"'), "is damaged"),
-        (text.replace('"version":1', '"version":2'), "use a newer k8slite"),
+        (text.replace('"version":2', '"version":3'), "use a newer k8slite"),
     ]:
         (tmp_path / "search.json").write_text(damaged)
         code, printed = chaos("report .")

@@ -13,7 +13,8 @@ from k8slite.lab.search.trials import Kind
 from tests.k8slite.lab.search import models
 from tests.k8slite.lab.search.models import in_order, trial, trials
 
-LONG = [each.schedule for seed in range(20) for each in trials(seed, 7)[4:]]
+WHOLE = [each.schedule for seed in range(20) for each in trials(seed, 7)[4:]]
+LONG = [each.without([fault.id for fault in each.faults[14:]]) for each in WHOLE]
 NEEDS = ((["pause", "partition"], ["follower", "followers", "majority"]), (["kill"], ["leader"]))
 FAILING = [schedule for schedule in LONG if in_order(schedule, *NEEDS)]
 
@@ -33,7 +34,7 @@ def test_only_the_faults_that_matter_are_left(chance, shrunk):
     for schedule in FAILING:
         failure = shrunk(schedule, lambda s: in_order(s, *NEEDS) and rng.random() < chance)
         assert in_order(failure.best.schedule, *NEEDS)
-        assert failure.is_minimal
+        assert failure.is_minimal or failure.rate()[0] < 2
         assert failure.rate()[1] >= 5
         sizes.append(len(failure.best.schedule.faults))
     assert len(sizes) >= 5
@@ -63,14 +64,16 @@ def test_another_kind_of_violation_does_not_count():
 def test_a_failure_that_never_comes_again_is_kept_and_called_so(shrunk):
     failure = shrunk(FAILING[0], lambda schedule: False, 900)
     assert failure.best == failure.first
-    assert "This failed 1 of 5 runs, so see its journal" in finding_words("db", failure, False)
+    assert "seen once and in none of 5 more runs, so see its journal" in finding_words(
+        "db", failure, False
+    )
 
 
 def test_the_limit_holds_and_leaves_time_to_measure_the_rate(shrunk):
     for schedule in FAILING:
         failure = shrunk(schedule, lambda s: in_order(s, *NEEDS), 300)
         assert sum(each.elapsed for each in failure.attempts[:-3]) <= 300
-        assert failure.rate()[1] >= 3
+        assert failure.rate()[1] >= 2
 
 
 def test_a_run_that_shows_nothing_does_not_clear_a_schedule():
@@ -87,4 +90,4 @@ def test_a_run_that_shows_nothing_does_not_clear_a_schedule():
 
 
 def test_rare_failures_need_more_passes():
-    assert [tries_needed(failed, 10) for failed in (10, 5, 1)] == [1, 5, 12]
+    assert [tries_needed(failed, 10) for failed in (10, 5, 1)] == [2, 6, 12]

@@ -1,0 +1,216 @@
+"""Decides what the next trial is for, and shares the time among the sorts of schedules. Pure."""
+
+from __future__ import annotations
+
+import enum
+import random
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from functools import cached_property, partial
+from typing import Final, NamedTuple
+
+import attrs
+
+from k8slite.lab.search import point_schedules, task_schedules
+from k8slite.lab.search.findings import is_known
+from k8slite.lab.search.generator import LENGTHS, Experience, Group, Space, generate
+from k8slite.lab.search.planned import CONTROL_GROUPS, Occasion, PlannedFault, Stage
+from k8slite.lab.search.point_map import PointMap
+from k8slite.lab.search.point_schedules import ROUND, Attempt
+from k8slite.lab.search.schedule import Schedule
+from k8slite.lab.search.shrinker import Failure
+from k8slite.lab.search.trials import Trial
+
+TRIES_MAX: Final = 2
+"""How often a survey, or a task alone, is tried if it comes to nothing."""
+SETUP_SECONDS: Final = 15.0
+"""What a trial that is still running is taken to need besides its schedule."""
+LONG_SURVEY_RANK: Final = 2
+"""Rare points are looked for when no attempt of a lower rank is left."""
+
+
+class Sort(enum.Enum):
+    """The sorts of schedules."""
+
+    TIMES = enum.auto()
+    POINTS = enum.auto()
+    FIRST_START = enum.auto()
+    TASKS = enum.auto()
+
+    @classmethod
+    def of(cls, schedule: Schedule) -> Sort:
+        faults = schedule.faults
+        if any(each.point and each.stage is Stage.FIRST_START for each in faults):
+            return cls.FIRST_START
+        if any(each.moment for each in faults):
+            return cls.POINTS
+        return cls.TASKS if any(each.task for each in faults) else cls.TIMES
+
+
+SHARES: Final = {Sort.TIMES: 1.5, Sort.POINTS: 3.0, Sort.FIRST_START: 1.0, Sort.TASKS: 1.5}
+"""The proportions in which the sorts get time, while they have something new to try."""
+ROUTINE_FACTOR: Final = 0.25
+"""By this, a share shrinks once all was tried, or if a scenario has no tasks of its own."""
+
+
+class _Offer(NamedTuple):
+    sort: Sort
+    is_routine: bool
+    make: Callable[[random.Random], Schedule]
+
+
+@attrs.define(slots=False)
+class Planner:
+    """The view of a search at the moment when a worker is free."""
+
+    space: Space
+    experience: Experience
+    done: Sequence[Trial]
+    pending: Sequence[Schedule]
+    failures: Sequence[Failure] = ()
+    shard: tuple[int, int] = (1, 1)
+    repeated: Sequence[PlannedFault] = ()
+    """The faults that have brought about one of the failures once more."""
+
+    def next(self, rng: random.Random) -> Schedule | None:
+        """The schedule of the next trial; None if nothing can be tried now."""
+        if suspect := next(self._unsettled_suspects(), None):
+            return attrs.evolve(suspect.schedule, short_wait=0.0)
+        schedule = self.first_look(rng) or self._by_shares(rng)
+        if schedule and any(each.first.kinds[0].is_about_recovery for each in self.failures):
+            # Neighbouring points tend to fail alike, and each would take the whole timeout.
+            return attrs.evolve(schedule, short_wait=self.experience.short_wait)
+        return schedule
+
+    def first_look(self, rng: random.Random) -> Schedule | None:
+        """A trial that comes before all faults: a task of the user alone, or a survey."""
+        settle = self.experience.settle_seconds
+        for group in self._groups:
+            for task in filter(partial(self._is_new, group), group.tasks):
+                if group.point_kinds:
+                    return point_schedules.task_survey(group, task, settle)
+                return task_schedules.alone(group, task, settle, rng)
+        for group in self._groups:
+            is_surveyed = self._points.surveyed[group.name, Occasion(Stage.LOAD)]
+            survey = point_schedules.survey(group, settle)
+            if group.point_kinds and not is_surveyed and self._may_try(survey):
+                return survey
+        return None
+
+    def _by_shares(self, rng: random.Random) -> Schedule | None:
+        used = defaultdict[Sort, float](float)
+        for trial in (each for each in self.done if each.schedule.faults and not each.traced):
+            used[Sort.of(trial.schedule)] += trial.seconds
+        for schedule in self.pending:
+            used[Sort.of(schedule)] += SETUP_SECONDS + schedule.seconds
+
+        def turn(offer: _Offer) -> float:
+            share = SHARES[offer.sort] * (ROUTINE_FACTOR if offer.is_routine else 1.0)
+            return (used[offer.sort] + SETUP_SECONDS) / share
+
+        offers = list(self._offers())
+        random.Random(len(self.done)).shuffle(offers)  # so that applications take turns
+        offers.sort(key=turn)
+        has_times = any(Sort.of(each) is Sort.TIMES for each in self.pending)
+        if self.pending and not has_times and self.experience.trials < len(LENGTHS):
+            # The first of these find the plainest bugs, so they always have a worker.
+            offers.sort(key=lambda offer: offer.sort is not Sort.TIMES)
+        schedules = (offer.make(rng) for offer in offers)
+        return next((each for each in schedules if each.faults), None)
+
+    def _offers(self) -> Iterator[_Offer]:
+        space = attrs.evolve(self.space, groups=tuple(self._groups))
+        others = [each for each in self.pending if each.faults and Sort.of(each) is Sort.TIMES]
+        yield _Offer(Sort.TIMES, False, lambda rng: generate(space, self.experience, rng, others))
+        for group in self._groups:
+            yield from self._offers_at_points(group)
+            if group.tasks or group.routines:
+                is_routine = not group.tasks and group.name not in CONTROL_GROUPS
+                yield _Offer(Sort.TASKS, is_routine, partial(self._with_tasks, group))
+
+    def _offers_at_points(self, group: Group) -> Iterator[_Offer]:
+        settle, by_sort = self.experience.settle_seconds, defaultdict[Sort, list[Attempt]](list)
+        for each in point_schedules.attempts(group, self._points, self.pending, self.shard):
+            is_first = each.place.occasion.stage is Stage.FIRST_START
+            by_sort[Sort.FIRST_START if is_first else Sort.POINTS].append(each)
+        lowest = {sort: min(each.rank for each in some) for sort, some in by_sort.items()}
+        is_surveyed_once = self._points.surveyed[group.name, Occasion(Stage.LOAD)] == 1
+        if is_surveyed_once and lowest.get(Sort.POINTS, ROUND) >= LONG_SURVEY_RANK:
+            survey = point_schedules.long_survey(group, settle)
+            if self._may_try(survey):
+                by_sort.pop(Sort.POINTS, None)
+                yield _Offer(Sort.POINTS, not lowest, lambda rng: survey)
+        for sort, some in by_sort.items():
+            has_failed = any(Sort.of(each.best.schedule) is sort for each in self.failures)
+            is_routine = lowest[sort] >= ROUND or (sort is Sort.FIRST_START and has_failed)
+            make = partial(point_schedules.aimed_schedule, group, self._points, some, settle)
+            yield _Offer(sort, is_routine, make)
+
+    def _with_tasks(self, group: Group, rng: random.Random) -> Schedule:
+        seconds = task_schedules.durations(group, self.done)
+        seconds = {
+            task: seconds[task] for task in (*group.tasks, *group.routines) if task in seconds
+        }
+        earlier = [each for each in self._schedules if Sort.of(each) is Sort.TASKS]
+        new = [task for task in group.routines if self._is_new(group, task)]
+        is_turn_of_own = group.tasks and len(earlier) % 3 != 2
+        if new and not (is_turn_of_own and seconds):
+            return task_schedules.alone(group, new[0], self.experience.settle_seconds, rng)
+        if not seconds:
+            return Schedule(0.0)
+        return task_schedules.with_faults(group, seconds, earlier, self.experience, rng)
+
+    # What is known
+
+    @cached_property
+    def _schedules(self) -> list[Schedule]:
+        return [*(each.schedule for each in self.done), *self.pending]
+
+    @cached_property
+    def _causes(self) -> list[PlannedFault]:
+        return [fault for each in self.failures for fault in each.proven().best.schedule.faults]
+
+    @cached_property
+    def _points(self) -> PointMap:
+        return PointMap.of(self.done, [*self._causes, *self.repeated])
+
+    @cached_property
+    def _groups(self) -> list[Group]:
+        """The groups with their sizes, and without what is known to break them at any time."""
+        groups = []
+        for group in self.space.groups:
+            last = (f for each in self.failures for f in each.proven().best.schedule.faults[-1:])
+            fatal = {f.task or f.kind for f in last if f.group == group.name and not f.moment}
+            futile = {kind for kind, name in self.experience.futile() if name == group.name}
+            size = self.experience.sizes.get(group.name, group.size)
+            groups.append(attrs.evolve(group.without(fatal | futile), size=size))
+        return groups
+
+    def _is_new(self, group: Group, task: str) -> bool:
+        """Whether a task has yet to run alone."""
+
+        def has_it(schedule: Schedule) -> bool:
+            faults = (each.provocation or each for each in schedule.faults)
+            return any((each.group, each.task) == (group.name, task) for each in faults)
+
+        if task in task_schedules.durations(group, self.done) or any(map(has_it, self.pending)):
+            return False
+        return sum(map(has_it, self._schedules)) < TRIES_MAX
+
+    def _may_try(self, survey: Schedule) -> bool:
+        def is_like(schedule: Schedule) -> bool:
+            first = survey.faults[0]
+            return any(
+                (e.group, e.moment) == (first.group, first.moment) for e in schedule.faults[:1]
+            )
+
+        return (
+            not any(map(is_like, self.pending)) and sum(map(is_like, self._schedules)) < TRIES_MAX
+        )
+
+    def _unsettled_suspects(self) -> Iterator[Trial]:
+        """The trials that did not recover within a short wait, in a way that is no finding yet."""
+        for trial in self.done:
+            is_open = trial.is_suspect and not is_known(trial, self.failures)
+            if is_open and self._schedules.count(trial.schedule) == 1:
+                yield trial
