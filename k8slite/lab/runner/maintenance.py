@@ -142,7 +142,7 @@ class Maintainer:
             self._check(result)
 
     async def _k8slite(self, *words: str) -> CommandResult:
-        return await self._world.run_command(tuple(module_command("k8slite", *words)), ".")
+        return await self._world.run_command(tuple(module_command("k8slite.cli.main", *words)), ".")
 
     def _log(self, result: CommandResult) -> list[str]:
         lines = result.output.strip().splitlines()[-OUTPUT_LINES_MAX:]

@@ -1,0 +1,154 @@
+"""A whole search on a model application that has points and a task of maintenance."""
+
+import json
+import math
+import shutil
+from pathlib import Path
+
+import attrs
+import pytest
+
+from k8slite.grammar.fields import Invalid
+from k8slite.lab.base.path_patterns import masked, matches
+from k8slite.lab.faults.points import Point, SeenPoint
+from k8slite.lab.journal.verdict import Result
+from k8slite.lab.scenario.files import read_scenario
+from k8slite.lab.search import directory, loop
+from k8slite.lab.search.planned import Stage
+from k8slite.lab.search.run import Progress, plan_search
+from k8slite.lab.search.run_summary import Survey
+from k8slite.lab.search.terminal import summary
+from tests.k8slite.lab.search.models import VirtualWorkers, trial
+
+HEADER = "apiVersion: k8slite.io/v1\nkind: Scenario\n"
+BASE = f"""{HEADER}spec:
+  parameters: {{password: none}}
+  plugins: [plugin.py]
+  cluster: {{runtime: process}}
+  setup: [{{run: install the database}}]
+  apps: [{{name: db, pods: default/app=db, maintenance: [{{name: compact, exec: compact}}]}}]
+  expect: [{{writeGap: 1ms}}, {{command: {{run: PASSWORD=$(params.password) login}}}}]
+"""
+PLUGIN = """
+from k8slite.experiments import ScriptedFault
+
+class Flood(ScriptedFault):
+    kind = "flood"
+
+    async def act(self, context):
+        yield
+"""
+SERVING = {Point("write", "/d/log.#", following="sync"): 300, Point("sync", "/d/log.#"): 300}
+POINTS = {
+    Stage.FIRST_START: {Point("create", "/d/id"): 1},
+    Stage.LOAD: {Point("create", "/d/log.#"): 2, Point("create", "/d/log.fe"): 1},
+    Stage.RECOVERY: {Point("truncate", "/d/log.#"): 1},
+    Stage.TASK: {Point("delete", "/d/db"): 1, Point("rename", "/d/db.new", "/d/db"): 1},
+}
+
+
+def played(planned, breaks):
+    faults, surveys, tasks = planned.schedule.faults, [], []
+    for each in faults:
+        if each.kind == "trace":
+            points = (SeenPoint(*pair) for pair in (SERVING | POINTS.get(each.stage, {})).items())
+            surveys.append(Survey("db", each.moment.occasion, each.hold + 1, tuple(points)))
+        if task := (each.provocation or each).task:
+            tasks.append(("db", task, 1.0))
+    done = trial(planned.schedule, any(map(breaks, faults)), planned.number)
+    return attrs.evolve(done, pods=(("db", 1),), traced=tuple(surveys), tasks=tuple(tasks))
+
+
+@pytest.fixture
+def search(tmp_path, monkeypatch):
+    (tmp_path / "repository").mkdir()
+    monkeypatch.chdir(tmp_path / "repository")
+    Path("plugin.py").write_text(PLUGIN)
+    Path("base.yaml").write_text(BASE)
+    Path("app.yaml").write_text(
+        HEADER + "spec: {extends: base.yaml, parameters: {password: hunter-22}}"
+    )
+    monkeypatch.setattr(loop.Search, "_write_run", lambda search: None)
+
+    def run(breaks=lambda fault: False, trials=20, change=lambda done: done, **options):
+        workers = VirtualWorkers(lambda planned: change(played(planned, breaks)))
+        monkeypatch.setattr(loop, "Workers", lambda *_: workers)
+        options = {"faults": ["kill", "io-error", "evict"], "jobs": 2, **options}
+        planned = plan_search("app.yaml", seed=1, report="out", **options)
+        return planned.run(math.inf, math.inf, trials, Progress())
+
+    return run
+
+
+def kills_at(*calls):
+    return lambda fault: fault.kind == "kill" and fault.point and fault.point.call in calls
+
+
+def test_all_points_are_tried_and_each_trial_is_a_scenario(search):
+    result = search()
+    assert "crashed db at 7 of its 7 points." in summary(result)
+    assert set(result.covered()) == {"kill", "io-error", "evict", "compact"}
+    for each in result.trials:
+        assert read_scenario(f"out/trials/{each.number}.yaml").steps == each.schedule.steps()
+    assert directory.read_part(Path("out")) == result.parts[0]
+
+
+def test_the_points_that_are_left_are_named(search):
+    assert "  create /d/id (first start)" in summary(search(trials=2))
+
+
+def test_keep_going_reports_each_failure_once_with_its_own_file(search):
+    result = search(kills_at("delete", "rename", "truncate"), keep_going=True)
+    occasions = sorted(each.failure.best.schedule.faults[0].stage for each in result.findings)
+    assert occasions == [Stage.RECOVERY, Stage.TASK]
+    assert sorted(map(str, Path("out").glob("*.yaml"))) == sorted(e.file for e in result.findings)
+    assert "it truncates log.* while it recovers from a kill. This failed 5 of 5" in summary(result)
+
+
+def test_the_file_of_a_failure_runs_beside_its_scenario_in_another_clone(search, tmp_path):
+    result = search(lambda fault: fault.kind == "flood", faults=["flood"])
+    assert result.headline.startswith("db loses writes if flood is injected.")
+    assert result.command == "k8slite chaos run out/failure.yaml"
+    assert json.dumps(result.to_json())
+    assert not any(b"hunter-22" in each.read_bytes() for each in Path("out").glob("**/*.*"))
+    clone = shutil.copytree(".", tmp_path / "clone")
+    for file in (clone / "out/failure.yaml", shutil.copy("out/failure.yaml", clone)):
+        scenario = read_scenario(file)
+        assert Path(scenario.directory).resolve() == clone.resolve()
+        assert scenario.expect == read_scenario("app.yaml").expect[1:]
+
+
+def test_a_task_that_fails_without_a_fault_is_reported_first(search):
+    def fail_tasks(done):
+        failed = attrs.evolve(done, result=Result.INCONCLUSIVE, task_error="compact: not found")
+        return failed if done.tasks else done
+
+    result = search(change=fail_tasks, jobs=1)
+    assert (result.exit_code, len(result.trials)) == (3, 1)
+    assert result.headline.endswith("fails without any fault: compact: not found")
+
+
+def test_two_searches_do_not_share_a_directory(search):
+    Path("out").mkdir()
+    with directory.locked(Path("out")), pytest.raises(Invalid, match="another search"):
+        search()
+
+
+def test_the_journals_of_trials_stay_within_their_limit(tmp_path, monkeypatch):
+    monkeypatch.setattr(directory, "JOURNALS_BYTES_MAX", 25)
+    for number in range(5):
+        directory.keep_journal(tmp_path, number, b"0123456789")
+    assert len(list(tmp_path.glob("trials/*.jsonl"))) == 2
+
+
+@pytest.mark.parametrize(
+    ("path", "alike", "other"),
+    [
+        ("/d/log.1f", "/d/log.ab", "/d/log.new"),
+        ("/d/db-0/00a1-0007.wal", "/d/db-2/00ff-0100.wal", "/d/db-0/00a1-0007.wal.tmp"),
+        ("/d/segment_7", "/d/segment_120", "/d/index_7"),
+        ("/d/a [1]\n#", "/d/a [2]\n#", "/d/a 1"),
+    ],
+)
+def test_a_masked_path_matches_its_like_and_no_other(path, alike, other):
+    assert [matches(masked(path), each) for each in (path, alike, other)] == [True, True, False]

@@ -1,0 +1,78 @@
+"""Faults at points and maintenance on real pods, with a small service and its planted mistakes."""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from k8slite.experiments import run_scenario, search_scenario
+from k8slite.lab.journal.verdict import Result
+from tests.k8slite.lab.search.test_real import home  # noqa: F401
+
+pytestmark = [
+    pytest.mark.machine,
+    pytest.mark.slow,
+    pytest.mark.root,
+    pytest.mark.tool("runc"),
+    pytest.mark.usefixtures("home"),
+]
+
+SERVICE = str(Path(__file__).with_name("log_service.yaml"))
+SERVED = {"wait": {"until": {"serving": "db"}}}
+
+
+def run(bug, *steps, **more):
+    return run_scenario({"extends": SERVICE, "parameters": {"bug": bug}, "steps": steps, **more})
+
+
+def test_the_search_finds_the_point_and_its_file_passes_after_the_fix(tmp_path):
+    flags = {"faults": ["kill"], "seed": 1, "jobs": 2, "shrink_seconds": 0, "report": tmp_path}
+    found = search_scenario(SERVICE, parameters={"bug": "deletes-first"}, **flags)
+    assert found.headline.startswith("db loses writes"), found
+    faults = found.to_json()["failure"]["faults"]
+    assert any("before rename /data/log.new" in e or "after delete" in e for e in faults)
+    fixed = run_scenario(found.file, parameters={"bug": "none"})
+    assert {check.name: check.result for check in fixed.verdict.checks}["set"] is Result.PASS
+    if not fixed:  # the fix has removed a point
+        assert "similar points that were seen" in fixed.verdict.reason
+
+
+@pytest.mark.long
+def test_a_crash_at_the_first_start_fails_with_the_programs_own_error():
+    kill = {"target": "app:db", "at": {"before": "write", "path": "id", "start": "first"}}
+    outcome = run("writes-its-id-in-place", {"kill": kill}, recoveryTimeout="15s")
+    assert outcome.verdict.result is Result.FAIL, outcome
+    assert "ValueError: invalid literal" in outcome.verdict.reason
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not os.path.exists("/dev/fuse"), reason="needs disks")
+def test_a_failed_sync_loses_its_data_although_the_next_one_succeeds():
+    at = {"before": "sync", "path": "log"}
+    step = {"io-error": {"target": "app:db", "at": at, "for": "2s", "then": "power-loss"}}
+    parameters = {"bug": "repeats-syncs", "every": 10**6}
+    outcome = run_scenario({"extends": SERVICE, "parameters": parameters, "steps": [step]})
+    assert "db lost" in outcome.verdict.reason
+
+
+@pytest.mark.long
+def test_a_sound_service_survives_failed_calls_and_what_kubernetes_does():
+    def io_chaos(**spec):
+        selection = {"mode": "all", "selector": {"labelSelectors": {"app": "db"}}}
+        spec |= {**selection, "volumePath": "/data", "path": "/data/**/*", "duration": "2s"}
+        return {"apiVersion": "chaos-mesh.org/v1alpha1", "kind": "IOChaos", "spec": spec}
+
+    short = {"target": "app:db", "at": "before=write", "error": "short-write", "name": "short"}
+    outcome = run(
+        "none",
+        {"kill": {"target": "app:db", "at": {"before": "rename", "start": "first"}}},
+        io_chaos(action="latency", delay="20ms"),
+        io_chaos(action="fault", errno=5, methods=["WRITE"]),
+        {"wait": "2s"},
+        SERVED,
+        {"io-error": short},
+        {"wait": {"until": {"ended": "short"}}},
+        *({"maintenance": task} for task in ("reschedule", "evict", "rolling-restart")),
+    )
+    assert outcome
+    assert len(outcome.journal.faults) == 7
