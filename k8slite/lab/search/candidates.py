@@ -13,6 +13,7 @@ from typing import Final
 
 import attrs
 
+from k8slite.lab.faults.points import Point
 from k8slite.lab.search.planned import SHAPES, TRACE, PlannedFault, Stage
 from k8slite.lab.search.schedule import Schedule
 from k8slite.lab.search.trials import Trial
@@ -151,13 +152,16 @@ def by_role(schedule: Schedule) -> Schedule:
     return schedule.replacing(*(attrs.evolve(each, members=()) for each in schedule.faults))
 
 
-def refinements(run: Trial, elects: Callable[[str], bool], may_kill: bool) -> Iterator[Schedule]:
+def refinements(
+    run: Trial, elects: Callable[[str], bool], may_kill: bool, renames: Sequence[Point]
+) -> Iterator[Schedule]:
     """The schedule with one fault in a simpler form, and last with shorter times."""
     schedule, sizes = run.schedule, dict(run.pods)
     for index, fault in enumerate(schedule.faults):
         if fault.point and not fault.then and fault.stage is Stage.LOAD:
             at_any_time = schedule.replacing(attrs.evolve(fault, moment=None))
             yield attrs.evolve(at_any_time, lead=schedule.lead if index else schedule.lead + 1)
+        yield from map(schedule.replacing, _before_replacement(fault, renames))
         if may_kill and fault.point and fault.kind == "power-loss":
             yield schedule.replacing(attrs.evolve(fault, kind="kill"))
         if may_kill and fault.then == "power-loss":
@@ -169,6 +173,17 @@ def refinements(run: Trial, elects: Callable[[str], bool], may_kill: bool) -> It
             yield schedule.replacing(*(attrs.evolve(e, role=role, members=()) for e in alike))
     if schedule.faults and schedule.seconds - _halved(schedule).seconds >= SAVED_SECONDS_MIN:
         yield _halved(schedule)
+
+
+def _before_replacement(fault: PlannedFault, renames: Sequence[Point]) -> Iterator[PlannedFault]:
+    """For a crash after a file has gone: the crash before the rename that brings it back.
+
+    A fix usually drops the first of these calls, and its test must still reach its point.
+    """
+    moment, point = fault.moment, fault.point
+    if moment and point and moment.is_after and point.call in ("delete", "rename"):
+        for rename in (each for each in renames if each.to == point.path):
+            yield attrs.evolve(fault, moment=attrs.evolve(moment, point=rename, is_after=False))
 
 
 def _can_narrow(fault: PlannedFault) -> bool:

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 import attrs
 
+from k8slite.lab.faults.points import Point
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.search import candidates
 from k8slite.lab.search.schedule import Schedule
@@ -157,6 +158,8 @@ class Shrinker:
     """Whether a kill may be tried in place of a power loss."""
     at_points: Sequence[Schedule] = ()
     """Single crashes at the points of the load, to try in place of a crash at a random time."""
+    renames: Sequence[Point] = ()
+    """The known points at which a file is renamed."""
 
     def next(self, failure: Failure, pending: Sequence[Schedule], width: int) -> Schedule | None:
         """What to run beside the `pending` schedules, if `width` run at once. None: nothing."""
@@ -246,7 +249,7 @@ class Shrinker:
     def _refinements(self, failure: Failure) -> Iterator[tuple[Schedule, int]]:
         """Each schedule that would be preferred to the best, with how often it must fail."""
         best = failure.best
-        for each in candidates.refinements(best, self.elects, self.may_kill):
+        for each in candidates.refinements(best, self.elects, self.may_kill, self.renames):
             yield each, min(REFINING_FAILURES, self.confirmations)
         failed, runs = failure.rate()
         if failed < runs:  # the failure may need a certain pod instead of a role, or the reverse
@@ -285,6 +288,9 @@ class Shrinker:
                 rounds = math.ceil(self.confirmations / width)
             left -= min(rounds * usual, CONFIRMING_SHARE * self.seconds)
         saved = best.schedule.seconds - schedule.seconds
+        if purpose is Purpose.GUESS:  # it also saves the waits for the faults that it lacks
+            share = 1 - len(schedule.faults) / len(best.schedule.faults)
+            saved = max(saved, share * best.phases.steps)
         return left > max(usual - saved, 0.0) / 2
 
 

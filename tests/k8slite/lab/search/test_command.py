@@ -3,6 +3,8 @@
 import json
 import re
 import shutil
+import tarfile
+from pathlib import Path
 
 import attrs
 import pytest
@@ -133,6 +135,17 @@ def test_an_interrupted_search_continues_with_the_same_trials(chaos, modelled):
     modelled[0] = lambda planned: bool(numbers.append(planned.number))
     continued = chaos("search ours.yaml --simulate --trials 6 --report out", "-o json")[1]
     assert (numbers, continued["trials"]) == ([4, 5, 6], whole["trials"])
+
+
+def test_a_search_that_release_1_0_has_interrupted_continues(chaos, modelled, tmp_path):
+    with tarfile.open(Path(__file__).with_name("interrupted-by-e677506a.tar.xz")) as archive:
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)
+        archive.extractall(tmp_path)
+    before = read_part(tmp_path / "old").trials
+    code, found = chaos("search ours.yaml --simulate --trials 3 --report old", "-o json")
+    assert (code, [each["number"] for each in found["trials"]]) == (0, [1, 2, 3])
+    assert len(before) > 1
+    assert read_part(tmp_path / "old").trials[: len(before)] == before
 
 
 def test_trials_that_ran_at_once_are_continued_without_a_gap(chaos, modelled):
