@@ -8,13 +8,13 @@ A refinement has the same faults in a simpler form.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Final
 
 import attrs
 
-from k8slite.lab.faults.points import Point
 from k8slite.lab.search.planned import SHAPES, TRACE, PlannedFault, Stage
+from k8slite.lab.search.point_map import Place
 from k8slite.lab.search.schedule import Schedule
 from k8slite.lab.search.trials import Trial
 from k8slite.lab.worlds.simulation.shrinking import removals
@@ -153,7 +153,7 @@ def by_role(schedule: Schedule) -> Schedule:
 
 
 def refinements(
-    run: Trial, elects: Callable[[str], bool], may_kill: bool, renames: Sequence[Point]
+    run: Trial, elects: Callable[[str], bool], may_kill: bool, places: Mapping[Place, float]
 ) -> Iterator[Schedule]:
     """The schedule with one fault in a simpler form, and last with shorter times."""
     schedule, sizes = run.schedule, dict(run.pods)
@@ -161,7 +161,8 @@ def refinements(
         if fault.point and not fault.then and fault.stage is Stage.LOAD:
             at_any_time = schedule.replacing(attrs.evolve(fault, moment=None))
             yield attrs.evolve(at_any_time, lead=schedule.lead if index else schedule.lead + 1)
-        yield from map(schedule.replacing, _before_replacement(fault, renames))
+        yield from map(schedule.replacing, _under_load(fault, places))
+        yield from map(schedule.replacing, _before_replacement(fault, places))
         if may_kill and fault.point and fault.kind == "power-loss":
             yield schedule.replacing(attrs.evolve(fault, kind="kill"))
         if may_kill and fault.then == "power-loss":
@@ -175,14 +176,26 @@ def refinements(
         yield _halved(schedule)
 
 
-def _before_replacement(fault: PlannedFault, renames: Sequence[Point]) -> Iterator[PlannedFault]:
+def _under_load(fault: PlannedFault, places: Mapping[Place, float]) -> Iterator[PlannedFault]:
+    """The fault without its occasion, if the load alone leads to its point too."""
+    moment, point = fault.moment, fault.point
+    if moment is None or point is None or fault.stage is Stage.LOAD:
+        return
+    for (_, known, occasion), seconds in places.items():
+        if occasion.stage is Stage.LOAD and point in (known, attrs.evolve(known, following="")):
+            wait = round(moment.wait + 2 * seconds)
+            yield attrs.evolve(fault, moment=attrs.evolve(moment, occasion=occasion, wait=wait))
+            return
+
+
+def _before_replacement(fault: PlannedFault, places: Collection[Place]) -> Iterator[PlannedFault]:
     """For a crash after a file has gone: the crash before the rename that brings it back.
 
     A fix usually drops the first of these calls, and its test must still reach its point.
     """
     moment, point = fault.moment, fault.point
     if moment and point and moment.is_after and point.call in ("delete", "rename"):
-        for rename in (each for each in renames if each.to == point.path):
+        for rename in sorted({each.point for each in places if each.point.to == point.path}):
             yield attrs.evolve(fault, moment=attrs.evolve(moment, point=rename, is_after=False))
 
 

@@ -300,7 +300,7 @@ class Search:
             short_wait=0.0 if self.part.is_simulated else self._experience.short_wait,
             may_kill=all("kill" in group.kinds for group in groups.values()),
             at_points=[each for some in crashes for each in some],
-            renames=sorted({place.point for place in points.places if place.point.to}),
+            places=points.places,
         )
 
     # Running

@@ -115,7 +115,7 @@ def attempts(
                 if treatment.kind not in group.point_kinds or point.call not in ranks:
                     continue
                 key = place, treatment
-                rank = ranks[point.call] + min(position, 1) + points.missed[place]
+                rank = ranks[point.call] + 2 * min(position, 1) + points.missed[place]
                 rank += ROUND * (points.passed[key] + running[key]) + points.unclear[key] ** 2
                 if zlib.crc32(f"{point} {treatment}".encode()) % shard[1] != shard[0] - 1:
                     rank += ROUND  # another shard tries it first

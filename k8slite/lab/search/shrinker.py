@@ -9,14 +9,14 @@ from __future__ import annotations
 import enum
 import math
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 import attrs
 
-from k8slite.lab.faults.points import Point
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.search import candidates
+from k8slite.lab.search.point_map import Place
 from k8slite.lab.search.schedule import Schedule
 from k8slite.lab.search.trials import Trial
 
@@ -85,7 +85,7 @@ class Failure:
     def tally(self, runs: Iterable[Trial], pending: int = 0) -> Tally:
         runs = list(runs)
         failed = sum(map(self.repeats, runs))
-        clear = [e for e in runs if self.repeats(e) or e.result in (Result.PASS, Result.FAIL)]
+        clear = [each for each in runs if self.repeats(each) or each.has_answer]
         return Tally(failed, len(clear) - failed, len(runs) - len(clear), pending)
 
     @property
@@ -158,8 +158,8 @@ class Shrinker:
     """Whether a kill may be tried in place of a power loss."""
     at_points: Sequence[Schedule] = ()
     """Single crashes at the points of the load, to try in place of a crash at a random time."""
-    renames: Sequence[Point] = ()
-    """The known points at which a file is renamed."""
+    places: Mapping[Place, float] = attrs.Factory(dict)
+    """The known places, as in `PointMap`."""
 
     def next(self, failure: Failure, pending: Sequence[Schedule], width: int) -> Schedule | None:
         """What to run beside the `pending` schedules, if `width` run at once. None: nothing."""
@@ -249,7 +249,7 @@ class Shrinker:
     def _refinements(self, failure: Failure) -> Iterator[tuple[Schedule, int]]:
         """Each schedule that would be preferred to the best, with how often it must fail."""
         best = failure.best
-        for each in candidates.refinements(best, self.elects, self.may_kill, self.renames):
+        for each in candidates.refinements(best, self.elects, self.may_kill, self.places):
             yield each, min(REFINING_FAILURES, self.confirmations)
         failed, runs = failure.rate()
         if failed < runs:  # the failure may need a certain pod instead of a role, or the reverse

@@ -116,11 +116,18 @@ class Trial:
     """For a failure: the calls up to the last point that was hit. Times count from that."""
     logged: tuple[str, ...] = ()
     """What the pod of these calls has logged from then on."""
+    has_missed_points: bool = False
+    """Whether it is inconclusive only because none of its points was reached."""
 
     @classmethod
     def planned(cls, number: int, seed: int, schedule: Schedule) -> Trial:
         """A trial that has not run yet. It is an error if nothing more becomes known of it."""
         return cls(number=number, seed=seed, schedule=schedule, result=Result.ERROR)
+
+    @property
+    def has_answer(self) -> bool:
+        """Whether it tells if its schedule brings a failure about."""
+        return self.result in (Result.PASS, Result.FAIL) or self.has_missed_points
 
     @property
     def is_suspect(self) -> bool:
@@ -163,6 +170,7 @@ def trial_of(
         error=_error_of(journal) if failed and failed[0].timed else "",
         calls=calls,
         logged=logged,
+        has_missed_points=_has_missed_points(planned.schedule, verdict, result),
     )
 
 
@@ -174,6 +182,12 @@ def _new_states(journal: Journal, starts: list[float], known: Container[int]) ->
         if digest not in known and t >= starts[0] and len(new) < STATES_MAX:
             new.setdefault(digest, bisect_right(starts, t) - 1)
     return new
+
+
+def _has_missed_points(schedule: Schedule, verdict: Verdict, result: Result) -> bool:
+    doubts = [(e.name, e.cause) for e in verdict.checks if e.result is Result.INCONCLUSIVE]
+    is_only_doubt = result is Result.INCONCLUSIVE and doubts == [("faults", Cause.UNTESTED)]
+    return is_only_doubt and all(each.point for each in schedule.faults)
 
 
 def _is_unfit(journal: Journal, verdict: Verdict) -> bool:
@@ -201,7 +215,8 @@ def _result(verdict: Verdict, failed: list[Check], any_took_effect: bool) -> tup
         return Result.FAIL, f"{failed[0].name}: {failed[0].text}"
     # Faults that are drawn at random also meet pods that are down already. Only those that took
     # effect count as covered, so the others need not spoil the trial.
-    rest = [each for each in verdict.checks if each.name != "faults" or not any_took_effect]
+    excused = ("faults", Cause.UNTESTED) if any_took_effect else None
+    rest = [each for each in verdict.checks if (each.name, each.cause) != excused]
     verdict = attrs.evolve(verdict, checks=rest)
     result = Result.INCONCLUSIVE if verdict.result is Result.FAIL else verdict.result
     return result, "" if result is Result.PASS else verdict.reason
