@@ -111,8 +111,13 @@ class ProcessTable:
 
 
 def _read(pid: int, name: str) -> bytes:
+    """A small file of a process. Each fault reads hundreds, so this avoids file objects."""
     try:
-        return Path(f"/proc/{pid}/{name}").read_bytes()
+        handle = os.open(f"/proc/{pid}/{name}", os.O_RDONLY)
+        try:
+            return os.read(handle, 1 << 14)
+        finally:
+            os.close(handle)
     except OSError:
         return b""
 
