@@ -16,6 +16,10 @@ from collections.abc import Sequence
 from typing import Any, ClassVar
 
 __all__ = [
+    "AuthError",
+    "AuthFailed",
+    "AuthNotEnabled",
+    "AuthOldRevision",
     "BY_CODE",
     "Compacted",
     "Corrupt",
@@ -23,14 +27,16 @@ __all__ = [
     "DuplicateKey",
     "EmptyKey",
     "FutureRevision",
+    "InvalidAuthManagement",
+    "InvalidAuthToken",
     "InvalidRequest",
     "KeyNotFound",
     "KvError",
     "LeaderChanged",
+    "LearnerNotReady",
     "LeaseExists",
     "LeaseNotFound",
     "LeaseTtlTooLarge",
-    "LearnerNotReady",
     "MemberExists",
     "MemberNotFound",
     "MemberRemoved",
@@ -39,9 +45,17 @@ __all__ = [
     "NotApplied",
     "NotCapable",
     "NotLeader",
+    "PermissionDenied",
+    "PermissionNotGranted",
     "ProposalDropped",
     "ProtocolError",
     "RequestTooLarge",
+    "RoleEmpty",
+    "RoleExists",
+    "RoleNotFound",
+    "RoleNotGranted",
+    "RootRoleNotGranted",
+    "RootUserNotFound",
     "SessionExpired",
     "SnapshotDamaged",
     "StorageFailed",
@@ -52,6 +66,9 @@ __all__ = [
     "Unavailable",
     "UnhealthyCluster",
     "UnknownOutcome",
+    "UserEmpty",
+    "UserExists",
+    "UserNotFound",
     "WalDamaged",
     "WrongCluster",
     "from_wire",
@@ -315,6 +332,101 @@ class WrongCluster(KvError):
 
     code = "WrongCluster"
     text = "etcdserver: cluster ID mismatch"
+
+
+# --- users and roles ------------------------------------------------------------------------------
+
+
+class AuthError(KvError):
+    """Base class of the errors about users, roles and permissions."""
+
+    code = "AuthError"
+
+
+class UserEmpty(AuthError):
+    code = "UserEmpty"
+    text = "etcdserver: user name is empty"
+
+
+class InvalidAuthToken(AuthError):
+    code = "InvalidAuthToken"
+    text = "etcdserver: invalid auth token"
+
+
+class AuthOldRevision(AuthError):
+    code = "AuthOldRevision"
+    text = "etcdserver: revision of auth store is old"
+
+
+class AuthFailed(AuthError):
+    """The user does not exist, or has another password."""
+
+    code = "AuthFailed"
+    text = "etcdserver: authentication failed, invalid user ID or password"
+
+
+class PermissionDenied(AuthError):
+    """The user's roles do not allow the request."""
+
+    code = "PermissionDenied"
+    text = "etcdserver: permission denied"
+
+
+class AuthNotEnabled(AuthError):
+    code = "AuthNotEnabled"
+    text = "etcdserver: authentication is not enabled"
+
+
+class RootUserNotFound(AuthError):
+    code = "RootUserNotFound"
+    text = "etcdserver: root user does not exist"
+
+
+class RootRoleNotGranted(AuthError):
+    code = "RootRoleNotGranted"
+    text = "etcdserver: root user does not have root role"
+
+
+class UserExists(AuthError):
+    code = "UserExists"
+    text = "etcdserver: user name already exists"
+
+
+class UserNotFound(AuthError):
+    code = "UserNotFound"
+    text = "etcdserver: user name not found"
+
+
+class RoleEmpty(AuthError):
+    code = "RoleEmpty"
+    text = "etcdserver: role name is empty"
+
+
+class RoleExists(AuthError):
+    code = "RoleExists"
+    text = "etcdserver: role name already exists"
+
+
+class RoleNotFound(AuthError):
+    code = "RoleNotFound"
+    text = "etcdserver: role name not found"
+
+
+class RoleNotGranted(AuthError):
+    code = "RoleNotGranted"
+    text = "etcdserver: role is not granted to the user"
+
+
+class PermissionNotGranted(AuthError):
+    code = "PermissionNotGranted"
+    text = "etcdserver: permission is not granted to the role"
+
+
+class InvalidAuthManagement(AuthError):
+    """The change would lock root out, or names an empty range."""
+
+    code = "InvalidAuthManagement"
+    text = "etcdserver: invalid auth management"
 
 
 # --- storage ------------------------------------------------------------------------------------

@@ -48,6 +48,7 @@ NAMES: Final[dict[str, dict[str, str]]] = {
     "raftkv.server.corruption": {"Comparing": "CorruptionChecker"},
     "raftkv.server.incarnations": {"Incarnations.look": "observe"},
     "raftkv.server.leases": {"Leasing": "LeaseManager"},
+    "raftkv.server.main": {"open_server": "raftkv.server.running:open_server"},
     "raftkv.server.reporting": {"Reporter.look": "check"},
 }
 """By present module, the present name for each former one."""

@@ -20,7 +20,7 @@ import attrs
 from raftkv.base.host import Disk
 from raftkv.errors import Corrupt, DataLost, InvalidRequest, StorageFailed
 from raftkv.mvcc.machine import Machine
-from raftkv.mvcc.members import generation_of, next_lineage
+from raftkv.mvcc.members import MemberInfo, generation_of, next_lineage
 from raftkv.raft.membership import Configuration, decode
 from raftkv.raft.messages import MEMBERSHIP, Snapshot, SnapshotMeta
 from raftkv.storage import backup
@@ -199,14 +199,19 @@ async def restore_member(
     voters: Sequence[int],
     bump_revision: int,
     rng: random.Random,
+    members: Sequence[MemberInfo] = (),
+    term: int = 0,
 ) -> int:
     """Make a member's directory from a backup, and return its revision.
 
-    All `voters` must be restored from the same data with the same `bump_revision`.
+    All `voters` must be restored from the same data with the same `bump_revision`. For `members`
+    and `term`, see `raftkv.storage.backup.restore`.
     Raises SnapshotDamaged, InvalidRequest (the directory has a log), StorageFailed.
     """
     identity = Identity(zlib.crc32(cluster.encode()), member, rng.getrandbits(62) | 1)
-    machine = await backup.restore(disk, data, identity, tuple(voters), bump_revision)
+    machine = await backup.restore(
+        disk, data, identity, tuple(voters), bump_revision, members, term
+    )
     return machine.revision
 
 
@@ -238,6 +243,8 @@ def _load(disk: Disk) -> tuple[Recovered, Machine, Configuration]:
             commands = [unpack(context)] if context else []
         else:
             commands = unpack(entry.data) if entry.data else []
+            if commands and not machine.auth.admits(commands[0]):
+                continue
         for command in commands:
             machine.apply(command)
     if machine.members.is_removed(found.identity.member):

@@ -17,7 +17,7 @@ import attrs
 import outcome
 import trio
 
-from raftkv.base.streams import plain_socket
+from raftkv.base.streams import Flusher, plain_socket
 from raftkv.base.tls import TlsStream
 
 __all__ = ["Poller", "Take"]
@@ -42,7 +42,9 @@ class Reading:
 class Poller:
     """`feed` works only while `run` is running."""
 
-    def __init__(self) -> None:
+    def __init__(self, flusher: Flusher | None = None) -> None:
+        """What a round of reads gives the `flusher` is sent at its end, without waking a task."""
+        self._flusher = flusher
         self._epoll = select.epoll()
         self._readings: dict[int, Reading] = {}
 
@@ -52,10 +54,14 @@ class Poller:
         try:
             while True:
                 await trio.lowlevel.wait_readable(epoll.fileno())
+                if self._flusher is not None:
+                    self._flusher.hold()
                 for fd, _ in epoll.poll(0, TURN_READS):
                     reading = readings.get(fd)
                     if reading is not None:  # None: cancelled in this round
                         self._read(fd, reading)
+                if self._flusher is not None:
+                    self._flusher.release()
         finally:
             epoll.close()
 

@@ -10,6 +10,7 @@ from typing import Protocol
 import trio
 
 from raftkv.base.nursery import only_error
+from raftkv.base.renewal import current
 from raftkv.base.tls import TlsStream
 
 __all__ = ["GONE", "Flusher", "Wakeup", "only_error", "receive", "secured", "send_nowait"]
@@ -30,7 +31,7 @@ def secured(
     """
     if context is None:
         return stream
-    return TlsStream(stream, context, server_name)
+    return TlsStream(stream, current(context), server_name)
 
 
 class Wakeup:

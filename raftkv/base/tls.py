@@ -13,10 +13,11 @@ from __future__ import annotations
 import contextlib
 import os
 import ssl
+from typing import Any
 
 import trio
 
-__all__ = ["TlsStream", "explain", "unverified_context", "verifying_context"]
+__all__ = ["TlsStream", "certified_name", "explain", "unverified_context", "verifying_context"]
 
 READ_BYTES = 64 * 1024
 RECORD_BYTES = 16 * 1024
@@ -62,6 +63,11 @@ def explain(error: ssl.SSLError) -> str:
     return f"the other side refused TLS: {refusal}" if alert else reason
 
 
+def certified_name(stream: object) -> str:
+    """The common name in the other side's verified certificate; empty if there is none."""
+    return stream.common_name() if isinstance(stream, TlsStream) else ""
+
+
 class TlsStream(trio.abc.Stream):
     """One end of a TLS connection. With a `server_name` it is the client, and the server's
     certificate must match that name.
@@ -101,6 +107,12 @@ class TlsStream(trio.abc.Stream):
     def certificate(self) -> bytes | None:
         """The verified certificate of the peer (DER)."""
         return self._tls.getpeercert(binary_form=True)
+
+    def common_name(self) -> str:
+        """The common name in that certificate. Of several, the last one counts, as in Go."""
+        fields: Any = self._tls.getpeercert() if self._shaken else None
+        subject = dict(pair for part in (fields or {}).get("subject", ()) for pair in part)
+        return str(subject.get("commonName", ""))
 
     @property
     def session(self) -> ssl.SSLSession | None:

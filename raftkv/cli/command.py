@@ -26,9 +26,10 @@ from raftkv.cli import (
     serve,
     snapshots,
     transactions,
+    users,
 )
 from raftkv.cli.flags import Parser
-from raftkv.cli.output import UsageError
+from raftkv.cli.output import UsageError, keep_bytes
 from raftkv.errors import (
     Corrupt,
     KvError,
@@ -83,6 +84,7 @@ def build_parser() -> argparse.ArgumentParser:
     transactions.add_commands(commands)
     locks.add_commands(commands)
     members.add_commands(commands)
+    users.add_commands(commands)
     hashing.add_commands(commands)
     snapshots.add_commands(commands)
     recovery.add_command(commands)
@@ -98,6 +100,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         parser = build_parser()
         completion.answer_if_asked(parser)
         arguments = parser.parse_args(argv)
+        keep_bytes()
         code: int = arguments.run(arguments)
         sys.stdout.flush()
         return code

@@ -25,6 +25,7 @@ def add_commands(commands: Any) -> None:
     get.add_argument("--limit", type=at_least(0), default=0, metavar="N", help="at most N keys")
     _add_revision(get, "as of that revision")
     get.add_argument("--keys-only", action="store_true", help="without the values")
+    get.add_argument("--no-newline", action="store_true", help="add none to a single key's value")
     get.add_argument("--count", action="store_true", help="only the number of keys")
     get.add_argument(
         "--serializable", action="store_true", help="ask any member; the answer may be out of date"
@@ -94,7 +95,8 @@ async def _get(kv: KvClient, arguments: argparse.Namespace) -> int:
     elif arguments.count:
         write(str(found.count))
     elif end is None and found.kvs:
-        write(text(found.kvs[0].key if arguments.keys_only else found.kvs[0].value))
+        shown = text(found.kvs[0].key if arguments.keys_only else found.kvs[0].value)
+        sys.stdout.write(shown if arguments.no_newline else f"{shown}\n")
     elif end is not None:
         for pair in found.kvs:
             write(

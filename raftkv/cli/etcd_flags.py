@@ -21,6 +21,7 @@ __all__ = [
     "add_etcd_flags",
     "apply_etcd_flags",
     "metrics_addresses",
+    "peer_address_in",
 ]
 
 ALIASES: Final = (
@@ -94,8 +95,12 @@ def add_etcd_flags(group: argparse._ArgumentGroup) -> None:
         metavar="TIME",
         help="between progress notifications for idle watches (default: 10s)",
     )
-    for flag in ("--client-cert-auth", "--peer-client-cert-auth"):
-        words = "as in etcd, a trusted CA implies it"
+    add("--max-learners", type=at_least(0), default=4, metavar="N", help="default: %(default)s")
+    for flag, words in (
+        ("--client-cert-auth", "the common name in a client's certificate is its user"),
+        ("--peer-client-cert-auth", "as in etcd, a trusted CA implies it"),
+        ("--enable-grpc-gateway", "serve etcd's JSON gateway (default: true)"),
+    ):
         add(flag, nargs="?", const="true", type=_truth, metavar="true|false", help=words)
     add("--log-level", choices=LEVELS, help="the least important messages to log (default: info)")
     add("--logger", choices=("zap",), help="has no effect")
@@ -166,6 +171,11 @@ def apply_etcd_flags(given: argparse.Namespace) -> None:
         )
         if given.election_ticks < 5:
             raise UsageError("--election-timeout must be at least five times --heartbeat-interval")
+
+
+def peer_address_in(flag: str, url: str) -> str:
+    """`HOST:PORT` of a peer URL with or without TLS. Raises UsageError."""
+    return _one(flag, url, url.strip().lower().startswith("https:"))
 
 
 def _one(flag: str, urls: str, secure: bool) -> str:

@@ -19,7 +19,15 @@ from raftkv.cli.output import UsageError
 __all__ = ["apply_etcd_settings", "check_other_flags"]
 
 SWITCHES: Final = ("client-cert-auth", "peer-client-cert-auth", "unsafe-no-fsync")
+ACCESS: Final = (
+    "auth-token",
+    "auth-token-ttl",
+    "bcrypt-cost",
+    "enable-grpc-gateway",
+)
 SHARED: Final = (
+    *ACCESS,
+    "max-learners",
     "name",
     "data-dir",
     "initial-cluster-state",
@@ -48,6 +56,9 @@ _LACKING: Final = {
     "that Python's ssl module prefers",
     "listen-client-http-urls": "HTTP and gRPC share their port",
     "proxy": "it is no proxy",
+    "cors": "it does not check the Origin header",
+    "peer-skip-client-san-verification experimental-peer-skip-client-san-verification": "it never "
+    "compares a peer's certificate with the address that the peer connects from",
     "host-whitelist": "it does not check the Host header",
     "max-request-bytes": "its limit is always 1572864 bytes",
     "max-txn-ops": "its limit is always 128 operations",
@@ -58,14 +69,17 @@ UNSUPPORTED: Final = dict.fromkeys(REASONS, "false") | {
     "max-request-bytes": "1572864",
     "max-txn-ops": "128",
     "host-whitelist": "*",
+    "cors": "*",
+    "peer-skip-client-san-verification": "true",
+    "experimental-peer-skip-client-san-verification": "true",
     "tls-min-version": "TLS1.2",
 }
 """Settings that decide on data, members, access or ports, with the value that raftkv behaves as."""
 
 _HARMLESS: Final = """
-auth-token backend- bcrypt-cost compact compaction- cors corrupt-check-time debug discovery-
+backend- compact compaction- corrupt-check-time debug discovery-
 distributed-tracing- downgrade-check-time enable- experimental- feature-gates grpc-keepalive-
-initial-election-tick-advance log max-concurrent-streams max-learners max-snapshots max-wals
+initial-election-tick-advance log max-concurrent-streams max-snapshots max-wals
 memory-mlock metrics pre-vote proxy- raft- self-signed-cert-validity snapshot-catchup-entries
 socket-reuse- strict-reconfig-check v2-deprecation warning-
 """
@@ -101,6 +115,7 @@ def apply_etcd_settings(
         ignored = [*_drop_flags(given, parser), *(each.source for each in settings)]
         warnings += [f"{each} is ignored: as in etcd, {file} replaces it" for each in ignored]
         settings = _read_file(file)
+        _refuse_lost_protection(ignored, settings, file)
     configured = bool(file)
     for setting in settings:
         if setting.name not in SHARED:
@@ -126,6 +141,17 @@ def check_other_flags(words: Sequence[str]) -> list[str]:
             value = rest.pop(0) if rest and not rest[0].startswith("--") else "true"
         warnings += _check_unshared(Setting(flag[2:], value, flag), strict=True)
     return warnings
+
+
+def _refuse_lost_protection(ignored: Sequence[str], settings: Sequence[Setting], file: str) -> None:
+    """Raise UsageError if a file silences a flag or variable about access, and lacks its own."""
+    in_file = {setting.name for setting in settings}
+    for source in ignored:
+        name = source.removeprefix("--").removeprefix("ETCD_").lower().replace("_", "-")
+        is_about_tls = any(word in name for word in ("cert-", "trusted-ca", "crl-"))
+        is_known = name in SHARED or name in UNSUPPORTED
+        if is_known and (is_about_tls or name in ACCESS) and name not in in_file:
+            raise UsageError(f"{source} decides on access, but {file} replaces it: set it there")
 
 
 def _place(name: str) -> str:

@@ -14,6 +14,7 @@ from typing import Any
 from raftkv.base.cli.parser import Parser as BaseParser
 from raftkv.base.host import Address, Tls, parse_address
 from raftkv.base.linux.host import load_tls
+from raftkv.base.renewal import renewing
 from raftkv.base.tls import explain, unverified_context, verifying_context
 from raftkv.cli.output import UsageError
 
@@ -56,6 +57,8 @@ def at_least(low: float, kind: type[int] | type[float] = int) -> Callable[[str],
         if not value >= low:
             number = "a whole number" if kind is int else "a number"
             raise argparse.ArgumentTypeError(f"{text!r} is not {number} of at least {low:g}")
+        if value >= 2**63:
+            raise argparse.ArgumentTypeError(f"{text!r} is too large")
         return value
 
     return parse
@@ -88,10 +91,14 @@ def tls_of(arguments: argparse.Namespace, prefix: str, optional: str = "") -> Tl
     for file in given:
         if not os.path.exists(file):
             raise UsageError(f"{file} does not exist")
-    try:
+
+    def load() -> Tls:
         if not cert:
             return Tls(verifying_context(cafile=ca), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))
         return load_tls(ca=ca, certificate=cert, key=key) if ca else _open_tls(arguments, cert, key)
+
+    try:
+        return renewing(given, load)
     except ssl.SSLError as error:
         raise UsageError(f"no TLS with {', '.join(given)}: {explain(error)}") from error
 

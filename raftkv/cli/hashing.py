@@ -8,12 +8,12 @@ from typing import Any
 import trio
 
 from raftkv.base.host import Address
-from raftkv.cli.flags import address_of
 from raftkv.cli.output import write_json, write_table
 from raftkv.cli.requests import add_request
+from raftkv.cli.survey import exit_code, report, take_survey
 from raftkv.client import KvClient
 from raftkv.client.router import UNREACHABLE
-from raftkv.errors import Compacted, FutureRevision
+from raftkv.errors import FutureRevision, KvError
 
 __all__ = ["add_commands"]
 
@@ -22,19 +22,28 @@ Row = tuple[int, int, int] | str
 
 
 def add_commands(commands: Any) -> None:
-    parser = add_request(commands, "hash", "compare the data of all members by checksum", _hash)
+    parser = add_request(
+        commands, "hash", "compare the data of all members by checksum", _hash, limits_itself=True
+    )
     parser.description = (
         "Print each member's checksum of all keys, values and history up to the same revision. "
-        "Exit code 1: two members differ; 3: a member did not answer, so nothing is proven."
+        "Exit code 1: two members differ, or belong to different stores; 3: a member did not "
+        "answer, or there is no quorum, so nothing is proven."
     )
 
 
 async def _hash(kv: KvClient, arguments: argparse.Namespace) -> int:
-    addresses = dict.fromkeys(kv.endpoints)
-    for member in await kv.members():
-        if member["client_address"]:
-            addresses[address_of(member["client_address"], "member")] = None
-    found = await _ask_all(kv, list(addresses), arguments.timeout)
+    survey = await take_survey(kv, arguments.timeout)
+    problems = list(survey.problems())
+    found: dict[Address | str, Row] = dict.fromkeys(survey.answers, "does not answer")
+    found.update((row.peer_address or str(row.id), "does not answer") for row in survey.unlocated())
+    if any(problem.kind in ("stores", "quorum") for problem in problems):
+        found.update((address, "not compared") for address in survey.statuses)
+    else:
+        with trio.fail_after(arguments.timeout):
+            if any(status.get("auth_enabled") for status in survey.statuses.values()):
+                await kv.read(("check_root",))
+            found.update((await _ask_all(kv, list(survey.statuses), arguments.timeout)).items())
     hashes = {row[1:] for row in found.values() if not isinstance(row, str)}
     if arguments.output == "json":
         write_json({str(address): _json(row) for address, row in found.items()})
@@ -44,8 +53,11 @@ async def _hash(kv: KvClient, arguments: argparse.Namespace) -> int:
             for address, row in found.items()
         ]
         write_table(("ADDRESS", "REVISION", "COMPACTED", "HASH"), rows)
+    report(problems)
     if len(hashes) > 1:
         return 1
+    if code := exit_code([problem for problem in problems if problem.kind != "alarm"]):
+        return code
     return 3 if any(isinstance(row, str) for row in found.values()) else 0
 
 
@@ -63,7 +75,7 @@ async def _ask_all(kv: KvClient, addresses: list[Address], seconds: float) -> di
                     found[address] = "is behind"
                     await kv.pause()
                     continue
-                except (*UNREACHABLE, Compacted) as error:
+                except (*UNREACHABLE, KvError) as error:
                     found[address] = str(error) or type(error).__name__
                 return
 

@@ -1,7 +1,7 @@
 """How a member that was added to a running cluster finds out which member it is.
 
 Owns: the file `joined` in its data directory. The cluster chose the member's id, so later starts
-cannot derive it from the name.
+cannot derive it from the name. A restore writes the file too, so that a start needs no flags.
 """
 
 from __future__ import annotations
@@ -20,11 +20,20 @@ from raftkv.base.streams import GONE, secured
 from raftkv.cli.flags import member_id
 from raftkv.cli.output import UsageError
 from raftkv.client import open_client
-from raftkv.errors import Corrupt, ProtocolError, StorageFailed
+from raftkv.errors import Corrupt, ProtocolError, StorageFailed, UserEmpty
 from raftkv.wire.framing import FrameReader, encode, flatten
 from raftkv.wire.protocol import MAX_FRAME_FROM_CLIENT, WHO_ARE_MEMBERS
 
-__all__ = ["Joined", "Row", "ask_as_client", "ask_as_peer", "find_self", "read_joined", "record"]
+__all__ = [
+    "Joined",
+    "Row",
+    "ask_as_client",
+    "ask_as_peer",
+    "find_self",
+    "is_same_address",
+    "read_joined",
+    "record",
+]
 
 FILE: Final = "joined"
 VERSION: Final = 1
@@ -84,9 +93,7 @@ def find_self(rows: Sequence[Row], name: str, address: Address | None) -> Row:
     found = (
         [row for row in listed if parse_address(row.peer_address) == address]
         or [row for row in listed if row.name == name]
-        or [
-            row for row in listed if _resolved(parse_address(row.peer_address)) & _resolved(address)
-        ]
+        or [row for row in listed if is_same_address(parse_address(row.peer_address), address)]
         or [row for row in listed if row.learner and not row.name and row.id == member_id(name)]
     )
     if not found:
@@ -104,6 +111,10 @@ def find_self(rows: Sequence[Row], name: str, address: Address | None) -> Row:
     return own
 
 
+def is_same_address(one: Address, other: Address | None) -> bool:
+    return one == other or bool(_resolved(one) & _resolved(other))
+
+
 def _resolved(address: Address | None) -> set[Any]:
     try:
         return {found[4] for found in socket.getaddrinfo(*address)} if address else set()
@@ -111,12 +122,19 @@ def _resolved(address: Address | None) -> set[Any]:
         return set()
 
 
-async def ask_as_client(endpoints: Sequence[Address], tls: Tls | None) -> tuple[str, list[Row]]:
+async def ask_as_client(
+    endpoints: Sequence[Address], tls: Tls | None, user: str | None = None, password: str = ""
+) -> tuple[str, list[Row]]:
     """The name of the cluster and its members. Raises trio.TooSlowError."""
     host = OsHost()
-    async with open_client(endpoints, host.net, tls=tls, rng=host.rng) as kv:
+    async with open_client(
+        endpoints, host.net, tls=tls, rng=host.rng, user=user, password=password
+    ) as kv:
         with trio.move_on_after(JOIN_SECONDS):
-            rows = [Row(**member) for member in await kv.members()]
+            try:
+                rows = [Row(**member) for member in await kv.members()]
+            except UserEmpty:
+                raise UsageError("the store has users, so --join needs --user") from None
             return (await kv.status())["cluster"], rows
         raise _unanswered(endpoints, kv.last_problem)
 

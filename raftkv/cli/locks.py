@@ -8,25 +8,31 @@ may be paused for longer than the TTL of its lease.
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
+import shutil
 import signal
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from pathlib import Path
 from typing import Any
 
 import trio
 
 from raftkv.base.cli.parser import whole_units
+from raftkv.base.nursery import open_background
 from raftkv.cli.output import UsageError, json_bytes, text, write, write_json
 from raftkv.cli.requests import add_request
 from raftkv.client import KvClient, prefix_end
 from raftkv.client.election import Leadership, current_leader, open_candidacy
+from raftkv.errors import AuthError, Compacted
 
 __all__ = ["add_commands"]
 
 LOST = 5
 """Exit code if the lease was lost, so that another process may hold the lock."""
 INTERRUPTED = 130
+KEEPER = (sys.executable, "-I", "-S", str(Path(__file__).with_name("lock_keeper.py")))
 
 LOCK = """\
 Wait for a lock, then print its key and revision and hold it until interrupted. With a command: run
@@ -39,7 +45,8 @@ greater revision than the one before, so it can fence its writes to the store:
 
   raftkv txn --if "create $RAFTKV_LOCK_KEY = $RAFTKV_LOCK_REVISION" --then 'put KEY VALUE'
 
-If the lease is lost, the command gets SIGTERM, and the exit code is 5.
+If the lock is lost, the command and all that it has started get SIGTERM, and SIGKILL a second
+later. The exit code is then 5.
 """
 
 ELECT = """\
@@ -88,12 +95,31 @@ async def _lock(kv: KvClient, arguments: argparse.Namespace) -> int:
         raise UsageError(f"{command[0]} must come before the lock's name")
 
     async def hold() -> int:
-        async with open_candidacy(kv, name, b"", ttl=arguments.ttl) as held:
+        async with _holding(kv, name, b"", arguments.ttl) as held:
             if command:
                 return await _run_under(held, command)
             return await _hold(arguments, held)
 
     return await _until_interrupted(hold)
+
+
+@contextlib.asynccontextmanager
+async def _holding(kv: KvClient, name: bytes, value: bytes, ttl: int) -> AsyncIterator[Leadership]:
+    """Win an election. It also counts as lost when somebody deletes its key."""
+    async with open_candidacy(kv, name, value, ttl=ttl) as held, open_background() as nursery:
+        nursery.start_soon(_notice_deletion, kv, held)
+        yield held
+
+
+async def _notice_deletion(kv: KvClient, held: Leadership) -> None:
+    with contextlib.suppress(AuthError):  # Who cannot see the key cannot rely on it.
+        while (found := await kv.range(held.key)).kvs:
+            if found.kvs[0].create_revision != held.revision:
+                break
+            with contextlib.suppress(Compacted):
+                async with kv.watch(held.key, start_revision=found.revision + 1) as watch:
+                    await anext(watch)
+    held.lease.lost.set()
 
 
 async def _run_under(held: Leadership, command: list[str]) -> int:
@@ -102,29 +128,28 @@ async def _run_under(held: Leadership, command: list[str]) -> int:
         "RAFTKV_LOCK_KEY": os.fsdecode(held.key),
         "RAFTKV_LOCK_REVISION": str(held.revision),
     }
-    lost = False
+    if not shutil.which(command[0]):
+        raise UsageError(f"{command[0]} cannot be run: there is no such executable file")
 
-    async def end_when_lost(process: trio.Process) -> None:
-        nonlocal lost
+    async def end_when_lost() -> None:
         await held.lease.lost.wait()
-        lost = True
-        process.send_signal(signal.SIGTERM)
+        pipe.close()
 
-    async with trio.open_nursery() as nursery:
+    theirs, ours = os.pipe()
+    with os.fdopen(theirs, "rb"), os.fdopen(ours, "wb", buffering=0) as pipe:
+        keeper = await trio.lowlevel.open_process(
+            [*KEEPER, str(theirs), *command], env=environment, pass_fds=[theirs]
+        )
         try:
-            process: trio.Process = await trio.lowlevel.open_process(command, env=environment)
-        except OSError as error:
-            raise UsageError(f"{command[0]} cannot be run: {error.strerror}") from error
-        nursery.start_soon(end_when_lost, process)
-        try:
-            code = await process.wait()
-        except trio.Cancelled:
-            process.send_signal(signal.SIGTERM)
+            async with open_background() as nursery:
+                nursery.start_soon(end_when_lost)
+                await keeper.wait()
+        finally:
+            if not pipe.closed:  # After an interruption, the lease still lasts for this long.
+                pipe.write(b"%f" % (held.lease.ttl * 2 / 3))
             with trio.CancelScope(shield=True):
-                await process.wait()
-            raise
-        nursery.cancel_scope.cancel()
-    if lost:
+                code = await keeper.wait()
+    if held.lease.may_have_ended():
         sys.stderr.write("raftkv: the lease was lost, and with it the lock\n")
         return LOST
     return code if code >= 0 else 128 - code
@@ -139,7 +164,7 @@ async def _elect(kv: KvClient, arguments: argparse.Namespace) -> int:
     value = os.fsencode(arguments.value)
 
     async def lead() -> int:
-        async with open_candidacy(kv, name, value, ttl=arguments.ttl) as led:
+        async with _holding(kv, name, value, arguments.ttl) as led:
             return await _hold(arguments, led)
 
     return await _until_interrupted(lead)

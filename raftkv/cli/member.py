@@ -14,6 +14,7 @@ import os
 import resource
 import signal
 import sys
+import zlib
 from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
 from typing import Any
@@ -21,12 +22,15 @@ from typing import Any
 import attrs
 import trio
 
+from raftkv.base.cli.credentials import credentials_of
 from raftkv.base.duration import seconds_of
 from raftkv.base.host import Address, Tls, parse_address
 from raftkv.base.linux.host import OsDisk, OsHost
 from raftkv.base.linux.timeslice import set_low_priority
+from raftkv.base.nursery import open_background
 from raftkv.base.starvation import Meter, stretching
 from raftkv.cli import joining
+from raftkv.cli.access_flags import signer_of
 from raftkv.cli.etcd_flags import apply_etcd_flags, metrics_addresses
 from raftkv.cli.flags import (
     address_of,
@@ -43,6 +47,7 @@ from raftkv.client.priority import claim_leadership
 from raftkv.errors import Corrupt, WrongCluster
 from raftkv.server import Server, ServerConfig, open_server
 from raftkv.server.compaction import Compactor, Retention
+from raftkv.server.contradictions import contradictions
 from raftkv.storage import peer_file
 from raftkv.storage.replay import owner_of
 
@@ -57,14 +62,20 @@ LOG_LEVELS = {"debug": logging.DEBUG, "info": logging.INFO, "warn": logging.WARN
 def config_of(arguments: argparse.Namespace) -> ServerConfig:
     """Create the configuration from the command line. Raises UsageError."""
     apply_etcd_flags(arguments)
+    if not arguments.name and has_log(arguments.data_dir):
+        recorded = joining.read_joined(arguments.data_dir)
+        arguments.name = recorded.name if recorded else ""
     name, peers = _name_and_peers(arguments)
     directory, existing = arguments.data_dir, arguments.initial_cluster_state == "existing"
     if has_log(directory):
         joined = joining.read_joined(directory)
+        _check_origin(arguments, joined)
         if joined is None:
             return _config(arguments, name, peers, _founder_id(directory, name))
         if joined.name != name:
             raise WrongCluster(f"the log belongs to the member {joined.name}, not {name}")
+        if not (arguments.peers or arguments.peer_advertise):
+            peers = {}  # An address to listen at need not be one that others can reach.
         return _as_joined(_config(arguments, name, peers, joined.id), joined)
     refuse_etcd_directory(directory)
     _refuse_foreign_files(directory)
@@ -73,6 +84,29 @@ def config_of(arguments: argparse.Namespace) -> ServerConfig:
         Path(directory, joining.FILE).unlink(missing_ok=True)  # of an earlier attempt
         return config
     return trio.run(_join, config, arguments)
+
+
+def _check_origin(arguments: argparse.Namespace, joined: joining.Joined | None) -> None:
+    """Compare the flags that say which store this is with the directory. Raises WrongCluster."""
+    if joined is not None:
+        if arguments.cluster not in ("raftkv", joined.cluster):
+            _warn(
+                f"--cluster or --initial-cluster-token {arguments.cluster} is ignored: the data "
+                f"directory belongs to the cluster {joined.cluster}"
+            )
+        return
+    owner = owner_of(OsDisk(arguments.data_dir))
+    if owner and owner.cluster != zlib.crc32(arguments.cluster.encode()):
+        raise WrongCluster(
+            f"the log belongs to cluster {owner.cluster}, which is not named {arguments.cluster}: "
+            "give the --cluster or --initial-cluster-token with which it was made"
+        )
+    if arguments.join:
+        _warn("--join is ignored: the data directory belongs to a store already")
+
+
+def _warn(text: str) -> None:
+    sys.stderr.write(f"raftkv: warning: {text}\n")
 
 
 def _config(
@@ -117,6 +151,13 @@ def _config(
             campaign_at_start=arguments.campaign,
             memory_bytes=memory_bytes,
             step_back=set_low_priority,
+            token_seconds=arguments.auth_token_ttl,
+            jwt=signer_of(arguments.auth_token),
+            bcrypt_cost=arguments.bcrypt_cost,
+            certificate_users=arguments.client_cert_auth == "true",
+            learners_max=arguments.max_learners,
+            etcd_gateway=arguments.enable_grpc_gateway != "false",
+            finish_upgrade=True,
         )
     except ValueError as error:
         raise UsageError(str(error)) from error
@@ -230,7 +271,9 @@ async def _join(config: ServerConfig, arguments: argparse.Namespace) -> ServerCo
     others = [address for id_, address in config.peers.items() if id_ != config.id]
     if arguments.join:
         endpoints = [address_of(each, "--join") for each in arguments.join.split(",") if each]
-        cluster, rows = await joining.ask_as_client(endpoints, config.tls)
+        cluster, rows = await joining.ask_as_client(
+            endpoints, config.tls, *credentials_of(arguments)
+        )
     elif others:
         cluster, rows = await joining.ask_as_peer(others, config.peer_tls)
     else:
@@ -306,7 +349,7 @@ async def serve(
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
         host = OsHost(config.display_name)
         async with (
-            open_server(config, host) as server,
+            _open_checked(config, host) as server,
             _open_etcd(server, config, host, further_addresses, metrics),
         ):
             gc.collect()
@@ -348,8 +391,27 @@ async def _open_etcd(
         election_seconds=config.election_seconds,
         further_addresses=further_addresses,
         metrics_addresses=metrics,
+        gateway=config.etcd_gateway,
     ):
         yield
+
+
+@contextlib.asynccontextmanager
+async def _open_checked(config: ServerConfig, host: OsHost) -> AsyncIterator[Server]:
+    async with open_server(config, host) as server, open_background() as nursery:
+        nursery.start_soon(_name_contradictions, server)
+        yield server
+
+
+async def _name_contradictions(server: Server) -> None:
+    """Compare the flags with the replayed log, before the leader publishes what they say."""
+    while server.is_starting():
+        is_replaying = server.replica.applied < server.replica.node.status().commit
+        await trio.sleep(0 if is_replaying else server.config.tick_seconds)
+    members, table = server.replica.node.configuration.members, server.replica.machine.members
+    address = str(server.advertised_peer_address) if server.listens_for_peers else ""
+    for warning in contradictions(server.config, address, members, table):
+        log.warning("%s", warning)
 
 
 async def _claim(server: Server, host: OsHost) -> None:
@@ -357,7 +419,7 @@ async def _claim(server: Server, host: OsHost) -> None:
     async with open_client(
         [server.advertised_address], host.net, tls=config.tls, rng=host.rng
     ) as kv:
-        await claim_leadership(kv, server.status, config.election_seconds)
+        await claim_leadership(kv, server.status, config.election_seconds, server.access.own_token)
 
 
 async def _compact(server: Server, retention: Retention) -> None:

@@ -1,4 +1,4 @@
-"""`raftkv member` and `raftkv status`: the members and their state.
+"""`raftkv member`: lists and changes the members.
 
 Commands take members by name or id.
 """
@@ -6,7 +6,6 @@ Commands take members by name or id.
 from __future__ import annotations
 
 import argparse
-import contextlib
 import os
 from typing import Any
 
@@ -15,20 +14,18 @@ import trio
 from raftkv.cli.flags import address_of, hashed_id, member_id
 from raftkv.cli.output import UsageError, write, write_json, write_table
 from raftkv.cli.requests import add_request
+from raftkv.cli.status import add_command as add_status
 from raftkv.client import KvClient
-from raftkv.client.router import UNREACHABLE
-from raftkv.errors import MemberExists
+from raftkv.errors import KvError, MemberExists
 
 __all__ = ["add_commands"]
 
 
 def add_commands(commands: Any) -> None:
-    add_request(
-        commands, "status", "show the role, term, revision and size of every member", _status
-    )
-    member = commands.add_parser("member", help="list, add and remove members").add_subparsers(
-        title="commands", metavar="COMMAND", required=True
-    )
+    add_status(commands)
+    member = commands.add_parser(
+        "member", help="list, add, move and remove members"
+    ).add_subparsers(title="commands", metavar="COMMAND", required=True)
     listing = add_request(member, "list", "list the members", _list)
     listing.add_argument(
         "--serializable", action="store_true", help="ask any member; the list may be out of date"
@@ -41,6 +38,9 @@ def add_commands(commands: Any) -> None:
     add.add_argument("name", metavar="NAME", help="a name that no other member has")
     add.add_argument("peer_address", metavar="HOST:PORT", help="where the others reach it")
     add.add_argument("--learner", action="store_true", help="stay a learner until promoted")
+    update = add_request(member, "update", "change the peer address of a member", _update)
+    update.add_argument("member", metavar="MEMBER", help="name or id")
+    update.add_argument("peer_address", metavar="HOST:PORT", help="where the others will reach it")
     for name, what, function in (
         ("remove", "remove a member for good; it then stops by itself", _remove),
         ("promote", "make a learner a voter", _promote),
@@ -106,84 +106,37 @@ async def _remove(kv: KvClient, arguments: argparse.Namespace) -> int:
     return 0
 
 
+async def _update(kv: KvClient, arguments: argparse.Namespace) -> int:
+    address = str(address_of(arguments.peer_address, "the peer address"))
+    id_ = await _member_id(kv, arguments.member)
+    await kv.member_update(id_, address)
+    if arguments.output == "json":
+        write_json({"id": id_, "peer_address": address})
+    else:
+        write(f"{arguments.member} has the peer address {address}; restart it to listen there")
+    return 0
+
+
 async def _promote(kv: KvClient, arguments: argparse.Namespace) -> int:
     await kv.member_promote(await _member_id(kv, arguments.member))
     return 0
 
 
 async def _move_leader(kv: KvClient, arguments: argparse.Namespace) -> int:
-    await kv.move_leader(await _member_id(kv, arguments.member))
-    return 0
-
-
-# --- status --------------------------------------------------------------------------------------
-
-
-async def _status(kv: KvClient, arguments: argparse.Namespace) -> int:
-    """Show the status of every known member, including those that do not answer."""
-    addresses = dict.fromkeys(kv.endpoints)
-    for member in await kv.members(serializable=True):
-        if member["client_address"]:
-            addresses[address_of(member["client_address"], "member")] = None
-    found: dict[Any, dict[str, Any] | None] = dict.fromkeys(addresses)
-
-    async def ask(address: Any) -> None:
-        with trio.move_on_after(arguments.timeout / 2):
-            with contextlib.suppress(*UNREACHABLE):
-                found[address] = await kv.status(address)
-
-    async with trio.open_nursery() as nursery:
-        for address in addresses:
-            nursery.start_soon(ask, address)
-    if arguments.output == "json":
-        write_json({str(address): status for address, status in found.items()})
-    else:
-        rows = [_status_row(str(address), status) for address, status in found.items()]
-        write_table(STATUS_HEADINGS, rows)
-        for status in found.values():
-            if status and status.get("data_lost"):
-                write(f"{status['name']}: {status['data_lost']}")
-    return 0 if all(found.values()) else 3
-
-
-STATUS_HEADINGS = (
-    "ADDRESS",
-    "NAME",
-    "ROLE",
-    "TERM",
-    "REVISION",
-    "COMPACTED",
-    "INDEX",
-    "APPLIED",
-    "SIZE",
-    "MEMORY",
-    "WATCHES",
-)
-
-
-def _status_row(address: str, status: dict[str, Any] | None) -> list[Any]:
-    if status is None:
-        return [address, "-", "does not answer", *["-"] * (len(STATUS_HEADINGS) - 3)]
-    return [
-        address,
-        status["name"],
-        "data lost" if status.get("data_lost") else status["role"],
-        status["term"],
-        status["revision"],
-        status["compact_revision"],
-        status["raft_index"],
-        status["raft_applied"],
-        _size(status["db_size"]),
-        _size(status["memory"]),
-        status["watches"],
-    ]
-
-
-def _size(count: int) -> str:
-    if count < 1024:
-        return f"{count} B"
-    scaled, unit = count / 1024, "KiB"
-    for larger in ("MiB", "GiB"):
-        if scaled >= 1024:
-            scaled, unit = scaled / 1024, larger
-    return f"{scaled:.1f} {unit}"
+    """Begin the transfer, and wait until the member leads."""
+    id_ = await _member_id(kv, arguments.member)
+    await kv.move_leader(id_)
+    leader = None
+    # This ends before the command's own timeout, whose message would blame the endpoints.
+    with trio.move_on_after(0.8 * (trio.current_effective_deadline() - trio.current_time())):
+        while True:
+            leader = next((each for each in await kv.members() if each["leader"]), None)
+            if leader and leader["id"] == id_:
+                return 0
+            await kv.pause()
+    if leader is None:
+        raise trio.TooSlowError
+    raise KvError(
+        f"{arguments.member} has not taken over from {leader['name']}; `raftkv status` shows "
+        "whether it is down or behind"
+    )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import io
 import json
 import sys
 from collections.abc import Iterable, Sequence
@@ -11,12 +12,22 @@ from typing import Any
 from raftkv.base.cli.parser import UsageError
 from raftkv.base.cli.table import format_table
 
-__all__ = ["UsageError", "json_bytes", "text", "write", "write_json", "write_table"]
+__all__ = ["UsageError", "json_bytes", "keep_bytes", "text", "write", "write_json", "write_table"]
+
+
+def keep_bytes() -> None:
+    """Let standard output write the result of `text` as the original bytes, in any locale."""
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        if sys.stdout.isatty():
+            sys.stdout.reconfigure(errors="backslashreplace")
+        else:
+            sys.stdout.reconfigure(encoding="utf-8", errors="surrogateescape")
 
 
 def text(data: bytes) -> str:
-    """Decode UTF-8 for a terminal. Invalid bytes are escaped."""
-    return data.decode("utf-8", "backslashreplace")
+    """Decode UTF-8 for standard output. Invalid bytes are escaped, unless it keeps them."""
+    is_kept = sys.stdout.errors == "surrogateescape"
+    return data.decode("utf-8", "surrogateescape" if is_kept else "backslashreplace")
 
 
 def json_bytes(data: bytes) -> str | dict[str, str]:

@@ -8,18 +8,21 @@ from __future__ import annotations
 
 import argparse
 import os
+import sys
 from collections.abc import Awaitable, Callable
 from typing import Any
 
 import trio
 
+from raftkv.base.cli.credentials import add_credentials, credentials_of
 from raftkv.base.cli.parser import seconds
 from raftkv.base.linux.host import OsHost
+from raftkv.base.nursery import open_background
 from raftkv.cli.flags import add_tls, address_of, tls_of
 from raftkv.cli.output import UsageError
 from raftkv.client import KvClient, open_client, prefix_end
 from raftkv.client.types import FROM_KEY
-from raftkv.errors import UnknownOutcome
+from raftkv.errors import NotCapable, UnknownOutcome, UserEmpty
 
 __all__ = ["Command", "add_range", "add_request", "lease_id", "prefix_range", "range_of"]
 
@@ -29,12 +32,22 @@ DEFAULT_ENDPOINT = "127.0.0.1:2379"
 
 
 def add_request(
-    commands: Any, name: str, what: str, function: Command, *, endless: bool = False
+    commands: Any,
+    name: str,
+    what: str,
+    function: Command,
+    *,
+    endless: bool = False,
+    limits_itself: bool = False,
 ) -> argparse.ArgumentParser:
-    """Add a command that uses a running store. `what`: its purpose, shown in the help."""
+    """Add a command that uses a running store. `what`: its purpose, shown in the help.
+
+    `limits_itself`: the function applies --timeout to each of its steps.
+    """
     description = f"{what[0].upper()}{what[1:]}."
     parser: argparse.ArgumentParser = commands.add_parser(name, help=what, description=description)
     parser.set_defaults(run=lambda arguments: trio.run(_run, function, arguments), endless=endless)
+    parser.set_defaults(limits_itself=limits_itself, prepare=None)
     parser.add_argument(
         "-o",
         "--output",
@@ -56,6 +69,7 @@ def add_request(
         help="how long to wait for an answer (default: 5)",
     )
     add_tls(connection, "--tls", "client ")
+    add_credentials(connection)
     return parser
 
 
@@ -85,6 +99,8 @@ def range_of(arguments: argparse.Namespace) -> tuple[bytes, bytes | None]:
 def lease_id(value: str) -> int:
     """Parse a lease id in hexadecimal, as in etcdctl. Raises UsageError."""
     try:
+        if not 0 <= int(value, 16) < 2**63:
+            raise ValueError
         return int(value, 16)
     except ValueError:
         raise UsageError(
@@ -99,16 +115,45 @@ async def _run(function: Command, arguments: argparse.Namespace) -> int:
         raise UsageError("--endpoints names no member")
     host = OsHost()
     tls = tls_of(arguments, "tls", optional="certificate")
-    async with open_client(endpoints, host.net, tls=tls, rng=host.rng) as kv:
+    user, password = credentials_of(arguments)
+    if arguments.prepare:
+        arguments.prepare(arguments)
+    async with open_client(
+        endpoints, host.net, tls=tls, rng=host.rng, user=user, password=password
+    ) as kv:
         try:
             if arguments.endless:
+                async with open_background() as nursery:
+                    nursery.start_soon(_warn_if_unanswered, kv, given, arguments.timeout)
+                    return await function(kv, arguments)
+            if arguments.limits_itself:
                 return await function(kv, arguments)
             with trio.fail_after(arguments.timeout):
                 return await function(kv, arguments)
+        except UserEmpty as error:
+            hint = "" if user else f"; the store at {given} has users, so give --user"
+            raise UserEmpty(f"{error}{hint}") from None
+        except NotCapable as error:
+            if not str(error).startswith("unknown operation"):
+                raise
+            advice = "its leader runs an older version; upgrade every member first"
+            raise NotCapable(f"the store at {given} cannot do that: {advice}") from None
         except trio.TooSlowError:
-            why = kv.last_problem or "the members answer, but no leader could confirm"
+            why = _last_problem(kv)
             if kv.unresolved_writes:
                 raise UnknownOutcome(f"{UnknownOutcome.text}; last problem: {why}") from None
             raise trio.TooSlowError(
                 f"no answer within {arguments.timeout:g} s from {given}; last problem: {why}"
             ) from None
+
+
+def _last_problem(kv: KvClient) -> str:
+    return kv.last_problem or "a member accepts connections, but it is stopped or has no quorum"
+
+
+async def _warn_if_unanswered(kv: KvClient, endpoints: str, seconds: float) -> None:
+    """Say why a command that waits without a limit is silent."""
+    with trio.move_on_after(seconds):
+        await kv.current_revision()
+        return
+    sys.stderr.write(f"raftkv: still waiting for {endpoints}; last problem: {_last_problem(kv)}\n")

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from raftkv.base.cli.parser import seconds
+from raftkv.cli.access_flags import add_access_flags
 from raftkv.cli.etcd_flags import DEFAULTS, OWN_ARGUMENTS, add_etcd_flags
 from raftkv.cli.flags import add_tls, at_least
 from raftkv.cli.output import UsageError
@@ -30,7 +31,8 @@ addresses of some members.
 etcd's flags can also be given as its variables (ETCD_NAME and so on), or in its --config-file.
 Those for tuning that are not listed here are accepted with a warning.
 
-With --tls-ca, clients need a certificate of that CA. Without it, TLS only encrypts.
+With --tls-ca, clients need a certificate of that CA. Without it, TLS only encrypts. Renewed
+files are used without a restart.
 """
 
 
@@ -81,6 +83,7 @@ def _add_flags(parser: argparse.ArgumentParser) -> None:
     tls = parser.add_argument_group("TLS")
     add_tls(tls, "--tls", "", ", for clients")
     add_tls(tls, "--peer-tls", "", ", between members (default: as for clients)")
+    add_access_flags(parser)
     _add_tuning(parser.add_argument_group("tuning"))
     _add_compaction(parser.add_argument_group("automatic compaction"))
     add_etcd_flags(parser.add_argument_group("etcd's flags"))
@@ -198,8 +201,9 @@ def complete(arguments: argparse.Namespace, environment: Mapping[str, str]) -> l
     ):
         asked = getattr(arguments, flag.replace("-", "_"))
         if asked == "true" and not certificate:
-            warnings.append(f"{flag} has no effect without TLS: anybody can connect")
-        elif asked == "false" and ca:
+            files = "--peer-cert-file" if flag.startswith("peer") else "--cert-file"
+            raise UsageError(f"--{flag} needs TLS, or anybody could connect: give {files}")
+        if asked == "false" and ca:
             warnings.append(f"{flag}=false has no effect: as in etcd, a trusted CA implies it")
     return warnings
 

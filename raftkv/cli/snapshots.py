@@ -16,8 +16,11 @@ from typing import Any, BinaryIO
 
 import trio
 
+from raftkv.base.host import Address, parse_address
 from raftkv.base.linux.host import OsDisk, OsHost
 from raftkv.base.own_files import ForeignFile, check_replaceable, head_of
+from raftkv.cli import joining
+from raftkv.cli.etcd_flags import peer_address_in
 from raftkv.cli.flags import at_least, member_ids, peers_of, refuse_etcd_directory
 from raftkv.cli.output import UsageError, write, write_json
 from raftkv.cli.requests import add_request
@@ -38,7 +41,7 @@ A cluster of one member:
   raftkv serve --name m1 --data-dir DIR
 
 A cluster of several: restore every member from the same file, with the same --peers and the same
---bump-revision, then start all of them with these --peers.
+--bump-revision, then start each with its --data-dir. Users and roles are restored too.
 
 The new cluster continues --bump-revision revisions later, without the history before: so no
 revision is used twice, and clients that still watch the old cluster are told to start over. If
@@ -52,7 +55,7 @@ def add_commands(commands: Any) -> None:
         title="commands", metavar="COMMAND", required=True
     )
     save = add_request(
-        snapshot, "save", "save a backup of the running store to a file", _save, endless=True
+        snapshot, "save", "save a backup of the running store to a file", _save, limits_itself=True
     )
     save.add_argument("file", metavar="FILE", help="where to write the backup")
     status = snapshot.add_parser("status", help="check a backup and show what it contains")
@@ -88,10 +91,16 @@ def _add_restore(snapshot: Any) -> None:
     restore.set_defaults(run=_restore)
     add = restore.add_argument
     add("file", metavar="FILE", help="a backup of raftkv or etcd")
-    add("--data-dir", required=True, metavar="DIR", help="a new or empty directory")
+    add("--data-dir", metavar="DIR", help="a new or empty directory (with etcd's URLs: NAME.etcd)")
     add("--name", default="member-1", metavar="NAME", help="name of the member (default: member-1)")
     add("--peers", default="", metavar="NAME=HOST:PORT,...", help="all members of the new cluster")
-    add("--cluster", default="raftkv", metavar="NAME", help="as for `raftkv serve`")
+    add(
+        "--cluster",
+        "--initial-cluster-token",
+        default="raftkv",
+        metavar="NAME",
+        help="as for `raftkv serve`",
+    )
     add(
         "--bump-revision",
         type=at_least(0),
@@ -99,6 +108,20 @@ def _add_restore(snapshot: Any) -> None:
         metavar="N",
         help="how many revisions to skip; 0 keeps revisions and history (default: %(default)s)",
     )
+    add = restore.add_argument_group("etcdutl's flags").add_argument
+    add("--initial-cluster", default="", metavar="NAME=URL,...", help="as --peers")
+    add("--initial-advertise-peer-urls", default="", metavar="URL", help="this member's peer URL")
+    add("--wal-dir", default="", metavar="DIR", help="refused: the log is in the data directory")
+    add("--initial-memory-map-size", metavar="BYTES", help="has no effect: nothing is mapped")
+    for flag, words in (
+        ("--skip-hash-check", "ignore the SHA-256 at the end of a snapshot of etcd"),
+        ("--mark-compacted", "drop the history, as every --bump-revision above 0 does"),
+    ):
+        # Go's flags take a value only after `=`, so FILE may follow them.
+        add(flag, action="store_true", help=words)
+        place = flag[2:].replace("-", "_")
+        for value, action in (("true", "store_true"), ("false", "store_false")):
+            add(f"{flag}={value}", dest=place, action=action, help=argparse.SUPPRESS)
 
 
 @contextlib.contextmanager
@@ -118,6 +141,7 @@ def _writing(path: Path) -> Iterator[BinaryIO]:
             file.flush()
             os.fsync(file.fileno())
         partial.rename(path)
+        _sync(path.parent)
     finally:
         partial.unlink(missing_ok=True)
 
@@ -148,6 +172,8 @@ async def _save(kv: KvClient, arguments: argparse.Namespace) -> int:
             await kv.save_snapshot(write_piece)
         file.flush()
         found = describe(_read(file.name))
+        if found.users:  # It has the hashes of their passwords.
+            os.fchmod(file.fileno(), 0o600)
     if arguments.output == "json":
         write_json({"file": str(path), "revision": found.revision, "keys": found.keys})
     else:
@@ -168,6 +194,8 @@ def _status(arguments: argparse.Namespace) -> int:
         "keys": found.keys,
         "bytes": found.bytes,
         "leases": found.leases,
+        "users": found.users,
+        "auth_enabled": found.auth_enabled,
         "hash": f"{found.hash:08x}",
         "members": [info.name or str(info.id) for info in found.members],
     }
@@ -202,6 +230,8 @@ def _export(arguments: argparse.Namespace) -> int:
         return 0
     path = Path(arguments.target)
     with _writing(path) as file:
+        if machine.auth.users:
+            os.fchmod(file.fileno(), 0o600)
         file.write(exported)
     write(f"{path}: revision {machine.revision}, {len(machine.store.index.live)} keys")
     return 0
@@ -210,8 +240,41 @@ def _export(arguments: argparse.Namespace) -> int:
 # --- restore -------------------------------------------------------------------------------------
 
 
+def _apply_etcdutl_flags(given: argparse.Namespace) -> None:
+    """Set raftkv's own flags from those of etcdutl. Raises UsageError."""
+    if given.wal_dir:
+        raise UsageError("--wal-dir: the log is always in the data directory; remove this flag")
+    if given.mark_compacted and not given.bump_revision:
+        raise UsageError("--mark-compacted needs a --bump-revision above 0")
+    if given.initial_cluster:
+        if given.peers:
+            raise UsageError("--initial-cluster and --peers set the same: give only one")
+        members = [each.partition("=") for each in given.initial_cluster.split(",") if each]
+        given.peers = ",".join(
+            f"{name.strip()}={peer_address_in('--initial-cluster', url)}"
+            for name, _, url in members
+        )
+        if given.name == "member-1" and peers_of(given.peers).keys() == {"default"}:
+            given.name = "default"
+    if url := given.initial_advertise_peer_urls:
+        own = peer_address_in("--initial-advertise-peer-urls", url)
+        given.peers = given.peers or f"{given.name}={own}"
+        listed = peers_of(given.peers).get(given.name)
+        if listed and not joining.is_same_address(listed, parse_address(own)):
+            raise UsageError(f"--initial-advertise-peer-urls: {given.name} is listed at {listed}")
+    if not given.data_dir:
+        if not (given.initial_cluster or url):
+            raise UsageError("--data-dir is required: name a new or empty directory")
+        given.data_dir = f"{given.name}.etcd"
+
+
 def _restore(arguments: argparse.Namespace) -> int:
+    from raftkv.storage.etcd_backup import without_digest
+
+    _apply_etcdutl_flags(arguments)
     peers = peers_of(arguments.peers)
+    if len(set(peers.values())) < len(peers):
+        raise UsageError(f"two members have the same address in {arguments.peers}")
     if peers and arguments.name not in peers:
         raise UsageError(f"--name {arguments.name} is not in --peers ({', '.join(peers)})")
     target = Path(arguments.data_dir).absolute()
@@ -219,13 +282,14 @@ def _restore(arguments: argparse.Namespace) -> int:
         if any(target.iterdir()):
             raise UsageError(f"{target} is not empty: restore needs a new directory")
     data = _read(arguments.file)
-    ids = member_ids(peers or [arguments.name])
+    if arguments.skip_hash_check:
+        data = without_digest(data)
     beside = target.with_name(target.name + ".restoring")
     if os.path.lexists(beside) and not _is_interrupted_restore(beside):
         raise UsageError(f"{beside} is in the way: move it elsewhere")
     _delete(beside)  # left over from an interrupted restore
     try:
-        revision = trio.run(_make, arguments, data, beside, ids)
+        revision = trio.run(_make, arguments, data, beside, peers)
         beside.replace(target)
         _sync(target.parent)
     finally:
@@ -243,10 +307,16 @@ def _is_interrupted_restore(directory: Path) -> bool:
 
 
 async def _make(
-    arguments: argparse.Namespace, data: bytes, directory: Path, ids: dict[str, int]
+    arguments: argparse.Namespace, data: bytes, directory: Path, peers: dict[str, Address]
 ) -> int:
+    from raftkv.mvcc.members import MemberInfo
     from raftkv.recovery import restore_member
 
+    name, host = arguments.name, OsHost()
+    ids = member_ids(peers or [name])
+    if peers:
+        joined = joining.Joined(arguments.cluster, ids[name], name, str(peers[name]))
+        await joining.record(str(directory), joined)
     return await restore_member(
         OsDisk(directory),
         data,
@@ -254,7 +324,11 @@ async def _make(
         member=ids[arguments.name],
         voters=tuple(sorted(ids.values())),
         bump_revision=arguments.bump_revision,
-        rng=OsHost().rng,
+        rng=host.rng,
+        members=[MemberInfo(id_, each, str(peers.get(each, ""))) for each, id_ in ids.items()],
+        # Clients such as Patroni reject a term below one that they have seen. The cluster id does
+        # not help if the same file is restored twice, but the clock outruns all elections.
+        term=int(host.now()),
     )
 
 

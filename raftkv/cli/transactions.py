@@ -76,7 +76,7 @@ def _parsed(arguments: argparse.Namespace) -> argparse.Namespace:
             sys.stderr.write(
                 "comparisons, empty line, operations, empty line, else operations, Ctrl-D:\n"
             )
-        parts = paragraphs(sys.stdin.read())
+        parts = paragraphs(os.fsdecode(sys.stdin.buffer.read()))
     arguments.compares = [comparison(line) for line in parts[0]]
     arguments.success = [operation(line) for line in parts[1]]
     arguments.failure = [operation(line) for line in parts[2]]

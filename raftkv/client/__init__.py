@@ -24,8 +24,11 @@ from raftkv.client.types import (
     prefix_end,
     put_op,
 )
+from raftkv.client.users import Permission
 from raftkv.client.watch import Watch
 from raftkv.errors import (
+    AuthError,
+    AuthFailed,
     Compacted,
     DuplicateKey,
     EmptyKey,
@@ -37,6 +40,7 @@ from raftkv.errors import (
     LeaseNotFound,
     LeaseTtlTooLarge,
     NoSpace,
+    PermissionDenied,
     RequestTooLarge,
     TooManyOps,
     Unavailable,
@@ -45,6 +49,8 @@ from raftkv.errors import (
 
 __all__ = [
     "Address",
+    "AuthError",
+    "AuthFailed",
     "Compacted",
     "DuplicateKey",
     "EmptyKey",
@@ -62,6 +68,8 @@ __all__ = [
     "LeaseNotFound",
     "LeaseTtlTooLarge",
     "NoSpace",
+    "Permission",
+    "PermissionDenied",
     "RangeResult",
     "RequestTooLarge",
     "Tls",

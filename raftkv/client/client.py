@@ -18,11 +18,12 @@ from raftkv.base.host import Address, Net, Tls
 from raftkv.base.streams import only_error
 from raftkv.client import types
 from raftkv.client.connection import CONNECT_SECONDS, QUIET_SECONDS, SILENCE_SECONDS, ConnectionLost
-from raftkv.client.router import Router
+from raftkv.client.login import Login
 from raftkv.client.session import RETRY_SECONDS
 from raftkv.client.types import KeyValue, RangeResult, TxnResult
+from raftkv.client.users import UserRequests
 from raftkv.client.watch import Watch
-from raftkv.errors import RequestTooLarge, Unavailable, from_wire
+from raftkv.errors import AuthError, RequestTooLarge, Unavailable, from_wire
 from raftkv.wire.protocol import (
     COUNT_ONLY,
     KEYS_ONLY,
@@ -38,7 +39,7 @@ from raftkv.wire.protocol import (
 __all__ = ["KvClient", "open_client"]
 
 
-class KvClient(Router):
+class KvClient(UserRequests):
     """A client of the store, made by `open_client`. Any number of tasks may use it at once.
 
     All methods wait until a member can answer; limit that with `trio.fail_after`. Revisions are
@@ -223,6 +224,13 @@ class KvClient(Router):
 
     # --- members --------------------------------------------------------------------------------
 
+    async def ask_member(self, address: Address, request: tuple[Any, ...]) -> Any:
+        """Make a request of the protocol at one member. Raises KvError, OSError, ConnectionLost."""
+        result = await self.call(await self._connect(Address(*address)), request)
+        if is_error(result):
+            raise from_wire(*result[1:])
+        return result
+
     async def status(self, address: Address | None = None) -> dict[str, Any]:
         """Return the status of the member at `address`, or of the first member that answers.
 
@@ -231,8 +239,7 @@ class KvClient(Router):
         if address is None:
             result = await self.read(("status",), near=True)
         else:
-            connection = await self._connect(Address(*address))
-            result = await connection.call("status")
+            result = await self.ask_member(address, ("status",))
         status: dict[str, Any] = result[0]
         return status
 
@@ -248,7 +255,10 @@ class KvClient(Router):
         return [dict(zip(names, row, strict=True)) for row in rows]
 
     async def move_leader(self, to: int) -> None:
-        """Transfer leadership to the member with the id `to`. Raises InvalidRequest."""
+        """Begin to transfer leadership to the member with the id `to`. Raises InvalidRequest.
+
+        The leader gives up after an election timeout. `members` shows who leads.
+        """
         await self.read(("move_leader", to))
 
     async def member_add(
@@ -269,6 +279,13 @@ class KvClient(Router):
         """
         await self.write(("member_remove", member))
 
+    async def member_update(self, member: int, peer_address: str) -> None:
+        """Change the address at which the other members reach a member.
+
+        Raises MemberNotFound, MemberExists (the address is taken), UnknownOutcome.
+        """
+        await self.write(("member_update", member, peer_address))
+
     async def member_promote(self, member: int) -> None:
         """Make a learner a voter.
 
@@ -283,9 +300,7 @@ class KvClient(Router):
         two numbers of two members are equal, so must be their checksums. Raises Compacted,
         FutureRevision (the member is behind), OSError, ConnectionLost.
         """
-        result = await (await self._connect(Address(*address))).call("hash", revision)
-        if is_error(result):
-            raise from_wire(*result[1:])
+        result = await self.ask_member(address, ("hash", revision))
         return result[0], result[1], result[2]
 
     async def save_snapshot(self, write: Callable[[bytes], object]) -> int:
@@ -299,7 +314,9 @@ class KvClient(Router):
         while True:
             connection = await self.near_connection()
             try:
-                result = await connection.call("snapshot_open")
+                result = await self.call(connection, ("snapshot_open",))
+                if is_error(result) and isinstance(refusal := from_wire(*result[1:]), AuthError):
+                    raise refusal
                 if not is_error(result) and result[0] >= revision:
                     break
             except ConnectionLost as error:
@@ -309,7 +326,7 @@ class KvClient(Router):
         found: int = result[0]
         try:
             while True:
-                piece = await connection.call("snapshot_read")
+                piece = await self.call(connection, ("snapshot_read",))
                 if is_error(piece):
                     raise from_wire(*piece[1:])
                 if not piece[0]:
@@ -337,6 +354,8 @@ async def open_client(
     silence_seconds: float = SILENCE_SECONDS,
     connect_seconds: float = CONNECT_SECONDS,
     idle_seconds: float = 0.0,
+    user: str | None = None,
+    password: str = "",
 ) -> AsyncIterator[KvClient]:
     """Open a client of the cluster whose members listen at `endpoints`. One that answers is enough.
 
@@ -348,6 +367,8 @@ async def open_client(
 
     A write whose response is lost is repeated for up to `retry_seconds`, and is still applied at
     most once. Only then it raises UnknownOutcome. 0: use no session, and raise it at once.
+
+    With `user` and `password`, it logs in whenever the store asks for that.
     """
     try:
         async with trio.open_nursery() as nursery:
@@ -362,6 +383,7 @@ async def open_client(
                 silence_seconds,
                 connect_seconds,
                 idle_seconds,
+                Login(user, password),
             )
             nursery.cancel_scope.cancel()
     except BaseExceptionGroup as group:

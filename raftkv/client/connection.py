@@ -23,8 +23,9 @@ import trio
 
 from raftkv.base.alarm import Alarm
 from raftkv.base.host import Address, Net, Tls
+from raftkv.base.polling import Poller
 from raftkv.base.starvation import stretched
-from raftkv.base.streams import GONE, receive, secured
+from raftkv.base.streams import GONE, Flusher, receive, secured
 from raftkv.base.tls import TlsStream
 from raftkv.client.types import WatchBatch, event
 from raftkv.errors import KvError
@@ -49,6 +50,7 @@ __all__ = [
     "ConnectionLost",
     "NotSent",
     "PushTarget",
+    "Shared",
 ]
 
 log = logging.getLogger(__name__)
@@ -85,6 +87,10 @@ class PushTarget(Protocol):
     def connection_lost(self) -> None: ...
 
 
+Shared = tuple[Poller, Flusher]
+"""The tasks with which a server reads and writes. If its client uses them too, a request that it
+forwards is sent in the turn in which it was read, and so is the response."""
+
 Check = Callable[["Connection"], Awaitable[bool]]
 """An async function that returns whether a silent connection has been replaced."""
 
@@ -105,16 +111,21 @@ class Connection:
     `member`: the id of the connected member, 0 until it has answered.
     """
 
-    def __init__(self, address: Address, stream: trio.abc.Stream) -> None:
+    def __init__(
+        self, address: Address, stream: trio.abc.Stream, shared: Shared | None = None
+    ) -> None:
         self.address = address
         self.member = 0
         self.watches: dict[int, PushTarget] = {}
         self.alive = True
         self._stream = stream
-        self._outbox = Outbox()
+        self._poller = shared[0] if shared else None
+        self._outbox = Outbox(shared[1] if shared else None)
+        self._frames = FrameReader(MAX_FRAME_FROM_MEMBER)
         self._waiting: dict[int, trio.lowlevel.Task] = {}
         self._submitted: dict[int, Callable[[Any], None]] = {}
         self._requests = 0
+        self._token: str | None = None  # the last one that was sent
         self._watch_numbers = 0
         self._heard_at = trio.current_time()
         self._quiet_seconds = self._idle_seconds = QUIET_SECONDS
@@ -126,7 +137,12 @@ class Connection:
 
     @classmethod
     async def connect(
-        cls, net: Net, address: Address, tls: Tls | None, seconds: float = CONNECT_SECONDS
+        cls,
+        net: Net,
+        address: Address,
+        tls: Tls | None,
+        seconds: float = CONNECT_SECONDS,
+        shared: Shared | None = None,
     ) -> Connection:
         """Connect and send `hello`. Raises OSError, trio.TooSlowError, trio.BrokenResourceError."""
         with trio.fail_after(stretched(seconds)):
@@ -139,7 +155,7 @@ class Connection:
                 except BaseException:
                     await trio.aclose_forcefully(stream)
                     raise
-        connection = cls(address, stream)
+        connection = cls(address, stream, shared)
         connection.post("hello", VERSION)
         return connection
 
@@ -155,6 +171,12 @@ class Connection:
     def new_watch_id(self) -> int:
         self._watch_numbers += 1
         return self._watch_numbers
+
+    def act_as(self, token: str | None) -> None:
+        """Make the following requests with this token. None: the client never uses one."""
+        if token != self._token:
+            self._token = token
+            self.post("token", token or "")
 
     def post(self, *request: Any) -> None:
         """Send a request and ignore its response."""
@@ -245,19 +267,25 @@ class Connection:
             self.abort()
 
     async def _receive(self) -> None:
-        reader = FrameReader(MAX_FRAME_FROM_MEMBER)
         try:
-            while data := await receive(self._stream, CHUNK_BYTES):
-                self._heard_at = trio.current_time()
-                for _, messages in reader.feed(data):
-                    self._take(messages)
-                self._is_idle = not (self._waiting or self._submitted)
-                seconds = self._idle_seconds if self._is_idle else self._quiet_seconds
-                self._silent.set(self._heard_at + stretched(seconds))
+            if self._poller is not None:
+                await self._poller.feed(self._stream, self._received)
+            else:
+                while data := await receive(self._stream, CHUNK_BYTES):
+                    self._received(data)
         except (*GONE, ProtocolError) as error:
             self._reason = str(error)
             self._refused = not self.greeted and isinstance(error.__cause__, ssl.SSLError)
             log.debug("connection lost address=%s error=%r", self.address, error)
+
+    def _received(self, data: bytes | bytearray) -> bool:
+        self._heard_at = trio.current_time()
+        for _, messages in self._frames.feed(data):
+            self._take(messages)
+        self._is_idle = not (self._waiting or self._submitted)
+        seconds = self._idle_seconds if self._is_idle else self._quiet_seconds
+        self._silent.set(self._heard_at + stretched(seconds))
+        return True
 
     def _take(self, messages: list[Any]) -> None:
         waiting = self._waiting

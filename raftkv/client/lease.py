@@ -15,7 +15,7 @@ import trio
 
 from raftkv.base.streams import only_error
 from raftkv.client.client import KvClient
-from raftkv.errors import KvError, LeaseNotFound, UnknownOutcome
+from raftkv.errors import AuthError, KvError, LeaseNotFound, UnknownOutcome
 
 __all__ = ["KeptLease", "open_lease"]
 
@@ -32,6 +32,10 @@ class KeptLease:
         self.lost = trio.Event()
         self._valid_until = granted_at + ttl  # the lease cannot expire before this trio time
 
+    def may_have_ended(self) -> bool:
+        """Like `lost`, but also right after this process was paused."""
+        return self.lost.is_set() or trio.current_time() >= self._valid_until
+
     async def keep(self, kv: KvClient) -> None:
         """Renew the lease every third of its TTL, until it is lost."""
         while not self.lost.is_set():
@@ -40,7 +44,7 @@ class KeptLease:
                 asked_at = trio.current_time()
                 try:
                     await kv.lease_keep_alive(self.id)
-                except LeaseNotFound:
+                except (LeaseNotFound, AuthError):
                     break
                 self._valid_until = asked_at + self.ttl
             if trio.current_time() >= self._valid_until:

@@ -15,6 +15,7 @@ import trio
 
 from raftkv.base.host import parse_address
 from raftkv.client.client import KvClient
+from raftkv.client.login import FORWARDED_TOKEN
 from raftkv.client.router import UNREACHABLE
 from raftkv.errors import KvError
 
@@ -27,12 +28,16 @@ ROUNDS_MAX: Final = 64
 
 
 async def claim_leadership(
-    kv: KvClient, own_status: Callable[[], dict[str, Any]], round_seconds: float
+    kv: KvClient,
+    own_status: Callable[[], dict[str, Any]],
+    round_seconds: float,
+    own_token: Callable[[], str | None] = lambda: None,
 ) -> None:
     """Run until cancelled. A round takes an election timeout."""
     rounds, led = 1, 0
     while True:
         await trio.sleep(round_seconds)
+        FORWARDED_TOKEN.set(own_token())
         led = led + 1 if own_status()["role"] == "leader" else 0
         if led >= ROUNDS_MAX:
             rounds = 1

@@ -31,7 +31,9 @@ from raftkv.client.connection import (
     Connection,
     ConnectionLost,
     NotSent,
+    Shared,
 )
+from raftkv.client.login import FORWARDED_TOKEN, NEEDS_LOGIN, Login
 from raftkv.client.session import RETRY_SECONDS, Session, SessionWriter
 from raftkv.errors import (
     KvError,
@@ -56,6 +58,9 @@ ASK_SECONDS = 0.5
 AVOID_SECONDS = 2.0
 """For this time after a failed connection, hints to this leader are ignored."""
 
+LOGINS_MAX = 8
+"""For one request. Each change of users or roles outdates a JWT, so one may not be enough."""
+
 UNREACHABLE = (OSError, trio.BrokenResourceError, trio.TooSlowError, ConnectionLost)
 _REPEATABLE = (NotApplied, LeaderChanged, ConnectionLost)
 Done = Callable[[Any], None]
@@ -77,10 +82,12 @@ class Router:
         silence_seconds: float = SILENCE_SECONDS,
         connect_seconds: float = CONNECT_SECONDS,
         idle_seconds: float = 0.0,
+        login: Login | None = None,
     ) -> None:
         if not endpoints:
             raise ValueError("a client needs at least one endpoint")
         self.endpoints = tuple(Address(*endpoint) for endpoint in endpoints)
+        self._login = login or Login()
         self._net = net
         self._tls = tls
         self._rng = rng
@@ -95,15 +102,33 @@ class Router:
         self._writer = (
             SessionWriter(self._send_write, self.read, retry_seconds) if retry_seconds else None
         )
+        self._cancelled_writes = 0
+        self.shared: Shared | None = None
+        """For a client within a server: the tasks that its further connections use."""
         self.last_problem = ""
         """Why the last attempt failed, for messages after a timeout."""
+
+    async def call(self, connection: Connection, request: tuple[Any, ...]) -> Any:
+        """Like `Connection.call`, as this client's user. Also raises AuthFailed."""
+        login, logins = self._login, 0
+        while True:
+            token = login.token()
+            connection.act_as(token)
+            result = await connection.call(*request)
+            is_refused = login.user and is_error(result) and result[1] in NEEDS_LOGIN
+            if not is_refused or logins == LOGINS_MAX:
+                return result
+            if logins:
+                await self.pause()
+            logins += 1
+            await login.renew(token, self.read)
 
     async def read(self, request: tuple[Any, ...], *, near: bool = False) -> Any:
         """Make a request that may be repeated. `near`: any member may answer. Raises KvError."""
         while True:
             connection = await (self.near_connection() if near else self._leader_connection())
             try:
-                result = await connection.call(*request)
+                result = await self.call(connection, request)
             except ConnectionLost as error:
                 self._lost(connection, error)
                 continue
@@ -116,8 +141,8 @@ class Router:
 
     @property
     def unresolved_writes(self) -> int:
-        """How many writes were repeated, but have not got their result: for messages as well."""
-        return self._writer.unresolved if self._writer else 0
+        """How many writes were repeated or cancelled without a result: for messages as well."""
+        return self._cancelled_writes + (self._writer.unresolved if self._writer else 0)
 
     async def write(self, request: tuple[Any, ...]) -> Any:
         """Make a request that is applied at most once. Raises KvError."""
@@ -130,7 +155,10 @@ class Router:
         while True:
             connection = await self._leader_connection()
             try:
-                result = await connection.call(*request)
+                result = await self.call(connection, request)
+            except trio.Cancelled:
+                self._cancelled_writes += 1
+                raise
             except NotSent as error:
                 if not connection.greeted:
                     self._lost(connection, error)
@@ -147,11 +175,14 @@ class Router:
                 raise error_found
             await self._turned_away(connection, error_found, False)
 
-    def submit_read(self, request: tuple[Any, ...], done: Done, deadline: float) -> bool:
+    def submit_read(
+        self, request: tuple[Any, ...], done: Done, deadline: float, token: str | None = None
+    ) -> bool:
         """Like `read`, for callers that cannot afford a task for each request.
 
         Returns False, and does nothing, unless the leader is connected. If the request has to be
         repeated, a task does that until the deadline, after which the error is Timeout.
+        `token`: of the user for whom the request is forwarded. The client's own is not used.
         """
         connection = self._leader and self._connections.get(self._leader)
         if not (connection and connection.takes_more):
@@ -161,14 +192,17 @@ class Router:
             if type(result) is list and not is_error(result):
                 done(result)
             elif isinstance(error := self._failure(connection, result), _REPEATABLE):
-                self._continue(lambda: self.read(request), done, deadline)
+                self._continue(lambda: self.read(request), done, deadline, token)
             else:
                 done(error)
 
+        connection.act_as(token)
         connection.submit(request, answered)
         return True
 
-    def submit_write(self, request: tuple[Any, ...], done: Done, deadline: float) -> bool:
+    def submit_write(
+        self, request: tuple[Any, ...], done: Done, deadline: float, token: str | None = None
+    ) -> bool:
         """Like `write`, in the way of `submit_read`. It also needs an open session."""
         connection = self._leader and self._connections.get(self._leader)
         session = self._writer and self._writer.session
@@ -180,14 +214,15 @@ class Router:
             if type(result) is not list or is_error(result):
                 result = self._failure(connection, result)
                 if isinstance(result, LeaderChanged | ConnectionLost):
-                    self._continue(lambda: self._resolve(session, numbered), done, deadline)
+                    self._continue(lambda: self._resolve(session, numbered), done, deadline, token)
                     return
             session.end(numbered[2])
             if isinstance(result, NotApplied | SessionExpired):
-                self._continue(lambda: self.write(request), done, deadline)
+                self._continue(lambda: self.write(request), done, deadline, token)
             else:
                 done(result)
 
+        connection.act_as(token)
         connection.submit(numbered, answered)
         return True
 
@@ -204,8 +239,11 @@ class Router:
         finally:
             session.end(numbered[2])
 
-    def _continue(self, attempt: Callable[[], Awaitable[Any]], done: Done, deadline: float) -> None:
+    def _continue(
+        self, attempt: Callable[[], Awaitable[Any]], done: Done, deadline: float, token: str | None
+    ) -> None:
         async def run() -> None:
+            FORWARDED_TOKEN.set(token)
             result: Any = Timeout()
             with trio.move_on_at(deadline):
                 try:
@@ -325,7 +363,9 @@ class Router:
         return connection
 
     async def _open(self, address: Address) -> Connection:
-        connection = await Connection.connect(self._net, address, self._tls, self._connect_seconds)
+        connection = await Connection.connect(
+            self._net, address, self._tls, self._connect_seconds, self.shared
+        )
         checks = (self._has_new_leader, self._is_stalled)
         self._nursery.start_soon(connection.run, checks, *self._limits)
         return connection
@@ -363,7 +403,10 @@ class Router:
             if address == silent.address:
                 continue
             with trio.move_on_after(stretched(ASK_SECONDS)), contextlib.suppress(*UNREACHABLE):
-                rows = await (await self._connect(address)).call("members", False)
+                other = await self._connect(address)
+                rows = await other.call("members", False)
+                if is_error(rows):  # It needs a user. Older members know only that request.
+                    rows = await other.call("leader")
                 if _names_another(rows, silent):
                     self._unreachable[silent.address] = trio.current_time()
                     self.avoid(silent)

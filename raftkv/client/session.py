@@ -12,7 +12,7 @@ from typing import Any
 
 import trio
 
-from raftkv.errors import KvError, NoSpace, SessionExpired, UnknownOutcome
+from raftkv.errors import AuthError, KvError, NoSpace, SessionExpired, UnknownOutcome
 from raftkv.wire.protocol import ONCE, SESSIONS, VERSION
 
 __all__ = ["RETRY_SECONDS", "Session", "SessionWriter"]
@@ -83,7 +83,8 @@ class SessionWriter:
         with trio.move_on_after(self._retry_seconds):
             try:
                 result = await self._repeat(numbered)
-            except (SessionExpired, NoSpace) as error:  # these say nothing of the earlier attempt
+            except (SessionExpired, NoSpace, AuthError) as error:
+                # These say nothing of the earlier attempt.
                 raise lost from error
             except KvError:
                 self.unresolved -= 1

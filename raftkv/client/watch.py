@@ -84,9 +84,8 @@ class Watch:
             connection.watches[watch_id] = self
             self._connection, self._id = connection, watch_id
             try:
-                result = await connection.call(
-                    "watch", watch_id, self._key, self._end, self._next, self._options
-                )
+                request = ("watch", watch_id, self._key, self._end, self._next, self._options)
+                result = await self._client.call(connection, request)
             except ConnectionLost:
                 continue
             except trio.Cancelled:

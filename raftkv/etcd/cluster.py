@@ -21,7 +21,7 @@ from raftkv.base.grpc.server import Call
 from raftkv.base.grpc.service import Method
 from raftkv.base.host import parse_address
 from raftkv.client.connection import ConnectionLost
-from raftkv.errors import MemberExists, MemberNotFound
+from raftkv.errors import KvError, MemberExists, MemberNotFound
 from raftkv.etcd.member import Member
 from raftkv.etcd.outcomes import bad_urls, not_learner, peer_url_exists
 
@@ -33,7 +33,8 @@ ASK_SECONDS: Final = 0.5
 IDS_TRIED: Final = 64
 MemberMessage: Final = MESSAGES["Member"]
 RESPONSES: Final = {
-    name: MESSAGES[f"Member{name}Response"] for name in ("List", "Add", "Remove", "Promote")
+    name: MESSAGES[f"Member{name}Response"]
+    for name in ("List", "Add", "Remove", "Promote", "Update")
 }
 
 
@@ -66,11 +67,16 @@ class Cluster:
         )
         return await self._response("List", rows)
 
-    async def add(self, call: Call, request: Any) -> Any:
+    def _new_address(self, request: Any) -> str:
         address = _peer_address(list(request.peerURLs))
         if self._peer_scheme == "http" and urlsplit(request.peerURLs[0]).scheme == "https":
             text = "etcdserver: the members of this cluster use no TLS: give an http URL"
             raise GrpcError(Status.INVALID_ARGUMENT, text)
+        return address
+
+    async def add(self, call: Call, request: Any) -> Any:
+        await self._member.require_root()
+        address = self._new_address(request)
         rows = await self._rows()
         if any(row[2] == address for row in rows):
             raise peer_url_exists()
@@ -99,11 +105,13 @@ class Cluster:
         return await self._response("Promote", await self._rows())
 
     async def update(self, call: Call, request: Any) -> Any:
-        raise GrpcError(
-            Status.UNIMPLEMENTED,
-            "etcdserver: a member tells its peer address itself: start it again with "
-            "--peer-advertise",
-        )
+        address = self._new_address(request)
+        await self._find(request.ID)
+        try:
+            await self._member.write("member_update", request.ID, address)
+        except MemberExists:
+            raise peer_url_exists() from None
+        return await self._response("Update", await self._rows())
 
     # --- addresses of members -------------------------------------------------------------------
 
@@ -113,6 +121,8 @@ class Cluster:
         return rows
 
     async def _find(self, id_: int) -> list[Any]:
+        """The row of a member that the caller wants to change. Raises KvError."""
+        await self._member.require_root()
         for row in await self._rows():
             if row[0] == id_:
                 found: list[Any] = row
@@ -145,7 +155,13 @@ class Cluster:
         with trio.move_on_after(ASK_SECONDS):
             try:
                 status = await self._member.client.status(parse_address(client_address))
-            except (OSError, ValueError, ConnectionLost, trio.BrokenResourceError) as error:
+            except (
+                OSError,
+                ValueError,
+                KvError,
+                ConnectionLost,
+                trio.BrokenResourceError,
+            ) as error:
                 log.debug("cannot get the addresses of the member at %s: %s", client_address, error)
                 return
             self._known[client_address] = status.get("etcd_address", "")

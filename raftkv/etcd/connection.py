@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import functools
 from typing import Any
 
 from raftkv.base.grpc import server
 from raftkv.base.grpc.server import Call
+from raftkv.base.tls import certified_name
 from raftkv.errors import KvError
 from raftkv.etcd.outcomes import rpc_error
 
@@ -14,6 +16,10 @@ __all__ = ["Call", "GrpcConnection"]
 
 class GrpcConnection(server.GrpcConnection):
     """Serves one client until it disconnects."""
+
+    @functools.cached_property
+    def certified_name(self) -> str:
+        return certified_name(self._stream)
 
     async def _serve(self, call: Call, request: Any | None) -> None:
         try:

@@ -18,9 +18,13 @@ import trio
 from raftkv.base.grpc.service import Method
 from raftkv.base.host import Address, Host, Listener, Tls
 from raftkv.base.http import server as http
+from raftkv.base.nursery import open_background
 from raftkv.base.polling import Poller
+from raftkv.base.renewal import offer_protocols
 from raftkv.base.streams import GONE, Flusher, secured
 from raftkv.client import open_client
+from raftkv.client.connection import Shared
+from raftkv.etcd.auth import auth_methods
 from raftkv.etcd.cluster import cluster_methods
 from raftkv.etcd.concurrency import concurrency_methods
 from raftkv.etcd.connection import GrpcConnection
@@ -31,7 +35,6 @@ from raftkv.etcd.lease import lease_methods
 from raftkv.etcd.maintenance import maintenance_methods
 from raftkv.etcd.member import LOCAL, LocalMember, Member, MemberNet
 from raftkv.etcd.monitoring import Monitoring
-from raftkv.etcd.users import user_methods
 from raftkv.etcd.watch import watch_methods
 
 __all__ = ["open_front"]
@@ -57,6 +60,7 @@ async def open_front(
     election_seconds: float,
     further_addresses: Sequence[Address] = (),
     metrics_addresses: Sequence[tuple[Address, bool]] = (),
+    gateway: bool = True,
 ) -> AsyncIterator[Address]:
     """Serve etcd's v3 API for a running member during the block. Yields the actual address.
 
@@ -67,16 +71,19 @@ async def open_front(
     """
     if tls is not None:
         # Only gRPC is served on HTTP/2. Its clients offer nothing else; others get HTTP/1.1.
-        tls.server.set_alpn_protocols(["http/1.1", "h2"])
+        offer_protocols(tls.server, ["http/1.1", "h2"])
     net = MemberNet(local, host.net, tls)
     listeners: list[Listener] = []
     try:
         for each in (address, *further_addresses, *(each for each, _ in metrics_addresses)):
             listeners.append(await host.net.listen(each))
         async with (
-            open_client([LOCAL], net, rng=host.rng) as client,
+            _open_shared() as shared,
+            # Without a user, it never lends the name in this member's certificate to a request.
+            open_client([LOCAL], net, rng=host.rng, user="") as client,
             trio.open_nursery() as nursery,
         ):
+            client.shared = shared
             member = Member(local, client, net, host.rng, cluster, election_seconds)
             methods = {
                 **kv_methods(member),
@@ -85,11 +92,11 @@ async def open_front(
                 **cluster_methods(member, tls is not None, peers_secure),
                 **maintenance_methods(member),
                 **concurrency_methods(member),
-                **user_methods(),
+                **auth_methods(member),
             }
             services = frozenset(path.split("/")[1] for path in methods)
             methods |= health_methods(member, services)
-            front = Front(member, methods, tls, nursery)
+            front = Front(member, methods, tls, nursery, gateway, shared)
             count = 1 + len(further_addresses)
             for listener in listeners[:count]:
                 nursery.start_soon(front.serve, listener)
@@ -106,20 +113,35 @@ async def open_front(
                 await listener.aclose()
 
 
+@contextlib.asynccontextmanager
+async def _open_shared() -> AsyncIterator[Shared]:
+    flusher = Flusher()
+    poller = Poller(flusher)
+    async with open_background() as nursery:
+        nursery.start_soon(poller.run)
+        nursery.start_soon(flusher.run)
+        yield poller, flusher
+
+
 class Front:
-    """Accepts connections and serves them. Its shared tasks run in the nursery."""
+    """Accepts connections and serves them. The gateway's streams run in the nursery."""
 
     def __init__(
-        self, member: Member, methods: dict[str, Method], tls: Tls | None, nursery: trio.Nursery
+        self,
+        member: Member,
+        methods: dict[str, Method],
+        tls: Tls | None,
+        nursery: trio.Nursery,
+        gateway: bool,
+        shared: Shared,
     ) -> None:
         self._local = member.local
         self._methods = methods
         self._context = tls.server if tls else None
-        self._monitoring, self._gateway = Monitoring(member), Gateway(methods, nursery)
-        self._poller, self._flusher = Poller(), Flusher()
+        self._monitoring = Monitoring(member)
+        self._gateway = Gateway(methods if gateway else {}, nursery)
+        self._poller, self._flusher = shared
         self._count = 0
-        nursery.start_soon(self._poller.run)
-        nursery.start_soon(self._flusher.run)
 
     async def serve(self, listener: Listener) -> None:
         async with trio.open_nursery() as nursery:

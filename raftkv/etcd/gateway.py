@@ -33,6 +33,9 @@ class _Call:
     def __init__(self, request: Request, method: Method) -> None:
         """Decode an HTTP request for this method. Raises GrpcError."""
         self.require_leader = request.headers.get(b"grpc-metadata-hasleader") == b"true"
+        token = request.headers.get(b"grpc-metadata-token") or request.headers.get(b"authorization")
+        self.headers = {b"token": token}
+        self.connection = None
         timeout = request.headers.get(b"grpc-timeout")
         try:
             self.deadline = trio.current_time() + timeout_of(timeout) if timeout else inf
@@ -43,7 +46,9 @@ class _Call:
         if len(self.requests) > 1 and not method.streams:
             raise GrpcError(Status.INVALID_ARGUMENT, "this method takes one request, not several")
         names = ", ".join(quote(ascii(name)[1:-1][:40]) for name in unknown[:UNKNOWN_NAMED_MAX])
-        self.headers = (f'Warning: 299 - "unknown fields are ignored: {names}"',) if unknown else ()
+        self.warnings = (
+            (f'Warning: 299 - "unknown fields are ignored: {names}"',) if unknown else ()
+        )
         self.output, self.lines = trio.open_memory_channel[bytes | GrpcError](0)
 
     async def run(self, handler: Handler, *request: Any) -> Any:
@@ -92,7 +97,7 @@ class Gateway:
             return _refusal(response)
         if isinstance(response, Parts):
             response = MESSAGES["RangeResponse"].FromString(response.SerializeToString())
-        return Answer(200, _json(encode(response)), JSON, call.headers)
+        return Answer(200, _json(encode(response)), JSON, call.warnings)
 
     async def _stream(self, method: Method, call: _Call) -> Answer:
         """Wait for the first message, so that a stream that fails at once has an error's status."""
@@ -119,7 +124,7 @@ class Gateway:
 
         body = lines()
         await anext(body)
-        return Answer(status, body, JSON, call.headers)
+        return Answer(status, body, JSON, call.warnings)
 
 
 def _refusal(error: GrpcError, status: int = 0) -> Answer:

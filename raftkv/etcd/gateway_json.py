@@ -50,6 +50,7 @@ ROUTES: Final = {
 
 _ALARMS: Final = ("NONE", "NOSPACE", "CORRUPT")
 _ENUMERATIONS: Final = {
+    "Permission.permType": ("READ", "WRITE", "READWRITE"),
     "Event.type": ("PUT", "DELETE"),
     "RangeRequest.sort_order": ("NONE", "ASCEND", "DESCEND"),
     "RangeRequest.sort_target": ("KEY", "VERSION", "CREATE", "MOD", "VALUE"),
@@ -67,6 +68,8 @@ HTTP_STATUS: Final = {
     Status.INVALID_ARGUMENT: 400,
     Status.FAILED_PRECONDITION: 400,
     Status.OUT_OF_RANGE: 400,
+    Status.UNAUTHENTICATED: 401,
+    Status.PERMISSION_DENIED: 403,
     Status.NOT_FOUND: 404,
     Status.RESOURCE_EXHAUSTED: 429,
     Status.UNIMPLEMENTED: 501,
@@ -179,7 +182,8 @@ def _value(field: Any, item: Any, unknown: list[str]) -> Any:
     else:
         found, wanted = _integer(item), "a whole number"
     if found is None:
-        raise ValueError(f"{field.name}: {item!r:.40} is not {wanted}")
+        shown = "the value" if field.name == "password" else f"{item!r:.40}"
+        raise ValueError(f"{field.name}: {shown} is not {wanted}")
     return found
 
 

@@ -63,8 +63,7 @@ class Leases:
     async def time_to_live(self, call: Call, request: Any) -> Any:
         member = self._member
         if request.ID <= 0:
-            (revision,) = await member.read("revision")
-            left, granted, keys = -1, 0, []
+            revision, left, granted, keys = await member.read("lease_time_to_live", 0, False)
         else:
             revision, left, granted, keys = await member.read(
                 "lease_time_to_live", request.ID, request.keys
@@ -83,6 +82,7 @@ class Leases:
         """Handle renewals one by one. For a lease that does not exist, the response has TTL 0."""
         member = self._member
         while (request := await call.receive()) is not None:
+            await member.identify(call)  # Its token may have expired since the stream began.
             revision, ttl = max(member.local.revision, member.revision), 0
             if request.ID > 0:
                 try:

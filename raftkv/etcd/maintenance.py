@@ -42,7 +42,6 @@ AlarmMember: Final = MESSAGES["AlarmMember"]
 AlarmResponse: Final = MESSAGES["AlarmResponse"]
 DefragmentResponse: Final = MESSAGES["DefragmentResponse"]
 MoveLeaderResponse: Final = MESSAGES["MoveLeaderResponse"]
-AuthStatusResponse: Final = MESSAGES["AuthStatusResponse"]
 
 
 def maintenance_methods(member: Member) -> dict[str, Method]:
@@ -57,15 +56,12 @@ def maintenance_methods(member: Member) -> dict[str, Method]:
         "MoveLeader": service.move_leader,
         "Downgrade": service.downgrade,
     }
-    methods = {
+    return {
         f"/etcdserverpb.Maintenance/{name}": Method(
-            MESSAGES[f"{name}Request"], handler, streams=name == "Snapshot"
+            MESSAGES[f"{name}Request"], member.identified(handler), streams=name == "Snapshot"
         )
         for name, handler in handlers.items()
     }
-    for name, handler in (("AuthStatus", service.auth_status), ("Authenticate", service.log_in)):
-        methods[f"/etcdserverpb.Auth/{name}"] = Method(MESSAGES[f"{name}Request"], handler)
-    return methods
 
 
 class Maintenance:
@@ -119,6 +115,7 @@ class Maintenance:
     async def snapshot(self, call: Call) -> None:
         """Send a snapshot that etcd can restore. Another process converts it from a backup, which
         saves time and memory in the member."""
+        await self._member.require_root()
         async with self._member.connection() as connection, _exporter() as exporter:
             (revision,) = _result(await connection.call("snapshot_open"))
             while True:
@@ -132,6 +129,8 @@ class Maintenance:
                 await call.send(SnapshotResponse(header=header, blob=blob))
 
     async def alarm(self, call: Call, request: Any) -> Any:
+        if request.action != GET:
+            await self._member.require_root()
         if request.action not in (GET, DEACTIVATE):
             raise GrpcError(
                 Status.UNIMPLEMENTED,
@@ -150,11 +149,13 @@ class Maintenance:
         return AlarmResponse(header=member.header(), alarms=alarms)
 
     async def defragment(self, call: Call, request: Any) -> Any:
+        await self._member.require_root()
         return DefragmentResponse(header=self._member.header())
 
     async def move_leader(self, call: Call, request: Any) -> Any:
         """Only the leader accepts this. Returns when the new one leads."""
         member = self._member
+        await member.require_root()
         if member.local.leader != member.local.id:
             raise NotLeader
         status = await member.status()
@@ -170,15 +171,8 @@ class Maintenance:
         return MoveLeaderResponse(header=member.header())
 
     async def downgrade(self, call: Call, request: Any) -> Any:
+        await self._member.require_root()
         raise GrpcError(Status.UNIMPLEMENTED, "etcdserver: there is no older version to go down to")
-
-    async def auth_status(self, call: Call, request: Any) -> Any:
-        """Answer that authentication is off: there are no users, only client certificates."""
-        return AuthStatusResponse(header=self._member.header(), enabled=False)
-
-    async def log_in(self, call: Call, request: Any) -> Any:
-        """Refuse with etcd's text, on which clients with a password continue without a token."""
-        raise GrpcError(Status.FAILED_PRECONDITION, "etcdserver: authentication is not enabled")
 
 
 @contextlib.asynccontextmanager

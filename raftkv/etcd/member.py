@@ -8,6 +8,7 @@ repeated write is applied at most once.
 from __future__ import annotations
 
 import contextlib
+import functools
 import hashlib
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -24,6 +25,7 @@ from raftkv.base.prometheus import Series
 from raftkv.base.streams import only_error, secured
 from raftkv.client import KvClient
 from raftkv.client.connection import Connection, ConnectionLost
+from raftkv.client.login import FORWARDED_TOKEN
 from raftkv.errors import KvError, Timeout, Unavailable, UnknownOutcome
 from raftkv.etcd.outcomes import no_leader, rpc_error, timed_out
 from raftkv.wire.protocol import COUNT_ONLY, KEYS_ONLY, SERIALIZABLE
@@ -53,6 +55,12 @@ class Sessions(Protocol):
     def direct(self) -> contextlib.AbstractContextManager[Session]: ...
 
 
+class Access(Protocol):
+    def vouch(self, token: str, certified_name: str) -> str | None: ...
+
+    def has_applied(self, enabled: bool, revision: int) -> bool: ...
+
+
 class LocalMember(Protocol):
     """The interface of a running member, in addition to its protocol (`raftkv.server.Server`)."""
 
@@ -72,6 +80,17 @@ class LocalMember(Protocol):
     def sync_seconds(self) -> Series: ...
     @property
     def sessions(self) -> Sessions: ...
+    @property
+    def access(self) -> Access: ...
+
+    @property
+    def auth_enabled(self) -> bool: ...
+
+    @property
+    def shown_lineage(self) -> int: ...
+
+    def is_starting(self) -> bool: ...
+
     def open_local(self) -> trio.abc.Stream: ...
     def attach(self, stream: trio.abc.Stream, first: bytes) -> None: ...
     def status(self) -> dict[str, Any]: ...
@@ -113,15 +132,14 @@ class Member:
         self.election_seconds = election_seconds
         self._net = net
         self._seconds = REQUEST_SECONDS + 2 * election_seconds
-        digest = hashlib.sha256(cluster.encode()).digest()
-        self._cluster_id = int.from_bytes(digest[:8], "big")
+        self._cluster = cluster
         self.revision = self._compacted = 0
         """The newest revision that a client of this member has been told of."""
         self.failed_writes = 0
 
     def header(self, revision: int = 0) -> Any:
         """The header of a response. `revision` 0: the response has none."""
-        header = Header(cluster_id=self._cluster_id, member_id=self.local.id)
+        header = Header(member_id=self.local.id)
         self.update_header(header, revision)
         return header
 
@@ -130,13 +148,44 @@ class Member:
         if revision > self.revision:
             self.revision = revision
         header.revision, header.raft_term = revision, self.local.term
+        header.cluster_id = _cluster_id(self._cluster, self.local.shown_lineage)
+
+    def _token_for(self, call: Any) -> str | None:
+        """The token with which to forward a call's requests; None if that is not known yet."""
+        given = call.headers.get(b"token") or call.headers.get(b"authorization")
+        if given:
+            return self.local.access.vouch(given.removeprefix(b"Bearer ").decode("latin-1"), "")
+        # The gateway's calls have no connection: as in etcd, their certificate names no user.
+        return self.local.access.vouch(
+            "", call.connection.certified_name if call.connection else ""
+        )
+
+    async def identify(self, call: Any) -> str:
+        """Make the further requests of this task as the user of a call. Returns their token."""
+        deadline = trio.current_time() + self._seconds
+        while (token := self._token_for(call)) is None:
+            if trio.current_time() >= deadline:
+                raise timed_out()
+            await trio.sleep(POLL_SECONDS)
+        FORWARDED_TOKEN.set(token)
+        return token
+
+    def identified(self, handler: Handler) -> Handler:
+        """Wrap a handler: it makes its requests as the user of its call."""
+
+        async def as_caller(call: Any, *request: Any) -> Any:
+            await self.identify(call)
+            return await handler(call, *request)
+
+        return as_caller
 
     def led(self, handler: Handler) -> Handler:
-        """Wrap a handler: it refuses clients that require a leader if this member knows none."""
+        """Like `identified`, and refuse clients that require a leader if this member knows none."""
 
         async def checked(call: Any, *request: Any) -> Any:
             if call.require_leader and not self.local.leader:
                 raise no_leader()
+            await self.identify(call)
             return await handler(call, *request)
 
         return checked
@@ -172,10 +221,25 @@ class Member:
             late = trio.current_time() >= call.deadline
             call.fail(GrpcError(Status.DEADLINE_EXCEEDED, DEADLINE) if late else rpc_error(result))
 
-        if not self.local.leader:
+        token = self._token_for(call)
+        if token is None or not self.local.leader:
             return False
         submit = self.client.submit_write if write else self.client.submit_read
-        return submit(request, done, min(call.deadline, trio.current_time() + self._seconds))
+        return submit(request, done, min(call.deadline, trio.current_time() + self._seconds), token)
+
+    async def require_root(self) -> None:
+        """Raise AuthError unless the caller may operate the store."""
+        await self.read("check_root", near=True)
+
+    async def wait_users(self, enabled: bool, revision: int) -> None:
+        """Wait until a change of users or roles also holds for what this member answers itself."""
+        with trio.move_on_after(self._seconds):
+            while not self.local.access.has_applied(enabled, revision):
+                await trio.sleep(APPLY_SECONDS)
+
+    async def wait_started(self) -> None:
+        while self.local.is_starting():
+            await trio.sleep(POLL_SECONDS)
 
     async def caught_up(self) -> None:
         """Wait until this member has applied all that its clients have been told.
@@ -232,6 +296,7 @@ class Member:
         """A separate connection to this member. Raises Unavailable if there is none."""
         try:
             connection = await Connection.connect(self._net, LOCAL, None)
+            connection.act_as(FORWARDED_TOKEN.get())
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(connection.run)
                 yield connection
@@ -243,3 +308,10 @@ class Member:
             raise error from None
         except OSError as error:  # out of file descriptors
             raise Unavailable(f"{Unavailable.text}: {error}") from error
+
+
+@functools.cache
+def _cluster_id(cluster: str, lineage: int) -> int:
+    """A restored store has another id, by which clients know to forget its terms and revisions."""
+    text = f"{cluster}/{lineage}" if lineage else cluster
+    return int.from_bytes(hashlib.sha256(text.encode()).digest()[:8], "big")

@@ -43,6 +43,13 @@ EXACT: Final[tuple[tuple[type[KvError], Status], ...]] = (
     (errors.LeaderChanged, Status.UNAVAILABLE),
     (errors.Timeout, Status.UNAVAILABLE),
     (errors.Corrupt, Status.DATA_LOSS),
+    (errors.InvalidAuthToken, Status.UNAUTHENTICATED),
+    (errors.PermissionDenied, Status.PERMISSION_DENIED),
+    (errors.AuthOldRevision, Status.INVALID_ARGUMENT),
+    (errors.AuthFailed, Status.INVALID_ARGUMENT),
+    (errors.UserEmpty, Status.INVALID_ARGUMENT),
+    (errors.RoleEmpty, Status.INVALID_ARGUMENT),
+    (errors.InvalidAuthManagement, Status.INVALID_ARGUMENT),
 )
 """Errors that etcd has with the same text, by which clients identify them."""
 
@@ -57,6 +64,11 @@ def rpc_error(error: KvError) -> GrpcError:
             Status.UNAVAILABLE,
             "etcdserver: request timed out, possibly due to previous leader failure",
         )
+    if isinstance(error, errors.NotCapable) and str(error).startswith("unknown operation"):
+        text = f"{error.text}: the leader runs an older version; upgrade every member first"
+        return GrpcError(Status.FAILED_PRECONDITION, text)
+    if isinstance(error, errors.AuthError | errors.NotCapable):
+        return GrpcError(Status.FAILED_PRECONDITION, str(error))
     if isinstance(error, errors.InvalidRequest):
         return GrpcError(Status.INVALID_ARGUMENT, str(error))
     return GrpcError(Status.UNAVAILABLE, str(error))

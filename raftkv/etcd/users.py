@@ -1,4 +1,4 @@
-"""etcd's methods for users and roles, which raftkv refuses with the reason."""
+"""The gateway's paths for users and roles. `auth` has their methods."""
 
 from __future__ import annotations
 
@@ -25,6 +25,8 @@ USER_ROUTES: Final = (
 
 
 def user_methods() -> dict[str, Method]:
+    """Methods that refuse every request with `NO_USERS`. Kept for callers of release 1.0."""
+
     async def refuse(call: Any, request: Any) -> Any:
         raise GrpcError(Status.UNIMPLEMENTED, NO_USERS)
 

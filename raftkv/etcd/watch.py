@@ -21,7 +21,7 @@ from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.base.grpc.server import Call
 from raftkv.base.grpc.service import Method
 from raftkv.base.streams import only_error
-from raftkv.errors import Compacted, KvError, NoLeader, Unavailable
+from raftkv.errors import AuthError, Compacted, KvError, NoLeader, Unavailable
 from raftkv.etcd.member import Member, Session
 from raftkv.etcd.outcomes import rpc_error
 from raftkv.etcd.translate import event
@@ -51,6 +51,7 @@ WatchResponse: Final = MESSAGES["WatchResponse"]
 
 def watch_methods(member: Member) -> dict[str, Method]:
     async def watch(call: Call) -> None:
+        await member.in_time(member.wait_started())
         await member.caught_up()
         with member.local.sessions.direct() as session:
             await WatchCall(call, member, session).run()
@@ -124,6 +125,7 @@ class WatchCall:
         if refusal:
             await self._refuse(refusal)
             return
+        await self._session.send([1, "token", await self._member.identify(self._call)])
         if not id_:
             id_ = self._free_id()
         options = (PREV_KV if request.prev_kv else 0) | (PROGRESS if request.progress_notify else 0)
@@ -166,7 +168,7 @@ class WatchCall:
                     self._seen(result[0])
                 await self._send(watch_id=watching.id, created=True)
             else:
-                await self._refuse(str(error))
+                await self._refuse(_reason(error))
             if error is not None:
                 await self._end(number, error)
         elif asked == "watch_cancel":
@@ -229,3 +231,11 @@ class WatchCall:
                 count += 1
             part, events = events[:count], events[count:]
             await self._send(watch_id=watching.id, events=part, fragment=bool(events))
+
+
+def _reason(error: KvError) -> str:
+    """Why a watch is refused. Go's client logs in again if it finds its own form of the error."""
+    if not isinstance(error, AuthError):
+        return str(error)
+    code = rpc_error(error).status.name.title().replace("_", "")
+    return f"rpc error: code = {code} desc = {error}"

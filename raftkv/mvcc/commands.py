@@ -24,6 +24,10 @@ that depend on the state are made by the machine.
     ["once", session, serial, floor, command]    -> the command's first result, see `sessions`
     any error                                    -> ["error", code, message]
 
+The commands of `SINCE_VERSION_2` are proposed only once `store_version` has recorded that all
+members know them. They return `[revision]`; those about users and roles add whether these are
+enabled, and their revision.
+
 A put with None as value or lease keeps the current one; the key must then exist. `end` is None (or
 empty) for a single key, b"\\0" for all keys from `key` on, otherwise the exclusive end of the
 range. A txn may contain further txns.
@@ -43,6 +47,7 @@ from raftkv.errors import (
 )
 
 __all__ = [
+    "AUTHORIZED",
     "Command",
     "Event",
     "FROM_KEY",
@@ -51,6 +56,7 @@ __all__ = [
     "RangeResult",
     "TXN_OPS_MAX",
     "check_once",
+    "check_types",
     "is_plain_put",
     "is_prefix",
     "is_read_only",
@@ -67,6 +73,7 @@ Event = tuple[str, Kv, Kv | None]
 Command = Sequence[Any]
 
 FROM_KEY: Final = b"\0"
+AUTHORIZED: Final = "authorized"
 TXN_OPS_MAX: Final = 128
 LEASE_TTL_MAX: Final = 9_000_000_000
 """The longest TTL of a lease in seconds, as in etcd."""
@@ -309,6 +316,34 @@ def _texts(values: Sequence[object], what: str) -> None:
             raise InvalidRequest(f"{what} are texts of up to {TEXT_MAX} characters")
 
 
+def check_types(command: Command, types: tuple[type, ...]) -> None:
+    """Raise InvalidRequest unless the arguments have these types. It never shows a value."""
+    if tuple(map(type, command[1:])) != types:
+        wanted = ", ".join(each.__name__ for each in types) or "none"
+        raise InvalidRequest(f"the arguments of {command[0]} are: {wanted}")
+    _texts([each for each in command if type(each) is str], "names, passwords and addresses")
+
+
+def _since_version_2(command: Command) -> None:
+    check_types(command, SINCE_VERSION_2[command[0]])
+
+
+SINCE_VERSION_2: Final[dict[str, tuple[type, ...]]] = {
+    "store_version": (int,),
+    "member_update": (int, str),  # id, peer address
+    AUTHORIZED: (int,),  # This and the following ones are explained in `auth`.
+    "auth_enable": (bytes,),
+    "auth_disable": (),
+    "user_add": (str, bytes, bool),
+    "user_delete": (str,),
+    "user_change_password": (str, bytes),
+    "user_grant_role": (str, str),
+    "user_revoke_role": (str, str),
+    "role_add": (str,),
+    "role_delete": (str,),
+    "role_grant_permission": (str, int, bytes, bytes),
+    "role_revoke_permission": (str, bytes, bytes),
+}
 IN_SESSION: Final = ("put", "txn", "delete", "compact", "lease_grant", "lease_revoke")
 IN_TXN: Final[dict[str, Callable[[Command], None]]] = {
     "put": _put,
@@ -330,6 +365,7 @@ COMMANDS: Final[dict[str, Callable[[Command], object]]] = {
     "session_open": _session_open,
     "session_sweep": lambda command: _length(command, 1),
     "once": _once,
+    **dict.fromkeys(SINCE_VERSION_2, _since_version_2),
 }
 
 

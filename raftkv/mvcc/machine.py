@@ -1,9 +1,9 @@
 """The replicated state machine: `apply(command)` and reads.
 
-Owns a `Store` and the tables of leases, members and sessions. `apply` depends only on state and
-command, so replicas that have applied the same commands are equal. It uses no clock, no randomness
-and no order of sets. An invalid command does not raise, but yields an error as its result, the same
-on every replica. Exceptions mean a broken invariant.
+Owns a `Store` and the tables of leases, members, sessions and users. `apply` depends only on state
+and command, so replicas that have applied the same commands are equal. It uses no clock, no
+randomness and no order of sets. An invalid command does not raise, but yields an error as its
+result, the same on every replica. Exceptions mean a broken invariant.
 """
 
 from __future__ import annotations
@@ -13,7 +13,17 @@ from typing import Any, Final
 
 from raftkv.errors import EmptyKey, KvError, LeaseExists, ProposalDropped
 from raftkv.mvcc import snapshot
-from raftkv.mvcc.commands import Command, Event, Kv, RangeResult, check_once, is_plain_put, validate
+from raftkv.mvcc.auth import CHANGES, AuthTable
+from raftkv.mvcc.commands import (
+    AUTHORIZED,
+    Command,
+    Event,
+    Kv,
+    RangeResult,
+    check_once,
+    is_plain_put,
+    validate,
+)
 from raftkv.mvcc.leases import Lease, LeaseTable
 from raftkv.mvcc.members import MemberInfo, MemberTable
 from raftkv.mvcc.sessions import SessionTable
@@ -27,7 +37,7 @@ __all__ = ["Machine"]
 class Machine:
     """All replicated state. Only one task may change it."""
 
-    __slots__ = ("leases", "mark", "members", "sessions", "store")
+    __slots__ = ("auth", "leases", "mark", "members", "sessions", "store")
 
     def __init__(self) -> None:
         self.mark = (0, 0)
@@ -35,6 +45,7 @@ class Machine:
         self.store = Store()
         self.leases = LeaseTable()
         self.members = MemberTable()
+        self.auth = AuthTable()
         self.sessions = SessionTable()
 
     @property
@@ -243,6 +254,18 @@ class Machine:
         self.members.remove(command[1])
         return [self.store.revision]
 
+    def _member_update(self, command: Command) -> list[Any]:
+        self.members.move(command[1], command[2])
+        return [self.store.revision]
+
+    def _store_version(self, command: Command) -> list[Any]:
+        self.members.raise_version(command[1])
+        return [self.store.revision]
+
+    def _change_auth(self, command: Command) -> list[Any]:
+        CHANGES[command[0]](self.auth, *command[1:])
+        return [self.store.revision, self.auth.enabled, self.auth.revision]
+
     def _check(self, command: Command) -> list[Any]:
         """Compare the leader's digest at the last check with ours, and record the current one.
 
@@ -264,16 +287,30 @@ class Machine:
         """The snapshot in pieces of about a millisecond. It has the state at the first piece.
 
         Commands may be applied between pieces and do not affect it. Compaction cannot free memory
-        until the iterator is exhausted or closed. Backups leave out the `sessions`.
+        until the iterator is exhausted or closed. Backups leave out the `sessions`, and with them
+        all else that only a running store needs.
         """
         table = self.sessions if sessions else None
-        return snapshot.parts(self.store, self.leases, self.members, table)
+        return snapshot.parts(
+            self.store, self.leases, self.members, table, self._additions(sessions)
+        )
+
+    def _additions(self, running: bool) -> list[Any] | None:
+        """The state that version 2 of the store has added; None if it can be left out."""
+        if self.auth.is_used or (running and self.members.version > 1):
+            superseded = sorted(self.members.superseded.items())
+            return [self.members.version, superseded, self.auth.dump(with_secret=running)]
+        return None
 
     @classmethod
     def restore(cls, data: bytes) -> Machine:
         """Restore the state from a snapshot. Raises SnapshotDamaged."""
         machine = cls()
         machine.store, machine.leases, machine.members, machine.sessions = snapshot.unpack(data)
+        if additions := snapshot.additions_of(data):
+            machine.members.version, superseded, auth = additions
+            machine.members.superseded = dict(superseded)
+            machine.auth = AuthTable.load(auth)
         return machine
 
     def bump_revision(self, amount: int) -> None:
@@ -289,7 +326,9 @@ class Machine:
 
     def hash(self) -> int:
         """32-bit checksum of all readable state. O(n), for checks and tests."""
-        return snapshot.checksum(self.store, self.leases, self.members, self.sessions)
+        return snapshot.checksum(
+            self.store, self.leases, self.members, self.sessions, self._additions(running=True)
+        )
 
     def hash_kv(self, revision: int = 0) -> Generator[None, None, tuple[int, int, int]]:
         """(revision, compacted revision, checksum), computed in steps; see `snapshot.hash_kv`.
@@ -311,4 +350,8 @@ HANDLERS: Final[dict[str, Callable[[Machine, Command], list[Any]]]] = {
     "check": Machine._check,
     "session_open": Machine._session_open,
     "session_sweep": Machine._session_sweep,
+    "store_version": Machine._store_version,
+    "member_update": Machine._member_update,
+    AUTHORIZED: lambda machine, _: [machine.revision],
+    **dict.fromkeys(CHANGES, Machine._change_auth),
 }

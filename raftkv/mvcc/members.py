@@ -47,12 +47,17 @@ class MemberInfo(NamedTuple):
 
 
 class MemberTable:
-    __slots__ = ("_infos", "_removed", "changes", "lineage")
+    __slots__ = ("_infos", "_removed", "changes", "lineage", "superseded", "version")
 
     def __init__(self, lineage: int = 0) -> None:
         self._infos: dict[int, MemberInfo] = {}
         self._removed: dict[int, None] = {}
         self.lineage = lineage
+        self.version = 1
+        """The version of the store, which every member must know. It never falls."""
+        self.superseded: dict[int, str] = {}
+        """The members that have ever moved, each with its former peer address for as long as it
+        announces that, and afterwards with an empty one."""
         self.changes = 0
         """Number of changes to this object, to detect changes cheaply. Not part of the state."""
 
@@ -92,16 +97,44 @@ class MemberTable:
             return
         known = self._infos.get(told.id)
         if known is not None:
+            has_moved = known.incarnation and known.peer_address != told.peer_address
+            if told != self.with_move(told):
+                told = self.with_move(told)
+            elif self.version > 1 and (has_moved or told.id in self.superseded):
+                self.superseded[told.id] = ""
             incarnation = known.incarnation or told.incarnation
             told = told._replace(incarnation=incarnation, promote=known.promote)
         if told != known:
             self._set(told)
+
+    def with_move(self, told: MemberInfo) -> MemberInfo:
+        """An announcement, with the new peer address in place of one that was superseded."""
+        if self.superseded.get(told.id) == told.peer_address:
+            return told._replace(peer_address=self._infos[told.id].peer_address)
+        return told
+
+    def move(self, member: int, peer_address: str) -> None:
+        """Change a member's peer address. Raises MemberNotFound, MemberExists."""
+        known = self._infos.get(member)
+        if known is None:
+            raise MemberNotFound
+        for info in self:
+            if info.id != member and info.peer_address == peer_address:
+                raise MemberExists(f"{peer_address} is the address of {info.name or info.id}")
+        former = self.superseded.get(member) or known.peer_address
+        self.superseded[member] = "" if former == peer_address else former
+        self._set(known._replace(peer_address=peer_address))
+
+    def raise_version(self, version: int) -> None:
+        self.version = max(self.version, version)
+        self.changes += 1
 
     def remove(self, member: int) -> None:
         """Remove a member and reserve its id. Raises MemberNotFound if it was removed before."""
         if member in self._removed:
             raise MemberNotFound
         self._infos.pop(member, None)
+        self.superseded.pop(member, None)
         self._removed[member] = None
         self.changes += 1
 

@@ -12,8 +12,9 @@ freed yet are not included, so equal states give equal bytes.
              arrays of revisions, each an array of its pairs, an empty array
     The keys of a lease are found from the live pairs.
 
-That is version 3. Version 4 adds a sixth item to the first object: `SessionTable.dump`. It is
-written only if there are sessions, so older programs can read every backup.
+That is version 3. Version 4 adds a sixth item to the first object: `SessionTable.dump`. Version
+5 adds a seventh, the `additions` of `Machine`. The oldest version that suffices is written, so
+older programs can read every backup without users.
 
 `parts` returns a snapshot in pieces, and commands may be applied between them. All pieces show the
 state at the first one, because the store keeps every version until the end (`Store.hold`). So
@@ -22,6 +23,7 @@ writing a large store does not delay requests.
 
 from __future__ import annotations
 
+import io
 import struct
 from collections.abc import Generator, Iterator
 from typing import Any, Final
@@ -36,10 +38,11 @@ from raftkv.mvcc.members import MemberTable
 from raftkv.mvcc.sessions import SessionTable
 from raftkv.mvcc.store import Store
 
-__all__ = ["MAGIC", "checksum", "hash_kv", "parts", "unpack"]
+__all__ = ["MAGIC", "additions_of", "checksum", "hash_kv", "parts", "unpack"]
 
 MAGIC: Final = b"raftkvS3"
 MAGIC_WITH_SESSIONS: Final = b"raftkvS4"
+MAGIC_WITH_ADDITIONS: Final = b"raftkvS5"
 _CHECKSUM: Final = struct.Struct(">I")
 PIECE: Final = 1000
 """Keys or revisions per piece, which takes about a millisecond."""
@@ -48,11 +51,17 @@ END: Final = b"\x90"
 
 
 def parts(
-    store: Store, leases: LeaseTable, members: MemberTable, sessions: SessionTable | None = None
+    store: Store,
+    leases: LeaseTable,
+    members: MemberTable,
+    sessions: SessionTable | None = None,
+    additions: list[Any] | None = None,
 ) -> Generator[bytes, None, None]:
     """The state at the first piece. Close the iterator if it is not exhausted."""
     head, crc = MAGIC_WITH_SESSIONS if sessions else MAGIC, 0
-    for piece in _pieces(store, leases, members, sessions):
+    if additions:
+        head = MAGIC_WITH_ADDITIONS
+    for piece in _pieces(store, leases, members, sessions, additions):
         crc = crc32(piece, crc)
         yield head + piece
         head = b""
@@ -60,13 +69,21 @@ def parts(
 
 
 def _pieces(
-    store: Store, leases: LeaseTable, members: MemberTable, sessions: SessionTable | None
+    store: Store,
+    leases: LeaseTable,
+    members: MemberTable,
+    sessions: SessionTable | None,
+    additions: list[Any] | None,
 ) -> Iterator[bytes]:
     pack = msgpack.Packer().pack
     with store.hold() as held:
         granted = [[lease.id, lease.ttl, lease.remaining] for lease in leases]
         bounds = [held.revision, held.compact_revision, store.digest]
-        tables = [granted, members.dump(), *([sessions.dump()] if sessions else [])]
+        tables = [granted, members.dump()]
+        if additions:
+            tables += [sessions.dump() if sessions else [], additions]
+        elif sessions:
+            tables.append(sessions.dump())
         yield pack([*bounds, *tables])
         # New keys shift the pieces of `base`, so they are regrouped: equal states must give equal
         # bytes. An empty piece still lets other tasks run.
@@ -88,11 +105,15 @@ def _pieces(
 
 
 def checksum(
-    store: Store, leases: LeaseTable, members: MemberTable, sessions: SessionTable | None = None
+    store: Store,
+    leases: LeaseTable,
+    members: MemberTable,
+    sessions: SessionTable | None = None,
+    additions: list[Any] | None = None,
 ) -> int:
     """The CRC-32 at the end of the snapshot."""
     crc = 0
-    for piece in _pieces(store, leases, members, sessions):
+    for piece in _pieces(store, leases, members, sessions, additions):
         crc = crc32(piece, crc)
     return crc
 
@@ -124,7 +145,7 @@ def hash_kv(store: Store, revision: int = 0) -> Generator[None, None, tuple[int,
 
 def unpack(data: bytes) -> tuple[Store, LeaseTable, MemberTable, SessionTable]:
     """Decode a snapshot after verifying its checksum. Raises SnapshotDamaged."""
-    known = data.startswith((MAGIC, MAGIC_WITH_SESSIONS))
+    known = data.startswith((MAGIC, MAGIC_WITH_SESSIONS, MAGIC_WITH_ADDITIONS))
     if not known and data.startswith(MAGIC[:-1]):
         raise SnapshotDamaged("the snapshot has an unknown format: use the version that wrote it")
     if not known or len(data) < len(MAGIC) + _CHECKSUM.size:
@@ -145,6 +166,15 @@ def unpack(data: bytes) -> tuple[Store, LeaseTable, MemberTable, SessionTable]:
         if pair[5]:
             leases.attach(key, pair[5])
     return store, leases, MemberTable.load(members), SessionTable.load(rest[0] if rest else ())
+
+
+def additions_of(data: bytes) -> Any:
+    """The additions in a snapshot that `unpack` has accepted; None if it has none."""
+    if not data.startswith(MAGIC_WITH_ADDITIONS):
+        return None
+    file = io.BytesIO(data)
+    file.seek(len(MAGIC))
+    return msgpack.Unpacker(file, use_list=False, max_buffer_size=len(data)).unpack()[6]
 
 
 def _joined(unpacker: Any) -> list[Any]:

@@ -39,6 +39,7 @@ __all__ = [
     "handle_heartbeat_response",
     "handle_rival",
     "own_log_persisted",
+    "probe",
     "propose",
     "propose_membership",
     "read_index",
@@ -222,7 +223,12 @@ def propose(core: Core, kind: int, data: bytes) -> tuple[int, int]:
     return index, core.term
 
 
-def propose_membership(core: Core, change: Change) -> tuple[int, int]:
+def probe(core: Core) -> int:
+    """Append an empty entry, and return its index. Raises NotLeader, ProposalDropped."""
+    return propose(core, NORMAL, b"")[0]
+
+
+def propose_membership(core: Core, change: Change, probed: int = 0) -> tuple[int, int]:
     """Append a change; return (index, term). Raises NotLeader, ChangeRefused, ProposalDropped."""
     require_leader(core)
     log = core.log
@@ -232,8 +238,8 @@ def propose_membership(core: Core, change: Change) -> tuple[int, int]:
         raise ChangeTooEarly("another membership change is in progress; try again")
     configuration = changed(core.configuration, change)
     if change.kind is ChangeKind.ADD_VOTER and change.member in core.configuration.learners:
-        _check_promotable(core, change.member)
-    _check_live_quorum(core, configuration, change)
+        _check_promotable(core, change.member, probed)
+    _check_live_quorum(core, configuration, change, probed)
     place = propose(core, MEMBERSHIP, encode(configuration, change.context))
     assert core.configuration == configuration
     _follow_configuration(core, active=True)
@@ -241,18 +247,26 @@ def propose_membership(core: Core, change: Change) -> tuple[int, int]:
     return place
 
 
-def _check_promotable(core: Core, member: int) -> None:
+def _is_alive(peer: Progress, probed: int) -> bool:
+    return peer.match >= probed if probed else peer.active
+
+
+def _check_promotable(core: Core, member: int, probed: int) -> None:
     peer = core.progress[member]
     lag = core.log.last_index - peer.match
-    if not peer.active or peer.match == 0 or peer.state is not State.REPLICATE:
+    if not _is_alive(peer, probed) or peer.match == 0 or peer.state is not State.REPLICATE:
         raise LearnerBehind(f"learner {member} is not started or not connected")
     if lag > core.config.promotion_lag_max:
         raise LearnerBehind(f"learner {member} is {lag} entries behind")
 
 
-def _check_live_quorum(core: Core, configuration: Configuration, change: Change) -> None:
-    """Refuse a change after which the active voters would not be a majority."""
-    alive = [core.id, *(id_ for id_, peer in core.progress.items() if peer.active)]
+def _check_live_quorum(
+    core: Core, configuration: Configuration, change: Change, probed: int
+) -> None:
+    """Refuse a change after which the voters that answer would not be a majority."""
+    alive = [id_ for id_, peer in core.progress.items() if _is_alive(peer, probed)]
+    if core.log.stable >= probed:
+        alive.append(core.id)
     if change.kind is ChangeKind.ADD_VOTER and change.member not in alive:
         alive.append(change.member)  # not a member yet, so it cannot have responded
     if not has_quorum(configuration.voters, alive):

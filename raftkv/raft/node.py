@@ -153,9 +153,17 @@ class RaftNode:
         assert data
         return leader.propose(self._core, NORMAL, data)
 
-    def propose_membership(self, change: Change) -> tuple[int, int]:
-        """Add, promote or remove one member. Like `propose`, and raises ChangeRefused."""
-        return leader.propose_membership(self._core, change)
+    def probe(self) -> int:
+        """Append an empty entry, and return its index. Raises NotLeader, ProposalDropped."""
+        return leader.probe(self._core)
+
+    def propose_membership(self, change: Change, probed: int = 0) -> tuple[int, int]:
+        """Add, promote or remove one member. Like `propose`, and raises ChangeRefused.
+
+        With the result of a `probe`, only the members that have stored its entry count as alive.
+        Without it, so do those that died within the last election timeout.
+        """
+        return leader.propose_membership(self._core, change, probed)
 
     def read_index(self, read_id: int) -> None:
         """Request a linearizable read; later, `reads` or `failed_reads` contain the id.

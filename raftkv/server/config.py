@@ -10,6 +10,7 @@ import attrs
 from raftkv.base.host import Address, Tls
 from raftkv.base.starvation import is_starved, stretched
 from raftkv.raft.config import RaftConfig
+from raftkv.server.tokens import Signer
 
 __all__ = ["ServerConfig"]
 
@@ -65,6 +66,10 @@ class ServerConfig:
     step_back: called with True to let other processes preempt this one (`timeslice`), and with
         False to end that. Used during start and catch-up, when no client waits for this member.
     yield_processor: lets other processes run after an acknowledgement. A simulation has none.
+    token_seconds: how long a simple token lasts without use. jwt: issue JSON Web Tokens instead.
+    certificate_users: without a token, the name in a client's certificate is its user.
+    finish_upgrade: raise the store's version as soon as all members know it, and not only when a
+        request needs it. Such a request then also works while a member is down.
     """
 
     id: int = attrs.field(default=1, validator=_above_zero)
@@ -102,6 +107,13 @@ class ServerConfig:
     memory_bytes: Callable[[], int] | None = None
     step_back: Callable[[bool], None] = _ignore
     yield_processor: Callable[[], None] = os.sched_yield
+    token_seconds: float = 300.0
+    jwt: Signer | None = None
+    bcrypt_cost: int = 10
+    certificate_users: bool = False
+    learners_max: int = 4
+    etcd_gateway: bool = True
+    finish_upgrade: bool = False
 
     @peers.validator
     def _check_peers(self, attribute: object, value: dict[int, Address]) -> None:

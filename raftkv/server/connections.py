@@ -9,7 +9,7 @@ once, unless the session is closed.
 
 Back-pressure: while the inbox is full, or the client does not read its responses (its outbox is
 crowded), the session is not read. Requests that were read before are refused if their responses
-would be large (`UNSENT_BYTES_MAX`).
+would be large (`Replies.backlogged`).
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ import trio
 from raftkv.base.host import Listener, Tls
 from raftkv.base.polling import Poller
 from raftkv.base.streams import GONE, Flusher, secured
+from raftkv.base.tls import certified_name
 from raftkv.errors import (
     InvalidRequest,
     KvError,
@@ -33,10 +34,12 @@ from raftkv.errors import (
     TooManyRequests,
     Unavailable,
 )
+from raftkv.mvcc.auth import CHANGES
 from raftkv.mvcc.commands import Event, check_once, is_read_only, validate
 from raftkv.outbox import DirectOutbox, Outbox
-from raftkv.server.inbox import Inbox, Proposal, Read, Reader
-from raftkv.server.reading import SWAMPED, check_arguments
+from raftkv.server.access import Access, Caller, Replies
+from raftkv.server.inbox import Inbox, Proposal, Read
+from raftkv.server.reading import SHAPES, SWAMPED, check_arguments
 from raftkv.wire.framing import FrameReader, ProtocolError, pack
 from raftkv.wire.protocol import (
     EVENTS,
@@ -46,7 +49,6 @@ from raftkv.wire.protocol import (
     SERIALIZABLE,
     VERSION,
     WRITES,
-    error_result,
 )
 
 __all__ = ["DirectSession", "Service", "Session", "Sessions"]
@@ -61,14 +63,23 @@ EVENT_BYTES = 64
 PUSH_BYTES = 4 * 1024 * 1024
 HELLO_SECONDS = 10.0
 FAREWELL_SECONDS = 1.0
-UNSENT_BYTES_MAX = 64 * 1024 * 1024
-"""With more unsent bytes, requests with large results are refused."""
+ACCOUNTS = ("authenticate", *CHANGES)
+MEMBER_CHANGES = ("member_add", "member_remove", "member_promote", "member_update")
+CHECKED_LATER = frozenset(
+    {"range", "watch", "members", "session_open", *SHAPES, *ACCOUNTS, *MEMBER_CHANGES}
+)
+"""The operations whose permission is not checked on arrival; see `access`."""
 
 
 class Service(Protocol):
     """What sessions need from the server. Everything here is synchronous."""
 
     inbox: Inbox
+    access: Access
+
+    def account_request(self, caller: Caller, request_id: int, request: list[Any]) -> None:
+        """Begin a login, or a change of users or roles. Raises KvError."""
+        ...
 
     def hello(self) -> list[Any]: ...
     def refusal(self) -> KvError | None:
@@ -102,10 +113,10 @@ class Service(Protocol):
     def change_membership(self, session: Session, request_id: int, command: list[Any]) -> None: ...
 
 
-class Session(Reader):
-    """One client connection."""
+class Session(Replies):
+    """One client connection. `caller`: who makes the requests that are read next."""
 
-    __slots__ = ("greeted", "number", "outbox", "stream", "watches")
+    __slots__ = ("caller", "greeted", "number", "stream", "watches")
 
     def __init__(self, number: int, stream: trio.abc.Stream, flusher: Flusher) -> None:
         self.number = number
@@ -113,20 +124,7 @@ class Session(Reader):
         self.outbox = Outbox(flusher)
         self.greeted = False
         self.watches: dict[int, int] = {}  # the client's watch id -> the hub's watch id
-
-    @property
-    def backlogged(self) -> bool:
-        return self.outbox.unsent_bytes > UNSENT_BYTES_MAX
-
-    def reply(self, request_id: int, result: Any) -> None:
-        self.outbox.add([request_id, result])
-
-    def reply_packed(self, request_id: int, result: Any) -> None:
-        """Send a result that may be large. It is encoded at once, so that its size is known."""
-        self.outbox.add_packed(pack([request_id, result]))
-
-    def fail(self, request_id: int, error: KvError) -> None:
-        self.outbox.add([request_id, error_result(error)])
+        self.caller = Caller(self.outbox)
 
 
 class DirectSession(Session):
@@ -138,6 +136,7 @@ class DirectSession(Session):
 
     def __init__(self, number: int, dispatch: Callable[[Session, list[Any], bool], None]) -> None:
         self.number, self.outbox, self.greeted, self.watches = number, DirectOutbox(), True, {}
+        self.caller = Caller(self.outbox)
         self._dispatch = dispatch
 
     async def send(self, request: list[Any]) -> None:
@@ -179,19 +178,18 @@ class Sessions:
         self._nursery: trio.Nursery | None = None
         self._handlers: dict[str, Callable[[Session, int, list[Any]], None]] = {
             "range": self._range,
-            "revision": self._read,
-            "lease_keep_alive": self._read,
-            "lease_time_to_live": self._read,
-            "leases": self._read,
-            "watch": service.watch,
+            **dict.fromkeys(SHAPES, self._read),
+            **dict.fromkeys(ACCOUNTS, self._account_request),
+            **dict.fromkeys(MEMBER_CHANGES, self._change_membership),
+            "token": self._token,
+            "check_root": lambda session, rid, _: session.reply(rid, []),
+            "leader": self._leader,
+            "watch": self._watch,
             "watch_cancel": service.watch_cancel,
             "watch_progress": service.watch_progress,
             "status": lambda session, rid, _: session.reply(rid, [service.status()]),
             "members": self._members,
             "move_leader": self._move_leader,
-            "member_add": self._change_membership,
-            "member_remove": self._change_membership,
-            "member_promote": self._change_membership,
             "hash": self._hash,
             "snapshot_open": lambda session, rid, _: session.reply(
                 rid, service.snapshot_open(session)
@@ -335,14 +333,16 @@ class Sessions:
                     if refusal is not None:
                         raise refusal
                     if write[0] == "txn" and is_read_only(write):
-                        inbox.reads.append(Read(session, request_id, "txn", write))
+                        inbox.reads.append(Read(session.caller, request_id, "txn", write))
                         inbox.wake()
                     else:
-                        proposals.append(Proposal(session, request_id, command))
+                        proposals.append(Proposal(session.caller, request_id, command))
                 else:
                     handler = self._handlers.get(message[1])
                     if handler is None:
                         raise NotCapable(f"unknown operation {message[1]!r:.50}")
+                    if message[1] not in CHECKED_LATER:
+                        self._service.access.check(session.caller, message[1:])
                     handler(session, request_id, message)
             except ProtocolError:
                 raise
@@ -354,8 +354,30 @@ class Sessions:
     def _hello(self, session: Session, request_id: int, message: list[Any]) -> None:
         if message[2:3] != [VERSION]:
             raise ProtocolError(f"this member speaks version {VERSION} of the protocol")
+        if not session.greeted:
+            session.caller = Caller(session.outbox, certified_name=certified_name(session.stream))
         session.greeted = True
         session.reply(request_id, self._service.hello())
+
+    def _token(self, session: Session, request_id: int, message: list[Any]) -> None:
+        if len(message) != 3 or type(message[2]) is not str:
+            raise ProtocolError("token has one argument, a text")
+        session.caller = Caller(session.outbox, message[2])
+
+    def _account_request(self, session: Session, request_id: int, message: list[Any]) -> None:
+        self._service.account_request(session.caller, request_id, message[1:])
+
+    def _leader(self, session: Session, request_id: int, message: list[Any]) -> None:
+        rows = [[row[0], "", "", *row[3:]] for row in self._service.members() if row[4]]
+        session.reply(request_id, rows)
+
+    def _watch(self, session: Session, request_id: int, message: list[Any]) -> None:
+        if len(message) != 7:
+            raise InvalidRequest("watch has 5 arguments: id, key, end, start revision, options")
+        if type(message[3]) is not bytes or not isinstance(message[4], bytes | None):
+            raise InvalidRequest("the key and the end of a watch are bytes")
+        self._service.access.check_local_read(session.caller, message[1:])
+        self._service.watch(session, request_id, message)
 
     def _session_open(self, session: Session, request_id: int, message: list[Any]) -> None:
         """Open a client session, which outlives connections (`raftkv.mvcc.sessions`)."""
@@ -363,13 +385,14 @@ class Sessions:
         if refusal is not None:
             raise refusal
         command = ["session_open", self._service.new_id()]
-        self._service.inbox.propose([Proposal(session, request_id, command)])
+        self._service.inbox.propose([Proposal(session.caller, request_id, command)])
 
     def _range(self, session: Session, request_id: int, message: list[Any]) -> None:
         if len(message) != 7 or not _are_integers(message[4:]):
             raise InvalidRequest("range has 5 arguments: key, end, limit, revision, options")
         validate(["delete", message[2], message[3], False])  # its checks of key and end
         if message[6] & SERIALIZABLE:
+            self._service.access.check_local_read(session.caller, message[1:])
             if session.backlogged:
                 raise TooManyRequests(SWAMPED)
             session.reply_packed(request_id, self._service.range_now(message[2:]))
@@ -383,7 +406,7 @@ class Sessions:
         if message[1] != "range":
             check_arguments(message[1], message[2:])
         inbox = self._service.inbox
-        inbox.reads.append(Read(session, request_id, message[1], message[2:]))
+        inbox.reads.append(Read(session.caller, request_id, message[1], message[2:]))
         inbox.wake()
 
     def _move_leader(self, session: Session, request_id: int, message: list[Any]) -> None:
@@ -395,13 +418,14 @@ class Sessions:
         if len(message) != 3 or type(message[2]) is not bool:
             raise InvalidRequest("members has one argument: whether it is to be linearizable")
         if not message[2]:
+            self._service.access.check(session.caller, message[1:])
             session.reply(request_id, self._service.members())
             return
         refusal = self._service.refusal()
         if refusal is not None:
             raise refusal
         inbox = self._service.inbox
-        inbox.reads.append(Read(session, request_id, "members", [self._service.members]))
+        inbox.reads.append(Read(session.caller, request_id, "members", [self._service.members]))
         inbox.wake()
 
     def _hash(self, session: Session, request_id: int, message: list[Any]) -> None:

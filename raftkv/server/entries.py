@@ -6,7 +6,7 @@ made only if it would be too large for one message, or take too long to apply in
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from raftkv.mvcc.commands import operations_in, unwrapped
@@ -20,16 +20,22 @@ ENTRY_BYTES: Final = 1024 * 1024
 COMMANDS_PER_ENTRY: Final = 1024
 
 
-def entries_of(proposals: list[Proposal]) -> Iterator[tuple[bytes, list[Proposal]]]:
-    """The data of each entry, with the proposals in it."""
+def entries_of(
+    proposals: list[Proposal], head: Sequence[Proposal] = ()
+) -> Iterator[tuple[bytes, list[Proposal]]]:
+    """The data of each entry, with the proposals in it. Each entry begins with the `head`."""
     for start in range(0, len(proposals), COMMANDS_PER_ENTRY):
         part = proposals[start : start + COMMANDS_PER_ENTRY]
-        data = pack([proposal.command for proposal in part])
-        if len(data) <= ENTRY_BYTES or len(part) == 1:
-            yield data, part
+        entry = _entry([*head, *part])
+        if len(entry[0]) <= ENTRY_BYTES or len(part) == 1:
+            yield entry
         else:
             for group in _split(part):
-                yield pack([each.command for each in group]), group
+                yield _entry([*head, *group])
+
+
+def _entry(proposals: list[Proposal]) -> tuple[bytes, list[Proposal]]:
+    return pack([proposal.command for proposal in proposals]), proposals
 
 
 def _split(proposals: list[Proposal]) -> list[list[Proposal]]:

@@ -110,6 +110,11 @@ class Inbox:
         self.calls.append(function)
         self._wakeup.set()
 
+    def run_calls(self) -> None:
+        calls, self.calls = self.calls, []
+        for call in calls:
+            call()
+
     def tick(self) -> None:
         self.ticks = min(self.ticks + 1, TICKS_MAX)
         self._wakeup.set()

@@ -1,19 +1,9 @@
-"""`open_server`: runs a member, from reading its log to its listeners.
-
-Owns: the nursery of all tasks of the member. When the context manager is entered, the log has been
-read, the listeners are bound and the replica runs; there may be no leader yet. Leaving it stops
-everything. Nothing needs saving then, since everything acknowledged is durable.
-
-A storage error or a broken invariant in any task stops all of them and is raised here
-(StorageFailed, WalDamaged and others).
-"""
+"""`Server`: connects the parts of a member. `running.open_server` creates and runs it."""
 
 from __future__ import annotations
 
 import contextlib
 import logging
-import zlib
-from collections.abc import AsyncIterator
 from typing import Any
 
 import trio
@@ -28,7 +18,6 @@ from raftkv.errors import (
     InvalidRequest,
     KvError,
     MemberRemoved,
-    StorageFailed,
     Unavailable,
 )
 from raftkv.mvcc.machine import Machine
@@ -36,27 +25,29 @@ from raftkv.raft.config import Restored
 from raftkv.raft.errors import RaftError
 from raftkv.raft.messages import InstallSnapshot, Message, Snapshot
 from raftkv.raft.node import RaftNode
+from raftkv.server.access import Access, Caller, index_to_await
+from raftkv.server.accounts import Accounts
 from raftkv.server.backups import Backups
 from raftkv.server.clock import Clock
 from raftkv.server.config import ServerConfig
 from raftkv.server.connections import Session, Sessions
-from raftkv.server.failure import ended_by
 from raftkv.server.hashes import Hashes
-from raftkv.server.inbox import Inbox, Proposal
+from raftkv.server.inbox import Inbox, Proposal, Read
 from raftkv.server.incarnations import Incarnations
-from raftkv.server.integrity import Integrity, require_log
+from raftkv.server.integrity import Integrity
 from raftkv.server.peers import Peers, Self
 from raftkv.server.reading import range_result
 from raftkv.server.replica import Replica
 from raftkv.server.roster import Roster
-from raftkv.server.slow_disk import log_disk
 from raftkv.server.snapshots import Snapshots
 from raftkv.server.status import status
-from raftkv.storage.replay import Identity, Recovered
+from raftkv.server.tokens import Tokens
+from raftkv.server.versions import Versions
+from raftkv.storage.replay import Recovered
 from raftkv.storage.wal import Wal
 from raftkv.wire.protocol import OTHER_LOG, SESSIONS
 
-__all__ = ["Server", "open_server"]
+__all__ = ["Server"]
 
 log = logging.getLogger(__name__)
 
@@ -113,7 +104,13 @@ class Server:
         self._clock = Clock(config, node, host.rng.random())
         self._progress_at = trio.current_time() + config.progress_seconds
         self._removed = trio.Event()
-        self.replica = Replica(
+        self._started_at_index = index_to_await(recovered)
+        tokens = Tokens(host.now, config.token_seconds, config.jwt)
+        self.access = Access(
+            lambda: self.replica.machine, tokens, self.is_starting, config.certificate_users
+        )
+        self.replica: Replica = Replica(
+            access=self.access,
             roster=self.roster,
             flusher=flusher,
             node=node,
@@ -132,6 +129,10 @@ class Server:
             ticked=self._ticked,
         )
         self.inbox: Inbox = self.replica.inbox
+        self._versions = Versions(self.replica, self.peers)
+        self._accounts = Accounts(
+            self.replica, tokens, self._versions, host.rng, config.bcrypt_cost
+        )
         self._backups = Backups()
         self._hashes = Hashes()
         self.sessions = Sessions(self, config.tls, flusher, self._poller)
@@ -203,6 +204,23 @@ class Server:
     def sync_seconds(self) -> Series:
         return self.replica.sync_seconds
 
+    def is_starting(self) -> bool:
+        """Whether it has yet to apply its own log, or the entry that added it."""
+        is_unknown = self.config.join and self.replica.machine.members.get(self.id) is None
+        if self.replica.applied >= min(self._started_at_index, self.replica.node.last_index):
+            self._started_at_index = 0
+        return is_unknown or self._started_at_index > 0
+
+    @property
+    def auth_enabled(self) -> bool:
+        return self.replica.machine.auth.enabled
+
+    @property
+    def shown_lineage(self) -> int:
+        """The lineage for etcd's cluster id; 0 while older members, which ignore it, may run."""
+        table = self.replica.machine.members
+        return table.lineage if table.version > 1 else 0
+
     def open_local(self) -> trio.abc.Stream:
         """A client connection from within this process, without TLS. Raises OSError."""
         ours, theirs = trio.socket.socketpair()
@@ -265,6 +283,7 @@ class Server:
         nursery.start_soon(self.replica.watches.catch_up)
         nursery.start_soon(self.snapshots.run, self.inbox.wake)
         nursery.start_soon(self._hashes.run)
+        self._accounts.nursery = nursery
         nursery.start_soon(self.integrity.run)
         nursery.start_soon(self._ticker)
         nursery.start_soon(self._end_if_removed)
@@ -280,6 +299,10 @@ class Server:
         self.snapshots.tick(replica.node, replica.applied, replica.machine.size)
         release_memory()
         self.peers.check()
+        if replica.is_leader:
+            self._accounts.tick()
+            if self.config.finish_upgrade:
+                self._versions.raise_if_possible()
         self._backups.expire(now)
         self.integrity.tick(now)
         if now >= self._progress_at:
@@ -388,6 +411,7 @@ class Server:
 
     def snapshot_open(self, session: Session) -> list[Any]:
         self.integrity.require_data()
+        self.access.check_local_read(session.caller, ["snapshot_open"])
         return self._backups.open(session.number, self.replica.machine, trio.current_time())
 
     def snapshot_read(self, session: Session) -> list[Any]:
@@ -416,21 +440,37 @@ class Server:
         leader, learners = node.leader, node.configuration.learners
         rows = []
         for id_ in node.configuration.members:
-            info = self.roster.describe(id_, table)
+            info = table.with_move(self.roster.describe(id_, table))
             name = self.config.display_name if id_ == self.config.id else info.name
+            if not name and id_ not in learners:  # a founder that has never started
+                name = self.config.peer_names.get(id_, "")
             address = info.peer_address if self.listens_for_peers else ""
             rows.append([id_, name, address, info.client_address, id_ == leader, id_ in learners])
         return rows
 
+    def account_request(self, caller: Caller, request_id: int, request: list[Any]) -> None:
+        self._accounts.take(caller, request_id, request)
+
     def change_membership(self, session: Session, request_id: int, command: list[Any]) -> None:
+        proposal = Proposal(session.caller, request_id, command)
+
+        def update() -> None:
+            configuration, table = self.replica.node.configuration, self.replica.machine.members
+            self.roster.check(command, configuration, table, self.listens_for_peers)
+            self._versions.require_latest()
+            self.inbox.propose([proposal])
+
         def change() -> None:
-            proposal = Proposal(session, request_id, command)
             try:
                 self.replica.change_membership(proposal, self.listens_for_peers)
             except KvError as error:
                 session.fail(request_id, error)
 
-        self.inbox.call(change)
+        if command[0] == "member_update":  # Raft knows no addresses, so it is an ordinary command.
+            self.inbox.reads.append(Read(session.caller, request_id, command[0], [update]))
+            self.inbox.wake()
+        else:
+            self.inbox.call(change)
 
     def move_leader(self, session: Session, request_id: int, to: int) -> None:
         def transfer() -> None:
@@ -446,49 +486,6 @@ class Server:
                 session.reply(request_id, [])
 
         self.inbox.call(transfer)
-
-
-@contextlib.asynccontextmanager
-async def open_server(config: ServerConfig, host: Host) -> AsyncIterator[Server]:
-    """Run a member until the block is left.
-
-    Raises OSError (an address), WalDamaged, SnapshotDamaged, Corrupt, WrongCluster (the data
-    directory). Also raises StorageFailed, DataLost and MemberRemoved, which can happen at any time.
-    """
-    identity = Identity(
-        zlib.crc32(config.cluster.encode()), config.id, host.rng.getrandbits(62) | 1
-    )
-    try:
-        disk = host.disk(config.data_dir)
-    except OSError as error:
-        raise StorageFailed(f"{config.data_dir} cannot be used: {error.strerror}") from error
-    if config.must_exist:
-        require_log(disk)
-    config.step_back(True)
-    wal, recovered = await Wal.open(log_disk(disk, config), identity)
-    for warning in recovered.warnings:
-        log.warning("%s", warning)
-    try:
-        server = Server(config, host, wal, recovered)
-        del recovered  # or its snapshot and entries would stay for as long as the member runs
-        if server.is_removed(config.id):
-            raise server.removed_error()
-        try:
-            async with trio.open_nursery() as nursery:
-                await server.start(nursery)
-                log.info(
-                    "member id=%d serves clients at %s, peers at %s",
-                    config.id,
-                    server.client_address,
-                    server.peer_address if server.listens_for_peers else "-",
-                )
-                config.step_back(False)
-                yield server
-                nursery.cancel_scope.cancel()
-        except BaseExceptionGroup as group:
-            raise ended_by(group) from None
-    finally:
-        wal.close()
 
 
 async def _closing(listener: Any, serve: Any) -> None:

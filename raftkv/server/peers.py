@@ -23,19 +23,16 @@ from __future__ import annotations
 
 import contextlib
 import logging
-from collections.abc import Callable
 from typing import Any, Protocol
 
-import attrs
 import trio
 
 from raftkv.base.host import Address, Host, Listener, Tls, parse_address
 from raftkv.base.polling import Poller
 from raftkv.base.starvation import stretched
-from raftkv.base.streams import GONE, Wakeup, secured
+from raftkv.base.streams import GONE, secured
 from raftkv.errors import WrongCluster
 from raftkv.mvcc.members import generation_of
-from raftkv.outbox import Outbox
 from raftkv.raft.errors import MessageError
 from raftkv.raft.messages import (
     InstallSnapshot,
@@ -45,6 +42,7 @@ from raftkv.raft.messages import (
     to_wire,
 )
 from raftkv.server.incarnations import Incarnations
+from raftkv.server.peer import Peer, Self, greeting, read_greeting
 from raftkv.wire import protocol
 from raftkv.wire.framing import FrameReader, ProtocolError, encode, flatten, frame_head
 from raftkv.wire.protocol import MAX_FRAME_FROM_MEMBER, OTHER_LINEAGE, OTHER_LOG, PEER_VERSION
@@ -60,6 +58,11 @@ BACKOFF_MAX_SECONDS = 1.0
 CONNECT_SECONDS = 5.0
 SNAPSHOT_SECONDS = 300.0
 GUESTS_MAX = 16
+TOO_OLD = (
+    "this raftkv is too old for the store, which was upgraded to a newer version. The member was "
+    "NOT removed, whatever it says next: keep its data directory, and start it with raftkv 1.1"
+)
+"""Sent as the reason of a removal, since nothing else makes release 1.0 stop."""
 UNANSWERED = "unanswered"
 """The purpose of a stream of messages that replaces one on which we got no answer."""
 
@@ -78,49 +81,6 @@ class PeerHost(Protocol):
     def is_removed(self, member: int) -> bool: ...
     def members(self) -> list[Any]: ...
     def refused(self, peer: int, cause: str, reason: str) -> None: ...
-
-
-@attrs.frozen(kw_only=True)
-class Self:
-    """This member's identity, sent in the first message of a stream."""
-
-    cluster: str
-    id: int
-    name: str
-    incarnation: int
-    lineage: Callable[[], int]
-    client_address: Callable[[], Address]
-    peer_address: Callable[[], Address]
-
-    def hello(self, to: int, purpose: str) -> list[Any]:
-        head = ["peer", PEER_VERSION, self.cluster, self.lineage(), self.id, to, self.incarnation]
-        return [*head, purpose, str(self.client_address()), str(self.peer_address()), self.name]
-
-
-@attrs.define(eq=False)
-class Peer:
-    """Another member: its identity, and the state of the connection to it."""
-
-    id: int
-    address: Address
-    guest: bool = False  # not in the membership that we know
-    name: str = ""
-    client_address: Address | None = None
-    told_address: str = ""  # its peer address, as it announced it
-    incarnation: int = 0  # 0: unknown until it has connected to us
-    outbox: Outbox = attrs.field(factory=lambda: Outbox(manual=True))
-    connected: bool = False
-    connected_at: float = 0.0
-    heard_at: float = 0.0
-    spoke_at: float = 0.0
-    unanswered_since: float | None = None  # our first message after its last one
-    silent: bool = False  # we have closed our last stream for lack of an answer
-    dropped: int = 0
-    life: trio.CancelScope = attrs.field(factory=trio.CancelScope)
-    called: Wakeup = attrs.field(factory=Wakeup)  # it has connected to us
-    sending: trio.CancelScope | None = None
-    receiving: trio.CancelScope | None = None
-    snapshot_under_way: bool = False
 
 
 class Peers:
@@ -146,6 +106,7 @@ class Peers:
         self._connect_seconds = connect_seconds
         self._poller = poller
         self._nursery: trio.Nursery | None = None
+        self._version_min = 1
         self.peers: dict[int, Peer] = {}
         self.told_removed: str | None = None
         """Why this member must stop, if a peer has reported its removal."""
@@ -156,13 +117,21 @@ class Peers:
         """Set the other members. Streams to and from all others are closed."""
         for id_, address in sorted(addresses.items()):
             peer = self.peers.get(id_)
-            if peer is not None and peer.address == address:
-                peer.guest = False
+            if peer is not None:  # A stream that works is kept, as the new address may be wrong.
+                peer.address, peer.guest = address, False
             elif id_ != self.me.id:
                 self._add(Peer(id_, address))
         for id_ in [id_ for id_, peer in self.peers.items() if id_ not in addresses]:
             if not self.peers[id_].guest or self._owner.is_removed(id_):
                 self._end(id_)
+
+    def require_version(self, version: int) -> None:
+        """Exchange no more messages with members that do not know this version of the store."""
+        self._version_min = version
+        for peer in self.peers.values():
+            if 0 < peer.version < version:
+                peer.connected = False
+                peer.disconnect()
 
     def _add(self, peer: Peer) -> None:
         old = self.peers.get(peer.id)
@@ -238,7 +207,11 @@ class Peers:
                     async with await self._connect(peer, purpose) as stream:
                         backoff, peer.silent = BACKOFF_MIN_SECONDS, False
                         peer.connected, peer.connected_at = True, trio.current_time()
-                        log.info("connected to peer=%d address=%s", peer.id, peer.address)
+                        log.info(
+                            "connected to peer=%d address=%s",
+                            peer.id,
+                            peer.alternative or peer.address,
+                        )
                         await self._send_all(peer, stream)
                 except (*GONE, ProtocolError, trio.TooSlowError) as error:
                     log.debug("no stream to peer=%d error=%r", peer.id, error)
@@ -248,6 +221,8 @@ class Peers:
             if peer.connected:
                 log.info("lost peer=%d", peer.id)
                 self._owner.unreachable(peer.id)
+            else:
+                peer.try_next_address()
             peer.connected, peer.unanswered_since = False, None
             peer.dropped += peer.outbox.clear()
             with trio.move_on_after(backoff * self._host.rng.uniform(0.5, 1.5)):
@@ -267,12 +242,13 @@ class Peers:
         Raises OSError, trio.BrokenResourceError, trio.TooSlowError, WrongCluster, ProtocolError.
         """
         with trio.fail_after(stretched(self._connect_seconds)):
-            plain = await self._host.net.open_stream(peer.address)
+            address = peer.alternative or peer.address
+            plain = await self._host.net.open_stream(address)
             context = self._tls.client if self._tls else None
-            stream = secured(plain, context, peer.address.host)
+            stream = secured(plain, context, address.host)
             try:
-                await stream.send_all(encode([self.me.hello(peer.id, purpose)]))
-                answer = await _first_message(stream, FrameReader(65536))
+                await stream.send_all(greeting(self.me.hello(peer.id, purpose)))
+                answer, version = await read_greeting(stream, FrameReader(65536))
                 if answer[0] == "removed" and len(answer) > 1:
                     self.told_removed = str(answer[1])
                     raise WrongCluster(f"{WrongCluster.text}: {answer[1]}")
@@ -283,6 +259,9 @@ class Peers:
                 if answer[0] != "ok" or len(answer) != 2 or type(answer[1]) is not int:
                     raise ProtocolError("a hello is answered with ok or refused")
                 await self._incarnations.check(peer.id, answer[1])
+                peer.version = version
+                if version < self._version_min:
+                    raise WrongCluster("its raftkv is too old for this store: upgrade it")
             except BaseException:
                 await trio.aclose_forcefully(stream)
                 raise
@@ -325,7 +304,7 @@ class Peers:
             while rest:
                 await stream.send_all(rest[:SNAPSHOT_CHUNK_BYTES])
                 rest = rest[SNAPSHOT_CHUNK_BYTES:]
-            answer = await _first_message(stream, FrameReader(65536))
+            answer, _ = await read_greeting(stream, FrameReader(65536))
         return bool(answer[0] == "received")
 
     # --- incoming -------------------------------------------------------------------------------
@@ -347,13 +326,13 @@ class Peers:
         try:
             reader = FrameReader(MAX_FRAME_FROM_MEMBER)
             with trio.fail_after(CONNECT_SECONDS):
-                hello = await _first_message(stream, reader)
+                hello, version = await read_greeting(stream, reader)
                 if hello == [protocol.WHO_ARE_MEMBERS]:
                     answer = [self.me.cluster, self.me.id, self._owner.members()]
                     await stream.send_all(encode([answer]))
                     return
-                peer, answer = await self._judge(hello)
-                await stream.send_all(encode([answer]))
+                peer, answer = await self._judge(hello, version)
+                await stream.send_all(greeting(answer))
             if peer is None:
                 log.error("refused a peer: %s", answer[1])
                 return
@@ -377,7 +356,7 @@ class Peers:
             log.info("not heard by peer=%d", peer.id)
             peer.sending.cancel()
 
-    async def _judge(self, hello: list[Any]) -> tuple[Peer | None, list[Any]]:
+    async def _judge(self, hello: list[Any], version: int) -> tuple[Peer | None, list[Any]]:
         """Check a hello. Returns the peer, or None if it is refused, and the answer.
 
         An unknown sender is accepted as a guest, unless it is known to be removed: its log may be
@@ -401,6 +380,8 @@ class Peers:
                 "or forced a new quorum, and they are not members of the same cluster any more"
             )
             return None, ["refused", reason, OTHER_LINEAGE]
+        if version < self._version_min:
+            return None, ["removed", TOO_OLD]
         try:
             address = parse_address(hello[9])
             known = self.peers.get(sender)
@@ -420,6 +401,7 @@ class Peers:
         except ValueError as error:
             return None, ["refused", str(error)]
         peer.told_address, peer.name, peer.incarnation = hello[9], hello[10], incarnation
+        peer.version = version
         peer.called.set()
         return peer, ["ok", self.me.incarnation]
 
@@ -472,18 +454,6 @@ class Peers:
                 raise ProtocolError(f"member {sender} sent a message of {message.sender}")
         peer.heard_at, peer.unanswered_since = trio.current_time(), None
         self._owner.receive(messages)
-
-
-async def _first_message(stream: trio.abc.Stream, reader: FrameReader) -> list[Any]:
-    """The first message on a stream. Nothing may follow it yet."""
-    while True:
-        data = await stream.receive_some(4096)
-        if not data:
-            raise trio.BrokenResourceError("closed before its first message")
-        messages = flatten(reader.feed(data))
-        if messages:
-            first: list[Any] = messages[0]
-            return first
 
 
 async def _until_closed(stream: trio.abc.Stream, scope: trio.CancelScope) -> None:

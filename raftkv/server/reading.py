@@ -10,14 +10,15 @@ from typing import Any
 
 import trio
 
-from raftkv.errors import InvalidRequest, KvError, TooManyRequests
+from raftkv.errors import InvalidRequest, KvError, ProposalDropped, TooManyRequests
+from raftkv.mvcc.auth import CHANGES
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.sizes import fitting
 from raftkv.server.inbox import Read
 from raftkv.server.leases import LeaseManager
 from raftkv.wire.protocol import COUNT_ONLY, KEYS_ONLY, error_result
 
-__all__ = ["SWAMPED", "answer_reads", "range_result"]
+__all__ = ["SHAPES", "SWAMPED", "answer_reads", "range_result"]
 
 LARGE = frozenset({"range", "txn", "lease_time_to_live"})
 """Operations whose results may be large."""
@@ -75,11 +76,32 @@ def _leases(read: Read, machine: Machine, leasing: LeaseManager) -> list[Any]:
     return [machine.revision, sorted(lease.id for lease in machine.leases)]
 
 
+def _user(read: Read, machine: Machine, leasing: LeaseManager) -> list[Any]:
+    user = machine.auth.user(read.arguments[0])
+    return [user.roles, user.no_password]
+
+
+def _refused(read: Read, machine: Machine, leasing: LeaseManager) -> list[Any]:
+    """A write was refused, but the latest state allows it: let its client try again."""
+    raise ProposalDropped
+
+
+def _proceed(read: Read, machine: Machine, leasing: LeaseManager) -> Any:
+    """Call the function that has waited for the latest state."""
+    return read.arguments[0]()
+
+
 READS: dict[str, Callable[[Read, Machine, LeaseManager], list[Any] | None]] = {
     "range": lambda read, machine, _: range_result(machine, read.arguments),
     "txn": lambda read, machine, _: machine.apply(read.arguments)[0],  # it writes nothing
     "revision": lambda read, machine, _: [machine.revision],
-    "members": lambda read, _, __: read.arguments[0](),
+    **dict.fromkeys(("members", "member_update", "authenticate", *CHANGES), _proceed),
+    "refused": _refused,
+    "auth_status": lambda read, machine, _: [machine.auth.enabled, machine.auth.revision],
+    "user_get": _user,
+    "user_list": lambda read, machine, _: [sorted(machine.auth.users)],
+    "role_get": lambda read, machine, _: [machine.auth.effective_permissions(*read.arguments)],
+    "role_list": lambda read, machine, _: [sorted(machine.auth.roles)],
     "lease_keep_alive": _keep_alive,
     "lease_time_to_live": _time_to_live,
     "leases": _leases,
@@ -89,4 +111,9 @@ SHAPES: dict[str, tuple[type, ...]] = {
     "lease_keep_alive": (int,),
     "lease_time_to_live": (int, bool),
     "leases": (),
+    "auth_status": (),
+    "user_get": (str,),
+    "user_list": (),
+    "role_get": (str,),
+    "role_list": (),
 }

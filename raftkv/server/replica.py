@@ -38,7 +38,6 @@ from raftkv.mvcc.sizes import has_pairs
 from raftkv.raft import errors as raft_errors
 from raftkv.raft.effects import Effects, Role
 from raftkv.raft.messages import (
-    MEMBERSHIP,
     NORMAL,
     Entry,
     InstallSnapshot,
@@ -46,19 +45,22 @@ from raftkv.raft.messages import (
     SnapshotMeta,
 )
 from raftkv.raft.node import RaftNode
+from raftkv.server.access import Access
 from raftkv.server.batching import Batching, CommitNotifier
 from raftkv.server.catch_up import CatchUp
 from raftkv.server.clock import Clock
 from raftkv.server.corruption import CHECK, CorruptionChecker
-from raftkv.server.entries import entries_of
 from raftkv.server.inbox import Inbox, Proposal, Read
 from raftkv.server.leases import LeaseManager
-from raftkv.server.pending import Batch, Pending, fail, refuse_growth, refuse_waiting
+from raftkv.server.member_changes import MemberChanges, apply_special
+from raftkv.server.pending import Pending, fail, refuse_waiting
+from raftkv.server.proposing import Proposer
 from raftkv.server.reading import answer_reads
 from raftkv.server.reporting import Reporter
-from raftkv.server.roster import Roster, change_of, context_of, refusal_of
+from raftkv.server.roster import Roster
 from raftkv.server.session_expiry import SessionExpiry
 from raftkv.server.snapshots import Snapshots
+from raftkv.server.tokens import Tokens
 from raftkv.server.watch_streams import WatchStreams
 from raftkv.storage.wal import Wal
 from raftkv.wire.framing import unpack
@@ -97,6 +99,7 @@ class Replica:
         yield_processor: Callable[[], None],
         clock: Clock,
         ticked: Callable[[], None],
+        access: Access | None = None,
     ) -> None:
         self.node = node
         self.machine = machine
@@ -119,7 +122,11 @@ class Replica:
         self._send = send
         self._leader_address = leader_address
         self._election_seconds = election_seconds
-        self._quota_bytes = quota_bytes
+        self._access = access or Access(lambda: self.machine, Tokens(trio.current_time))
+        self._proposer = Proposer(node, self.inbox, self.pending, self._access, quota_bytes)
+        self._changes = MemberChanges(node, roster, self.pending, self._access, election_seconds)
+        self._applied_term = 0
+        self._had_users = machine.auth.enabled
         self._arrived: tuple[SnapshotMeta, Machine] | None = None
         self._read_numbers = 0
         self._role, self._leader = Role.FOLLOWER, 0
@@ -136,6 +143,8 @@ class Replica:
         """Run until cancelled. After any exception, the process must end."""
         node = self.node
         while True:
+            if self.machine.members.version > self._wal.store_version:
+                await self._wal.raise_store_version(self.machine.members.version)
             self._gather()
             if node.has_effects():
                 begun = trio.current_time()
@@ -173,9 +182,7 @@ class Replica:
         inbox, node = self.inbox, self.node
         has_ticked = self._clock.catch_up() or inbox.ticks
         if inbox.calls:
-            calls, inbox.calls = inbox.calls, []
-            for call in calls:
-                call()
+            inbox.run_calls()
         if inbox.messages:
             for message in inbox.take_messages(behind=self._catch_up.behind):
                 node.step(message)
@@ -186,6 +193,7 @@ class Replica:
                 node.tick()
             self._ticked()
         self._look_at_leadership()
+        self._changes.advance(self.machine, self.applied)
         if inbox.proposals and self._enough(len(inbox.proposals)):
             proposals, inbox.proposals = inbox.proposals, []
             self._propose(proposals)
@@ -247,7 +255,10 @@ class Replica:
         """Apply entries, and answer the requests that waited for them."""
         self._flusher.hold()
         self._apply(committed)
-        answer_reads(self.pending.ready_reads(self.applied), self.machine, self.leasing)
+        if reads := self.pending.ready_reads(self.applied):
+            if self.machine.auth.enabled:
+                reads = self._access.permitted_reads(reads)
+            answer_reads(reads, self.machine, self.leasing)
         self._flusher.release()
         self.node.applied_to(self.applied)
 
@@ -281,21 +292,8 @@ class Replica:
         refusal = self.refusal()
         if refusal is not None:
             fail(proposals, refusal)
-            return
-        if self.machine.size > self._quota_bytes:
-            proposals = refuse_growth(proposals, self.machine.sessions, self._quota_bytes)
-        for data, part in entries_of(proposals):
-            self._propose_entry(data, part)
-
-    def _propose_entry(self, data: bytes, proposals: list[Proposal]) -> None:
-        try:
-            index, term = self.node.propose(data)
-        except raft_errors.NotLeader:
-            fail(proposals, self.refusal() or NoLeader())
-        except raft_errors.ProposalDropped:
-            fail(proposals, ProposalDropped())
         else:
-            self.pending.add(index, Batch(term, proposals))
+            self._proposer.propose(proposals, self.machine, self._applied_term)
 
     def _apply(self, entries: list[Entry]) -> None:
         """Apply committed entries, answer their authors, and notify watches."""
@@ -305,10 +303,12 @@ class Replica:
         now = trio.current_time()
         for entry in entries:
             assert entry.index == self.applied + 1
-            self.applied = entry.index
+            self.applied, self._applied_term = entry.index, entry.term
             batch = self.pending.take(entry.index, entry.term)
             if entry.kind != NORMAL or not entry.data:
-                self._apply_special(entry, batch)
+                apply_special(self.machine, entry, batch)
+            elif batch is not None and not self.machine.auth.admits(batch.proposals[0].command):
+                fail(batch.proposals, ProposalDropped())
             elif batch is not None:
                 for session, request_id, command in batch.proposals:
                     result = self._apply_command(command, news, now)
@@ -319,11 +319,13 @@ class Replica:
                 self.committed_commands += len(batch.proposals)
             else:  # proposed by another member, or before a restart
                 commands = unpack(entry.data)
-                for command in commands:
-                    self._apply_command(command, news, now)
-                self.committed_commands += len(commands)
+                if self.machine.auth.admits(commands[0]):
+                    for command in commands:
+                        self._apply_command(command, news, now)
+                    self.committed_commands += len(commands)
             self._reporter.applied(entry, self.machine)
         self.committed_entries += len(entries)
+        self._end_unchecked_watches()
         if news:
             self.watches.notify(news)
 
@@ -343,16 +345,14 @@ class Replica:
                 self.leasing.applied(write, now)
         return result
 
-    def _apply_special(self, entry: Entry, batch: Batch | None) -> None:
-        """Apply a new leader's empty entry, or a membership change."""
-        result: list[Any] = [self.machine.revision]
-        command = context_of(entry) if entry.kind == MEMBERSHIP else None
-        if command is not None:
-            result = self.machine.apply(command)[0]
-            log.info("membership changed %s", command)
-        if batch is not None:
-            for session, request_id, _ in batch.proposals:
-                session.reply(request_id, result)
+    def _end_unchecked_watches(self) -> None:
+        """When users are enabled, make clients open their watches again, which checks them.
+
+        Otherwise anybody could watch a member that had not yet heard of the change.
+        """
+        if self.machine.auth.enabled and not self._had_users:
+            self.watches.no_leader()
+        self._had_users = self.machine.auth.enabled
 
     # --- membership -----------------------------------------------------------------------------
 
@@ -361,15 +361,7 @@ class Replica:
         refusal = self.refusal()
         if refusal is not None:
             raise refusal
-        node, command = self.node, proposal.command
-        if self.applied < node.status().commit:
-            raise ProposalDropped("etcdserver: this member is behind; try again")
-        self._roster.check(command, node.configuration, self.machine.members, listening)
-        try:
-            index, term = node.propose_membership(change_of(command))
-        except raft_errors.RaftError as error:
-            raise refusal_of(error) from error
-        self.pending.add(index, Batch(term, [proposal]))
+        self._changes.ask(proposal, listening)
 
     # --- reads ----------------------------------------------------------------------------------
 
@@ -433,6 +425,9 @@ class Replica:
         self._look_at_leadership()
         self._ticked()
         if not self.is_leader:
+            if self.sync_stall > self._election_seconds:  # Refuse the operator's requests too.
+                self.inbox.run_calls()
+                self._changes.advance(self.machine, self.applied)
             refuse_waiting(self.inbox, self.refusal() or NoLeader())
 
     def _ticked(self) -> None:
@@ -449,6 +444,7 @@ class Replica:
             self._comparing.tick(self.machine, now)
             self._session_expiry.tick(self.machine, now)
             self._roster.tick(self.node, self.machine.members, self.inbox)
+            self._changes.tick(self.machine)
         self._on_ticked()
 
     @property
@@ -482,6 +478,7 @@ class Replica:
         self.machine = machine
         self.applied = snapshot.meta.index
         self.leasing.replace_machine(machine)
+        self._end_unchecked_watches()
         self.watches.replace_machine(machine)
         self.pending.covered(self.applied)
         log.info("installed a snapshot index=%d revision=%d", self.applied, machine.revision)

@@ -5,8 +5,8 @@ table, and the checks of membership requests. Synchronous; runs in the replica's
 
 A configuration is valid as soon as its entry is in the log (`raftkv.raft.membership`), but the
 member table contains a new member only when the change is committed. Until then its address comes
-from the entry (`appended`). An address from this member's own command line takes precedence over
-both.
+from the entry (`appended`). An address from this member's own command line takes precedence, as it
+may be that of a proxy. But for a member that has moved, all known addresses are tried in turn.
 
 The leader publishes what members announce in their hellos. It promotes learners that were added to
 become voters, one at a time, when they have caught up.
@@ -43,8 +43,6 @@ __all__ = ["Roster", "change_of", "context_of", "refusal_of"]
 
 log = logging.getLogger(__name__)
 
-LEARNERS_MAX = 4
-
 
 class Roster(ReplyTo):
     def __init__(self, config: ServerConfig, peers: Peers) -> None:
@@ -79,10 +77,19 @@ class Roster(ReplyTo):
         members = configuration.members or tuple(sorted(self._config.peers))
         addresses = {id_: self.peer_address(id_, table) for id_ in members}
         self._peers.update({id_: found for id_, found in addresses.items() if found is not None})
+        self._peers.require_version(table.version)
+        for info in table:
+            peer = self._peers.peers.get(info.id)
+            if peer is None:
+                continue
+            is_direct = info.incarnation and str(peer.address) == info.peer_address
+            if is_direct or info.id in table.superseded:
+                given = str(self._given(info.id, table) or "")
+                peer.other_addresses = (given, table.superseded.get(info.id, ""))
 
     def peer_address(self, member: int, table: MemberTable) -> Address | None:
         given = self._given(member, table)
-        if given is not None:
+        if given is not None and member not in table.superseded:
             return given
         for info in (table.get(member), self._announced.get(member)):
             if info is not None and info.peer_address:
@@ -120,12 +127,11 @@ class Roster(ReplyTo):
     # --- the leader's part ----------------------------------------------------------------------
 
     def tick(self, node: RaftNode, table: MemberTable, inbox: Inbox) -> None:
-        """Publish members' addresses and promote learners. Called at each tick of the leader."""
+        """Publish members' addresses. Called at each tick of the leader."""
         for command in self.unpublished(node.configuration.members, table):
             if command[1] not in self._publishing:
                 self._publishing.add(command[1])
                 inbox.propose([Proposal(self, command[1], command)])
-        self.promote(node, table)
 
     def reply(self, request_id: int, result: Any) -> None:
         """A `member_info` command was applied, or failed and will be proposed again."""
@@ -142,18 +148,30 @@ class Roster(ReplyTo):
             if known is not None:
                 incarnation = known.incarnation or now.incarnation
                 now = now._replace(promote=known.promote, incarnation=incarnation)
-            if now != known:
+            has_moved = (
+                table.superseded.get(member)
+                and self._told(member) is not None
+                and now.peer_address != table.superseded[member]
+            )
+            if table.with_move(now) != known or has_moved:
                 commands.append(["member_info", *now[:5]])
         return commands
 
-    def promote(self, node: RaftNode, table: MemberTable) -> None:
-        """Promote learners that were added to become voters and have caught up."""
+    def future_voters(self, node: RaftNode, table: MemberTable) -> list[int]:
+        """The connected learners that were added to become voters."""
+        found = []
         for member in node.configuration.learners:
-            info = table.get(member)
-            if info is not None and info.promote:
-                with contextlib.suppress(raft_errors.RaftError):
-                    node.propose_membership(Change(ChangeKind.ADD_VOTER, member))
-                    log.info("learner becomes a voter member=%d", member)
+            info, peer = table.get(member), self._peers.peers.get(member)
+            if info and info.promote and peer and peer.connected:
+                found.append(member)
+        return found
+
+    def promote(self, node: RaftNode, table: MemberTable, probed: int = 0) -> None:
+        """Promote the future voters that have caught up. `probed`: see `RaftNode.probe`."""
+        for member in self.future_voters(node, table):
+            with contextlib.suppress(raft_errors.RaftError):
+                node.propose_membership(Change(ChangeKind.ADD_VOTER, member), probed)
+                log.info("learner becomes a voter member=%d", member)
 
     def check(
         self, command: list[Any], configuration: Configuration, table: MemberTable, listening: bool
@@ -161,23 +179,31 @@ class Roster(ReplyTo):
         """Raise KvError if the leader refuses a change. The Raft core makes further checks."""
         kind, member = command[0], command[1]
         if kind == "member_add":
-            if not listening:
-                raise InvalidRequest(
-                    "etcdserver: this member listens for no peers; start it again with --peers "
-                    "NAME=HOST:PORT, naming itself, then add members"
-                )
-            try:
-                parse_address(command[3])
-            except ValueError as error:
-                raise InvalidRequest(f"etcdserver: the peer address {error}") from error
+            _check_address(command[3], listening)
             known = MemberTable.load(table.dump())
             for id_ in configuration.members:
                 known.update(self.describe(id_, table))
             known.check_new(member, command[2], command[3])
-            if len(configuration.learners) >= LEARNERS_MAX:
+            if len(configuration.learners) >= self._config.learners_max:
                 raise TooManyLearners
         elif member not in configuration.members:
             raise MemberNotFound(f"{MemberNotFound.text}: no member has id {member}")
+        elif kind == "member_update":
+            _check_address(command[2], listening)
+            if any(table.get(each) is None for each in configuration.members):
+                raise ProposalDropped("etcdserver: the addresses are not published yet; try again")
+
+
+def _check_address(address: str, listening: bool) -> None:
+    if not listening:
+        raise InvalidRequest(
+            "etcdserver: this member listens for no peers; start it again with --peers "
+            "NAME=HOST:PORT, naming itself, then add members"
+        )
+    try:
+        parse_address(address)
+    except ValueError as error:
+        raise InvalidRequest(f"etcdserver: the peer address {error}") from error
 
 
 def change_of(command: list[Any]) -> Change:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Protocol
 
+from raftkv.base.version import VERSION as RELEASE
 from raftkv.server.config import ServerConfig
 from raftkv.server.connections import Sessions
 from raftkv.server.integrity import Integrity
@@ -35,7 +36,13 @@ def status(server: _Member) -> dict[str, Any]:
     machine, raft = replica.machine, replica.node.status()
     return {
         "version": VERSION,
+        "release": RELEASE,
+        "store_version": machine.members.version,
         "cluster": config.cluster,
+        "lineage": machine.members.lineage,
+        "incarnation": server.peers.me.incarnation,
+        "incarnations": [[each.id, each.incarnation] for each in machine.members],
+        "auth_enabled": machine.auth.enabled,
         "id": config.id,
         "name": config.display_name,
         "etcd_address": str(config.advertise_etcd_address or config.etcd_address or ""),

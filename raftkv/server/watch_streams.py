@@ -95,8 +95,6 @@ class WatchStreams:
         if tuple(map(type, message[2:3] + message[5:])) != (int, int, int) or message[5] < 0:
             raise InvalidRequest("watch has 5 arguments: id, key, end, start revision, options")
         _, _, client_id, key, end, start, options = message
-        if type(key) is not bytes or not (end is None or type(end) is bytes):
-            raise InvalidRequest("the key and the end of a watch are bytes")
         if client_id in session.watches or client_id < 0:
             raise InvalidRequest(f"watch id {client_id} is in use on this connection")
         if len(session.watches) >= WATCHES_PER_SESSION_MAX:

@@ -13,6 +13,7 @@ start with the same state.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 from zlib import crc32
 
@@ -24,9 +25,10 @@ from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.members import MemberInfo, MemberTable, next_lineage
 from raftkv.mvcc.sessions import SessionTable
 from raftkv.raft.messages import Snapshot, SnapshotMeta
-from raftkv.storage.etcd_backup import from_etcd, is_etcd
+from raftkv.storage.etcd_backup import from_etcd, is_etcd, without_digest
 from raftkv.storage.replay import Identity, is_segment
 from raftkv.storage.wal import begin_log
+from raftkv.wire.protocol import STORE_VERSION
 
 __all__ = ["BackupStatus", "describe", "machine_of", "restore"]
 
@@ -45,6 +47,8 @@ class BackupStatus:
     leases: int
     hash: int
     members: tuple[MemberInfo, ...]
+    users: int = 0
+    auth_enabled: bool = False
 
 
 def describe(data: bytes) -> BackupStatus:
@@ -58,6 +62,8 @@ def describe(data: bytes) -> BackupStatus:
         leases=len(machine.leases),
         hash=_hash(machine),
         members=tuple(machine.members),
+        users=len(machine.auth.users),
+        auth_enabled=machine.auth.enabled,
     )
 
 
@@ -77,7 +83,13 @@ def machine_of(data: bytes) -> Machine:
 
 
 async def restore(
-    disk: Disk, data: bytes, identity: Identity, voters: tuple[int, ...], bump_revision: int
+    disk: Disk,
+    data: bytes,
+    identity: Identity,
+    voters: tuple[int, ...],
+    bump_revision: int,
+    members: Sequence[MemberInfo] = (),
+    term: int = 0,
 ) -> Machine:
     """Turn an empty directory into the data directory of one of `voters`. Returns its state.
 
@@ -85,17 +97,30 @@ async def restore(
     that none is reused with other contents, and watches from before the backup end with Compacted.
     0 keeps revisions and history. After a crash, the directory has a complete log or none.
 
+    members: the names and addresses of the voters, so that they need no flags to find each other.
+    term: the term in which this member begins. It may differ among the voters.
+
     Raises SnapshotDamaged, InvalidRequest (the directory is not empty), StorageFailed.
     """
     if any(is_segment(name) for name in disk.names()):
         raise InvalidRequest("the directory has a log already: restore needs a new directory")
     assert identity.member in voters
     machine = machine_of(data)
-    seed = b"%d,%d,%d" % (crc32(data), bump_revision, identity.cluster)
+    # Members that disagree on any of these must refuse each other.
+    seed = b"%d,%d,%d,%a" % (
+        crc32(without_digest(data)),
+        bump_revision,
+        identity.cluster,
+        sorted(voters),
+    )
     machine.members = MemberTable(next_lineage(machine.members.lineage, crc32(seed)))
+    if members or machine.auth.is_used:
+        machine.members.raise_version(STORE_VERSION)
+    for member in members:
+        machine.members.update(member)
     machine.sessions = SessionTable()
     if bump_revision:
         machine.bump_revision(bump_revision)
     meta = SnapshotMeta(FIRST_INDEX, FIRST_TERM, tuple(sorted(voters)), ())
-    await begin_log(disk, identity, Snapshot(meta, machine.snapshot()))
+    await begin_log(disk, identity, Snapshot(meta, machine.snapshot()), term)
     return machine

@@ -1,27 +1,28 @@
 """Converts the state to a snapshot of etcd, and back. Pure.
 
 An etcd snapshot is its database (`bolt`) followed by a SHA-256. The bucket `key` has all versions
-by revision, `lease` the leases, and `meta` the compacted revision. Members and users of the
-original cluster are not converted.
+by revision, `lease` the leases, and `meta` the compacted revision. Three more have the users
+and roles. The members of the original cluster are not converted.
 """
 
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from hashlib import sha256
 from typing import Final
 from zlib import crc32
 
 from raftkv.base.varint import ProtobufError, read_varint, varint
 from raftkv.errors import SnapshotDamaged
+from raftkv.mvcc.auth import AuthTable, Permission, User
 from raftkv.mvcc.commands import Kv
 from raftkv.mvcc.leases import Lease, LeaseTable
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.store import REVISION_AT_START, Store
 from raftkv.storage.bolt import is_bolt, read_bolt, write_bolt
 
-__all__ = ["from_etcd", "is_etcd", "to_etcd"]
+__all__ = ["from_etcd", "is_etcd", "to_etcd", "without_digest"]
 
 DIGEST_BYTES: Final = 32
 BLOCK: Final = 512
@@ -31,9 +32,6 @@ INTEGER: Final = struct.Struct(">Q")
 COMPACTED: Final = (b"scheduledCompactRev", b"finishedCompactRev")
 EMPTY_BUCKETS: Final = (
     b"alarm",
-    b"auth",
-    b"authRoles",
-    b"authUsers",
     b"cluster",
     b"members",
     b"members_removed",
@@ -46,11 +44,17 @@ def is_etcd(data: bytes) -> bool:
     return is_bolt(data)
 
 
+def without_digest(data: bytes) -> bytes:
+    """A snapshot of etcd without the SHA-256 at its end. Anything else stays as it is."""
+    has_digest = is_etcd(data) and len(data) % BLOCK == DIGEST_BYTES
+    return data[:-DIGEST_BYTES] if has_digest else data
+
+
 # --- to etcd ------------------------------------------------------------------------------------
 
 
 def to_etcd(machine: Machine) -> bytes:
-    """A snapshot for etcd with keys, their history, leases and revisions."""
+    """A snapshot for etcd with keys, their history, leases, revisions, users and roles."""
     meta = [(b"consistent_index", INTEGER.pack(1))]
     if machine.compact_revision:
         compacted = REVISION.pack(machine.compact_revision, b"_", 0)
@@ -61,6 +65,7 @@ def to_etcd(machine: Machine) -> bytes:
             **{name: [] for name in EMPTY_BUCKETS},
             b"key": list(_rows(machine.store)),
             b"lease": leases,
+            **_auth_buckets(machine.auth),
             b"meta": meta,
         }
     )
@@ -97,6 +102,25 @@ def _lease_message(lease: Lease) -> bytes:
     return _number(1, lease.id) + _number(2, lease.ttl) + _number(3, lease.remaining)
 
 
+def _auth_buckets(table: AuthTable) -> dict[bytes, list[tuple[bytes, bytes]]]:
+    users, roles = [], []
+    for name, user in table.users.items():
+        message = _field(1, name.encode()) + _field(2, user.password_hash)
+        message += b"".join(_field(3, role.encode()) for role in user.roles)
+        # Some releases of etcd crash on a user without options, so empty ones are written too.
+        users.append((name.encode(), message + _present(4, _number(1, int(user.no_password)))))
+    for name, permissions in table.roles.items():
+        message = _field(1, name.encode())
+        for kind, key, end in permissions:
+            message += _present(2, _number(1, kind) + _field(2, key) + _field(3, end))
+        roles.append((name.encode(), message))
+    state = [
+        (b"authEnabled", bytes([table.enabled])),
+        (b"authRevision", INTEGER.pack(table.revision)),
+    ]
+    return {b"auth": state, b"authUsers": sorted(users), b"authRoles": sorted(roles)}
+
+
 # --- from etcd ----------------------------------------------------------------------------------
 
 
@@ -120,7 +144,27 @@ def from_etcd(data: bytes) -> Machine:
     except KeyError as error:
         raise SnapshotDamaged(f"the database deletes a key that does not exist: {error}") from error
     machine.leases = _leases(buckets.get(b"lease", ()), machine.store)
+    try:
+        machine.auth = _auth(buckets)
+    except UnicodeDecodeError as error:
+        raise SnapshotDamaged(f"the name {error.object!r:.60} is not UTF-8") from error
     return machine
+
+
+def _auth(buckets: Mapping[bytes, Iterable[tuple[bytes, bytes]]]) -> AuthTable:
+    table, state = AuthTable(), dict(buckets.get(b"auth", ()))
+    table.enabled = state.get(b"authEnabled") == b"\x01"
+    table.revision = max(1, int.from_bytes(state.get(b"authRevision", b"")[: INTEGER.size]))
+    for name, message in buckets.get(b"authUsers", ()):
+        no_password = bool(_integer(_fields(_string(message, 4)), 1))
+        roles = tuple(role.decode() for role in _strings(message, 3))
+        table.users[name.decode()] = User(_string(message, 2), no_password, table.revision, roles)
+    for name, message in buckets.get(b"authRoles", ()):
+        table.roles[name.decode()] = tuple(
+            Permission(_integer(_fields(each), 1), _string(each, 2), _string(each, 3))
+            for each in _strings(message, 2)
+        )
+    return table
 
 
 def _revision(data: bytes) -> tuple[int, bool]:
@@ -192,12 +236,28 @@ def _number(number: int, value: int) -> bytes:
 
 
 def _field(number: int, value: bytes) -> bytes:
-    return varint(number << 3 | 2) + varint(len(value)) + value if value else b""
+    return _present(number, value) if value else b""
+
+
+def _present(number: int, value: bytes) -> bytes:
+    return varint(number << 3 | 2) + varint(len(value)) + value
+
+
+def _strings(message: bytes, number: int) -> list[bytes]:
+    """The values of a repeated field of bytes, texts or messages."""
+    return [value for n, value in _each_field(message) if n == number and isinstance(value, bytes)]
+
+
+def _string(message: bytes, number: int) -> bytes:
+    return b"".join(_strings(message, number)[-1:])
 
 
 def _fields(message: bytes) -> dict[int, int | bytes]:
     """Integers and byte strings by field number."""
-    found: dict[int, int | bytes] = {}
+    return dict(_each_field(message))
+
+
+def _each_field(message: bytes) -> Iterator[tuple[int, int | bytes]]:
     at = 0
     while at < len(message):
         try:
@@ -206,13 +266,12 @@ def _fields(message: bytes) -> dict[int, int | bytes]:
         except ProtobufError:
             raise SnapshotDamaged("the database has an incomplete message") from None
         if tag & 7 == 2:
-            found[tag >> 3] = message[at : at + value]
+            yield tag >> 3, message[at : at + value]
             at += value
         elif tag & 7 == 0:
-            found[tag >> 3] = value
+            yield tag >> 3, value
         else:
             raise SnapshotDamaged("the database has an invalid message")
-    return found
 
 
 def _integer(fields: dict[int, int | bytes], number: int) -> int:

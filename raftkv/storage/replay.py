@@ -38,6 +38,7 @@ __all__ = [
     "ANYBODY",
     "BATCH",
     "FORMAT",
+    "FORMAT_3",
     "HEAD",
     "Identity",
     "Recovered",
@@ -53,6 +54,8 @@ __all__ = [
 FORMAT: Final = 2
 """Format 2 has the records of format 1, but its entries may contain the writes of sessions. A
 program that knows only format 1 would skip them, so it must refuse the log."""
+FORMAT_3: Final = "3, which needs raftkv 1.1 or newer (the data is intact)"
+"""The same for the commands of the store's version 2. Release 1.0 prints it when it refuses."""
 HEAD: Final = 0
 BATCH: Final = 1
 SUFFIX: Final = ".wal"
@@ -95,7 +98,7 @@ class Recovered:
     """The snapshots recorded in the log that are still kept, oldest first."""
     last_index: int = 0
     segments: list[Segment] = attrs.Factory(list)
-    format: int = FORMAT
+    format: int | str = FORMAT
     """The format version of the last segment."""
     tail: Tail = NO_TAIL
     """The end of the valid records in the last segment."""
@@ -202,7 +205,7 @@ class _Reader:
     def _head(self, name: str, sequence: int, record: Any, item: Record) -> None:
         if record[0] != HEAD:
             raise WalDamaged(name, item.offset, ADVICE, "the segment does not begin with a head")
-        if record[1] not in (1, FORMAT):
+        if record[1] not in (1, FORMAT, FORMAT_3):
             raise WalDamaged(
                 name, item.offset, "use the version that wrote it", f"unknown format {record[1]}"
             )

@@ -31,6 +31,7 @@ from raftkv.storage.replay import (
     ANYBODY,
     BATCH,
     FORMAT,
+    FORMAT_3,
     HEAD,
     Identity,
     Recovered,
@@ -69,6 +70,7 @@ class Wal:
         self._flight: tuple[HardState | None, list[Entry], SnapshotMeta | None] | None = None
         self.identity = recovered.identity
         self.hard_state = recovered.hard_state
+        self.store_version = 2 if recovered.format == FORMAT_3 else 1
 
     @classmethod
     async def open(
@@ -112,7 +114,7 @@ class Wal:
             hint = "; the disk is full: free some space first" if error.errno in FULL else ""
             raise StorageFailed(f"the log can't be opened: {error}{hint}") from error
         wal = cls(disk, file, recovered, segment_bytes)
-        if recovered.format != FORMAT:
+        if recovered.format not in (FORMAT, FORMAT_3):
             await wal._rotate()
         return wal, recovered
 
@@ -256,6 +258,12 @@ class Wal:
             commit = max(self.hard_state.commit, meta.index)
             self.hard_state = self.hard_state._replace(commit=commit)
 
+    async def raise_store_version(self, version: int) -> None:
+        """Continue in a format that older programs refuse. Raises StorageFailed."""
+        await self.sync()
+        self.store_version = version
+        await self._rotate()
+
     async def _rotate(self) -> None:
         """Continue in a new segment. The old one is complete and durable. The new file appears
         atomically with its head, so the log is readable after a crash at any point."""
@@ -264,6 +272,7 @@ class Wal:
             hard_state=self.hard_state,
             last_index=self._terms.last_index,
             snapshot_metas=self._snapshots,
+            format=FORMAT_3 if self.store_version > 1 else FORMAT,
         )
         try:
             await _begin_segment(self._disk, now, self._segments[-1].sequence + 1, self._chain)
@@ -351,7 +360,7 @@ def _check_identity(found: Identity, expected: Identity) -> None:
             raise WrongCluster(f"the log belongs to {what} {has}, not {wanted}")
 
 
-async def begin_log(disk: Disk, identity: Identity, snapshot: Snapshot) -> None:
+async def begin_log(disk: Disk, identity: Identity, snapshot: Snapshot, term: int = 0) -> None:
     """Atomically replace the log on this disk, if any, by one that begins with `snapshot`.
 
     The new segment leaves a gap in the numbers, so `replay` ignores all older files as soon as it
@@ -360,7 +369,7 @@ async def begin_log(disk: Disk, identity: Identity, snapshot: Snapshot) -> None:
     meta = snapshot.meta
     state = Recovered(
         identity=identity,
-        hard_state=HardState(meta.term, 0, meta.index),
+        hard_state=HardState(max(meta.term, term), 0, meta.index),
         last_index=meta.index,
         snapshot_metas=[meta],
     )
@@ -376,7 +385,7 @@ async def _begin_segment(disk: Disk, state: Recovered, sequence: int, chain: int
     """Atomically write a segment that holds only its head, and add it to `state`."""
     head: list[Any] = [
         HEAD,
-        FORMAT,
+        state.format,
         sequence,
         chain,
         state.identity,

@@ -34,6 +34,22 @@ id -1: when all watches of this connection are |
 | `member_add` | id, name, peer address, promote | `[revision]`: a learner; promote: voter later |
 | `member_remove` | id | `[revision]` |
 | `member_promote` | id | `[revision]`: the learner is a voter now |
+| `member_update` | id, peer address | `[revision]` |
+| `leader` | | the leader's row of `members`, with only its id and client address |
+| `token` | token | none is sent; see below |
+| `authenticate` | user, password | `[token]` |
+| `check_root` | | `[]` if the caller has the role root |
+| `auth_status` | | `[enabled, revision of users and roles]` |
+| `user_list`, `role_list` | | `[names]` |
+| `user_get` | user | `[roles, has no password]` |
+| `role_get` | role | `[[kind, key, end] ...]`, within an array |
+| `user_add` | user, password (bytes: its bcrypt hash), no password? | `[revision, *auth_status]` |
+| `user_change_password` | user, password (bytes: its bcrypt hash) | the same |
+| `auth_enable` | | the same |
+| the other `raftkv.mvcc.auth.CHANGES` | as there | the same |
+
+`token` says who makes the requests that follow it on the connection; an empty one means nobody.
+Before the first, that is the name in the client's certificate, if the member accepts those.
 
 A key-value is `[key, value, create_revision, mod_revision, version, lease]`. `end` is nil for a
 single key, `b"\\0"` for all keys from `key` on, otherwise the exclusive end of the range. A range
@@ -63,7 +79,8 @@ on it (`raftkv.raft.messages.to_wire`). Snapshots use a separate stream. The fir
 address, name]`. The receiver answers with `["ok", incarnation]`, `["refused", reason]` or, to a
 removed member, `["removed", reason]`, and then sends nothing more. The lineage is -1 for a member
 without a log. A refusal may have a cause as its third item: "lineage", or "log" if the receiver
-knows another incarnation of the sender.
+knows another incarnation of the sender. The frames of the first message and of its answer have a
+second message, `["version", STORE_VERSION]`, which members of version 1 neither send nor read.
 """
 
 from __future__ import annotations
@@ -92,6 +109,7 @@ __all__ = [
     "PROGRESS_PUSH",
     "SERIALIZABLE",
     "SESSIONS",
+    "STORE_VERSION",
     "VERSION",
     "WRITES",
     "error_of",
@@ -103,6 +121,8 @@ __all__ = [
 VERSION: Final = 1
 PEER_VERSION: Final = 2
 """Members of version 1 would skip the writes of sessions, so the two refuse each other."""
+STORE_VERSION: Final = 2
+"""The commands that this program can apply: 1 are those of release 1.0, 2 those of 1.1."""
 SESSIONS: Final = "sessions"
 ONCE: Final = "once"
 

@@ -21,11 +21,11 @@ from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from tests.sim import reshaping, scenario
+from tests.sim import operating, reshaping, scenario
 
 __all__ = ["STORIES", "Played", "Pool", "play_one"]
 
-STORIES: dict[str, Any] = {"kv": scenario, "reshaping": reshaping}
+STORIES: dict[str, Any] = {"kv": scenario, "reshaping": reshaping, "operating": operating}
 
 
 class Played(NamedTuple):

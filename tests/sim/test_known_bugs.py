@@ -189,7 +189,7 @@ def test_a_member_that_differs_is_noticed_by_itself(leader_differs: bool) -> Non
 def test_permission_change_deterministic() -> None:
     """etcd#14571: nothing that may be configured differently per member affects the apply step.
 
-    There are no users here, but a quota: the leader checks it before the proposal.
+    The same holds for the quota, which only the leader checks, before the proposal.
     """
 
     def quotas(members: Members) -> None:

@@ -101,6 +101,30 @@ MoveLeaderResponse: header=1 ResponseHeader
 DowngradeRequest: action=1 int32, version=2 string
 DowngradeResponse: header=1 ResponseHeader, version=2 string
 AuthenticateRequest: name=1 string, password=2 string
+AuthenticateResponse: header=1 ResponseHeader, token=2 string
+AuthEnableRequest:
+AuthDisableRequest:
+AuthChangeResponse: header=1 ResponseHeader
+UserAddOptions: no_password=1 bool
+AuthUserAddRequest: name=1 string, password=2 string, options=3 UserAddOptions, \
+hashedPassword=4 string
+AuthUserGetRequest: name=1 string
+AuthUserGetResponse: header=1 ResponseHeader, roles=2 string*
+AuthUserListRequest:
+AuthUserListResponse: header=1 ResponseHeader, users=2 string*
+AuthUserDeleteRequest: name=1 string
+AuthUserChangePasswordRequest: name=1 string, password=2 string, hashedPassword=3 string
+AuthUserGrantRoleRequest: user=1 string, role=2 string
+AuthUserRevokeRoleRequest: name=1 string, role=2 string
+Permission: permType=1 int32, key=2 bytes, range_end=3 bytes
+AuthRoleAddRequest: name=1 string
+AuthRoleGetRequest: role=1 string
+AuthRoleGetResponse: header=1 ResponseHeader, perm=2 Permission*
+AuthRoleListRequest:
+AuthRoleListResponse: header=1 ResponseHeader, roles=2 string*
+AuthRoleDeleteRequest: role=1 string
+AuthRoleGrantPermissionRequest: name=1 string, perm=2 Permission
+AuthRoleRevokePermissionRequest: role=1 string, key=2 bytes, range_end=3 bytes
 AuthStatusRequest:
 AuthStatusResponse: header=1 ResponseHeader, enabled=2 bool, authRevision=3 uint64
 

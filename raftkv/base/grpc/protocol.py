@@ -26,6 +26,7 @@ __all__ = [
     "decode",
     "frame",
     "frame_bytes",
+    "is_one_message",
     "split_messages",
     "metadata_headers",
     "outcome",
@@ -137,6 +138,10 @@ class MessageBuffer:
         """Add data; return the messages that are now complete. Raises GrpcError."""
         self._buffer += data
         return split_messages(self._buffer, self._bytes_max)
+
+
+def is_one_message(data: bytes) -> bool:
+    return len(data) >= PREFIX.size and PREFIX.unpack_from(data) == (0, len(data) - PREFIX.size)
 
 
 def split_messages(buffer: bytearray, bytes_max: int = MESSAGE_BYTES_MAX) -> list[bytes]:

@@ -30,6 +30,7 @@ from raftkv.base.grpc.protocol import (
     GrpcError,
     Status,
     frame_bytes,
+    is_one_message,
     outcome_headers,
     split_messages,
 )
@@ -75,6 +76,7 @@ class Call:
         "connection",
         "deadline",
         "ended",
+        "headers",
         "held_back",
         "id",
         "lock",
@@ -95,6 +97,7 @@ class Call:
         self.connection = connection
         self.id = stream
         self.method = method
+        self.headers = headers
         self.require_leader = headers.get(b"hasleader") == b"true"
         """etcd's metadata: the client wants an error if no leader is known."""
         timeout = headers.get(b"grpc-timeout")
@@ -263,7 +266,7 @@ class GrpcConnection:
                 call.news.set()
                 if not call.requests:
                     self.acknowledge(call)
-            elif ended and call.buffer is None and _is_one_message(data):
+            elif ended and call.buffer is None and is_one_message(data):
                 self._begin(call, data[PREFIX.size :])
             else:
                 self._gather_unary(call, data)
@@ -468,10 +471,6 @@ class GrpcConnection:
                 await trio.sleep(PING_SECONDS)
         log.info("closing a connection that is silent")
         self._nursery.cancel_scope.cancel()
-
-
-def _is_one_message(data: bytes) -> bool:
-    return len(data) >= PREFIX.size and PREFIX.unpack_from(data) == (0, len(data) - PREFIX.size)
 
 
 def _trailers(status: Status, message: str) -> bytes:

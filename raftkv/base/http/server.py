@@ -20,6 +20,7 @@ import attrs
 import trio
 
 from raftkv.base.http.parser import CONTINUE, HEAD_BYTES_MAX, BadRequest, Parser
+from raftkv.base.renewal import current
 
 __all__ = [
     "ONE_REQUEST",
@@ -301,7 +302,9 @@ async def serve(
         identity: Identity | None = None
         try:
             if tls is not None:
-                secured = trio.SSLStream(stream, tls, server_side=True, https_compatible=True)
+                secured = trio.SSLStream(
+                    stream, current(tls), server_side=True, https_compatible=True
+                )
                 with trio.fail_after(HANDSHAKE_SECONDS):
                     await secured.do_handshake()
                 identity, stream = identity_of(secured), secured

@@ -76,7 +76,8 @@ class Member:
     def wait_serving(self) -> None:
         assert self.process is not None
         deadline = time.monotonic() + PATIENCE
-        while raftkv("status", "--timeout", "1", endpoints=self.client).returncode:
+        # It prints a table if the member answers, whatever else is wrong with the store.
+        while not raftkv("status", "--timeout", "1", endpoints=self.client).stdout:
             assert self.process.poll() is None, self.log.read_text()
             assert time.monotonic() < deadline, self.log.read_text()
 

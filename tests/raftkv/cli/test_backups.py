@@ -71,7 +71,9 @@ def test_restore_of_three_members_beside_an_old_one(tmp_path: Path, backup: Path
         got = raftkv("get", "a", "--timeout", "20", endpoints=endpoints)
         assert got.stdout == "3\n", got.stderr
         assert raftkv("get", "a", "--revision", "2", endpoints=endpoints).stdout == "1\n"
-        assert raftkv("hash", endpoints=endpoints).returncode == 0
+        hashed = raftkv("hash", endpoints=endpoints)
+        assert (hashed.returncode, "member m3" in hashed.stderr) == (3, True)
+        assert len({line.split()[-1] for line in hashed.stdout.splitlines()[1:3]}) == 1
         alone = raftkv("get", "a", "--timeout", "1", endpoints=members[2].client)
         assert alone.returncode == 3
     assert "restored from a backup" in members[2].log.read_text()

@@ -69,7 +69,6 @@ def test_variables_are_applied_and_flags_take_precedence():
     ("flags", "warning"),
     [
         ("--tick 1s --heartbeat-interval 50", "--heartbeat-interval"),
-        ("--client-cert-auth", "client-cert-auth"),
         ("--feature-gates=InitialCorruptCheck=true", "--feature-gates"),
         ("--experimental-initial-corrupt-check --wal-dir=", "--experimental-initial-corrupt-check"),
         ("--max-request-bytes 10485760 --max-txn-ops 128", "--max-request-bytes"),
@@ -93,6 +92,15 @@ def test_flags_have_the_meaning_that_etcd_gives_them():
     [
         ("--wal-dir /fast", "its log is always in the data directory"),
         ("--force-new-cluster", "raftkv recover"),
+        ("--client-cert-auth", "needs TLS"),
+        ("--peer-client-cert-auth", "--peer-cert-file"),
+        ("--cors https://a.example", "Origin"),
+        ("--peer-skip-client-san-verification=false", "never compares"),
+        ("--auth-token magic", "neither simple nor jwt"),
+        ("--auth-token jwt,sign-method=none", "sign-method must be"),
+        ("--auth-token jwt,sign-method=ES256", "give priv-key"),
+        ("--auth-token jwt,sign-method=ES256,priv-key=gone", "gone: No such file"),
+        ("--auth-token jwt,sign-method=RS256,priv-key={key}", "no keys for RS256"),
         ("--nmae a", "--nmae is not a setting"),
         ("stray", "unrecognized arguments: stray"),
         ("--cert-file {cert} --key-file {key} --client-cert-auth", "needs --trusted-ca-file"),
@@ -160,3 +168,17 @@ def test_a_directory_of_etcd_is_refused_and_left_alone(tmp_path, command, direct
     ran = raftkv(*command.split(), "--data-dir", directory)
     assert (ran.returncode, "raftkv snapshot restore" in ran.stderr) == (2, True)
     assert sorted(tmp_path.rglob("*")) == before
+
+
+def test_a_file_does_not_silence_a_variable_about_access(tmp_path):
+    (tmp_path / "f").write_text("name: a")
+    with pytest.raises(UsageError, match="ETCD_TRUSTED_CA_FILE decides on access"):
+        configured("--config-file f", ETCD_TRUSTED_CA_FILE="ca.pem")
+
+
+def test_the_settings_about_access_reach_the_member():
+    config, warned = configured(
+        "--bcrypt-cost 5 --max-learners 1", ETCD_AUTH_TOKEN_TTL="7", ETCD_ENABLE_GRPC_GATEWAY="0"
+    )
+    assert (config.bcrypt_cost, config.learners_max, config.token_seconds) == (5, 1, 7)
+    assert (config.etcd_gateway, warned) == (False, [])

@@ -175,7 +175,7 @@ def test_tls_without_client_certificates_and_a_plain_port_for_probes(tmp_path: P
         put = b'{"key": "YQ==", "value": "MQ=="}'
         # One of the two passes the request on to the leader.
         assert [status(f"https://{client}/v3/kv/put", put) for client in clients] == [200, 200]
-        assert status(f"https://{clients[0]}/v3/auth/user/add", b'{"name": "a"}') == 501
+        assert status(f"https://{clients[0]}/v3/auth/user/add", b'{"name": "a"}') == 200
         assert status(f"http://{probes[0]}/v3/kv/put", put) == 404
         assert raftkv("get", "a", "--tls-ca", ca, endpoints=str(clients[0])).returncode == 0
     finally:

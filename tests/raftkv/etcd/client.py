@@ -13,12 +13,16 @@ os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 import grpc
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
+from raftkv.etcd.auth import CHANGES
 
 __all__ = ["EtcdClient", "Refused", "Stream"]
 
 PATIENCE_SECONDS = 20.0
 REQUESTS = {"Compact": "CompactionRequest"}
 RESPONSES = {"Compact": "CompactionResponse"}
+for _name in (*CHANGES, "UserGet", "UserList", "RoleGet", "RoleList"):
+    REQUESTS[_name] = f"Auth{_name.removeprefix('Auth')}Request"
+    RESPONSES[_name] = "AuthChangeResponse" if _name in CHANGES else f"Auth{_name}Response"
 
 
 class Refused(Exception):

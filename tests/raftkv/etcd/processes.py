@@ -48,7 +48,7 @@ def running(command: list[str], log: Path, *ports: int) -> Iterator[subprocess.P
 
 
 @contextlib.contextmanager
-def etcd(directory: Path) -> Iterator[str]:
+def etcd(directory: Path, *flags: str) -> Iterator[str]:
     """Run a single member of Debian's etcd; yields its `HOST:PORT`."""
     directory.mkdir(exist_ok=True)
     client, peer = free_port(), free_port()
@@ -57,7 +57,7 @@ def etcd(directory: Path) -> Iterator[str]:
     command = ["etcd", "--data-dir", str(directory / "etcd"), "--logger=zap", "--log-level=error"]
     command += ["--listen-client-urls", url, "--advertise-client-urls", url]
     command += ["--listen-peer-urls", peer_url, "--initial-advertise-peer-urls", peer_url]
-    command += ["--initial-cluster", f"default={peer_url}"]
+    command += ["--initial-cluster", f"default={peer_url}", *flags]
     with running(command, directory / "etcd.log", client):
         yield f"127.0.0.1:{client}"
 

@@ -15,7 +15,7 @@ from raftkv.base.linux.host import OsDisk, OsHost
 from raftkv.client import open_client
 from raftkv.errors import NotApplied, StorageFailed, UnknownOutcome, WalDamaged
 from raftkv.server import ServerConfig, open_server
-from raftkv.server.main import ended_by
+from raftkv.server.failure import ended_by
 from tests.raftkv.server.support import Cluster, configs, put_surely
 
 

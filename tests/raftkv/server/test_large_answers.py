@@ -11,7 +11,7 @@ import trio
 from raftkv.client.types import get_op, put_op
 from raftkv.errors import RequestTooLarge
 from raftkv.mvcc import sizes
-from raftkv.server import connections
+from raftkv.server import access
 from raftkv.wire.framing import encode
 from tests.raftkv.server.support import client_of, open_cluster
 from tests.raftkv.server.test_sessions import Raw
@@ -73,7 +73,7 @@ async def test_a_transaction_says_that_its_answer_is_too_large(tmp_path: Path) -
 async def test_who_does_not_read_gets_no_more(
     tmp_path: Path, options: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(connections, "UNSENT_BYTES_MAX", 1_000_000)
+    monkeypatch.setattr(access, "UNSENT_BYTES_MAX", 1_000_000)
     async with open_cluster(tmp_path, 1) as cluster, client_of(cluster) as kv:
         for number in range(9):
             await kv.put(b"%03d" % number, bytes(1000))

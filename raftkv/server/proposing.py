@@ -1,0 +1,45 @@
+"""Turns the leader's waiting proposals into log entries, or refuses them."""
+
+from __future__ import annotations
+
+import attrs
+
+from raftkv.errors import ProposalDropped
+from raftkv.mvcc.commands import AUTHORIZED
+from raftkv.mvcc.machine import Machine
+from raftkv.raft import errors as raft_errors
+from raftkv.raft.node import RaftNode
+from raftkv.server.access import Access
+from raftkv.server.entries import entries_of
+from raftkv.server.inbox import Inbox, Proposal
+from raftkv.server.leases import IGNORED
+from raftkv.server.pending import Batch, Pending, fail, refuse_growth
+
+__all__ = ["Proposer"]
+
+
+@attrs.frozen
+class Proposer:
+    node: RaftNode
+    inbox: Inbox
+    pending: Pending
+    access: Access
+    quota_bytes: int
+
+    def propose(self, proposals: list[Proposal], machine: Machine, applied_term: int) -> None:
+        head = []
+        if machine.auth.enabled:
+            if applied_term != self.node.term:  # It may not know all keys of a lease yet.
+                fail(proposals, ProposalDropped())
+                return
+            proposals = self.access.permitted_writes(proposals, self.inbox)
+            head = [Proposal(IGNORED, 0, [AUTHORIZED, machine.auth.revision])]
+        if machine.size > self.quota_bytes:
+            proposals = refuse_growth(proposals, machine.sessions, self.quota_bytes)
+        for data, part in entries_of(proposals, head):
+            try:
+                index, term = self.node.propose(data)
+            except raft_errors.ProposalDropped:
+                fail(part, ProposalDropped())
+            else:
+                self.pending.add(index, Batch(term, part))
