@@ -74,6 +74,8 @@ class Cell:
     leader_cpu_us: float = 0.0
     leader_bytes: float = 0.0
     """What the leader has written to sockets and files, for each request."""
+    waiting_share: float = 0.0
+    """The share of the time in which an average member waited for a processor."""
 
 
 async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
@@ -83,12 +85,15 @@ async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
         with trio.fail_after(START_SECONDS):
             leader = await leader_of(running)
         before, written = running.cpu_seconds(), running.written_bytes()
+        waited = running.waited_seconds()
         killed_at, summaries = await _generate(running, leader, clients, options)
+        waited = max(running.waited_seconds() - waited, 0.0)
         errors = [error for each in summaries for error in each["errors"]]
         if not errors:
             break
         if attempt == ATTEMPTS:
-            raise BenchFailed(f"requests to {running.store} failed: {errors[0]}")
+            where = ", ".join(running.endpoints)
+            raise BenchFailed(f"requests to {running.store} at {where} failed: {errors[0]}")
     asked = max(sum(each["requests_in_all"] for each in summaries), 1)
     spent = zip(before, running.cpu_seconds(), strict=True)
     cpu_us = [round(1e6 * max(end - begin, 0) / asked, 1) for begin, end in spent]
@@ -109,6 +114,7 @@ async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
         gap(summaries[0]["pauses"], killed_at) if options.kill_leader else None,
         cpu_us[leader] if cpu_us else 0.0,
         max(running.written_bytes()[leader] - written[leader], 0) / asked if written else 0.0,
+        waited / len(running.endpoints) / (options.seconds + WARM_UP_SECONDS),
     )
 
 
@@ -139,6 +145,7 @@ def figures(cells: Sequence[Cell]) -> dict[str, Any]:
         "per_second_by_round": [round(cell.requests * rounds / seconds, 1) for cell in cells],
         **_by_round(cells),
         "run_queue": max(cell.run_queue for cell in cells),
+        "waiting_share": round(fmean(cell.waiting_share for cell in cells), 3),
         "repeated": sum(cell.repeated for cell in cells),
         **({"gap_ms": gaps[len(gaps) // 2], "gaps_ms": gaps, "lost": 0} if gaps else {}),
     }
@@ -191,11 +198,14 @@ async def _generate(
             for watcher in range(0 if number else options.watchers):
                 arguments += ["--watch", watched[watcher % len(watched)]]
             arguments += ["--follow"] if options.kill_leader else []
+            arguments += ["--read-token"] if running.token else []
             children.append(
                 await stack.enter_async_context(
                     open_child("raftkv.bench.load.closed_loop", arguments)
                 )
             )
+            if running.token:  # Everybody could read it on a command line.
+                await children[-1].send(running.token)
         begun = [(await child.said())["counting_from"] for child in children]
         if options.kill_leader:
             await trio.sleep(begun[0] + options.seconds / 2 - time.monotonic())

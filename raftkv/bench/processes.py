@@ -22,6 +22,7 @@ import trio
 
 from raftkv.base.host import Address, Tls, parse_address
 from raftkv.base.linux.host import load_tls
+from raftkv.base.starvation import times_of
 
 __all__ = [
     "BenchFailed",
@@ -79,6 +80,12 @@ class Running:
     prefix: str = ""
     """The prefix of all keys of the load."""
     tls: TlsFiles | None = None
+    token: str = attrs.field(default="", repr=False)
+    """From a login, if the store has users."""
+
+    def waited_seconds(self) -> float:
+        """For how long the members together have waited for a processor."""
+        return sum(times_of(process.pid).waited for process in self.processes)
 
     def contexts(self) -> Tls | None:
         return self.tls.load(self.store) if self.tls else None

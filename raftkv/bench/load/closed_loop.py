@@ -63,6 +63,7 @@ class Plan:
     tls: ssl.SSLContext | None = None
     watch: Sequence[Address] = ()
     """The address of the member that each watcher connects to."""
+    token: str = attrs.field(default="", repr=False)
 
 
 @attrs.define
@@ -120,7 +121,7 @@ class LoadConnection:
         plan = self._load.plan
         address = plan.endpoints[self._number % len(plan.endpoints)]
         self._number += 1
-        self.socket = LoadSocket(address, plan.store, plan.tls)
+        self.socket = LoadSocket(address, plan.store, plan.tls, plan.token)
         self._ask(self.socket, list(range(self._share)), time.monotonic())
         return self.socket
 
@@ -157,7 +158,7 @@ def generate(load: Load) -> None:
 
         def connect(address: Address) -> LoadSocket:
             return stack.enter_context(
-                contextlib.closing(LoadSocket(address, plan.store, plan.tls))
+                contextlib.closing(LoadSocket(address, plan.store, plan.tls, plan.token))
             )
 
         try:
@@ -246,7 +247,10 @@ def main() -> int:
     add("--prefix", default="")
     add("--tls", nargs=3, metavar=("CA", "CERTIFICATE", "KEY"))
     add("--watch", type=parse_address, action="append", default=[], metavar="HOST:PORT")
+    add("--read-token", action="store_true", help="take a user's token from standard input")
     arguments = vars(parser.parse_args())
+    if arguments.pop("read_token"):
+        arguments["token"] = input()
     if arguments["tls"]:
         arguments["tls"] = TlsFiles(*arguments["tls"]).load(arguments["store"]).client
     endpoints = [parse_address(each) for each in arguments.pop("endpoints").split(",")]

@@ -8,9 +8,14 @@ would use more processor time per call than the server to be measured. (RFC 9113
 
 from __future__ import annotations
 
+import contextlib
 from collections import deque
 from collections.abc import Iterable
 from struct import Struct
+from urllib.parse import unquote
+
+from hpack import Decoder, HPACKError
+from hpack.hpack import encode_integer
 
 __all__ = ["Broken", "Connection"]
 
@@ -40,12 +45,15 @@ def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
 class Connection:
     """Calls have numbers, chosen by the caller. Responses: `(number, path, size in bytes)`."""
 
-    def __init__(self) -> None:
+    def __init__(self, token: str = "") -> None:
+        self._decoder = Decoder()
+        self._has_succeeded = False
+        self._message = ""  # of the last error
         self._buffer = b""
         self._next_stream = 1
         self._calls: dict[int, tuple[int, bytes]] = {}
         self._sizes: dict[int, int] = {}
-        self._headers = _HeaderTable()
+        self._headers = _HeaderTable(token)
         self._window = DEFAULT_WINDOW_BYTES  # bytes that the server accepts now
         self._waiting: deque[tuple[int, bytes, bytes]] = deque()
         self._received = 0  # bytes since the last window update
@@ -100,6 +108,8 @@ class Connection:
                 self._received += after - start
             elif kind != HEADERS:
                 self._control(kind, flags, stream, buffer[start:after], back)
+            elif not self._has_succeeded or (flags & END_STREAM and not self._sizes[stream]):
+                self._read_headers(buffer[start:after])
             if flags & END_STREAM and kind <= HEADERS:
                 answers.append(self._answered(stream))
         self._buffer = buffer[position:]
@@ -110,11 +120,19 @@ class Connection:
             back += self._sendable()
         return answers, b"".join(back)
 
+    def _read_headers(self, block: bytes) -> None:
+        """Note an error's text. Successes after the first add nothing to the table, so their
+        headers need not be decoded."""
+        with contextlib.suppress(HPACKError):
+            headers = {str(name): str(value) for name, value in self._decoder.decode(block)}
+            self._message = unquote(headers.get("grpc-message", ""))
+
     def _answered(self, stream: int) -> tuple[int, bytes, int]:
         number, path = self._calls.pop(stream)
         size = self._sizes.pop(stream)
         if not size:  # only errors have trailers without a message
-            raise Broken(f"{path.decode()} was refused")
+            raise Broken(f"{path.decode()} was refused: {self._message or 'no reason was given'}")
+        self._has_succeeded = True
         return number, path, size
 
     def _control(self, kind: int, flags: int, stream: int, body: bytes, back: list[bytes]) -> None:
@@ -138,7 +156,8 @@ class _HeaderTable:
     )
     METHOD_POST, SCHEME_HTTP = b"\x83", b"\x86"
 
-    def __init__(self) -> None:
+    def __init__(self, token: str) -> None:
+        self._metadata = [(b"token", token.encode())] if token else []
         self._told: list[tuple[bytes, bytes]] = []
         self._blocks: dict[bytes, bytes] = {}
 
@@ -150,7 +169,7 @@ class _HeaderTable:
         return block
 
     def _block(self, path: bytes) -> bytes:
-        fields = ((b":path", path), *self.COMMON)
+        fields = ((b":path", path), *self.COMMON, *self._metadata)
         return self.METHOD_POST + self.SCHEME_HTTP + b"".join(map(self._tell, fields))
 
     def _tell(self, field: tuple[bytes, bytes]) -> bytes:
@@ -158,4 +177,4 @@ class _HeaderTable:
             return bytes((0x80 | DYNAMIC + len(self._told) - 1 - self._told.index(field),))
         self._told.append(field)
         name, value = field
-        return b"\x40" + bytes((len(name),)) + name + bytes((len(value),)) + value
+        return b"\x40" + bytes((len(name),)) + name + bytes(encode_integer(len(value), 7)) + value

@@ -50,12 +50,16 @@ class Dialect(Protocol):
 class Raftkv:
     """`raftkv.wire.protocol`. Requests that are ready at the same time share a frame."""
 
-    def __init__(self) -> None:
+    def __init__(self, token: str = "") -> None:
+        self._token = token
         self._reader = FrameReader(MAX_FRAME_FROM_MEMBER)
         self._watching = False
 
     def begin(self) -> bytes:
-        return encode([[1 << 40, "hello", VERSION]])
+        requests = [[1 << 40, "hello", VERSION]]
+        if self._token:
+            requests.append([1 << 41, "token", self._token])
+        return encode(requests)
 
     def ask(self, asking: Sequence[tuple[int, Request]]) -> bytes:
         return encode([_RAFTKV[request[0]](client, request) for client, request in asking])
@@ -105,8 +109,8 @@ class Etcd:
     SMALLEST_FOUND = 45
     """The response to a get without a result is smaller than this (bytes)."""
 
-    def __init__(self) -> None:
-        self._grpc = grpc_frames.Connection()
+    def __init__(self, token: str = "") -> None:
+        self._grpc = grpc_frames.Connection(token)
 
     def begin(self) -> bytes:
         return self._grpc.begin()
@@ -165,4 +169,4 @@ _ETCD: dict[str, Callable[[bytes, bytes], tuple[bytes, bytes]]] = {
     "clear": lambda prefix, _: (b"/etcdserverpb.KV/DeleteRange", _etcd_range(prefix)),
 }
 
-DIALECTS: dict[str, Callable[[], Dialect]] = {"raftkv": Raftkv, "etcd": Etcd, "raftkv-grpc": Etcd}
+DIALECTS: dict[str, Callable[..., Dialect]] = {"raftkv": Raftkv, "etcd": Etcd, "raftkv-grpc": Etcd}

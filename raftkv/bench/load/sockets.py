@@ -19,14 +19,19 @@ CONNECT_SECONDS: Final = 10.0
 class LoadSocket:
     """A blocking connection to a member of raftkv or etcd. All methods raise OSError."""
 
-    def __init__(self, address: Address, store: str, tls: ssl.SSLContext | None) -> None:
-        self._socket = socket.create_connection(address, CONNECT_SECONDS)
+    def __init__(
+        self, address: Address, store: str, tls: ssl.SSLContext | None, token: str = ""
+    ) -> None:
+        try:
+            self._socket = socket.create_connection(address, CONNECT_SECONDS)
+        except OSError as error:
+            raise OSError(f"{address}: {error.strerror or error}") from error
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls is not None:
             self._socket = tls.wrap_socket(self._socket, server_hostname=address.host)
         self._socket.settimeout(None)
         self._secure = tls is not None
-        self._dialect = DIALECTS[store]()
+        self._dialect = DIALECTS[store](token)
         self._socket.sendall(self._dialect.begin())
 
     def fileno(self) -> int:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from statistics import fmean, variance
 from typing import Final
 
-__all__ = ["NOISE", "difference", "with_spread"]
+__all__ = ["NOISE", "difference", "margin", "with_spread"]
 
 NOISE: Final = "within noise"
 _STUDENT: Final = (12.71, 4.3, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26, 2.23)
@@ -26,10 +26,15 @@ def difference(rounds: Sequence[float], others: Sequence[float]) -> str:
     """The change from the others, such as `-37%`, if Welch's test finds one; else NOISE."""
     if min(len(rounds), len(others)) < 2 or not fmean(others):
         return "unknown"
+    if abs(fmean(rounds) - fmean(others)) <= margin(rounds, others):
+        return NOISE
+    return f"{fmean(rounds) / fmean(others) - 1:+.0%}"
+
+
+def margin(rounds: Sequence[float], others: Sequence[float]) -> float:
+    """Half of Welch's 95% interval for the difference of the means. Each needs two values."""
     parts = [(variance(each) / len(each), len(each) - 1) for each in (rounds, others)]
     total = sum(part for part, _ in parts)
     freedom = total**2 / sum(part**2 / n for part, n in parts) if total else math.inf
     student = _STUDENT[max(int(min(freedom + 1e-9, len(_STUDENT))), 1) - 1]
-    if abs(fmean(rounds) - fmean(others)) <= student * math.sqrt(total):
-        return NOISE
-    return f"{fmean(rounds) / fmean(others) - 1:+.0%}"
+    return student * math.sqrt(total)

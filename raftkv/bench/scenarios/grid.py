@@ -11,12 +11,14 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Any, Final
 
 import attrs
+import trio
 
 from raftkv.base.cli.progress import open_progress
 from raftkv.bench.cells import POSITIVE, Cell, LoadOptions, figures, load
 from raftkv.bench.load.closed_loop import WARM_UP_SECONDS
 from raftkv.bench.processes import Running, TlsFiles
 from raftkv.bench.report.comparison import add_differences, add_ratios
+from raftkv.bench.report.sizes import SATURATED, summary, undecided
 from raftkv.bench.sites.placement import Placement
 from raftkv.bench.sites.processes import open_placed
 from raftkv.bench.stores.filling import fill
@@ -29,8 +31,6 @@ __all__ = ["Grid", "Measurement", "Remote", "measure"]
 START_SECONDS: Final = 2.0
 """Estimated time to start and stop members, for the progress bar."""
 READ_KEYS: Final = 10_000
-SATURATED: Final = 0.9
-"""If a store answers less than this share of the offered rate, higher rates are left out."""
 
 
 @attrs.frozen
@@ -40,6 +40,8 @@ class Remote:
     endpoints: Sequence[str]
     protocol: str = "auto"
     tls: TlsFiles | None = None
+    user: str | None = None
+    password: str = attrs.field(default="", repr=False)
 
 
 @attrs.frozen
@@ -75,6 +77,8 @@ class Grid:
     leader_site: str = ""
     client_site: str = ""
     remote: Remote | None = None
+    extra_seconds: float = 0.0
+    """The time for further rounds of the cells whose comparison of sizes is undecided."""
 
     def __attrs_post_init__(self) -> None:
         kills, compares = self.load.kill_leader, "etcd" in self.stores
@@ -151,7 +155,27 @@ class Measurement:
                     with progress.step(f"round {number}:{cluster} {load_}", grid.cell_seconds):
                         if cells or not self._is_beyond_saturation(setup):
                             cells.append(await self._cell(setup))
+        if grid.extra_seconds and self._undecided():
+            await self._decide()
         return self.results()
+
+    async def _decide(self) -> None:
+        """Repeat the undecided cells in rounds, for as long as a whole round fits into the time."""
+        grid = self._grid
+        deadline = trio.current_time() + grid.extra_seconds
+        async with open_progress(grid.extra_seconds) as progress:
+            while wanted := self._undecided():
+                if trio.current_time() + len(wanted) * grid.cell_seconds > deadline:
+                    return
+                for setup, cells in wanted:
+                    label = f"undecided, round {len(cells) + 1}: {setup.store} {setup.cluster}"
+                    with progress.step(label, grid.cell_seconds):
+                        cells.append(await self._cell(setup))
+
+    def _undecided(self) -> list[tuple[Setup, list[Cell]]]:
+        rows, measured = self.results()["results"], [each for each in self._cells if each[1]]
+        wanted = undecided(rows)
+        return [each for each, row in zip(measured, rows, strict=True) if row in wanted]
 
     def _is_beyond_saturation(self, setup: Setup) -> bool:
         return any(
@@ -176,7 +200,9 @@ class Measurement:
         grid, cluster = self._grid, setup.cluster
         options = () if grid.fsync else ("--unsafe-no-fsync",)
         if isinstance(cluster, Remote):
-            async with open_remote(cluster.endpoints, cluster.protocol, cluster.tls) as running:
+            async with open_remote(
+                cluster.endpoints, cluster.protocol, cluster.tls, cluster.user, cluster.password
+            ) as running:
                 yield running
         elif isinstance(cluster, Placement):
             leader = cluster.leader_in(grid.leader_site or cluster.voters[0].site)
@@ -203,7 +229,7 @@ class Measurement:
         add_differences(rows)
         latency = {"latency_ms": grid.wires.latency_ms, "jitter_ms": grid.wires.jitter_ms}
         remote = {"endpoints": list(grid.remote.endpoints)} if grid.remote else {}
-        return {"fsync": grid.fsync, **latency, **remote, "results": rows}
+        return {"fsync": grid.fsync, **latency, **remote, "results": rows, "sizes": summary(rows)}
 
 
 async def measure(grid: Grid) -> dict[str, Any]:

@@ -2,7 +2,8 @@
 
 Every figure has its spread over the rounds, and a difference that could be chance is called noise.
 Members on one machine share its cores, which overstates the cost of a larger quorum. The leader's
-processor time and bytes for each request do not depend on that.
+processor time and bytes for each request do not depend on that. The last lines say what each size
+survives, and what it costs against the size before.
 
 examples:
   raftkv bench --sizes 3,5 --clients 64 --compare etcd --svg quorum.svg
@@ -21,12 +22,14 @@ from typing import Any, Final
 
 import trio
 
-from raftkv.base.cli.parser import check_writable, seconds
+from raftkv.base.cli.credentials import add_credentials, credentials_of
+from raftkv.base.cli.parser import UsageError, check_writable, seconds
 from raftkv.base.own_files import ForeignFile, check_replaceable, head_of
 from raftkv.bench.cells import LoadOptions
 from raftkv.bench.command import add_output, conclude, numbers, table
 from raftkv.bench.processes import BenchFailed, TlsFiles
 from raftkv.bench.report.quorum_plot import conditions, draw
+from raftkv.bench.report.sizes import conclusion
 from raftkv.bench.report.spread import with_spread
 from raftkv.bench.scenarios.grid import Grid, Measurement, Remote, measure
 from raftkv.bench.sites.flags import add_placement_flags, counts, placements_of
@@ -38,6 +41,7 @@ from raftkv.bench.stores.remote import endpoints_of
 __all__ = ["Grid", "add_arguments", "measure", "run", "run_quorum"]
 
 AUTO_RATES: Final = [500 * 2**step for step in range(10)]
+EXTRA_SECONDS: Final = 90.0
 VALUE_BYTES_MAX: Final = 1024 * 1024
 GRPC_VALUE_BYTES_MAX: Final = 60_000
 """Our gRPC load sends a request only if it fits into the first flow control window."""
@@ -66,6 +70,19 @@ COLUMNS: Final = {
     "VS OTHER STORE": "versus_store",
     "VS PREVIOUS": "versus_previous",
 }
+
+
+class _Rounds(argparse.Action):
+    """Stores a number of rounds, and notes that the user has chosen it."""
+
+    def __call__(
+        self,
+        parser: argparse.ArgumentParser,
+        namespace: argparse.Namespace,
+        values: Any,
+        option_string: str | None = None,
+    ) -> None:
+        namespace.rounds, namespace.has_fixed_rounds = values, True
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -99,7 +116,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--client-site", type=site_name, default="", metavar="SITE", help="default: the leader's"
     )
     add_placement_flags(sites)
-    add = parser.add_argument_group("a running cluster, in place of --sizes").add_argument
+    remote = parser.add_argument_group("a running cluster, in place of --sizes")
+    add = remote.add_argument
     add(
         "--endpoints",
         metavar="HOST:PORT,...",
@@ -117,9 +135,24 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         ("key", "its key"),
     ):
         add(f"--tls-{part}", metavar="FILE", help=f"{words} (PEM)")
+    add_credentials(remote)
     add = parser.add_argument
     add("--svg", default=None, metavar="FILE", help="write a chart of the results to this file")
-    add("--rounds", type=int, default=3, metavar="N", help="measure each cell N times (default: 3)")
+    add(
+        "--rounds",
+        type=int,
+        action=_Rounds,
+        default=3,
+        metavar="N",
+        help="measure each cell N times (default: 3)",
+    )
+    parser.set_defaults(has_fixed_rounds=False)
+    add(
+        "--extra-time",
+        type=lambda text: 0.0 if text in ("0", "0s") else seconds(text),
+        metavar="TIME",
+        help="for further rounds of undecided comparisons (default: 90s; 0 with --rounds)",
+    )
     add_output(parser)
 
 
@@ -170,7 +203,7 @@ def run(arguments: argparse.Namespace) -> int:
         measurement = Measurement(_grid(arguments))
         if arguments.compare:
             find_etcd()
-    except (ValueError, ForeignFile, BenchFailed) as error:
+    except (ValueError, UsageError, ForeignFile, BenchFailed) as error:
         sys.stderr.write(f"bench quorum: {error}\n")
         return 1 if isinstance(error, BenchFailed) else 2
     code = conclude("quorum", measurement.run, show, arguments.output, so_far=measurement.results)
@@ -224,12 +257,21 @@ def _grid(given: argparse.Namespace) -> Grid:
         leader_site=given.leader,
         client_site=given.client_site,
         remote=_remote(given),
+        extra_seconds=_extra_seconds(given),
     )
+
+
+def _extra_seconds(given: argparse.Namespace) -> float:
+    if given.extra_time is not None:
+        return float(given.extra_time)
+    return 0.0 if given.has_fixed_rounds else EXTRA_SECONDS
 
 
 def _remote(given: argparse.Namespace) -> Remote | None:
     """The running cluster that `--endpoints` names; None without it. Raises ValueError."""
     files = (given.tls_ca, given.tls_cert, given.tls_key)
+    if given.endpoints is None and (given.user or given.password):
+        raise ValueError("--user and --password need --endpoints")
     if given.endpoints is None and not any(files):
         return None
     if (
@@ -244,7 +286,7 @@ def _remote(given: argparse.Namespace) -> Remote | None:
             tls.load("raftkv")
     except OSError as error:
         raise ValueError(f"no TLS with {', '.join(files)}: {error.strerror}") from None
-    return Remote(endpoints_of(given.endpoints), given.protocol, tls)
+    return Remote(endpoints_of(given.endpoints), given.protocol, tls, *credentials_of(given))
 
 
 def run_quorum(grid: Grid) -> list[dict[str, Any]]:
@@ -273,7 +315,8 @@ def show(results: dict[str, Any]) -> str:
         notes = ["one round, so the spread is unknown"]
     if "versus_previous" in columns.values() or "versus_store" in columns.values():
         notes.append(f"VS compares {'the median latency' if rows[0]['rate'] else 'the rate'}")
-    return f"# {conditions(results)}\n# {'; '.join(notes)}\n" + table(columns, rows)
+    head = f"# {conditions(results)}\n# {'; '.join(notes)}\n"
+    return head + table(columns, rows) + conclusion(results.get("sizes", ()))
 
 
 def main() -> int:

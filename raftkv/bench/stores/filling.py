@@ -13,6 +13,7 @@ from raftkv.bench.load.sockets import CHUNK_BYTES
 from raftkv.bench.load.sources import key_of, values
 from raftkv.bench.processes import BenchFailed, Running
 from raftkv.bench.stores.table import leader_of
+from raftkv.errors import PermissionDenied, UserEmpty
 
 __all__ = ["exchange", "fill"]
 
@@ -32,9 +33,17 @@ async def exchange(running: Running, requests: Iterable[Request], in_flight: int
     try:
         plain = await OsHost().net.open_stream(address)
         async with secured(plain, tls and tls.client, address.host) as stream:
-            await _exchange(stream, DIALECTS[running.store](), requests, in_flight)
+            await _exchange(stream, DIALECTS[running.store](running.token), requests, in_flight)
     except (Refused, *GONE) as error:
-        hint = "" if tls or running.processes else "; if it serves TLS, give --tls-ca"
+        hint = ""
+        if UserEmpty.text in str(error):
+            hint = "; it has users, so give --user"
+        elif PermissionDenied.text in str(error):
+            hint = "; the user must be allowed to read and write the prefix raftkv-bench-"
+        elif not (
+            tls or running.processes or "refused" in str(error) or "etcdserver" in str(error)
+        ):
+            hint = "; if it serves TLS, give --tls-ca"
         raise BenchFailed(f"{running.store} at {address} took no writes: {error}{hint}") from error
 
 

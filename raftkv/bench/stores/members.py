@@ -12,8 +12,10 @@ from raftkv.base.linux.host import OsHost
 from raftkv.base.python import module_command
 from raftkv.bench.processes import BenchFailed, Running, environment, free_ports, open_processes
 from raftkv.bench.stores.links import NO_WIRES, Wires
-from raftkv.client import open_client
+from raftkv.client import Address, KvClient, open_client
 from raftkv.client.router import UNREACHABLE
+from raftkv.errors import AuthError
+from raftkv.wire.protocol import VERSION
 
 __all__ = ["BenchFailed", "environment", "leader_of", "open_members", "read_all"]
 
@@ -69,9 +71,17 @@ async def leader_of(running: Running) -> int:
             running.check()
             for number, address in enumerate(running.addresses):
                 with trio.move_on_after(ANSWER_SECONDS), contextlib.suppress(*UNREACHABLE):
-                    if (await kv.status(address))["role"] == "leader":
+                    if await _leads(kv, address):
                         return number
             await trio.sleep(LOOK_AGAIN_SECONDS)
+
+
+async def _leads(kv: KvClient, address: Address) -> bool:
+    try:
+        return bool((await kv.status(address))["role"] == "leader")
+    except AuthError:  # These two requests need no user.
+        _, member, *_ = await kv.ask_member(address, ("hello", VERSION))
+        return any(row[0] == member for row in await kv.ask_member(address, ("leader",)))
 
 
 async def read_all(running: Running, prefix: bytes) -> dict[bytes, bytes]:

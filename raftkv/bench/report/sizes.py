@@ -1,0 +1,171 @@
+"""What each size of a quorum survives, and what it costs against the next smaller one. Pure.
+
+Latency is compared under the lightest load, where no request waits for another, and the rate under
+the heaviest. Intervals are taken on logarithms, since a disturbed round is slower by a factor.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+from statistics import fmean
+from typing import Any, Final, NamedTuple
+
+from raftkv.bench.report.spread import margin
+
+__all__ = ["SATURATED", "conclusion", "summary", "undecided"]
+
+Row = dict[str, Any]
+
+SATURATED: Final = 0.9
+"""A store that answers less than this share of the offered rate is saturated."""
+NEGLIGIBLE: Final = math.log(1.1)
+CAUTION: Final = 1.3
+"""Looking after every round gives chance more tries, so a decision needs a wider interval."""
+WAITING_SHARE_MAX: Final = 0.1
+
+
+class Cost(NamedTuple):
+    """One figure of a size, beside that of the next smaller size."""
+
+    field: str
+    row: Row
+    before: Row
+
+    def estimate(self) -> dict[str, Any]:
+        """The ratio with its 95% interval. What the rounds do not suffice for is None."""
+        found = {"ratio": None, "interval": None, "decided": False}
+        rounds = [row[f"{self.field}_by_round"] for row in (self.row, self.before)]
+        if not all(value and value > 0 for values in rounds for value in values):
+            return found
+        ours, theirs = ([math.log(value) for value in values] for values in rounds)
+        change = fmean(ours) - fmean(theirs)
+        if min(len(ours), len(theirs)) < 2:
+            return {**found, "ratio": round(math.exp(change), 3)}
+        error = margin(ours, theirs)
+        return {
+            "ratio": round(math.exp(change), 3),
+            "interval": [round(math.exp(change - error), 3), round(math.exp(change + error), 3)],
+            "decided": abs(change) > CAUTION * error or abs(change) + error < NEGLIGIBLE,
+        }
+
+
+def _series(rows: Sequence[Row]) -> Iterator[list[dict[str, Row]]]:
+    """For each store and kind of load with several sizes: each size's row for each figure."""
+    grouped: dict[tuple[Any, ...], dict[int, list[Row]]] = defaultdict(lambda: defaultdict(list))
+    for row in rows:
+        if "placement" not in row:
+            grouped[_kind(row)][row["members"]].append(row)
+    for by_size in grouped.values():
+        if len(by_size) > 1:
+            # An interrupted run lacks the heavier loads of its last size.
+            clients = set.intersection(*({r["clients"] for r in each} for each in by_size.values()))
+            yield [
+                _figures([row for row in by_size[size] if row["clients"] in clients])
+                for size in sorted(by_size)
+            ]
+
+
+def _kind(row: Row) -> tuple[str, str, str]:
+    return row["store"], f"{row['reads_percent']}% reads", f"{row['value_bytes']} bytes"
+
+
+def _figures(rows: list[Row]) -> dict[str, Row]:
+    rows = sorted(rows, key=lambda row: (row["clients"], row["rate"]))
+    lightest, heaviest = rows[0], rows[-1]
+    if heaviest["rate"] and heaviest["per_second"] >= SATURATED * heaviest["rate"]:
+        return {"p50_ms": lightest}  # It has answered what was offered, which shows no limit.
+    return {"p50_ms": lightest, "per_second": heaviest}
+
+
+def _costs(before: dict[str, Row], size: dict[str, Row]) -> list[Cost]:
+    return [Cost(field, row, before[field]) for field, row in size.items() if field in before]
+
+
+def undecided(rows: Sequence[Row]) -> list[Row]:
+    """The rows of which a comparison needs further rounds."""
+    costs = [cost for sizes in _series(rows) for pair in pairwise(sizes) for cost in _costs(*pair)]
+    open_ = [cost for cost in costs if not cost.estimate()["decided"]]
+    return [row for row in rows if any(row is cost.row or row is cost.before for cost in open_)]
+
+
+def summary(rows: Sequence[Row]) -> list[Row]:
+    """An item for each size of each series, for the JSON and for `conclusion`."""
+    found = []
+    for sizes in _series(rows):
+        for before, size in pairwise([{}, *sizes]):
+            first = size["p50_ms"]
+            item = {
+                name: first[name] for name in ("store", "members", "reads_percent", "value_bytes")
+            }
+            item["survives"] = (first["members"] - 1) // 2
+            item["versus"] = before["p50_ms"]["members"] if before else None
+            item["waiting_share"] = max(row.get("waiting_share", 0.0) for row in size.values())
+            for field, row in size.items():
+                item[field] = {"value": row[field], "clients": row["clients"], "rate": row["rate"]}
+            for cost in _costs(before, size):
+                item[cost.field] |= cost.estimate()
+            found.append(item)
+    return found
+
+
+def conclusion(items: Sequence[Row]) -> str:
+    """The last lines of the benchmark; empty if it has compared no sizes."""
+    lines = []
+    varies = [len(set(each)) > 1 for each in zip(*map(_kind, items), strict=True)]
+    for item in items:
+        if item["versus"] is None:
+            words = [word for word, shown in zip(_kind(item), varies, strict=True) if shown]
+            lines += ["", _heading(item, ", ".join(words))]
+        lines.append(_line(item))
+    figures = [item.get(field, {}) for item in items for field in ("p50_ms", "per_second")]
+    if any(each.get("decided") is False for each in figures):
+        lines.append("Undecided: the rounds were too few or differed too much; raise --extra-time.")
+    waiting = max((item["waiting_share"] for item in items), default=0.0)
+    if waiting > WAITING_SHARE_MAX:
+        lines += [
+            f"The members were short of processors, and waited up to {waiting:.0%} of the time.",
+            "So these costs are this machine's, not the quorum's: see `raftkv plan` for those.",
+        ]
+    return "".join(f"{line}\n" for line in lines)
+
+
+def _heading(item: Row, series: str) -> str:
+    light, heavy = item["p50_ms"], item.get("per_second")
+    if light["rate"] or heavy is None:
+        loads = f"Median latency at {light['rate']:,}/s, and the rate if saturated"
+    else:
+        clients = _count(light["clients"], "client")
+        loads = f"Median latency with {clients}, rate with {heavy['clients']}"
+    return f"{loads}{f' ({series})' if series else ''}; changes have 95% intervals:"
+
+
+def _line(item: Row) -> str:
+    verb = "survives" if item["members"] == 1 else "survive"
+    line = f"  {_count(item['members'], 'member')} {verb} {_count(item['survives'], 'failure')}: "
+    line += f"{item['p50_ms']['value']:.2f} ms"
+    if "per_second" in item:
+        line += f", {item['per_second']['value']:,.0f}/s"
+    changes = [
+        f"{word} {_change(item[field])}"
+        for word, field in (("latency", "p50_ms"), ("rate", "per_second"))
+        if "ratio" in item.get(field, {})
+    ]
+    return f"{line}; against {item['versus']}: {', '.join(changes)}" if changes else line
+
+
+def _change(figure: Row) -> str:
+    if figure["ratio"] is None:
+        return "unknown"
+    notes = ["one round"]
+    if figure["interval"]:
+        notes = [" to ".join(f"{each - 1:+.0%}" for each in figure["interval"])]
+    if not figure["decided"]:
+        notes.append("undecided")
+    return f"{figure['ratio'] - 1:+.0%} ({', '.join(notes)})"
+
+
+def _count(number: int, noun: str) -> str:
+    return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
