@@ -359,6 +359,7 @@ def _verify(arguments: argparse.Namespace) -> int:
         raise UsageError(f"{directory} does not exist")
     if not any(directory.glob("*.wal")):
         refuse_etcd_directory(str(directory))
+        raise Corrupt(f"there is no log in {directory}")
     report = verify(OsDisk(directory))
     if isinstance(report.problem, Corrupt):
         raise report.problem

@@ -31,6 +31,8 @@ __all__ = ["MemberChanges", "apply_special"]
 log = logging.getLogger(__name__)
 
 WAITING_MAX: Final = 16
+WAIT_SECONDS_MIN: Final = 2.0
+"""So that one slow sync causes no refusal, however short the election timeout is."""
 PROMOTION_PATIENCE: Final = 3
 """How much longer than a request an automatic promotion waits, before it probes again."""
 
@@ -51,7 +53,7 @@ class MemberChanges:
         self._roster = roster
         self._pending = pending
         self._access = access
-        self._seconds = seconds
+        self._seconds = max(seconds, WAIT_SECONDS_MIN)
         self._waiting: list[_Request] = []
         self._promotion_probe = 0
         self._promotion_deadline = 0.0

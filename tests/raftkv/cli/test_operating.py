@@ -193,3 +193,7 @@ def test_renewed_certificates_are_used_and_half_of_a_pair_is_not(tmp_path):
         for each in store.clients.values():
             with EtcdClient(each, trust) as client:
                 client.call("KV/Put", key=b"forwarded")
+
+
+def test_a_directory_without_a_log_is_not_called_sound(tmp_path):
+    assert_fails(raftkv("wal", "verify", "--data-dir", str(tmp_path)), 1, "there is no log")

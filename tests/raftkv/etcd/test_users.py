@@ -21,7 +21,7 @@ from tests.raftkv.cli.support import Member, raftkv
 from tests.raftkv.etcd.client import EtcdClient, Refused, grpc
 from tests.raftkv.server.support import open_cluster
 
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("users")]
+pytestmark = pytest.mark.slow
 
 DENIED = ("PERMISSION_DENIED", "etcdserver: permission denied")
 ANONYMOUS = ("INVALID_ARGUMENT", "etcdserver: user name is empty")
