@@ -14,7 +14,6 @@ from typing import Any, Final, NamedTuple
 
 import trio
 
-from raftkv.base.starvation import stretched
 from raftkv.errors import KvError, ProposalDropped, TooManyRequests
 from raftkv.mvcc.machine import Machine
 from raftkv.raft.effects import Role
@@ -32,7 +31,7 @@ log = logging.getLogger(__name__)
 
 WAITING_MAX: Final = 16
 WAIT_SECONDS_MIN: Final = 2.0
-"""So that one slow sync causes no refusal, however short the election timeout is."""
+"""Long enough for a slow sync, and short enough for the usual client to hear a refusal."""
 PROMOTION_PATIENCE: Final = 3
 """How much longer than a request an automatic promotion waits, before it probes again."""
 
@@ -63,7 +62,7 @@ class MemberChanges:
         self._access.check(proposal.session, proposal.command)
         if len(self._waiting) >= WAITING_MAX:
             raise TooManyRequests
-        deadline = trio.current_time() + stretched(self._seconds)
+        deadline = trio.current_time() + self._seconds
         try:
             self._waiting.append(_Request(proposal, listening, self._node.probe(), deadline))
         except RaftError as error:
@@ -77,7 +76,7 @@ class MemberChanges:
         elif not self._promotion_probe or now >= self._promotion_deadline:
             with contextlib.suppress(RaftError):
                 self._promotion_probe = self._node.probe()
-                self._promotion_deadline = now + PROMOTION_PATIENCE * stretched(self._seconds)
+                self._promotion_deadline = now + PROMOTION_PATIENCE * self._seconds
 
     def advance(self, machine: Machine, applied: int) -> None:
         """Propose or refuse the changes for which that can be decided now."""
