@@ -174,3 +174,24 @@ def test_a_printed_client_needs_nothing_of_k8slite(name, capsys):
     assert main(["chaos", "client", name]) == 0
     imported = re.findall(r"^(?:from|import) (\w+)", capsys.readouterr().out, re.MULTILINE)
     assert set(imported) - sys.stdlib_module_names == {READY_MADE[name].library}
+
+
+@pytest.mark.long
+def test_mysql_takes_any_password_and_creates_no_table_that_exists():
+    import pymysql
+
+    def creations(connection):
+        cursor = connection.cursor()
+        cursor.execute("SHOW GLOBAL STATUS LIKE 'Com_create_table'")
+        return cursor.fetchone()
+
+    with servers.server_for("mariadb") as server:
+        env = server.env | {"K8SLITE_LOAD": "numbers"}
+        with client("mariadb", "set", env) as ask:
+            until(lambda: ask("add", 1))
+        with pymysql.connect(host="127.0.0.1", port=int(env["CLIENT_PORT"]), user="root") as admin:
+            before = creations(admin)
+            # This server accepts every password, but the client must be able to send it.
+            with client("mariadb", "set", env | {"CLIENT_PASSWORD": "ä€"}) as ask:
+                until(lambda: ask("add", 2))
+            assert creations(admin) == before

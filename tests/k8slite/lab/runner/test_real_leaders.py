@@ -116,3 +116,26 @@ def test_the_dashboard_shows_an_application_and_checks_its_data(cluster, tmp_pat
             assert browser.problems == []
         finally:
             process.terminate()
+
+
+def test_the_verdict_quotes_the_only_pod_when_it_never_starts_again(cluster):
+    crash = "echo 'panic: torn log'; seq 400 | sed 's/^/    frame /'; exit 2"
+    only = pod("only")
+    only["metadata"]["labels"] = {"app": "only"}
+    only["spec"]["volumes"] = [{"name": "data", "emptyDir": {}}]
+    only["spec"]["containers"][0] |= {
+        "command": ["sh", "-c", f"mkdir /data/ran 2>&- || {{ {crash}; }}{SERVER}"],
+        "volumeMounts": [{"name": "data", "mountPath": "/data"}],
+    }
+    client = {"run": [sys.executable, "-c", CLIENT]}
+    spec = {
+        "setup": [only],
+        "apps": [{"name": "only", "pods": "app=only"}],
+        "load": [{"set": {"concurrency": 1, "client": client, "settleTimeout": "1s"}}],
+        "steps": [{"wait": "1s"}, {"kill": {"target": "app:only", "for": "1s"}}],
+        "recoveryTimeout": "15s",
+    }
+    verdict = run_scenario(spec, name=cluster.name).verdict
+    assert (verdict.result, verdict.decisive.cause) == ("fail", "broken"), verdict.headline
+    for name in ("appReady", "serving/set", "set"):
+        assert verdict.check(name).text.endswith("with code 2: panic: torn log")
