@@ -278,6 +278,8 @@ class Shrinker:
 
     def _has_time(self, failure: Failure, purpose: Purpose, schedule: Schedule, width: int) -> bool:
         best = failure.best
+        if best.schedule.faults and not (schedule.faults or failure.runs_of(schedule)):
+            return True  # no cause may be named without this control
         left = self.seconds - sum(each.elapsed for each in failure.attempts)
         usual = best.seconds
         if wait := self._wait_for(failure):
