@@ -10,7 +10,7 @@ import functools
 import re
 from typing import Final
 
-NUMBER: Final = r"(?:[0-9a-fA-F#]+|\w*\d\w*)"
+NUMBER: Final = r"(?:(?=\w*\d)\w+|[a-fA-F#]+)"
 """What `#` matches: a decimal or hexadecimal number, or a word with a digit in it."""
 WORD: Final = re.compile(r"\w+")
 COUNTED: Final = re.compile(r"([A-Za-z_]*[G-Zg-z_])\d+")

@@ -324,8 +324,8 @@ class Search:
 
     def _words_of(self, trial: Trial) -> str:
         faults = trial.schedule.faults
-        if trial.traced:
-            return f"learning the points of {', '.join(str(e.occasion) for e in trial.traced)}"
+        if occasions := dict.fromkeys(str(each.occasion) for each in trial.traced):
+            return f"learning the points of {', '.join(occasions)}"
         if len(faults) <= WORDS_FAULTS_MAX and sum(bool(each.point) for each in faults) < 2:
             return trial.schedule.words(self._experience.sizes.items(), trial.seen)
         kinds = ", ".join(dict.fromkeys(each.task or each.kind for each in faults))

@@ -26,6 +26,7 @@ TRACE, IO_ERROR = "trace", "io-error"
 RETURN_SECONDS: Final = 1.25
 """For how long after its healing a target counts as having just come back."""
 TAIL_SECONDS: Final = 1.0
+TASK_MARGIN_SECONDS: Final = 15.0
 ABSENCE_SECONDS: Final = 6.0
 """For how long a pod is kept away, so that it has to catch up."""
 
@@ -103,6 +104,8 @@ class Moment:
     """For how long the calling thread is held first."""
     wait: float = 0.0
     """For how long the point is awaited."""
+    task_seconds: float = 0.0
+    """The usual duration of the occasion's task."""
 
     @property
     def start(self) -> str:
@@ -192,7 +195,7 @@ class PlannedFault:
             return None
         plain = attrs.evolve(self, moment=None, options=(), hold=0.0)
         if self.stage is Stage.TASK:
-            return attrs.evolve(plain, kind=MAINTENANCE, task=by)
+            return attrs.evolve(plain, kind=MAINTENANCE, task=by, hold=self.moment.task_seconds)
         hold = ABSENCE_SECONDS if self.stage is Stage.CATCH_UP else 0.0
         return attrs.evolve(plain, kind=by, hold=hold)
 
@@ -236,11 +239,14 @@ class PlannedFault:
         """The step that starts the fault or the task."""
         if not self.task:
             return self.step(name)
+        # A rollout never ends if a pod cannot start. A change of our cluster must be finished.
+        has_limit = self.hold and self.group not in CONTROL_GROUPS
         return s.Maintenance(
             self.task,
             app="" if self.group in CONTROL_GROUPS else self.group,
             target=None if self.role == "all" else parse_target(self._target),
             background=not self.settle,
+            timeout=round(3 * self.hold + TASK_MARGIN_SECONDS) if has_limit else 0.0,
             name=name,
         )
 
@@ -256,7 +262,7 @@ class PlannedFault:
             if self.role != "all":
                 cause = attrs.evolve(cause, same_as=self.id)
             steps.append(cause.starting(f"{self.name}-cause"))
-        away = cause.hold if cause else 0.0
+        away = cause.hold if cause and not cause.task else 0.0
         if self.point:
             seconds = round(away + moment.wait + moment.hold + self.hold, 1)
             ended = s.WaitUntil(s.Ended(self.name), seconds, required=False)

@@ -36,18 +36,30 @@ class Sort(enum.Enum):
     POINTS = enum.auto()
     FIRST_START = enum.auto()
     TASKS = enum.auto()
+    TASK_POINTS = enum.auto()
+
+    @classmethod
+    def at(cls, stage: Stage) -> Sort:
+        """The sort of the schedules that aim at the points of a stage."""
+        return {Stage.FIRST_START: cls.FIRST_START, Stage.TASK: cls.TASK_POINTS}.get(
+            stage, cls.POINTS
+        )
 
     @classmethod
     def of(cls, schedule: Schedule) -> Sort:
         faults = schedule.faults
-        if any(each.point and each.stage is Stage.FIRST_START for each in faults):
-            return cls.FIRST_START
-        if any(each.moment for each in faults):
-            return cls.POINTS
+        if faults and faults[0].moment:
+            return cls.at(faults[0].moment.occasion.stage) if faults[0].point else cls.POINTS
         return cls.TASKS if any(each.task for each in faults) else cls.TIMES
 
 
-SHARES: Final = {Sort.TIMES: 1.5, Sort.POINTS: 3.0, Sort.FIRST_START: 1.0, Sort.TASKS: 1.5}
+SHARES: Final = {
+    Sort.TIMES: 1.5,
+    Sort.POINTS: 3.0,
+    Sort.FIRST_START: 1.0,
+    Sort.TASKS: 2.0,
+    Sort.TASK_POINTS: 3.0,
+}
 """The proportions in which the sorts get time, while they have something new to try."""
 ROUTINE_FACTOR: Final = 0.25
 """By this, a share shrinks once all was tried, or if a scenario has no tasks of its own."""
@@ -131,8 +143,7 @@ class Planner:
     def _offers_at_points(self, group: Group) -> Iterator[_Offer]:
         settle, by_sort = self.experience.settle_seconds, defaultdict[Sort, list[Attempt]](list)
         for each in point_schedules.attempts(group, self._points, self.pending, self.shard):
-            is_first = each.place.occasion.stage is Stage.FIRST_START
-            by_sort[Sort.FIRST_START if is_first else Sort.POINTS].append(each)
+            by_sort[Sort.at(each.place.occasion.stage)].append(each)
         lowest = {sort: min(each.rank for each in some) for sort, some in by_sort.items()}
         is_surveyed_once = self._points.surveyed[group.name, Occasion(Stage.LOAD)] == 1
         if is_surveyed_once and lowest.get(Sort.POINTS, ROUND) >= LONG_SURVEY_RANK:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
@@ -73,6 +72,8 @@ class PointMap:
 
     places: dict[Place, float] = attrs.Factory(dict)
     """For each place, the seconds that it usually takes to get there."""
+    once: set[Place] = attrs.Factory(set)
+    """The places that only the first run of a task has reached, as those of an upgrade."""
     surveyed: Counter[tuple[str, Occasion]] = attrs.Factory(Counter)
     unseen: dict[str, set[str]] = attrs.Factory(dict)
     """By application, how it writes without a call that can be seen."""
@@ -101,9 +102,17 @@ class PointMap:
             general = _generalized([seen.point for each in own for seen in each.points])
             for trace in own:
                 self.surveyed[group, trace.occasion] += 1
-                for point, count in _counted(trace, general).items():
+                counts = _counted(trace, general)
+                if trace.occasion.stage is Stage.TASK:
+                    known = (
+                        e for e in self.places if (e.group, e.occasion) == (group, trace.occasion)
+                    )
+                    self.once.update(each for each in known if each.point not in counts)
+                for point, count in counts.items():
                     place = Place(group, point, trace.occasion)
-                    self.places[place] = max(self.places.get(place, 0.0), trace.seconds / count)
+                    is_periodic = trace.occasion.stage is Stage.LOAD
+                    seconds = trace.seconds / count if is_periodic else trace.seconds
+                    self.places[place] = max(self.places.get(place, 0.0), seconds)
         # The load goes on during all other occasions.
         frequent = {place[:2] for place in self.places if self.is_frequent(place)}
         self.places = {
@@ -145,6 +154,11 @@ class PointMap:
 
     def is_frequent(self, place: Place) -> bool:
         return place.occasion.stage is Stage.LOAD and self.places[place] < FREQUENT_SECONDS
+
+    def needs_fresh_start(self, place: Place) -> bool:
+        """Whether a place comes only once in the life of an application, or may do so."""
+        is_first = place.occasion.stage is Stage.FIRST_START
+        return is_first or place in self.once or self.missed[place] > 0
 
     def points(self, group: str) -> dict[Point, list[Place]]:
         """The points of an application, each with its places, the cheapest to reach first."""
@@ -201,7 +215,7 @@ def _generalized(points: Sequence[Point]) -> dict[str, str]:
     alike = defaultdict[object, list[str]](list)
     for path in paths:
         shape = "".join("x" if each.isalnum() or each == "_" else each for each in path)
-        alike[os.path.dirname(path), shape].append(path)
+        alike[path.rpartition("/")[0], shape].append(path)
     patterns = [path for path in paths if "#" in path]
     for names in (each for each in alike.values() if len(each) >= RANDOM_NAMES_MIN):
         letters = [set(column) for column in zip(*names, strict=True)]

@@ -62,8 +62,8 @@ def long_survey(group: Group, settle: float) -> Schedule:
 
 
 def task_survey(group: Group, task: str, settle: float) -> Schedule:
-    """A schedule that runs one task alone, and traces it."""
-    return _tracing(group, [(Occasion(Stage.TASK, task), AFTERMATH_SECONDS)], settle)
+    """A schedule that traces a task alone, and again to see what only its first run does."""
+    return _tracing(group, [(Occasion(Stage.TASK, task), AFTERMATH_SECONDS)] * 2, settle)
 
 
 def _crashes(group: Group) -> list[str]:
@@ -130,16 +130,16 @@ def aimed_schedule(
     faults: list[PlannedFault] = []
     seconds = 0.0
     for rank, place, treatment in order:
-        # A point that was missed may come only once in the life of an application.
-        needs_fresh = place.occasion.stage is Stage.FIRST_START or points.missed[place]
         is_cheap = points.is_frequent(place) and rank < order[0].rank + ROUND / 2
         limit = TRIAL_SECONDS + FREQUENT_SECONDS if is_cheap else TRIAL_SECONDS
-        if (faults and needs_fresh) or seconds > limit:
+        if (faults and points.needs_fresh_start(place)) or seconds > limit:
             continue
         fault = _at(group, points, place, treatment)
         if points.passed[place, treatment]:
             fault = _varied(fault, group, points.is_frequent(place), rng)
         faults.append(attrs.evolve(fault, id=len(faults) + 1, settle=settle))
+        if points.needs_fresh_start(place):
+            break  # each of its like needs a trial, so these must be short
         seconds += RESTART_SECONDS + points.places[place]
         if place.occasion.stage is Stage.TASK:
             seconds -= AFTERMATH_SECONDS
@@ -169,6 +169,8 @@ def _at(group: Group, points: PointMap, place: Place, treatment: Treatment) -> P
     moment = Moment(
         occasion=place.occasion, point=point, is_after=treatment.is_after, wait=round(wait)
     )
+    if stage is Stage.TASK:
+        moment = attrs.evolve(moment, task_seconds=points.places[place])
     role = _usual_role(group, place.occasion)
     fault = PlannedFault(id=0, kind=treatment.kind, group=group.name, role=role, gap=GAP_SECONDS)
     if treatment.kind != IO_ERROR:

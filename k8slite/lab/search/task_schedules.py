@@ -18,7 +18,6 @@ from k8slite.lab.search.trials import Trial
 from k8slite.lab.targets.tasks import EVICT, RESCHEDULE
 
 TRIAL_SECONDS: Final = 25.0
-USUAL_TASK_SECONDS: Final = 5.0
 COVERED_SECONDS_MAX: Final = 8.0
 GAP_SECONDS: Final = 0.5
 
@@ -57,7 +56,8 @@ def with_faults(
     kinds = [kind for kind in group.kinds if kind_of(kind).is_fair]
     tried = Counter(each.task for schedule in earlier for each in schedule.faults)
     faults: list[PlannedFault] = []
-    while sum(each.hold + 1 for each in faults) < TRIAL_SECONDS:
+    seconds = dict(seconds)
+    while seconds and sum(each.hold + 1 for each in faults) < TRIAL_SECONDS:
         # The user's own tasks are what the user wants to know about.
         costs = {task: 1 if task in group.tasks else 4 for task in seconds}
         name = min(seconds, key=lambda task: ((1 + tried[task]) * costs[task], rng.random()))
@@ -66,9 +66,11 @@ def with_faults(
         if kinds:
             kind = rng.choices(kinds, [kind_of(each).weight for each in kinds])[0]
             fault = draw_fault(kind, group, (), Space((group,)), experience, rng)
-            meeting = list(Meeting)[(tried[name] + len(earlier)) % len(Meeting)]
+            meeting = list(Meeting)[tried[name] % len(Meeting)]
             pair = _met(task, fault, meeting, experience.settle_seconds, rng)
         tried[name] += 1
+        if name not in group.tasks_in_pods:  # a second upgrade would do nothing
+            del seconds[name]
         faults += [attrs.evolve(each, id=id_) for id_, each in enumerate(pair, len(faults) + 1)]
     return Schedule(round(rng.uniform(1.0, 2.0), 1), tuple(faults)).without(())
 

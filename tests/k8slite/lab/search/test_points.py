@@ -70,7 +70,7 @@ def search(tmp_path, monkeypatch):
     )
     monkeypatch.setattr(loop.Search, "_write_run", lambda search: None)
 
-    def run(breaks=lambda fault: False, trials=20, change=lambda done: done, **options):
+    def run(breaks=lambda fault: False, trials=26, change=lambda done: done, **options):
         workers = VirtualWorkers(lambda planned: change(played(planned, breaks)))
         monkeypatch.setattr(loop, "Workers", lambda *_: workers)
         options = {"faults": ["kill", "io-error", "evict"], "jobs": 2, **options}
