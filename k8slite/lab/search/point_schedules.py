@@ -24,6 +24,7 @@ ROUND: Final = 4
 TRIAL_SECONDS: Final = 25.0
 FREQUENT_SECONDS: Final = 6.0
 """The further time of a trial for points that cost no wait."""
+FAULTS_MIN: Final = 5
 SINGLES_MAX: Final = 6
 RESTART_SECONDS: Final = 1.5
 GAP_SECONDS: Final = 0.2
@@ -132,6 +133,8 @@ def aimed_schedule(
     for rank, place, treatment in order:
         is_cheap = points.is_frequent(place) and rank < order[0].rank + ROUND / 2
         limit = TRIAL_SECONDS + FREQUENT_SECONDS if is_cheap else TRIAL_SECONDS
+        if len(faults) < FAULTS_MIN:  # where restarts are slow, so is the setup of another trial
+            limit *= 2
         if (faults and points.needs_fresh_start(place)) or seconds > limit:
             continue
         fault = _at(group, points, place, treatment)
