@@ -48,7 +48,9 @@ def run_shard(
             reason="" if each.result is Result.PASS else each.reason,
             seconds=each.duration,
             elapsed=each.duration,
-            failovers=tuple((change.role, change.total) for change in each.failovers),
+            failovers=tuple(
+                (change.role, change.total) for change in each.failovers if change.ended
+            ),
         )
         for each in verdicts
     )

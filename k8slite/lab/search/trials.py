@@ -157,7 +157,9 @@ def trial_of(
         kinds=tuple(dict.fromkeys(map(Kind.of, failed))),
         at=round(_time_of(failed[0], journal) - begin, 2) if failed else 0.0,
         seen=tuple(seen),
-        failovers=tuple((each.role, round(each.total, 2)) for each in verdict.failovers),
+        failovers=tuple(
+            (each.role, round(each.total, 2)) for each in verdict.failovers if each.ended
+        ),
         pods=tuple({e.app: len(e.pods) for e in journal.of(AppState) if e.t <= begin}.items()),
         states=tuple(new),
         is_unfit=_is_unfit(journal, verdict),
