@@ -76,6 +76,7 @@ SHORT_WAIT_SECONDS_MIN: Final = 6.0
 SLOW_SECONDS: Final = 8.0
 """A kind of fault is slow if it takes so much longer than planned, as a restart of a program does
 that ignores SIGTERM."""
+NETWORK_KINDS: Final = ("partition", "delay")
 WIDE_ROLES: Final = ("all", "majority", "followers")
 """The roles without which no quorum is left."""
 
@@ -192,7 +193,13 @@ class Experience:
 
     def futile(self) -> dict[tuple[str, str], str]:
         """The kinds that never take effect on a group, with the reason. They are not drawn."""
-        return {key: why[-1] for key, why in self.idle.items() if why and len(why) >= FUTILE_TRIES}
+        found = {key: why[-1] for key, why in self.idle.items() if why and len(why) >= FUTILE_TRIES}
+        for group in (name for name, size in self.sizes.items() if size == 1):
+            # A single pod whose clients run beside it has no traffic, which one try shows.
+            tries = [self.idle.get((kind, group), []) for kind in NETWORK_KINDS]
+            if None not in tries and (why := next(filter(None, tries), None)):
+                found |= {(kind, group): why[-1] for kind in NETWORK_KINDS}
+        return found
 
     def failover_seconds(self, group: str) -> float | None:
         """The median duration of a group's failovers, or None if it has had none."""
@@ -244,10 +251,10 @@ class _Draft:
     @property
     def seconds(self) -> float:
         """How long the faults will probably take."""
-        usual = self._experience.failover_seconds
-        return sum(
-            each.seconds + min(each.patience, usual(each.group) or 10) for each in self.faults
-        )
+        usual, settling = self._experience.failover_seconds, self._experience.slowest_settling / 2
+        failovers = sum(min(each.patience, usual(each.group) or 10) for each in self.faults)
+        recoveries = sum(min(each.settle, settling) for each in self.faults)
+        return sum(each.seconds for each in self.faults) + failovers + recoveries
 
     def choices(self) -> list[tuple[str, Group]]:
         """The kinds and groups for the next fault. Kinds that no trial has used come first."""
@@ -348,7 +355,7 @@ def roles_of(kind: str, group: Group, spares_majority: bool) -> list[str]:
         roles.append("all")
     if is_app:
         roles.append("same")
-    if size >= 3 and kind not in ("partition", "delay"):
+    if size >= 3 and kind not in NETWORK_KINDS:
         roles += ["majority", "followers"] if group.has_leader else ["majority"]
     roles += minority
     if kind == "partition" and (is_app or group.name == "raft") and size >= 3:

@@ -127,7 +127,14 @@ def aimed_schedule(
     group: Group, points: PointMap, chosen: Sequence[Attempt], settle: float, rng: random.Random
 ) -> Schedule:
     """A schedule with the most urgent of these attempts, and among equals those at rare points."""
-    order = sorted(chosen, key=lambda a: (a.rank, points.is_frequent(a.place), rng.random()))
+
+    def urgency(attempt: Attempt) -> tuple[float, ...]:
+        rank, place, treatment = attempt
+        # The commonest mistakes show at a kill before a file is whole, or before it is in place.
+        is_likely = treatment == Treatment("kill") and place.point.call in ("rename", "write")
+        return rank, points.is_frequent(place), not is_likely, rng.random()
+
+    order = sorted(chosen, key=urgency)
     faults: list[PlannedFault] = []
     seconds = 0.0
     for rank, place, treatment in order:

@@ -31,6 +31,12 @@ def replace(text):
         file.write(text)
     os.rename("new", "db")
 
+def submit_sync():
+    setup, submit = (206, 209) if os.uname().machine == "x86_64" else (0, 2)
+    context, request = ctypes.c_long(), (ctypes.c_long * 8)(0, 0, log << 32 | 3)
+    libc.syscall(setup, 1, ctypes.byref(context))
+    return libc.syscall(submit, context, 1, ctypes.byref(ctypes.pointer(request)))
+
 def in_thread(*call):
     threading.Thread(target=call[0], args=call[1:]).start()
 
@@ -140,6 +146,11 @@ def test_a_short_write_writes_what_it_says(pod, call):
     pod.arm(calls=["write"], error=SHORT_WRITE)
     assert (pod.do(call), (pod.directory / "log").read_text()) == (2, "ab")
     assert pod.do(call) == 4
+
+
+def test_an_asynchronous_sync_is_a_point(pod):
+    pod.arm(calls=["sync"], path="log", error=errno.EIO)
+    assert pod.do("submit_sync(), ctypes.get_errno()") == [-1, errno.EIO]
 
 
 def test_points_have_no_numbers_or_random_names_and_mappings_are_named(pod):

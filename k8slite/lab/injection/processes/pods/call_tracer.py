@@ -27,7 +27,6 @@ SYNC_SECONDS_MAX: Final = 5.0
 """For how long a disk goes on failing if the tracer dies in the middle of a failed sync."""
 INVISIBLE: Final = {
     "io_uring_enter": "io_uring",
-    "io_submit": "io_submit",
     system_calls.FOREIGN: "32-bit calls",
 }
 
@@ -210,7 +209,11 @@ class CallTracer:
                 return
             system_calls.replace(tid, shorter)
             self._running[tid] = running._replace(original=entry)
-        elif call.kind == "sync" and (disk := self._disk_of(tid, call.path)):
+        elif (
+            call.kind == "sync"
+            and entry.name != "io_submit"
+            and (disk := self._disk_of(tid, call.path))
+        ):
             if watch.hits and running.event.following == "sync":
                 return  # Linux reports a failure once, and then takes the lost pages for clean
             fail_writes(disk, SYNC_SECONDS_MAX)

@@ -38,6 +38,8 @@ BY_PATH: Final = {
     "rename": ("rename", None, 0), "renameat": ("rename", 0, 1), "renameat2": ("rename", 0, 1),
 }  # fmt: skip
 """For a system call, its kind and the positions of its directory and its path."""
+ASYNCHRONOUS: Final = {1: "write", 2: "sync", 3: "sync", 8: "write"}
+"""The operations of io_submit, from linux/aio_abi.h."""
 LENGTHS: Final = {"write": 2, "pwrite64": 2, "sendfile": 3, "splice": 4, "copy_file_range": 4}
 """The position of the number of bytes, for the writes that have no vector."""
 
@@ -64,6 +66,8 @@ def file_call(tid: int, entry: Entry, with_reads: bool) -> FileCall | None:
         call = _by_path(tid, entry)
     elif entry.name in ("open", "creat", "openat", "openat2"):
         call = _opening(tid, entry, with_reads)
+    elif entry.name == "io_submit":
+        call = _submitted(tid, entry)
     elif entry.name == "msync":
         paths = (path for span, path in shared_mappings(tid) if entry.arguments[0] in span)
         call = FileCall("sync", next(paths, ""))
@@ -92,6 +96,8 @@ def shared_mappings(tid: int) -> Iterator[tuple[range, str]]:
 def halved(tid: int, entry: Entry) -> Entry | None:
     """A write of about the first half of this one's bytes; None if it has too few."""
     name, arguments = entry.name, list(entry.arguments)
+    if name == "io_submit":
+        return None
     if name in LENGTHS:
         arguments[LENGTHS[name]] //= 2
         return Entry(name, arguments) if arguments[LENGTHS[name]] else None
@@ -149,6 +155,14 @@ def _by_path(tid: int, entry: Entry) -> FileCall | None:
         return FileCall(kind, path)
     to, _ = _located(tid, entry, None, 1) if directory is None else _located(tid, entry, 2, 3)
     return FileCall(kind, path, to)
+
+
+def _submitted(tid: int, entry: Entry) -> FileCall | None:
+    """The first request of a call of io_submit."""
+    (address,) = read_words(tid, entry.arguments[2], 1)
+    word = read_words(tid, address, 3)[2]  # of a struct iocb: its operation, priority and file
+    kind = ASYNCHRONOUS.get(word & 0xFFFF)
+    return FileCall(kind, _file_of(tid, word >> 32)) if kind else None
 
 
 def _opening(tid: int, entry: Entry, with_reads: bool) -> FileCall | None:
