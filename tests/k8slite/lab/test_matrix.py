@@ -39,8 +39,10 @@ def test_the_matrix_has_every_kind_of_fault_that_can_be_simulated():
     assert aimed - {case.fault for case in cases()} == {
         "corrupt",
         "fail-dns",
+        "io-error",
         "prepare-disks",
         "stress",
+        "trace",
     }
 
 
