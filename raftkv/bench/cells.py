@@ -85,9 +85,9 @@ async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
         with trio.fail_after(START_SECONDS):
             leader = await leader_of(running)
         before, written = running.cpu_seconds(), running.written_bytes()
-        waited = running.waited_seconds()
+        waited, began = running.waited_seconds(), time.monotonic()
         killed_at, summaries = await _generate(running, leader, clients, options)
-        waited = max(running.waited_seconds() - waited, 0.0)
+        waiting = max(running.waited_seconds() - waited, 0.0) / (time.monotonic() - began)
         errors = [error for each in summaries for error in each["errors"]]
         if not errors:
             break
@@ -114,7 +114,7 @@ async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
         gap(summaries[0]["pauses"], killed_at) if options.kill_leader else None,
         cpu_us[leader] if cpu_us else 0.0,
         max(running.written_bytes()[leader] - written[leader], 0) / asked if written else 0.0,
-        waited / len(running.endpoints) / (options.seconds + WARM_UP_SECONDS),
+        waiting / len(running.endpoints),
     )
 
 
