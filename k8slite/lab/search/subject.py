@@ -28,6 +28,15 @@ __all__ = ["Subject", "holds_under_any_faults", "jobs_of", "limits_of", "subject
 JOBS_MAX: Final = 4
 """Each cluster takes about half a gigabyte, so more are the user's decision."""
 SHARED: Final = ("hostPath", "hostPort", "hostNetwork")
+DATA_VOLUMES: Final = (
+    "volumeClaimTemplates",
+    "persistentVolumeClaim",
+    "ephemeral",
+    "emptyDir",
+    "hostPath",
+    "csi",
+    "nfs",
+)
 ALSO_FAIR: Final = (IO_ERROR, *KUBERNETES_TASKS, *CLUSTER_TASKS)
 """What `--faults fair` has besides the kinds that strike at random times."""
 
@@ -97,7 +106,7 @@ class _Abilities:
         if not kinds or _is_plug_in(TRACE) or not self._allows(TRACE, group, "faults at points"):
             return group
         if not _may_have_volumes(self._experiment):
-            self.refused["faults at points"] = "no pod of the setup mounts a volume"
+            self.refused["faults at points"] = "no pod of the setup has a volume for data"
             return group
         return attrs.evolve(group, point_kinds=tuple(kinds))
 
@@ -148,19 +157,20 @@ def _options_of(kind: str) -> tuple[tuple[str, Any], ...]:
 
 
 def _may_have_volumes(experiment: Experiment) -> bool:
-    """False if manifests make all pods, and mount nothing."""
+    """False if manifests make all pods, and give them no volume for data."""
     setup = experiment.scenario.setup
     objects = [obj for each in setup if isinstance(each, Manifests) for obj in each.objects]
     has_others = not experiment.is_new or any(isinstance(each, Run) for each in setup)
     has_operator = any(each["kind"] == "CustomResourceDefinition" for each in objects)
-    return has_others or has_operator or _mentions(objects, ["volumeMounts"])
+    return has_others or has_operator or _mentions(objects, DATA_VOLUMES)
 
 
 def _mentions(data: object, words: Sequence[str]) -> bool:
     """Whether a document sets a field with one of these names, or a command in it has the word."""
     if isinstance(data, Mapping):
         return any(
-            (key in words and value) or _mentions(value, words) for key, value in data.items()
+            (key in words and value is not False) or _mentions(value, words)
+            for key, value in data.items()
         )
     if isinstance(data, list | tuple):
         return any(_mentions(each, words) for each in data)

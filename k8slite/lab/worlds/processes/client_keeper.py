@@ -194,6 +194,8 @@ def _become_client(wanted: dict[str, Any]) -> NoReturn:
         os.execvpe(program, wanted["command"], {**os.environ, **wanted["environment"]})
     except (Failure, OSError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
+        if wanted["pid"] and not os.path.exists(f"/proc/{wanted['pid']}/ns/net"):
+            reason = "its pod is gone"
         print(f"cannot start {program}: {reason}", file=sys.stderr, flush=True)
     finally:
         os._exit(CANNOT_RUN)
