@@ -101,8 +101,9 @@ def installed(package: str, program: str, place: Path) -> dict[str, str]:
 
 def faults_per_minute(result: SearchResult) -> float:
     """Counts the faults that took effect, unless no request had succeeded since the one before."""
-    trials = (each for each in result.trials if not each.traced)
-    count = sum(seen.took_effect and seen.was_served for trial in trials for seen in trial.seen)
+    count = sum(
+        seen.took_effect and seen.was_served for trial in result.trials for seen in trial.seen
+    )
     return 60 * count / result.seconds
 
 

@@ -62,10 +62,10 @@ def clear(directory: Path, finding: str = "") -> None:
         report_files(place).remove("*")
 
 
-def keep_journal(directory: Path, number: int, journal: bytes) -> None:
+def keep_journal(directory: Path, name: str, journal: bytes) -> None:
     """Keep the journal of a trial, and delete the oldest ones if all take too much space."""
     files, total = report_files(directory / TRIALS), 0
-    files.write(f"{number}.jsonl", journal)
+    files.write(f"{name}.jsonl", journal)
     for path in sorted(files.directory.glob("*.jsonl"), key=os.path.getmtime, reverse=True):
         total += path.stat().st_size
         if total > JOURNALS_BYTES_MAX:

@@ -34,6 +34,7 @@ from k8slite.lab.search.directory import (
 from k8slite.lab.search.failure_file import failure_file, trial_file
 from k8slite.lab.search.findings import is_distinct, is_known
 from k8slite.lab.search.generator import Experience
+from k8slite.lab.search.planned import TRACE
 from k8slite.lab.search.planner import Planner, Sort
 from k8slite.lab.search.point_map import PointMap
 from k8slite.lab.search.point_schedules import single_crashes
@@ -205,7 +206,7 @@ class Search:
         """The trial to run beside the pending ones, or None if no other may begin."""
         part, (shard, shards) = self.part, self.part.shard
         begun = (*part.trials, *pending)
-        if begun and sum(bool(each.schedule.faults) for each in begun) >= most:
+        if begun and sum(each.number > 0 for each in begun) >= most:
             return None
         if part.trials and self.result.seconds >= seconds:
             return None
@@ -228,6 +229,8 @@ class Search:
             part.repeated,
         )
         if schedule := planner.next(rng) if is_proven else planner.first_look(rng):
+            if schedule.faults[0].kind == TRACE:
+                number = min(taken) - 1
             return _planned(number, rng, schedule)
         if not (pending or self.result.covered()):
             self._save(attrs.evolve(part, problem="no fault can hit it; see what is left out"))
@@ -245,12 +248,13 @@ class Search:
                 self._progress.say(
                     f"{group} has {several(count, 'point')} at which it changes its files"
                 )
-        name, base = f"trial-{trial.number}", self._base_from(self.directory / TRIALS)
-        notes = [f"Trial {trial.number} of a search: {trial.result.value}.", trial.reason]
+        name = f"survey-{-trial.number}" if trial.number < 0 else str(trial.number)
+        base = self._base_from(self.directory / TRIALS)
+        notes = [f"{_name_of(trial).capitalize()} of a search: {trial.result.value}.", trial.reason]
         text = trial_file(self.experiment.scenario, base, trial, name, notes, self.has_cut_expect)
-        report_files(self.directory / TRIALS).write(f"{trial.number}.yaml", text)
+        report_files(self.directory / TRIALS).write(f"{name}.yaml", text)
         if self._journal and trial.result is not Result.FAIL:
-            keep_journal(self.directory, trial.number, self._journal)
+            keep_journal(self.directory, name, self._journal)
 
     def _learn(self, trial: Trial) -> None:
         if Sort.of(trial.schedule) is Sort.TIMES:
@@ -405,6 +409,8 @@ def _planned(number: int, rng: random.Random, schedule: Schedule) -> Trial:
 
 
 def _name_of(trial: Trial) -> str:
+    if trial.number < 0:
+        return f"survey {-trial.number}"
     return f"trial {trial.number}" if trial.number else "the run without faults"
 
 

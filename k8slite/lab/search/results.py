@@ -14,7 +14,7 @@ from k8slite.lab.experiments.progress import several
 from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict, Violation
 from k8slite.lab.search.findings import finding_words, is_known
 from k8slite.lab.search.generator import KINDS
-from k8slite.lab.search.planned import TRACE, PlannedFault
+from k8slite.lab.search.planned import PlannedFault
 from k8slite.lab.search.point_map import TREATMENTS, PointMap
 from k8slite.lab.search.shrinker import Failure
 from k8slite.lab.search.trials import Trial
@@ -117,10 +117,13 @@ class SearchResult:
 
     @property
     def trials(self) -> list[Trial]:
-        """The trials of all parts in the order of their numbers, without those with no fault."""
+        """The trials of all parts by their numbers, without surveys and runs with no fault."""
         trials = (trial for part in self.parts for trial in part.trials)
         is_seeds = self.parts[0].unit == "seed"
-        return sorted((e for e in trials if e.schedule.faults or is_seeds), key=lambda e: e.number)
+        return sorted(
+            (e for e in trials if (e.schedule.faults and e.number > 0) or is_seeds),
+            key=lambda e: e.number,
+        )
 
     @property
     def counts(self) -> Counter[Result]:
@@ -219,9 +222,7 @@ class SearchResult:
         for trial in self.trials:
             if trial.result in (Result.PASS, Result.FAIL):
                 pairs = zip(trial.schedule.faults, trial.seen, strict=False)
-                working = (each for each, seen in pairs if seen.took_effect)
-                done = (each.provocation if each.kind == TRACE else each for each in working)
-                counts.update((each.task or each.kind, each.aim) for each in done if each)
+                counts.update((e.task or e.kind, e.aim) for e, seen in pairs if seen.took_effect)
         covered: dict[str, dict[str, int]] = {}
         for kind, role in sorted(counts, key=lambda key: (key[0], ROLE_ORDER.index(key[1]))):
             covered.setdefault(kind, {})[role] = counts[kind, role]
@@ -233,7 +234,7 @@ class SearchResult:
         schedules = [each.best.schedule for each in failures if each.best is not each.first]
         causes = [fault for each in schedules for fault in each.faults]
         causes += [fault for part in self.parts for fault in part.repeated]
-        return PointMap.of(self.trials, causes)
+        return PointMap.of((each for part in self.parts for each in part.trials), causes)
 
     @property
     def elections(self) -> int:

@@ -53,6 +53,8 @@ class Schedule:
             else:
                 needs_name = named or each.patience or each.settle or each.id in referred
                 steps += _steps_of(each, each.name if needs_name else "", to_heal)
+            if each is self.faults[-1] and steps[-1] == each.until_served():
+                steps.pop()  # the run waits for the recovery anyway
             steps += _waiting(each.gap, to_heal)
         return (*steps, *_healing_all(to_heal))
 

@@ -76,6 +76,7 @@ class Trial:
     """One run of a schedule."""
 
     number: int
+    """0 for the run without faults, and negative for a survey, which learns points."""
     seed: int
     schedule: Schedule
     result: Result

@@ -94,7 +94,7 @@ def test_all_points_are_tried_and_each_trial_is_a_scenario(search):
 
 
 def test_the_points_that_are_left_are_named(search):
-    assert "  create /d/id (first start)" in summary(search(trials=2))
+    assert "  create /d/id (first start)" in summary(search(trials=1))
 
 
 def test_keep_going_reports_each_failure_once_with_its_own_file(search):
@@ -124,7 +124,7 @@ def test_a_task_that_fails_without_a_fault_is_reported_first(search):
         return failed if done.tasks else done
 
     result = search(change=fail_tasks, jobs=1)
-    assert (result.exit_code, len(result.trials)) == (3, 1)
+    assert (result.exit_code, len(result.trials)) == (3, 0)
     assert result.headline.endswith("fails without any fault: compact: not found")
 
 
