@@ -146,7 +146,8 @@ class Planner:
             by_sort[Sort.at(each.place.occasion.stage)].append(each)
         lowest = {sort: min(each.rank for each in some) for sort, some in by_sort.items()}
         is_surveyed_once = self._points.surveyed[group.name, Occasion(Stage.LOAD)] == 1
-        if is_surveyed_once and lowest.get(Sort.POINTS, ROUND) >= LONG_SURVEY_RANK:
+        is_due = is_surveyed_once and (lowest or self.experience.trials >= len(LENGTHS))
+        if is_due and lowest.get(Sort.POINTS, ROUND) >= LONG_SURVEY_RANK:
             survey = point_schedules.long_survey(group, settle)
             if self._may_try(survey):
                 by_sort.pop(Sort.POINTS, None)
