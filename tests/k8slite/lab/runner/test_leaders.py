@@ -3,7 +3,15 @@
 import pytest
 
 from k8slite.experiments import Invalid, run_scenario
-from k8slite.lab.journal import AppState, Call, ClientStarted, FaultEnded, FaultStarted, LoadStarted
+from k8slite.lab.journal import (
+    AppState,
+    Call,
+    ClientStarted,
+    FaultEnded,
+    FaultStarted,
+    LoadStarted,
+    Step,
+)
 from k8slite.lab.scenario.format import mapping_of, scenario_from
 from tests.k8slite.lab.journals import judged
 
@@ -108,6 +116,14 @@ def scenario(**spec):
         ({"apps": [{**APP, "pods": "default/app=db:1"}]}, "NAMESPACE/SELECTOR"),
         ({"apps": [{**APP, "leader": {"label": "a=b", "lease": "c"}}]}, "exactly one"),
         ({"apps": [{**APP, "leader": {"http": "/primary"}}]}, "a port and a path"),
+        ({"apps": [{**APP, "maintenance": [{"name": "a"}]}]}, "either 'exec'"),
+        ({"apps": [APP], "steps": [{"maintenance": "evikt"}]}, "did you mean 'evict'"),
+        ({"steps": [{"maintenance": "evict"}]}, "needs an application"),
+        ({"steps": [{"wait": {"until": {"ended": "crash"}}}]}, "unknown step 'crash'"),
+        ({"steps": [{"kill": {"target": "pod:a/b", "at": {"path": "x"}}}]}, "needs 'before'"),
+        ({"steps": [{"kill": {"target": "pod:a/b", "at": "before=fsync"}}]}, "mean 'sync'"),
+        ({"steps": [{"io-error": {"target": "pod:a/b", "at": "after=sync"}}]}, "write 'before'"),
+        ({"apps": [APP], "steps": [{"trace": {"target": "any:db", "start": "first"}}]}, "app:NAME"),
     ],
 )
 def test_mistakes_are_refused(spec, words):
@@ -168,3 +184,15 @@ def test_waiting_for_a_failover_that_does_not_come_fails():
     waiting = {"wait": {"until": {"failover": "db"}, "timeout": "3s"}}
     outcome = simulated(["primary", "replica"], waiting)
     assert "not within 3s: db-0 still leads" in outcome.verdict.headline
+
+
+@pytest.mark.slow
+def test_an_optional_wait_for_a_failover_ends_when_no_majority_is_left():
+    waiting = {"wait": {"until": {"failover": "db"}, "timeout": "8s", "required": False}}
+    first, second = ({"kill": {"target": f"pod:{name}", "for": "inf"}} for name in (A, B))
+    stop = {"wait": {**waiting["wait"], "orStop": True}}
+    outcome = simulated(
+        ["primary", "replica", "replica"], first, waiting, second, waiting, stop, first
+    )
+    waits = [round(each.end - each.t) for each in outcome.journal.of(Step)]
+    assert (waits, len(outcome.journal.faults)) == ([8, 0, 0], 2)

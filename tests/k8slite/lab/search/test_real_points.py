@@ -4,8 +4,10 @@ import os
 from pathlib import Path
 
 import pytest
+import yaml
 
 from k8slite.experiments import run_scenario, search_scenario
+from k8slite.lab.journal.fault_records import EmptyDirLost
 from k8slite.lab.journal.verdict import Result
 from tests.k8slite.lab.search.test_real import home  # noqa: F401
 
@@ -76,3 +78,45 @@ def test_a_sound_service_survives_failed_calls_and_what_kubernetes_does():
     )
     assert outcome
     assert len(outcome.journal.faults) == 7
+
+
+BUDGETED = """
+cluster: {controlPlanes: 1, nodes: 1}
+setup:
+- apiVersion: policy/v1
+  kind: PodDisruptionBudget
+  metadata: {name: db}
+  spec: {minAvailable: 1, selector: &own {matchLabels: {app: db}}}
+- apiVersion: apps/v1
+  kind: Deployment
+  metadata: {name: db}
+  spec:
+    selector: *own
+    template:
+      metadata: {labels: {app: db}}
+      spec:
+        terminationGracePeriodSeconds: 0
+        volumes: [{name: data, emptyDir: {}}]
+        containers: [{name: db, image: "busybox:1.36", command: [sleep, "9999"]}]
+apps:
+- {name: db, pods: default/app=db, maintenance: [{name: compact, exec: echo no space; exit 3}]}
+"""
+
+
+@pytest.mark.long
+def test_an_eviction_respects_the_budget_and_a_lost_empty_dir_is_recorded():
+    steps = [{"maintenance": task} for task in ("evict", "rolling-restart", "compact")]
+    outcome = run_scenario({**yaml.safe_load(BUDGETED), "steps": steps})
+    assert outcome.verdict.result is Result.INCONCLUSIVE
+    assert "a disruption budget forbids" in outcome.verdict.check("faults").text
+    _, restart, compact = outcome.journal.faults
+    lost = [(each.id, each.volumes) for each in outcome.journal.of(EmptyDirLost)]
+    assert lost == [(restart.fault.id, ("data",))]
+    assert compact.evidence[0].text == "exit code 3: no space"
+
+
+@pytest.mark.long
+def test_a_task_that_fails_without_a_fault_fails_the_run_with_its_output():
+    outcome = run_scenario({**yaml.safe_load(BUDGETED), "steps": [{"maintenance": "compact"}]})
+    assert outcome.verdict.result is Result.FAIL
+    assert "`maintenance compact` failed: exit code 3: no space" in outcome.verdict.reason
