@@ -21,7 +21,7 @@ def add_access_flags(parser: argparse.ArgumentParser) -> None:
         "--auth-token",
         default="simple",
         metavar="KIND",
-        help="simple (default), or jwt,sign-method=RS256,priv-key=FILE[,pub-key=FILE][,ttl=5m]",
+        help="simple (default), or jwt,sign-method=RS256,priv-key=FILE[,pub-key=FILE,ttl=5m]",
     )
     add(
         "--auth-token-ttl",
