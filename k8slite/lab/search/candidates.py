@@ -62,9 +62,13 @@ def guesses(run: Trial, at_points: Sequence[Schedule] = ()) -> Iterator[Schedule
     # A violation is mostly dated to the fault that caused it, or to just before.
     near = next((n for n, (_, seen) in enumerate(working) if seen.end >= run.at), len(working) - 1)
 
+    # Of a survey, mostly only the restart or the task matters.
+    traces = (each for each in schedule.faults if each.kind == TRACE)
+    untraced = schedule.replacing(*(each.provocation or each for each in traces))
+
     def keeping(kept: Collection[int]) -> Iterator[Schedule]:
         if 0 < len(kept) < len(ids):
-            yield schedule.without([each for each in ids if each not in kept])
+            yield untraced.without([each for each in ids if each not in kept])
 
     yield from keeping(effective[near : near + 1])
     if ids:

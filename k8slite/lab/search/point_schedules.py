@@ -77,7 +77,7 @@ def _tracing(group: Group, occasions: Sequence[tuple[Occasion, float]], settle: 
             id=id_,
             kind=TRACE,
             group=group.name,
-            role=_usual_role(group, occasion),
+            role=_surveyed_role(group, occasion),
             hold=seconds,
             gap=0.0,
             settle=settle,
@@ -86,6 +86,13 @@ def _tracing(group: Group, occasions: Sequence[tuple[Occasion, float]], settle: 
         for id_, (occasion, seconds) in enumerate(occasions, 1)
     )
     return Schedule(2.0, tuple(faults))
+
+
+def _surveyed_role(group: Group, occasion: Occasion) -> str:
+    """A survey is there to learn, so it spares the leader unless that is the only pod."""
+    if occasion.stage is Stage.RECOVERY and group.has_leader:
+        return "majority"
+    return _usual_role(group, occasion)
 
 
 def _usual_role(group: Group, occasion: Occasion) -> str:
