@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.grammar.fields import TEXT, Invalid, Type, choice, integer, option, record
+from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, Type, choice, integer, option, record
 from k8slite.lab.base.path_patterns import short_name
 from k8slite.lab.faults.effect_values import Killed, Paused
 from k8slite.lab.faults.options import bounded_duration
@@ -104,6 +104,7 @@ class Trigger:
         choice("first", "next"), "count from the pod's very first start, or from its next one", ""
     )
     hold: float = option(HOLD, "first hold the calling thread so long, while others go on", 0.0)
+    stall: bool = option(BOOLEAN, "meanwhile also hold other threads that change files", False)
     together: float = option(HOLD, "how long one pod is held for the others (default: 3s)", 3.0)
 
     def __attrs_post_init__(self) -> None:
@@ -140,7 +141,13 @@ def _fields_in(text: str) -> Any:
     pairs = [each.partition("=") for each in re.split(r",\s*(?=\w+=)", text)]
     if not all(sign for _, sign, _ in pairs):
         raise Invalid(f"must be like before=rename,path=*/db, not {json.dumps(text)}")
-    return {k: int(v) if k == "nth" and v.isdecimal() else v for k, _, v in pairs}
+    return {name: _value_of(name, value) for name, _, value in pairs}
+
+
+def _value_of(name: str, text: str) -> object:
+    if name == "nth" and text.isdecimal():
+        return int(text)
+    return {"true": True, "false": False}.get(text, text) if name == "stall" else text
 
 
 def _read_trigger(value: Any) -> Trigger:

@@ -61,8 +61,9 @@ class IoError(TriggeredFault):
     def __attrs_post_init__(self) -> None:
         if self.at.after:
             raise Invalid("a call can fail only before it is made: write 'before'", "at", "after")
-        if self.at.hold:
-            raise Invalid("applies only to kill, pause and power-loss", "at", "hold")
+        if self.at.hold or self.at.stall:
+            field = "hold" if self.at.hold else "stall"
+            raise Invalid("applies only to kill, pause and power-loss", "at", field)
         if self.error == SHORT_WRITE and self.at.call != "write":
             raise Invalid(f"only a write can be short, not a {self.at.call}", "error")
         if self.times > 1 and not self.seconds:

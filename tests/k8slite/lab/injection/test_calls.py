@@ -127,6 +127,18 @@ def test_other_threads_go_on_while_one_is_held_and_that_goes_on_when_the_tracer_
     assert pod.do("os.write(log, b'x')") == 1
 
 
+def test_a_stall_lets_other_threads_answer_but_not_change_files_until_it_ends(pod):
+    pod.arm(calls=["write"], path="log", stalls=True)
+    pod.do("replace('a'), in_thread(os.write, log, b'x')")
+    pod.until_hit()
+    pod.do("in_thread(os.remove, 'db')")
+    assert eventually(lambda: any(each[0] == "delete" for each in pod.report()["points"]))
+    assert pod.do("open('db').read()") == "a"
+    pod.rules = {}
+    pod.report()
+    assert eventually(lambda: not (pod.directory / "db").exists())
+
+
 def test_calls_of_children_fail_as_often_as_asked_and_do_nothing(pod):
     pod.arm(calls=["create"], error=errno.ENOSPC, nth=2, times=2)
     pod.do("subprocess.getoutput('for name in a b c d; do (echo > $name); done')")

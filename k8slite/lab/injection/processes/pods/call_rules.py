@@ -40,6 +40,8 @@ class Rule(NamedTuple):
     """Without an error and a delay, the thread is held for as long as the rule exists."""
     freezes: bool = False
     """Whether all other threads are then held too, at their next system call."""
+    stalls: bool = False
+    """Whether other threads are then held too, before they change a file."""
 
 
 class Event(NamedTuple):
@@ -69,7 +71,7 @@ class Watch:
 
     def observe(self, event: Event) -> None:
         """Count a call for the list of the program's points."""
-        if event.kind in ("open", "read") or not (event.is_on_volume or self._fits_path(event)):
+        if not self._changes_data(event):
             return
         point = (event.kind, *event.patterns, event.following)
         if point in self._points or len(self._points) < POINTS_MAX:
@@ -89,9 +91,17 @@ class Watch:
         is_spent = 0 < rule.times <= self.hits
         return self._matched >= rule.nth and not is_spent and self._rng.random() < rule.share
 
+    def stalls(self, event: Event) -> bool:
+        """Whether a call must wait, so that the files stay as they were at the point."""
+        return self.rule.stalls and self.hits > 0 and self._changes_data(event)
+
     def hit(self, event: Event) -> None:
         self.hits += 1
         self._first_hit = self._first_hit or event
+
+    def _changes_data(self, event: Event) -> bool:
+        is_data = event.is_on_volume or self._fits_path(event)
+        return is_data and event.kind not in ("open", "read")
 
     def _fits_path(self, event: Event) -> bool:
         rule = self.rule

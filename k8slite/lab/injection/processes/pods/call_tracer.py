@@ -113,7 +113,9 @@ class CallTracer:
             self._running[tid] = _Running(event, origin)
             for watch in self._watches_of(origin):
                 watch.observe(event)
-                if not watch.rule.is_after and watch.wants(event):
+                if watch.stalls(event):
+                    self._hold(tid, watch)
+                elif not watch.rule.is_after and watch.wants(event):
                     self._hit_before(tid, entry, call, watch)
 
     def left(self, tid: int, result: int) -> None:

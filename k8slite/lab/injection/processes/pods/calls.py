@@ -148,7 +148,8 @@ def _rule_of(part: Part[Traced]) -> Rule:
     )
     if isinstance(effect, StoppedAtPoint):
         waits_for_others = len(part.pods) > 1 and at.together > 0
-        return rule._replace(calls=[at.call], freezes=not (at.hold or waits_for_others))
+        freezes = not (at.hold or waits_for_others)
+        return rule._replace(calls=[at.call], freezes=freezes, stalls=at.stall)
     if isinstance(effect, FailingCalls):
         error = SHORT_WRITE if effect.is_short else effect.errno
         rule = rule._replace(calls=effect.calls, times=effect.times, share=effect.share)
