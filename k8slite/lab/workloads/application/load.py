@@ -173,6 +173,7 @@ class ApplicationLoad(w.Workload):
             environment=environment,
             timeout=self.timeout,
             is_write=self.is_write,
+            reconnects=client.reconnects or bool(client.use),
         )
         stack.push_async_callback(pool.aclose)
         driver = self.driver()(self, app, pool, context, api)

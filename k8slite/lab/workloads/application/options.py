@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.grammar.fields import TEXT, Invalid, Type, at, choice, mapping, option, record
+from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, Type, at, choice, mapping, option, record
 from k8slite.lab.base.command_field import COMMAND, Command, arguments_of
 from k8slite.lab.clients import READY_MADE, command_of
 
@@ -41,6 +41,7 @@ class ClientProgram:
     command: Command = option(COMMAND, "what runs in the image (default: its own command)", "")
     use: str = option(choice(*READY_MADE), "a ready-made client", "")
     env: tuple[tuple[str, str], ...] = option(_ENVIRONMENT, "more variables for it", ())
+    reconnects: bool = option(BOOLEAN, "it drops its connection at `info`, so it may go on", False)
 
     def __attrs_post_init__(self) -> None:
         if sum(map(bool, (self.run, self.image, self.use))) != 1:

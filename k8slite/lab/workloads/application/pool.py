@@ -27,12 +27,13 @@ RESTART_SECONDS: Final = 0.5
 """The least time between the starts of a client's programs, so that crashes spare the processor."""
 START_SECONDS_MAX: Final = 30.0
 NOTES_MAX: Final = 3
+OF_LOCKS: Final = ("acquire", "release")
 NO_POD: Final = "no pod of the application has a network"
 
 
 @attrs.define(eq=False)
 class Client:
-    """One client. Its programs follow each other, and each is one process of the history."""
+    """One client. Its programs follow each other, and each begins a process of the history."""
 
     pod: str = ""
     """The pod beside which its next program starts, as NAMESPACE/NAME."""
@@ -53,6 +54,8 @@ class Client:
     """Why its latest operation got no answer."""
     errors: Sequence[str] = ()
     """The standard error of its last program that has ended."""
+    told_of: Sequence[PodNetwork] = attrs.field(default=(), kw_only=True)
+    """The pods whose addresses its program has in its environment."""
 
     def complaint(self, load: str, what: object, hint: str) -> str:
         """The error message for a client that misbehaved, followed by its standard error."""
@@ -97,6 +100,8 @@ class Pool:
     environment: Mapping[str, str]
     timeout: float
     is_write: Callable[[Operation], bool] | None = None
+    reconnects: bool = False
+    """Whether a program that answers `info` drops its connection."""
     clients: list[Client] = attrs.Factory(list)
     is_strict: bool = True
     """Whether a malformed answer ends the run, as it does before the first fault."""
@@ -141,7 +146,7 @@ class Pool:
                 answer = answer._replace(outcome="info")
         finally:  # without a record, the write of an interrupted run would look invented
             self._write(Reply(client, operation, answer, t, self.journal.now(), process), line)
-        await self._replace_after(client, answer)
+        await self._replace_after(client, operation, answer)
         return answer
 
     async def peek(self, client: Client, operation: Operation, timeout: float = 0.0) -> Reply:
@@ -151,7 +156,7 @@ class Pool:
             t = self.journal.now()
             answer = await self._ask(client, operation, max(timeout, self.timeout))
         reply = Reply(client, operation, answer, t, self.journal.now(), client.process)
-        await self._replace_after(client, answer)
+        await self._replace_after(client, operation, answer)
         return reply
 
     def record(self, reply: Reply, *others: Reply) -> None:
@@ -218,9 +223,13 @@ class Pool:
             client.program = Program(await self.launcher.start(network, environment), self.nursery)
         except OSError as error:
             raise NotSent(f"no client can be started: {error.strerror}") from None
+        client.told_of = list(self._networks.values())
+        self._begin_process(client, network, process)
+        return True
+
+    def _begin_process(self, client: Client, network: PodNetwork, process: str) -> None:
         client.network, client.process = network, process
         self.journal.write(ClientStarted(self.journal.now(), self.load, process, network.pod))
-        return True
 
     async def _ask(self, client: Client, operation: Operation, timeout: float) -> Answer:
         program, client.trouble = client.program, None
@@ -271,9 +280,19 @@ class Pool:
             text = f"a client of {self.load} is replaced, as it {trouble}"
             self.journal.write(Note(self.journal.now(), text))
 
-    async def _replace_after(self, client: Client, answer: Answer) -> None:
-        """Stop the program after an `info`, since a late reply could answer the next request."""
-        if answer.outcome == "info":
+    async def _replace_after(self, client: Client, operation: Operation, answer: Answer) -> None:
+        """End the client's process of the history after an `info`.
+
+        Its program is stopped too, since a late reply could answer the next request. One that
+        reconnects goes on as the next process, unless it may own a lock or knows old addresses.
+        """
+        if answer.outcome != "info":
+            return
+        is_clean = self.reconnects and not client.trouble and operation.f not in OF_LOCKS
+        is_current = client.told_of == list(self._networks.values())
+        if client.program and client.network and is_clean and is_current:
+            self._begin_process(client, client.network, str(next(self._processes)))
+        else:
             await self._stop(client)
 
     async def _stop(self, client: Client) -> None:

@@ -222,12 +222,19 @@ async def test_an_outage_counts_as_errors(autojump_clock, kind):
     assert 20 <= sum(op.outcome != "ok" for op in app.of(Op)) <= 42
 
 
+@pytest.mark.parametrize("reconnects", [False, True])
 @pytest.mark.parametrize(
     ("kind", "trouble"),
-    [("register", "late"), ("lock", "crash"), ("queue", "nonsense"), ("set", "info")],
+    [
+        ("register", "late"),
+        ("lock", "crash"),
+        ("queue", "nonsense"),
+        ("set", "info"),
+        ("lock", "info"),
+    ],
 )
 async def test_a_client_without_an_answer_is_replaced_and_its_process_ends(
-    autojump_clock, kind, trouble
+    autojump_clock, kind, trouble, reconnects
 ):
     async def misbehave(app, client, op):
         if not (app.is_faulty and client.pod == "db-0") or op["f"] == "dequeue":
@@ -241,12 +248,15 @@ async def test_a_client_without_an_answer_is_replaced_and_its_process_ends(
         return {"late": FAIL, "nonsense": "Traceback", "info": INFO}[trouble]
 
     app = Application(misbehave)
-    assert (await app.run(kind, timeout="1s")).result == "pass"
+    client = {"run": "client", "reconnects": reconnects}
+    assert (await app.run(kind, timeout="1s", client=client)).result == "pass"
     calls = app.of(Call)
     unknown = [call for call in calls if call.outcome == "info"]
     assert len(unknown) >= 2
     assert not any(c.process == u.process and c.invoked > u.invoked for c in calls for u in unknown)
-    assert len(app.processes) == 6 + len(unknown)
+    goes_on = reconnects and kind == "set"
+    assert len(app.processes) == (6 if goes_on else 6 + len(unknown))
+    assert {call.process for call in calls} <= {each.process for each in app.of(ClientStarted)}
 
 
 async def test_numbers_may_come_back_as_text(autojump_clock):
