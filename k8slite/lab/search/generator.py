@@ -7,6 +7,7 @@ which were tried least, or that has led to new states.
 
 from __future__ import annotations
 
+import math
 import random
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -182,7 +183,7 @@ class Experience:
         """How long a schedule waits for the application between two faults."""
         if not self.sizes or not self.slowest_settling:
             return FIRST_SETTLE_SECONDS
-        return round(max(SETTLE_SECONDS_MIN, 2.5 * self.slowest_settling))
+        return round(max(SETTLE_SECONDS_MIN, 2.5 * self.slowest_settling, self.short_wait))
 
     @property
     def short_wait(self) -> float:
@@ -251,8 +252,8 @@ class _Draft:
     @property
     def seconds(self) -> float:
         """How long the faults will probably take."""
-        usual, settling = self._experience.failover_seconds, self._experience.slowest_settling / 2
-        failovers = sum(min(each.patience, usual(each.group) or 10) for each in self.faults)
+        settling = self._experience.slowest_settling / 2
+        failovers = sum(map(self._failover_wait, self.faults))
         recoveries = sum(min(each.settle, settling) for each in self.faults)
         return sum(each.seconds for each in self.faults) + failovers + recoveries
 
@@ -268,6 +269,9 @@ class _Draft:
         drawn = self._rng.choices(choices, weights, k=DRAWS)
         self.faults = max((self._longer(*each) for each in drawn), key=self._promise)
         self._count(self.faults[:-1], self.faults[-1])
+
+    def _failover_wait(self, fault: PlannedFault) -> float:
+        return min(fault.patience, self._experience.failover_seconds(fault.group) or 10)
 
     def _may_follow(self, kind: str, group: Group) -> bool:
         own = [each.kind for each in self.faults if each.group == group.name]
@@ -295,7 +299,9 @@ class _Draft:
         tried = self._tried
         novelty = sum(worth / (1 + tried[each]) ** 2 for each, worth in _features(earlier, fault))
         yields = self._experience.new_states[_single(fault)] / (1 + tried[_single(fault)])
-        return novelty * (1 + yields)
+        # A fault that awaits a failover takes the time of several others.
+        seconds = 1 + min(self._failover_wait(fault), 3.0) if self._is_brisk else 1.0
+        return novelty * (1 + yields) / math.sqrt(seconds)
 
     def _with_gap(self, fault: PlannedFault) -> PlannedFault:
         """Draw when the next fault follows the last one."""
@@ -437,7 +443,7 @@ def _timed(
 def _briefer(fault: PlannedFault, rng: random.Random) -> PlannedFault:
     """Mostly, the fault with a fraction of its duration. Some stay long enough for timeouts."""
     stops_service = fault.role in WIDE_ROLES
-    if rng.random() < (0.1 if stops_service else 0.25):
+    if rng.random() < (0.05 if stops_service else 0.12):
         return fault
     if stops_service and kind_of(fault.kind).family in ("crash", "power"):
         return attrs.evolve(fault, hold=0.0)

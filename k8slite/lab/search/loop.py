@@ -7,6 +7,7 @@ import itertools
 import os
 import random
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -83,6 +84,12 @@ class _Shrinking:
     def owns(self, trial: Trial) -> bool:
         return trial.number == self._first.number
 
+    @property
+    def only_waits(self) -> bool:
+        """Whether all that is left is the run with the whole recoveryTimeout."""
+        own = (each.schedule for each in self._workers.pending if self.owns(each))
+        return {self._purposes[each, each.short_wait] for each in own} == {Purpose.FULL_WAIT}
+
     def start_runs(self, failure: Failure | None) -> bool:
         """Give free workers the runs that a failure needs. Returns whether more is to come."""
         workers = self._workers
@@ -151,12 +158,13 @@ class Search:
                 clear(self.directory)
             for trial in self.part.trials:
                 self._learn(trial)
+            start_trials = partial(self._start_trials, workers, seconds, trials)
             try:
-                self._shrink(workers, shrink_seconds)  # a search may be interrupted at that
-                while self._search(workers, seconds, trials):
+                self._shrink(workers, shrink_seconds, start_trials)  # it may have been interrupted
+                while self._search(workers, start_trials):
                     if not self.keep_going:
                         workers.cancel()
-                    self._shrink(workers, shrink_seconds)
+                    self._shrink(workers, shrink_seconds, start_trials)
             except KeyboardInterrupt:
                 if self.part.failure is None:
                     self._save(self.part)
@@ -178,13 +186,13 @@ class Search:
 
     # Searching
 
-    def _search(self, workers: Workers, seconds: float, most: float) -> bool:
+    def _search(self, workers: Workers, start_trials: Callable[[], bool]) -> bool:
         """Run trials until one shows a new failure. Returns False if the search is over."""
         while not self.part.problem and (self.keep_going or not self.part.failure):
             if self._postponed:
                 trial, self._journal = self._postponed.pop(0)
-            elif self._start_trials(workers, seconds, most):
-                trial = self._wait(workers, _name_of)
+            elif start_trials():
+                trial = self._wait(workers, _name_of, start_trials)
             else:
                 break
             self._add(trial)
@@ -205,8 +213,8 @@ class Search:
     def _next(self, pending: Sequence[Trial], seconds: float, most: float) -> Trial | None:
         """The trial to run beside the pending ones, or None if no other may begin."""
         part, (shard, shards) = self.part, self.part.shard
-        begun = (*part.trials, *pending)
-        if begun and sum(each.number > 0 for each in begun) >= most:
+        taken = {e.number for e in (*part.trials, *pending, *(e for e, _ in self._postponed))}
+        if taken and sum(number > 0 for number in taken) >= most:
             return None
         if part.trials and self.result.seconds >= seconds:
             return None
@@ -216,7 +224,6 @@ class Search:
         is_proven = any(each.pods or each.result is Result.PASS for each in part.trials)
         if not (is_proven or pending):
             return _planned(0, random.Random(f"search {part.seed} 0"), NO_FAULTS)
-        taken = {each.number for each in begun}
         number = next(n for n in itertools.count(shard, shards) if n not in taken)
         rng, others = random.Random(f"search {part.seed} {number}"), [e.schedule for e in pending]
         planner = Planner(
@@ -265,14 +272,21 @@ class Search:
 
     # Shrinking
 
-    def _shrink(self, workers: Workers, seconds: float) -> None:
+    def _shrink(self, workers: Workers, seconds: float, start_trials: Callable[[], bool]) -> None:
         """Shrink the latest finding. It is dropped if it turns out to be an earlier one."""
         if not self.part.findings:
             return
         *earlier, failure = self.part.findings
         shrinking = _Shrinking(self._make_shrinker(seconds), workers, failure.first)
-        while shrinking.start_runs(None if is_known(failure.best, earlier) else failure):
-            trial = self._wait(workers, shrinking.label)
+
+        def start_runs() -> bool:
+            goes_on = shrinking.start_runs(None if is_known(failure.best, earlier) else failure)
+            if self.keep_going and shrinking.only_waits and not self._postponed:
+                start_trials()
+            return goes_on
+
+        while start_runs():
+            trial = self._wait(workers, shrinking.label, start_runs)
             if shrinking.owns(trial):
                 failure = shrinking.shrinker.after(failure, trial)
                 self._keep((*earlier, failure))
@@ -309,16 +323,23 @@ class Search:
 
     # Running
 
-    def _wait(self, workers: Workers, label: Callable[[Trial], str]) -> Trial:
+    def _wait(
+        self, workers: Workers, label: Callable[[Trial], str], start_more: Callable[[], object]
+    ) -> Trial:
         """The next run that ends. Raises Invalid for a mistake in the scenario."""
+        width = workers.width
 
-        def show_activities() -> None:
+        def tick() -> None:
+            nonlocal width
+            if workers.width > width:
+                width = workers.width
+                start_more()
             pending = workers.pending
             self._progress.waiting(
                 [f"{label(e).strip()}: {e.reason or 'starting'}" for e in pending]
             )
 
-        trial, self._journal = workers.wait(show_activities)
+        trial, self._journal = workers.wait(tick)
         verb = {"pass": "passes", "fail": "fails"}.get(trial.result, "shows nothing")
         if trial.is_suspect:
             verb = f"does not recover within {trial.schedule.short_wait:.0f}s"
@@ -332,9 +353,10 @@ class Search:
             return f"learning the points of {', '.join(occasions)}"
         if len(faults) <= WORDS_FAULTS_MAX and sum(bool(each.point) for each in faults) < 2:
             return trial.schedule.words(self._experience.sizes.items(), trial.seen)
+        faults = faults[: len(trial.seen) or None]
         kinds = ", ".join(dict.fromkeys(each.task or each.kind for each in faults))
         where = " at points" if faults[0].point else ""
-        return f"{len(trial.seen) or len(faults)} faults{where} ({kinds})"
+        return f"{several(len(faults), 'fault')}{where} ({kinds})"
 
     def _perform(
         self, series: Series, planned: Trial, known: frozenset[int]

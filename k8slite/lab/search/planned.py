@@ -102,6 +102,8 @@ class Moment:
     nth: int = 1
     hold: float = 0.0
     """For how long the calling thread is held first."""
+    stall: bool = False
+    """Whether other threads cannot change files meanwhile."""
     wait: float = 0.0
     """For how long the point is awaited."""
     task_seconds: float = 0.0
@@ -124,6 +126,7 @@ class Moment:
             nth=self.nth,
             start=self.start,
             hold=self.hold,
+            stall=self.stall,
         )
         # A task works on one pod at a time, so it would be in vain to wait for the others.
         return attrs.evolve(trigger, together=0.0) if self.occasion.stage is Stage.TASK else trigger

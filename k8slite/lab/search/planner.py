@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 import random
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property, partial
 from typing import Final, NamedTuple
 
@@ -16,7 +16,7 @@ from k8slite.lab.search.findings import is_known
 from k8slite.lab.search.generator import LENGTHS, Experience, Group, Space, generate
 from k8slite.lab.search.planned import CONTROL_GROUPS, Occasion, PlannedFault, Stage
 from k8slite.lab.search.point_map import PointMap
-from k8slite.lab.search.point_schedules import ROUND, Attempt
+from k8slite.lab.search.point_schedules import LATER_RANK, ROUND, Attempt
 from k8slite.lab.search.schedule import Schedule
 from k8slite.lab.search.shrinker import Failure
 from k8slite.lab.search.trials import Trial
@@ -25,8 +25,6 @@ TRIES_MAX: Final = 2
 """How often a survey, or a task alone, is tried if it comes to nothing."""
 SETUP_SECONDS: Final = 15.0
 """What a trial that is still running is taken to need besides its schedule."""
-LONG_SURVEY_RANK: Final = 2
-"""Rare points are looked for when no attempt of a lower rank is left."""
 
 
 class Sort(enum.Enum):
@@ -63,11 +61,14 @@ SHARES: Final = {
 """The proportions in which the sorts get time, while they have something new to try."""
 ROUTINE_FACTOR: Final = 0.25
 """By this, a share shrinks once all was tried, or if a scenario has no tasks of its own."""
+LAST_POINTS_FACTOR: Final = 5.0
+"""By this, the share of the first start grows when only its points still lack a crash."""
 
 
 class _Offer(NamedTuple):
     sort: Sort
-    is_routine: bool
+    factor: float
+    """By this, the share of the sort is multiplied."""
     make: Callable[[random.Random], Schedule]
 
 
@@ -117,8 +118,7 @@ class Planner:
             used[Sort.of(schedule)] += SETUP_SECONDS + schedule.seconds
 
         def turn(offer: _Offer) -> float:
-            share = SHARES[offer.sort] * (ROUTINE_FACTOR if offer.is_routine else 1.0)
-            return (used[offer.sort] + SETUP_SECONDS) / share
+            return (used[offer.sort] + SETUP_SECONDS) / (SHARES[offer.sort] * offer.factor)
 
         offers = list(self._offers())
         random.Random(len(self.done)).shuffle(offers)  # so that applications take turns
@@ -133,12 +133,13 @@ class Planner:
     def _offers(self) -> Iterator[_Offer]:
         space = attrs.evolve(self.space, groups=tuple(self._groups))
         others = [each for each in self.pending if each.faults and Sort.of(each) is Sort.TIMES]
-        yield _Offer(Sort.TIMES, False, lambda rng: generate(space, self.experience, rng, others))
+        yield _Offer(Sort.TIMES, 1.0, lambda rng: generate(space, self.experience, rng, others))
         for group in self._groups:
             yield from self._offers_at_points(group)
             if group.tasks or group.routines:
                 is_routine = not group.tasks and group.name not in CONTROL_GROUPS
-                yield _Offer(Sort.TASKS, is_routine, partial(self._with_tasks, group))
+                factor = ROUTINE_FACTOR if is_routine else 1.0
+                yield _Offer(Sort.TASKS, factor, partial(self._with_tasks, group))
 
     def _offers_at_points(self, group: Group) -> Iterator[_Offer]:
         settle, by_sort = self.experience.settle_seconds, defaultdict[Sort, list[Attempt]](list)
@@ -147,16 +148,25 @@ class Planner:
         lowest = {sort: min(each.rank for each in some) for sort, some in by_sort.items()}
         is_surveyed_once = self._points.surveyed[group.name, Occasion(Stage.LOAD)] == 1
         is_due = is_surveyed_once and (lowest or self.experience.trials >= len(LENGTHS))
-        if is_due and lowest.get(Sort.POINTS, ROUND) >= LONG_SURVEY_RANK:
+        if is_due and lowest.get(Sort.POINTS, ROUND) >= LATER_RANK:
             survey = point_schedules.long_survey(group, settle)
             if self._may_try(survey):
                 by_sort.pop(Sort.POINTS, None)
-                yield _Offer(Sort.POINTS, not lowest, lambda rng: survey)
+                yield _Offer(Sort.POINTS, 1.0 if lowest else ROUTINE_FACTOR, lambda rng: survey)
         for sort, some in by_sort.items():
-            has_failed = any(Sort.of(each.best.schedule) is sort for each in self.failures)
-            is_routine = lowest[sort] >= ROUND or (sort is Sort.FIRST_START and has_failed)
             make = partial(point_schedules.aimed_schedule, group, self._points, some, settle)
-            yield _Offer(sort, is_routine, make)
+            yield _Offer(sort, self._factor(sort, lowest), make)
+
+    def _factor(self, sort: Sort, lowest: Mapping[Sort, float]) -> float:
+        """The factor for a sort of points. `lowest` has the rank of each sort's next attempt."""
+        if lowest[sort] >= ROUND:
+            return ROUTINE_FACTOR
+        if sort is not Sort.FIRST_START:
+            return 1.0
+        if any(Sort.of(each.best.schedule) is sort for each in self.failures):
+            return ROUTINE_FACTOR  # the neighbours of that point tend to fail alike
+        urgent = [each for each, rank in lowest.items() if rank < LATER_RANK]
+        return LAST_POINTS_FACTOR if urgent == [sort] else 1.0
 
     def _with_tasks(self, group: Group, rng: random.Random) -> Schedule:
         seconds = task_schedules.durations(group, self.done)

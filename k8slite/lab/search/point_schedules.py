@@ -10,6 +10,8 @@ from typing import Any, Final, NamedTuple
 
 import attrs
 
+from k8slite.lab.base.path_patterns import short_name
+from k8slite.lab.faults.points import Point
 from k8slite.lab.search.generator import Group
 from k8slite.lab.search.planned import IO_ERROR, TRACE, Moment, Occasion, PlannedFault, Stage
 from k8slite.lab.search.point_map import CRASHES, MISSES_MAX, TREATMENTS, Place, PointMap, Treatment
@@ -21,6 +23,8 @@ AFTERMATH_SECONDS: Final = 2.0
 """For how long a program is traced after a task or a restart, for its work in the background."""
 ROUND: Final = 4
 """The rank that an attempt gains each time that it has passed."""
+LATER_RANK: Final = 2
+"""The attempts below this rank crash a program at all its points, and find the commonest bugs."""
 TRIAL_SECONDS: Final = 25.0
 FREQUENT_SECONDS: Final = 6.0
 """The further time of a trial for points that cost no wait."""
@@ -118,13 +122,19 @@ def attempts(
     broken = {(place.group, place.point) for place, _ in points.failed}
     for point, places in points.points(group.name).items():
         reachable = [each for each in places if points.missed[each] < MISSES_MAX]
+        # A point of the first start needs a trial for each attempt, so all get a crash first.
+        is_crashed = points.was_crashed(places) or any(place in places for place, _ in running)
         for position, place in enumerate(() if (group.name, point) in broken else reachable):
             for treatment, ranks in TREATMENTS.items():
                 if treatment.kind not in group.point_kinds or point.call not in ranks:
                     continue
                 key = place, treatment
                 rank = ranks[point.call] + 2 * min(position, 1) + points.missed[place]
-                rank += ROUND * (points.passed[key] + running[key]) + points.unclear[key] ** 2
+                rank += ROUND * (points.passed[key] + running[key])
+                # It may be what kept its trial from passing, so its first repetition comes soon.
+                rank += points.unclear[key] * (points.unclear[key] - 1)
+                if place.occasion.stage is Stage.FIRST_START and (is_crashed or treatment.error):
+                    rank += LATER_RANK
                 if zlib.crc32(f"{point} {treatment}".encode()) % shard[1] != shard[0] - 1:
                     rank += ROUND  # another shard tries it first
                 yield Attempt(rank, place, treatment)
@@ -137,11 +147,12 @@ def aimed_schedule(
 
     def urgency(attempt: Attempt) -> tuple[float, ...]:
         rank, place, treatment = attempt
-        # The commonest mistakes show at a kill before a file is whole, or before it is in place.
-        is_likely = treatment == Treatment("kill") and place.point.call in ("rename", "write")
+        # The commonest mistakes show at a kill before a file is whole, or while it is put in place.
+        is_edge = place.point.call == "rename" or _is_first_write(place.point)
+        is_likely = treatment.kind == "kill" and is_edge
         return rank, points.is_frequent(place), not is_likely, rng.random()
 
-    order = sorted(chosen, key=urgency)
+    order = _spread(sorted(chosen, key=urgency))
     faults: list[PlannedFault] = []
     seconds = 0.0
     for rank, place, treatment in order:
@@ -161,6 +172,22 @@ def aimed_schedule(
         if place.occasion.stage is Stage.TASK:
             seconds -= AFTERMATH_SECONDS
     return Schedule(round(rng.uniform(1.0, 2.0), 1), tuple(faults)).without(())
+
+
+def _is_first_write(point: Point) -> bool:
+    return point.call == "write" and point.following in ("create", "truncate")
+
+
+def _spread(order: Sequence[Attempt]) -> list[Attempt]:
+    """Within each rank, put last the attempts that differ from an earlier one only in details."""
+    turns, keys = Counter[object](), {}
+    for each in order:
+        point = each.place.point
+        call = point.call, short_name(point.path), _is_first_write(point)
+        alike = each.rank, call, each.treatment
+        keys[each] = each.rank, turns[alike]
+        turns[alike] += 1
+    return sorted(order, key=keys.__getitem__)
 
 
 def single_crashes(group: Group, points: PointMap, settle: float) -> list[Schedule]:
@@ -192,7 +219,9 @@ def _at(group: Group, points: PointMap, place: Place, treatment: Treatment) -> P
     fault = PlannedFault(id=0, kind=treatment.kind, group=group.name, role=role, gap=GAP_SECONDS)
     if treatment.kind != IO_ERROR:
         hold = HOLD_SECONDS if group.size == 1 else REPLICAS_HOLD_SECONDS
-        return attrs.evolve(fault, moment=attrs.evolve(moment, hold=hold))
+        # A thread that flushes in the background would save what was acknowledged too early.
+        stall = points.is_frequent(place)
+        return attrs.evolve(fault, moment=attrs.evolve(moment, hold=hold, stall=stall))
     # Only a restart shows what has reached the files, and only a power loss what a sync has lost.
     options: dict[str, Any] = {"error": treatment.error, "then": "kill"}
     if point.call != "sync":
@@ -215,7 +244,8 @@ def _varied(
         options = tuple(each for each in fault.options if each[0] != "times")
         fault = attrs.evolve(fault, options=rng.choice([options, fault.options]), hold=2.0)
     else:
-        moment = attrs.evolve(moment, hold=rng.choice([0.0, HOLD_SECONDS, 1.0]))
+        hold = rng.choice([0.0, HOLD_SECONDS, 1.0])
+        moment = attrs.evolve(moment, hold=hold, stall=hold > 0 and rng.random() < 0.5)
     if group.size > 1 and fault.role == "all" and fault.stage is not Stage.FIRST_START:
         roles = ["all", "leader", "follower"] if group.has_leader else ["all", "any"]
         fault = attrs.evolve(fault, role=rng.choice(roles))

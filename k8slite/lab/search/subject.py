@@ -204,7 +204,7 @@ def jobs_of(experiment: Experiment) -> int:
         or _mentions(mapping_of(scenario), SHARED)
     ):
         return 1
-    return min(cores() + 1, JOBS_MAX)
+    return min(2 * cores(), JOBS_MAX)
 
 
 def limits_of(space: Space, sizes: dict[str, int]) -> Iterator[str]:

@@ -207,9 +207,13 @@ def _error_of(journal: Journal) -> str:
 
 
 def _time_of(check: Check, journal: Journal) -> float:
-    """When a violation happened. A loss reaches far back, so its last write tells that best."""
-    lost = {(mark.load, mark.invoked) for mark in check.marks if mark.label == "lost"}
-    ends = (call.end for call in journal.of(Call) if (call.load, call.invoked) in lost)
+    """When a violation happened. The final read shows it much later, so the writes tell that best.
+
+    A loss reaches far back, and is dated by its last write.
+    """
+    label = "proof" if check.cause is Cause.DUPLICATED else "lost"
+    marked = {(mark.load, mark.invoked) for mark in check.marks if mark.label == label}
+    ends = (call.end for call in journal.of(Call) if (call.load, call.invoked) in marked)
     return max(ends, default=check.violation.t if check.violation else 0.0)
 
 

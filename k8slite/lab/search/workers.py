@@ -27,6 +27,7 @@ from k8slite.lab.journal.verdict import Result
 from k8slite.lab.search.trials import Trial
 from k8slite.lab.world import WorldError
 from k8slite.lab.worlds.processes.series import Series
+from k8slite.lab.worlds.simulation.workers import cores
 
 __all__ = ["Workers"]
 
@@ -38,7 +39,10 @@ CALM: Final = 0.15
 CROWDED: Final = 0.4
 """Limits for `Trial.starved`. After a trial below CALM, one more trial may run at once. After one
 above CROWDED, one fewer."""
-
+IDLE_SECONDS: Final = 5.0
+"""One more may also run if the processors had room for it for so long."""
+NARROWED_SECONDS: Final = 20.0
+"""For how long after a reduction idle processors are not trusted, since a quota may hold."""
 
 ACTIVITY_CHARS_MAX: Final = 120
 
@@ -50,6 +54,14 @@ def tell_activity(text: str) -> None:
     if parent := _parent.get():
         with contextlib.suppress(OSError):  # the trial was given up
             parent.send(text[:ACTIVITY_CHARS_MAX])
+
+
+def _idle_seconds() -> float:
+    """For how long the processors that we may use have been idle, together."""
+    ours = {f"cpu{number}" for number in os.sched_getaffinity(0)}
+    with open("/proc/stat") as file:
+        ticks = sum(int(row[4]) for row in map(str.split, file) if row[0] in ours)
+    return ticks / os.sysconf("SC_CLK_TCK")
 
 
 @attrs.define
@@ -72,6 +84,10 @@ class Workers:
     """The planned trial of each worker that has one, and when it began."""
     _ending: list[BaseProcess] = attrs.Factory(list)
     _last_ended: float = attrs.Factory(time.monotonic)
+    _narrowed: float = 0.0
+    """When `width` was last reduced."""
+    _sample: tuple[float, float] = attrs.Factory(lambda: (time.monotonic(), _idle_seconds()))
+    """When the idle time of the processors was last read, and its value."""
 
     @property
     def pending(self) -> list[Trial]:
@@ -88,30 +104,48 @@ class Workers:
     def wait(self, tick: Callable[[], None]) -> tuple[Trial, bytes]:
         """The next trial that ends, and its journal. Raises Invalid for a mistake in the scenario.
 
-        Meanwhile it calls `tick` now and then.
+        Meanwhile it calls `tick` now and then, which may start trials if `width` has grown.
         """
         connection, answer = self._next_answer(tick)
         _, began = self._busy.pop(connection)
         if isinstance(answer, Invalid):
             raise answer
         trial, journal = answer
-        if trial.result is Result.ERROR or trial.is_unfit or trial.starved > CROWDED:
-            self.width = max(self.least, self.width - 1)
-        elif trial.starved < CALM and len(self._busy) + 1 >= self.width:
-            self.width = min(self.most, self.width + 1)
-        # An error may have left the cluster in any state, and an idle cluster is not free.
-        if trial.result is Result.ERROR or self.is_simulated or len(self._processes) > self.width:
+        self._adapt_width(trial, began)
+        # An error may have left the cluster in any state. One spare cluster is kept, since it costs
+        # much less than the start of another.
+        is_surplus = len(self._processes) > self.width + 1
+        if trial.result is Result.ERROR or self.is_simulated or is_surplus:
             self._dismiss(connection)
         now, before = time.monotonic(), self._last_ended
         self._last_ended = now
         seconds, elapsed = round(now - began, 1), round(now - before, 1)
         return attrs.evolve(trial, seconds=seconds, elapsed=elapsed), journal
 
+    def _adapt_width(self, trial: Trial, began: float) -> None:
+        if trial.result is Result.ERROR or trial.is_unfit or trial.starved > CROWDED:
+            if began > self._narrowed:  # or else it tells of a crowding that has been answered
+                self.width, self._narrowed = max(self.least, self.width - 1), time.monotonic()
+        # A survey, or the run without faults, needs much less than a trial.
+        elif trial.starved < CALM and trial.number > 0 and len(self._busy) + 1 >= self.width:
+            self.width = min(self.most, self.width + 1)
+
+    def _widen_if_idle(self) -> None:
+        """Use the processors that are left while trials wait, which they can do for minutes."""
+        now, (then, before) = time.monotonic(), self._sample
+        if now - then < IDLE_SECONDS:
+            return
+        self._sample = now, _idle_seconds()
+        idle = (self._sample[1] - before) / (now - then)
+        has_room = idle >= (cores() - idle) / len(self._busy)
+        if has_room and len(self._busy) >= self.width and now > self._narrowed + NARROWED_SECONDS:
+            self.width = min(self.most, self.width + 1)
+
     def _next_answer(
         self, tick: Callable[[], None]
     ) -> tuple[Connection, tuple[Trial, bytes] | Invalid]:
-        awaited = list(self._busy)[:1] if self.is_simulated else list(self._busy)
         while True:
+            awaited = list(self._busy)[:1] if self.is_simulated else list(self._busy)
             ready = wait(awaited, TICK_SECONDS)
             for connection in (each for each in awaited if each in ready):
                 planned, began = self._busy[connection]
@@ -122,6 +156,7 @@ class Workers:
                 if not isinstance(answer, str):
                     return connection, answer
                 self._busy[connection] = attrs.evolve(planned, reason=answer), began
+            self._widen_if_idle()
             tick()
 
     def cancel(self) -> None:

@@ -40,6 +40,8 @@ def append(number):
 
 
 def recover():
+    if BUG == "trusts-its-lock-file":
+        os.close(os.open("lock", os.O_CREAT | os.O_EXCL))
     if not os.path.exists("id") and BUG == "writes-its-id-in-place":
         with open("id", "w") as file:
             file.write("1")

@@ -1,5 +1,6 @@
 """A whole search on a model application that has points and a task of maintenance."""
 
+import itertools
 import json
 import math
 import shutil
@@ -18,6 +19,7 @@ from k8slite.lab.search.planned import Stage
 from k8slite.lab.search.run import Progress, plan_search
 from k8slite.lab.search.run_summary import Survey
 from k8slite.lab.search.terminal import summary
+from k8slite.lab.search.trials import NOT_RECOVERED, Kind
 from tests.k8slite.lab.search.models import VirtualWorkers, trial
 
 HEADER = "apiVersion: k8slite.io/v1\nkind: Scenario\n"
@@ -91,6 +93,44 @@ def test_all_points_are_tried_and_each_trial_is_a_scenario(search):
     for each in result.trials:
         assert read_scenario(f"out/trials/{each.number}.yaml").steps == each.schedule.steps()
     assert directory.read_part(Path("out")) == result.parts[0]
+
+
+def test_each_point_of_the_first_start_gets_a_crash_before_any_gets_more(search, monkeypatch):
+    calls = ("create", "write", "sync", "delete")
+    monkeypatch.setitem(POINTS, Stage.FIRST_START, {Point(call, "/d/id"): 1 for call in calls})
+    faults = [fault for each in search().trials for fault in each.schedule.faults]
+    early = [(each.kind, each.point.call) for each in faults if each.stage is Stage.FIRST_START]
+    assert sorted(early[:4]) == sorted(("kill", call) for call in calls)
+
+
+def test_the_first_write_of_a_new_file_is_tried_before_its_other_points(search, monkeypatch):
+    pairs = itertools.product(("write", "sync"), ("write", "sync", "create"))
+    points = {Point(call, "/d/segment", following=before): 2 for call, before in pairs}
+    monkeypatch.setitem(POINTS, Stage.LOAD, points)
+    faults = (fault for each in search(trials=5).trials for fault in each.schedule.faults)
+    first = next(each for each in faults if each.stage is Stage.LOAD)
+    assert (first.kind, str(first.point)) == ("kill", "write /d/segment following create")
+
+
+def test_files_stall_before_a_crash_at_a_point_that_requests_pass(search):
+    result = search(lambda fault: fault.moment and fault.moment.stall, trials=6)
+    (fault,) = (each.fault for each in read_scenario(result.file).steps if hasattr(each, "fault"))
+    assert (fault.at.stall, fault.at.path) == (True, "/d/log.#")
+
+
+def test_keep_going_searches_on_while_a_finding_gets_its_whole_timeout(search):
+    def never_recovers(done):
+        if not done.kinds:
+            return done
+        done = attrs.evolve(done, kinds=(Kind(NOT_RECOVERED),))
+        if done.schedule.short_wait:
+            return attrs.evolve(done, result=Result.INCONCLUSIVE)
+        return attrs.evolve(done, seconds=600 if len(done.schedule.faults) == 1 else 30)
+
+    failure = search(kills_at("truncate"), change=never_recovers, keep_going=True).parts[0].failure
+    assert failure.proof is failure.attempts[-1]
+    # Other trials ended during that wait, so little of it counts as shrinking.
+    assert failure.proof.elapsed < failure.proof.seconds / 2
 
 
 def test_the_points_that_are_left_are_named(search):

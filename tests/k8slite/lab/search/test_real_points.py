@@ -67,7 +67,7 @@ def test_a_sound_service_survives_failed_calls_and_what_kubernetes_does():
     short = {"target": "app:db", "at": "before=write", "error": "short-write", "name": "short"}
     outcome = run(
         "none",
-        {"kill": {"target": "app:db", "at": {"before": "rename", "start": "first"}}},
+        {"kill": {"target": "app:db", "at": "before=rename,start=first,hold=0.1s,stall=true"}},
         io_chaos(action="latency", delay="20ms"),
         io_chaos(action="fault", errno=5, methods=["WRITE"]),
         {"wait": "2s"},

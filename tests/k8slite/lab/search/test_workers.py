@@ -13,6 +13,7 @@ from k8slite.grammar.fields import Invalid
 from k8slite.lab.experiments.experiment import plan
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.scenario.files import read_scenario
+from k8slite.lab.search import workers as module
 from k8slite.lab.search.schedule import Schedule
 from k8slite.lab.search.subject import jobs_of
 from k8slite.lab.search.trials import Trial
@@ -54,13 +55,40 @@ def test_more_run_at_once_while_none_is_starved_and_fewer_when_one_is():
     widths = []
     with contextlib.closing(Workers(perform, 1, 3)) as workers:
         for starved in (0.0, 0.5):
-            for _ in range(6):
+            for _ in range(3):
                 while len(workers.pending) < workers.width:
                     workers.start(planned(starved=starved), frozenset())
-                workers.wait(lambda: None)
+                while workers.pending:
+                    workers.wait(lambda: None)
             widths.append(workers.width)
-            workers.cancel()
     assert widths == [3, 1]
+
+
+def test_trials_that_were_starved_together_cost_only_one_worker():
+    with contextlib.closing(Workers(perform, 1, 3, width=3)) as workers:
+        for _ in range(3):
+            workers.start(planned(starved=0.5), frozenset())
+        while workers.pending:
+            workers.wait(lambda: None)
+        assert workers.width == 2
+
+
+@pytest.mark.parametrize(("idle_share", "width"), [(1.0, 2), (0.0, 1)])
+def test_idle_processors_make_room_for_another_trial_before_one_ends(
+    idle_share, width, monkeypatch, tmp_path
+):
+    def until_told(series, trial, known):
+        while not (tmp_path / "told").exists():
+            time.sleep(0.01)
+        return perform(series, trial, known)
+
+    monkeypatch.setattr(module, "IDLE_SECONDS", 0.1)
+    idle = idle_share * module.cores()
+    monkeypatch.setattr(module, "_idle_seconds", lambda: idle * time.monotonic())
+    with contextlib.closing(Workers(until_told, 1, 3)) as workers:
+        workers.start(planned(starved=0.3), frozenset())
+        workers.wait((tmp_path / "told").touch)
+        assert workers.width == width
 
 
 def test_sigterm_interrupts_the_trials_and_waits_for_their_cleanup(tmp_path):
