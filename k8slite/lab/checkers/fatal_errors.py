@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import re
 from collections.abc import Sequence
@@ -24,6 +25,9 @@ EXCEPTION: Final = re.compile(
     r"(Caused by: |Exception in thread \".*\" |Unhandled exception\. )[\w.$]+"
     r"|[\w.$]*(Exception|Error)( \[\w+\])?(:|$)"
 )
+LOGGED: Final = re.compile(r"[\w.$]*Exception(:|$)")
+"""An exception as a logger of Java prints it below its message."""
+WARNING: Final = re.compile(r"\bWARN(ING)?\b")
 TRACEBACK: Final = "Traceback (most recent call last):"
 FATAL: Final = re.compile(r"(?i:\b(fatal|panic|crit|critical|emerg|ftl|assertion)\b)|^F\d{4} ")
 ERROR: Final = re.compile(r"(?i:\b(error|err|severe)\b)|^E\d{4} ")
@@ -46,10 +50,24 @@ def fatal_lines(log: Sequence[str]) -> list[int]:
     messages = [at for at in written if not FRAME.match(log[at])][-SHUTDOWN_LINES_MAX:]
     if not messages:
         return written[-1:]
-    found = _most_telling(log, messages)
+    found = _most_telling(log, _without_handled(log, messages))
     is_continued = log[found].endswith(":") or log[found].startswith("terminate called")
     following = [at for at in written if at > found][:1]
     return [found, *following] if is_continued else [found]
+
+
+def _without_handled(log: Sequence[str], messages: Sequence[int]) -> Sequence[int]:
+    """Leave out the exceptions that were logged as a part of a warning, if there is another.
+
+    Other threads go on logging such ones while a program exits.
+    """
+    handled = set[int]()
+    for before, at in itertools.pairwise(messages):
+        is_attached = at == before + 1 and WARNING.search(log[before]) and LOGGED.match(log[at])
+        if is_attached or (before in handled and log[at].startswith("Caused by: ")):
+            handled.add(at)
+    others = [at for at in messages if at not in handled]
+    return others if any(EXCEPTION.match(log[at]) for at in others) else messages
 
 
 def _most_telling(log: Sequence[str], messages: Sequence[int]) -> int:

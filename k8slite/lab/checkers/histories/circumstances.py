@@ -34,6 +34,7 @@ NEARLY_ALL: Final = 0.9
 MOST: Final = 0.75
 NEAR_SECONDS: Final = 0.5
 """Lost writes that are closer than this are one loss, also if others between them survive."""
+INSTANT_SECONDS: Final = 0.001
 CANDIDATES_MAX: Final = 4
 GONE: Final = ("lost", "missing")
 """The labels of writes that a final read lacks."""
@@ -214,8 +215,9 @@ def _before(
             ends = ((span.start, [call.end for call in run]) for span, run in ended)
             longest = max(max(start, *times) - min(times) for start, times in ends)
             fault = f"each `{text}`" if len(ended) > 1 else f"`{text}`"
-            when = f"in the last {seconds(longest)} before {fault}"
-            yield _Tie(f"it took {_share(count, lost)} {when}", [span for span, _ in ended])
+            when = f"in the last {seconds(longest)}" if longest >= INSTANT_SECONDS else "just"
+            phrase = f"it took {_share(count, lost)} {when} before {fault}"
+            yield _Tie(phrase, [span for span, _ in ended])
 
 
 def _runs(lost: Sequence[Call], kept: Sequence[Call]) -> Iterator[tuple[list[Call], float]]:

@@ -17,6 +17,8 @@ from k8slite.lab.journal import (
     LoadStarted,
     Run,
 )
+from k8slite.lab.search.schedule import Schedule
+from k8slite.lab.search.trials import Trial, trial_of
 from tests.k8slite.lab.checkers.test_client_histories import calls_of, check, in_turn
 from tests.k8slite.lab.workloads import test_applications as runs
 
@@ -177,6 +179,19 @@ def test_lost_writes_may_be_answered_in_another_order_than_they_were_sent():
     calls[1:3] = calls[1]._replace(end=2.6), calls[2]._replace(end=2.4, process="1")
     fault = FaultStarted(2.3, 1, "kill", "kill db"), FaultEnded(2.9, 1, (2.7, 2.8))
     assert runs.check_of("set", *calls, *fault).text.endswith("last 200ms before `kill db`")
+
+
+def test_one_write_that_was_answered_as_the_fault_began_came_just_before_it():
+    calls = runs.calls_of(*(("add", n, n) for n in range(4)), ("read", None, [0, 1, 3]))
+    fault = FaultStarted(2.3, 1, "kill", "kill db"), FaultEnded(2.9, 1, (2.7, 2.8))
+    assert runs.check_of("set", *calls, *fault).text.endswith("it took it just before `kill db`")
+
+
+def test_the_search_dates_a_duplicate_by_its_write_and_not_by_the_final_read():
+    calls = runs.calls_of(*(("add", n, n) for n in range(9)), ("read", None, [2, *range(9)]))
+    journal = Journal([Run(always=False), LoadStarted(0, calls[0].load, "set"), *calls, End(10)])
+    trial = trial_of(Trial.planned(1, 1, Schedule(0)), journal, judge(journal))
+    assert (trial.kinds[0].cause, trial.at) == ("duplicated", calls[2].end)
 
 
 def test_a_fault_without_evidence_is_neither_blamed_nor_denied():

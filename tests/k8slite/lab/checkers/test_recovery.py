@@ -136,3 +136,12 @@ def test_the_application_is_not_blamed_for_the_injector():
     verdict = judged(*down(), *fault(1, "power-loss", 12, 19), silence)
     assert (verdict.result, verdict.decisive.cause) == ("inconclusive", "injector")
     assert verdict.decisive.subject == "run"
+
+
+def test_the_warnings_of_other_threads_do_not_hide_the_error_of_a_program_that_exits():
+    frame = "\tat org.example.Server.run(Server.java:1)"
+    error = ["[main] ERROR Server - cannot load the log", "java.io.EOFException", frame]
+    warning = ["[worker] WARN Session - closing", "java.io.IOException: not running", frame]
+    cause = ["Caused by: java.net.SocketException: unable to read", frame]
+    assert fatal_error([*error, *warning, *cause, *warning]) == "java.io.EOFException"
+    assert fatal_error(warning) == "java.io.IOException: not running"
