@@ -8,6 +8,7 @@ was killed is completed by starting over, or undone by `k8slite down`.
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import os
 import random
 import shutil
@@ -160,7 +161,17 @@ def _unpack(entries: Iterator[Any], root: Path, *, owners: bool) -> None:
         trees.unpack(entries, root, owners=owners)
     except archive.BadBackup as error:
         raise OSError(f"the backup has changed while it was read: {error}") from error
-    os.sync()
+    _sync_file_system(root)
+
+
+def _sync_file_system(directory: Path) -> None:
+    """Sync one file system. A sync of all would disturb the faults of other clusters' disks."""
+    fd = os.open(directory, os.O_RDONLY)
+    try:
+        if ctypes.CDLL(None, use_errno=True).syncfs(fd):
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), str(directory))
+    finally:
+        os.close(fd)
 
 
 def _choose_place(layout: Layout, spec: ClusterSpec, former_port: int) -> Place:
