@@ -1,5 +1,4 @@
-# One member of etcd. Versions 3.4.3 and 3.5.1 answer before their log is written, and 3.5.1
-# applies writes twice after a crash during a defragmentation.
+# One member of etcd. Versions 3.4.3 and 3.5.1 answer a put before their log is written.
 #   k8slite chaos search etcd.yaml --set bin=DIRECTORY --keep-going --report out
 apiVersion: k8slite.io/v1
 kind: Scenario
@@ -30,9 +29,6 @@ spec:
             command: [etcd, --data-dir=/data/etcd, --heartbeat-interval=20, --election-timeout=200]
             args: ["--listen-client-urls=http://0.0.0.0:2379", "--advertise-client-urls=http://localhost:2379"]
   apps:
-  - name: etcd
-    pods: default/app=etcd
-    maintenance:
-    - {name: defrag, exec: etcdctl defrag}
+  - {name: etcd, pods: default/app=etcd}
   load:
   - set: {app: etcd, rate: 40, client: etcd}

@@ -30,4 +30,4 @@ spec:
   apps:
   - {name: db, pods: default/app=db}
   load:
-  - set: {app: db, rate: 20, client: {run: python3 ../pysyncobj/client.py}}
+  - set: {app: db, rate: 20, client: {run: python3 ../pysyncobj/client.py, reconnects: true}}

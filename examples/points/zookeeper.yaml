@@ -1,6 +1,6 @@
 # One server of ZooKeeper. Version 3.8.0 cannot start after a crash that leaves an empty log.
 #   apt-get install default-jre-headless libzookeeper-java; pip install kazoo
-#   k8slite chaos search zookeeper.yaml --report out
+#   k8slite chaos search zookeeper.yaml --keep-going --report out
 apiVersion: k8slite.io/v1
 kind: Scenario
 metadata: {name: zookeeper}
@@ -8,6 +8,7 @@ spec:
   parameters:
     python: python3   # an interpreter that has kazoo
   cluster: {controlPlanes: 1, nodes: 1, fast: false}
+  recoveryTimeout: 30s
   setup:
   - run: k8slite image build-rootfs zookeeper:1 --program java --include /usr/share/java --name "$K8SLITE_CLUSTER"
   - apiVersion: apps/v1
@@ -41,4 +42,4 @@ spec:
   apps:
   - {name: zookeeper, pods: default/app=zookeeper}
   load:
-  - set: {app: zookeeper, rate: 30, client: {run: "$(params.python) zookeeper_client.py"}}
+  - set: {app: zookeeper, rate: 30, client: {run: "$(params.python) zookeeper_client.py", reconnects: true}}

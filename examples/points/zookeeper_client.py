@@ -3,29 +3,41 @@
 import json
 import logging
 import os
+import socket
 import sys
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
 from kazoo.handlers.threading import KazooTimeoutError
-from kazoo.retry import KazooRetry
 
 logging.disable()
-reconnecting = KazooRetry(max_tries=-1, delay=0.1, backoff=1)
-client = KazooClient(f"{os.environ['K8SLITE_POD_IP']}:2181", connection_retry=reconnecting)
-client.start_async()
+HOST = os.environ["K8SLITE_POD_IP"]
 
+
+def connect():
+    socket.create_connection((HOST, 2181)).close()  # kazoo would try a closed port without a pause
+    client = KazooClient(f"{HOST}:2181", timeout=1)
+    client.start(timeout=1)  # a server that is starting may accept a connection and never answer
+    return client
+
+
+def perform(client, operation):
+    if operation["f"] == "add":
+        client.create_async(f"/{operation['value']}").get(timeout=2)
+        return {"type": "ok"}
+    names = client.get_children_async("/").get(timeout=2)
+    return {"type": "ok", "value": [int(name) for name in names if name.isdigit()]}
+
+
+client = None
 for line in sys.stdin:
-    operation = json.loads(line)
     try:
-        if not client.connected:
-            answer = {"type": "fail", "error": "no connection"}
-        elif operation["f"] == "add":
-            client.create_async(f"/{operation['value']}").get(timeout=2)
-            answer = {"type": "ok"}
-        else:
-            names = client.get_children_async("/").get(timeout=2)
-            answer = {"type": "ok", "value": [int(name) for name in names if name.isdigit()]}
-    except (KazooException, KazooTimeoutError) as error:
-        answer = {"type": "info", "error": type(error).__name__}
+        client = client or connect()
+        answer = perform(client, json.loads(line))
+    except (KazooException, KazooTimeoutError, OSError) as error:
+        answer = {"type": "info" if client else "fail", "error": type(error).__name__}
+        if client:
+            client.stop()
+            client.close()
+        client = None
     print(json.dumps(answer), flush=True)

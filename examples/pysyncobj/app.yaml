@@ -46,4 +46,4 @@ spec:
     pods: default/app=db
     leader: {http: 8080/leader, contains: "true"}
   load:
-  - set: {app: db, rate: 20, client: {run: python3 client.py}}
+  - set: {app: db, rate: 20, client: {run: python3 client.py, reconnects: true}}
