@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import logging
 import os
 import shutil
@@ -13,7 +14,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests.sharing import assign_lanes, is_isolated, is_quick, is_simulation
+from tests.sharing import ISOLATED, assign_lanes, is_quick, is_simulation, lane_of
 from tests.times import Times
 from tests.unforeseen import nothing_unforeseen
 
@@ -46,9 +47,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--quick", action="store_true", help="only tests that are fast and need no process or root"
     )
-    parser.addoption(
-        "--lane", choices=("main", "isolated"), help="only this lane of tests/lanes.py"
-    )
+    parser.addoption("--lane", choices=("main", *ISOLATED), help="only this lane of tests/lanes.py")
     parser.addoption("--times", action="store_true", help="show the times of workers and files")
 
 
@@ -117,9 +116,22 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         heavy = {"slow", "root", "tool", "machine", "long"}
         items[:] = [item for item in items if heavy.isdisjoint(m.name for m in item.iter_markers())]
     if lane := config.getoption("--lane"):
-        items[:] = [item for item in items if is_isolated(item) == (lane == "isolated")]
+        items[:] = [item for item in items if lane_of(item) == lane]
     if hasattr(config, "workerinput"):
         assign_lanes(items)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Hide the modules and tests from the garbage collector, which would visit them often."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.collect()
+        gc.freeze()
+        gc.set_threshold(10_000)
+        gc.enable()
 
 
 def pytest_keyboard_interrupt() -> None:

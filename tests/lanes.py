@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from pathlib import Path
 
 from tests.sharing import ISOLATED
 
@@ -32,15 +33,22 @@ def lanes_of(suite, options, *, isolates):
     lanes = {"main": [*pytest, "-n", str(workers)]}
     if suite != "short" and isolates:
         lanes["main"].append("--lane=main")
-        lanes["isolated"] = [ISOLATE, *pytest, "--lane=isolated", *ISOLATED]
+        for lane, files in ISOLATED.items():
+            lanes[lane] = [ISOLATE, *pytest, f"--lane={lane}", *files]
     if suite != "long":
         lanes["lint"] = ["make", "--no-print-directory", "lint"]
     return lanes
 
 
+def idle_seconds():
+    """The idle time of all processors since the boot."""
+    return float(Path("/proc/uptime").read_text().split()[1])
+
+
 def run(lanes):
     """Run all lanes to their ends. Returns whether all have passed."""
     began, running, results = time.monotonic(), {}, {}
+    idle_before = idle_seconds()
 
     def pass_on(number, frame):
         for pid in running:
@@ -62,9 +70,11 @@ def run(lanes):
             if log:
                 log.seek(0)
                 print(f"\n--- lane {name}\n{log.read().decode(errors='replace')}", flush=True)
-    print(f"\n{'LANE':10}{'RESULT':8}MINUTES")
+    print(f"\n{'LANE':12}{'RESULT':8}MINUTES")
     for name, (code, seconds) in results.items():
-        print(f"{name:10}{'FAILED' if code else 'passed':8}{seconds / 60:.1f}")
+        print(f"{name:12}{'FAILED' if code else 'passed':8}{seconds / 60:.1f}")
+    idle = (idle_seconds() - idle_before) / os.cpu_count() / (time.monotonic() - began)
+    print(f"The processors were idle for {idle:.0%} of the time.")
     return not any(code for code, _ in results.values())
 
 

@@ -11,11 +11,11 @@ from typing import Final
 
 import pytest
 
-__all__ = ["assign_lanes", "is_isolated", "is_quick", "is_simulation"]
+__all__ = ["assign_lanes", "is_quick", "is_simulation", "lane_of"]
 
 SERIAL: Final = "machine"
 
-ISOLATED: Final = (
+CLUSTERS: Final = (
     *(
         f"tests/k8slite/cluster/test_{name}.py"
         for name in (
@@ -29,10 +29,19 @@ ISOLATED: Final = (
     "tests/k8slite/kubelet/test_streaming.py",
     "tests/k8slite/network/test_policy_kernel.py",
 )  # fmt: skip
-"""The files whose long tests run in namespaces of their own, beside the machine's serial tests.
+LABORATORY: Final = (
+    "tests/test_lessons.py",
+    "tests/k8slite/lab/search/test_real.py",
+    "tests/k8slite/lab/search/test_real_points.py",
+    "tests/k8slite/lab/clients/test_examples.py",
+    "tests/k8slite/lab/experiments/test_series.py",
+    "tests/k8slite/lab/runner/test_real_leaders.py",
+    "tests/examples/test_plugin.py",
+)
+ISOLATED: Final = {"clusters": CLUSTERS, "laboratory": LABORATORY}
+"""By lane, the files whose long tests run in namespaces of their own, beside the serial tests.
 
-Such a test has only a loopback interface, and sees the other lanes' processes. It must neither use
-the disks of volumes nor restore a backup, because a restore syncs all disks of the machine.
+Such a test has only a loopback interface, and sees the other lanes' processes.
 """
 
 FIRST: Final = (
@@ -82,8 +91,9 @@ def is_quick(file: str) -> bool:
     return file.startswith(QUICK)
 
 
-def is_isolated(item: pytest.Item) -> bool:
-    return item.nodeid.startswith(ISOLATED) and item.get_closest_marker("long") is not None
+def lane_of(item: pytest.Item) -> str:
+    lanes = (lane for lane, files in ISOLATED.items() if item.nodeid.startswith(files))
+    return next(lanes, "main") if item.get_closest_marker("long") else "main"
 
 
 def is_simulation(item: pytest.Item) -> bool:
@@ -105,10 +115,12 @@ def _rank(item: pytest.Item) -> tuple[int, int]:
 
 
 def assign_lanes(items: list[pytest.Item]) -> None:
-    """Give each test its group for `--dist loadgroup`. A simulation needs none."""
+    """Give each test its group for `--dist loadgroup`.
+
+    The simulations of a file stay together, since its last test checks what all have reached.
+    """
     for item in items:
-        if _is_serial(item):
-            item.add_marker(pytest.mark.xdist_group(SERIAL))
-        elif not is_simulation(item):
-            item.add_marker(pytest.mark.xdist_group(item.nodeid.partition("::")[0]))
+        file = item.nodeid.partition("::")[0]
+        group = f"{file}-long" if is_simulation(item) else file
+        item.add_marker(pytest.mark.xdist_group(SERIAL if _is_serial(item) else group))
     items.sort(key=_rank)
