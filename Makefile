@@ -45,7 +45,8 @@ soak: setup
 lock:
 	.venv/bin/python -m pip install -q uv
 	.venv/bin/uv pip compile -q --no-header --no-emit-index-url --no-emit-find-links \
-		--no-annotate --generate-hashes --extra dev pyproject.toml -o requirements.lock
+		--no-annotate --generate-hashes --python-version 3.11.0 --extra dev pyproject.toml \
+		-o requirements.lock
 
 clean:
 	rm -rf .venv .hypothesis .import_linter_cache .mypy_cache .pytest_cache .ruff_cache build dist
