@@ -289,6 +289,8 @@ async def test_attach_to_a_terminal(kind: str, tmp_path: Path) -> None:
 async def test_a_slow_client_holds_output_up_and_loses_nothing(kind: str, tmp_path: Path) -> None:
     size = 12_000_000  # more than the sockets on the way can buffer
     script = f"read x; head -c {size} /dev/zero | tr '\\0' x; echo"
+    if kind == "cri":  # containerd drops what is left in a container's pipes soon after its end
+        script += "; read x"
     one = container("c", "sh", "-c", script, stdin=True, stdinOnce=True)
     async with running(kind, tmp_path, one, restartPolicy="Never") as node:
         path = "/attach/default/p/c?input=1&output=1"
@@ -297,6 +299,11 @@ async def test_a_slow_client_holds_output_up_and_loses_nothing(kind: str, tmp_pa
             await client.send(STDIN, b"go\n")
             await trio.sleep(0.5)
             assert "running" in node.state()
+            if kind == "cri":
+                logs = (tmp_path / "logs").glob("*/c/0.log*")
+                assert sum(each.stat().st_size for each in logs) < size
+                await client.until(STDOUT, b"\n")
+                await client.send(STDIN, b"end\n")
             await client.receive_all()
             assert client.output[STDOUT] == b"x" * size + b"\n"
 
