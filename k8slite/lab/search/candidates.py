@@ -13,6 +13,7 @@ from typing import Final
 
 import attrs
 
+from k8slite.lab.search.generator import kind_of
 from k8slite.lab.search.planned import SHAPES, TRACE, PlannedFault, Stage
 from k8slite.lab.search.point_map import Place
 from k8slite.lab.search.schedule import Schedule
@@ -154,6 +155,17 @@ def by_name(run: Trial) -> Schedule:
 
 def by_role(schedule: Schedule) -> Schedule:
     return schedule.replacing(*(attrs.evolve(each, members=()) for each in schedule.faults))
+
+
+def at_each_leader(schedule: Schedule) -> Schedule:
+    """The schedule by roles, with the present leader in place of one that was hit before.
+
+    Other faults may be needed only to make that pod lead again.
+    """
+    schedule = by_role(schedule)
+    # Unfair faults stay with their pod, so that they spare a majority.
+    leaders = (e for e in schedule.faults if e.role == "leader" and kind_of(e.kind).is_fair)
+    return schedule.replacing(*(attrs.evolve(each, same_as=0) for each in leaders))
 
 
 def refinements(

@@ -253,7 +253,8 @@ class Shrinker:
             yield each, min(REFINING_FAILURES, self.confirmations)
         failed, runs = failure.rate()
         if failed < runs:  # the failure may need a certain pod instead of a role, or the reverse
-            for each in (candidates.by_role(best.schedule), candidates.by_name(best)):
+            aims = candidates.by_role(best.schedule), candidates.by_name(best)
+            for each in (*aims, candidates.at_each_leader(best.schedule)):
                 if each != best.schedule:
                     yield each, min(AIMING_FAILURES, self.confirmations)
         if failed < runs and len(best.schedule.faults) == 1:
