@@ -367,7 +367,7 @@ class Seen:
     lost_volumes: tuple[str, ...] = ()
     """The volumes of the kind emptyDir that went away with their pods."""
     was_served: bool = True
-    """Whether a request had succeeded since the fault before it began."""
+    """Whether a request was sent and succeeded between the onset of the last fault and its own."""
 
     @property
     def began(self) -> float:

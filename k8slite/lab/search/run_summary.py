@@ -75,9 +75,9 @@ class RunSummary:
         for fault in self._faults:
             span, calls = self._span_of(fault), self._calls.get(fault.name)
             if span is not None:
-                was_served = self._next_success(previous) < span.start
+                was_served = self._has_served(previous, span.start)
                 yield attrs.evolve(self._seen_of(fault, span, calls), was_served=was_served)
-                previous = span.start
+                previous = span.in_force[0] if span.in_force else span.start
             elif calls is not None:
                 yield Seen(self._time(calls.t), self._time(calls.end), took_effect=True)
             else:
@@ -152,6 +152,9 @@ class RunSummary:
 
     def _time(self, t: float) -> float:
         return round(t - self.begin, 2)
+
+    def _has_served(self, start: float, end: float) -> bool:
+        return any(start <= op.sent and op.end <= end and op.outcome == "ok" for op in self._ops)
 
     def _next_success(self, t: float) -> float:
         index = bisect_left(self._successes, t)
