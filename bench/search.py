@@ -69,8 +69,8 @@ ROWS: Final = {
     "etcd-installed": Row(example("etcd-defrag"), INSTALLED_ETCD, minutes=4),
     "redis-6.2.5": Row(example("redis"), {}, package="conda:redis-server=6.2.5", minutes=2),
     "sqlite": Row(example("sqlite"), {}, minutes=5),
-    "raftkv-1": Row(example("raftkv"), {"members": "1"}, minutes=5),
-    "raftkv-3": Row(example("raftkv"), {"members": "3"}),
+    "raftkv-1": Row(example("raftkv"), {"members": "1"}),
+    "raftkv-3": Row(example("raftkv"), {"members": "3"}, minutes=15),
     "pysyncobj-0.3.16": Row(PYSYNCOBJ, {}, package="pip:pysyncobj==0.3.16", faults=NO_POWER_LOSS),
     "redis-always": Row("redis-power-loss", {"sync": "always"}),
     "etcd-linearizable": Row("etcd-reads", {"reads": "linearizable"}),
@@ -115,6 +115,7 @@ class Stopwatch(Progress):
     """When each finding appeared."""
     named: float = 0.0
     """When the sentence of a finding first was that of the bug."""
+    has_interrupted: bool = False
 
     @property
     def finding(self) -> Finding | None:
@@ -133,6 +134,7 @@ class Stopwatch(Progress):
         if sum(bool(each.point) for each in failure.proven().best.schedule.faults) <= 1:
             self.named = self.named or now
             if failure.rate()[1] >= self.repeats:
+                self.has_interrupted = True
                 raise KeyboardInterrupt
 
 
@@ -152,10 +154,12 @@ def measure(name: str, options: argparse.Namespace, place: Path) -> list[str]:
             keep_going=True,
         )
         watches.append(Stopwatch(search, row.bug, options.repeats))
-        result = search.run(
-            options.seconds or 60 * row.minutes, options.shrink_for, inf, watches[-1]
-        )
+        seconds = options.seconds or 60 * row.minutes
+        result = search.run(seconds, options.shrink_for, inf, watches[-1])
         print(f"{name}, seed {seed}:\n{summary(result)}\n", file=sys.stderr)
+        # After Ctrl-C, a search with a finding returns as usual.
+        if result.findings and result.seconds < seconds and not watches[-1].has_interrupted:
+            sys.exit(f"error: the search of {name} has ended before its time")
     return [name, *(_cells_of_bug(watches) if row.bug else _cells_of_sound(result))]
 
 
@@ -187,7 +191,7 @@ def main() -> None:
     add = parser.add_argument
     add("--only", type=names_among(ROWS), action="extend", metavar="ROW,...", help=", ".join(ROWS))
     add("--searches", type=int, default=4, help="of each bug (default: 4)")
-    add("--for", type=time_argument, dest="seconds", help="of a search (default: 2m to 10m)")
+    add("--for", type=time_argument, dest="seconds", help="of a search (default: 2m to 15m)")
     add("--shrink-for", type=time_argument, default=300, help="for each failure (default: 5m)")
     add("--repeats", type=int, default=5, help="further runs of a finding (default: 5)")
     add("--report", type=Path, help="keep the directories of the searches there")
