@@ -1,21 +1,45 @@
 """A plugin of pytest that shows where the time of a run went."""
 
+import os
 from collections import Counter
 
-FILES_MAX = 25
+import pytest
+
+FILES_MAX = 30
+
+
+def processor_seconds():
+    """Of this process, and of the children that it has waited for. A detached cluster is none."""
+    return sum(os.times()[:4])
 
 
 class Times:
     def __init__(self):
-        self._workers, self._files = Counter(), Counter()
+        self._workers, self._files, self._processor = Counter(), Counter(), Counter()
+        self._used = 0.0
+
+    def pytest_collection_finish(self):
+        self._used = processor_seconds()
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_makereport(self):
+        report = yield
+        before, self._used = self._used, processor_seconds()
+        report.processor_seconds = self._used - before
+        return report
 
     def pytest_runtest_logreport(self, report):
-        worker = getattr(report, "worker_id", "pytest")
-        is_serial = "machine" in report.keywords or "root" in report.keywords
-        self._workers[f"{worker}, serial tests" if is_serial else worker] += report.duration
-        self._files[report.nodeid.partition("::")[0]] += report.duration
+        worker, file = getattr(report, "worker_id", "pytest"), report.nodeid.partition("::")[0]
+        if "machine" in report.keywords or "root" in report.keywords:
+            worker += ", serial tests"
+        self._workers[worker] += report.duration
+        self._files[file] += report.duration
+        # The report on a worker that has crashed lacks the figure.
+        used = getattr(report, "processor_seconds", 0.0)
+        self._processor.update({worker: used, file: used})
 
     def pytest_terminal_summary(self, terminalreporter):
         terminalreporter.section("slowest files, and workers")
+        terminalreporter.line("ELAPSED     CPU")
         for name, seconds in [*self._files.most_common(FILES_MAX), *sorted(self._workers.items())]:
-            terminalreporter.line(f"{seconds:6.0f}s {name}")
+            terminalreporter.line(f"{seconds:6.0f}s {self._processor[name]:6.0f}s {name}")
