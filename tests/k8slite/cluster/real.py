@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import functools
 import http.client
 import json
 import os
@@ -35,11 +36,13 @@ T = TypeVar("T")
 def eventually(look: Callable[[], T], *, seconds: float = PATIENCE_SECONDS) -> T:
     """Repeat `look` until its result is true, for at most `seconds`; returns the last result.
 
-    OSErrors are ignored, as a server that is being killed may refuse connections.
+    OSErrors are ignored, as a server that is being killed may refuse connections. The pauses grow,
+    since each look takes processor time from the cluster.
     """
-    ends_at = time.monotonic() + seconds
+    began = time.monotonic()
     while True:
-        in_time = time.monotonic() < ends_at
+        waited = time.monotonic() - began
+        in_time = waited < seconds
         try:
             found = look()
         except OSError:
@@ -48,7 +51,22 @@ def eventually(look: Callable[[], T], *, seconds: float = PATIENCE_SECONDS) -> T
         else:
             if found or not in_time:
                 return found
-        time.sleep(0.05)
+        time.sleep(min(0.05 + waited / 20, 0.3))
+
+
+@functools.lru_cache(maxsize=8)
+def _server_of(kubeconfig: str) -> tuple[str, ssl.SSLContext]:
+    """The URL and the credentials in a kubeconfig. Reading them costs more than a request."""
+    config = yaml.safe_load(kubeconfig)
+    cluster, user = config["clusters"][0]["cluster"], config["users"][0]["user"]
+    ca = base64.b64decode(cluster["certificate-authority-data"]).decode()
+    context = ssl.create_default_context(cadata=ca)
+    with tempfile.NamedTemporaryFile() as pem:
+        pem.write(base64.b64decode(user["client-certificate-data"]))
+        pem.write(base64.b64decode(user["client-key-data"]))
+        pem.flush()
+        context.load_cert_chain(pem.name)
+    return cluster["server"], context
 
 
 @attrs.frozen
@@ -153,17 +171,9 @@ class Cluster:
         self, path: str, body: dict[str, Any] | None = None, *, method: str | None = None
     ) -> str:
         """The undecoded response. Raises OSError."""
-        config = yaml.safe_load(self.layout.kubeconfig.read_text())
-        cluster, user = config["clusters"][0]["cluster"], config["users"][0]["user"]
-        ca = base64.b64decode(cluster["certificate-authority-data"]).decode()
-        context = ssl.create_default_context(cadata=ca)
-        with tempfile.NamedTemporaryFile() as pem:
-            pem.write(base64.b64decode(user["client-certificate-data"]))
-            pem.write(base64.b64decode(user["client-key-data"]))
-            pem.flush()
-            context.load_cert_chain(pem.name)
+        server, context = _server_of(self.layout.kubeconfig.read_text())
         request = urllib.request.Request(
-            cluster["server"] + path,
+            server + path,
             data=None if body is None else json.dumps(body).encode(),
             headers={"Content-Type": "application/json"},
             method=method,
