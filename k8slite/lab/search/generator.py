@@ -148,6 +148,9 @@ class Experience:
     """The kinds of faults that have taken much longer than planned."""
     slowest_settling: float = 0.0
     slowest_recovery: float = 0.0
+    quiet: set[str] = attrs.Factory(set)
+    """The groups of one pod on which a fault of the network has met no packet. Their clients run
+    beside them, so such faults hit little but probes, and a schedule gets one of each kind."""
 
     def learn(self, trial: Trial) -> None:
         """Take note of a trial whose schedule `generate` has made."""
@@ -168,6 +171,9 @@ class Experience:
                 self.idle[fault.kind, fault.group] = None
             elif reasons is not None:
                 reasons.append(seen.evidence)
+            is_alone = self.sizes.get(fault.group) == 1
+            if is_alone and fault.kind in NETWORK_KINDS and not seen.took_effect:
+                self.quiet.add(fault.group)
 
     def learn_times(self, trial: Trial) -> None:
         """Take note of the sizes and durations that any trial shows."""
@@ -246,8 +252,9 @@ class _Draft:
             for index, fault in enumerate(others):
                 self._count(others[:index], fault)
         possible = list(_possible(space, experience))
-        swarm = _swarm(dict.fromkeys(kind for kind, _ in possible), self._used, rng)
-        self._possible = [(kind, group) for kind, group in possible if kind in swarm]
+        usual = (kind for kind, group in possible if not self._is_rare(kind, group))
+        swarm = _swarm(dict.fromkeys(usual), self._used, rng)
+        self._possible = [each for each in possible if each[0] in swarm or self._is_rare(*each)]
 
     @property
     def seconds(self) -> float:
@@ -273,9 +280,12 @@ class _Draft:
     def _failover_wait(self, fault: PlannedFault) -> float:
         return min(fault.patience, self._experience.failover_seconds(fault.group) or 10)
 
+    def _is_rare(self, kind: str, group: Group) -> bool:
+        return kind in NETWORK_KINDS and group.name in self._experience.quiet
+
     def _may_follow(self, kind: str, group: Group) -> bool:
         own = [each.kind for each in self.faults if each.group == group.name]
-        if kind in self._experience.slow and kind in own:
+        if kind in own and (kind in self._experience.slow or self._is_rare(kind, group)):
             return False
         if kind_of(kind).is_fair or not self._space.spares_majority:
             return True
@@ -290,7 +300,7 @@ class _Draft:
         """The faults with one more, which begins at a time that is drawn too."""
         linked = [self._with_gap(each) for each in self.faults[-1:]]
         fault = draw_fault(kind, group, self.faults, self._space, self._experience, self._rng)
-        if self._is_brisk and group.name not in CONTROL_GROUPS:
+        if self._is_brisk and group.name not in CONTROL_GROUPS and not self._is_rare(kind, group):
             fault = _briefer(fault, self._rng)
         return [*self.faults[:-1], *linked, fault]
 

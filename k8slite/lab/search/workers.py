@@ -35,7 +35,7 @@ Perform = Callable[[Series, Trial, frozenset[int]], tuple[Trial, bytes]]
 """Runs a planned trial, given the known states. Returns the trial and its journal."""
 
 TICK_SECONDS: Final = 0.5
-CALM: Final = 0.15
+CALM: Final = 0.25
 CROWDED: Final = 0.4
 """Limits for `Trial.starved`. After a trial below CALM, one more trial may run at once. After one
 above CROWDED, one fewer."""

@@ -119,6 +119,19 @@ def test_a_kind_that_never_takes_effect_is_given_up():
     assert not any(fault.kind == "kill" for each in schedules for fault in each.faults)
 
 
+@pytest.mark.parametrize(("size", "is_limited"), [(1, True), (3, False)])
+def test_a_single_pod_with_little_traffic_is_cut_off_once_in_a_schedule(size, is_limited):
+    space, experience = Space((Group("db", FAIR, size),)), Experience(trials=9)
+    cut = Schedule(1, (PlannedFault(id=1, kind="partition", group="db", role="all"),))
+    for met_packets in (True, False):
+        seen = (Seen(0, 0, met_packets),)
+        experience.learn(attrs.evolve(trial(cut), seen=seen, pods=(("db", size),)))
+    schedules = [generate(space, experience, random.Random(n)) for n in range(20)]
+    most = max(sum(fault.kind == "partition" for fault in each.faults) for each in schedules)
+    assert most == 1 if is_limited else most > 5
+    assert all(len(each.faults) > 5 for each in schedules)
+
+
 @pytest.mark.parametrize("size", [1, 2, 3, 5])
 def test_unfair_faults_spare_a_majority_unless_told_otherwise(size):
     def damage(spares):
