@@ -81,7 +81,7 @@ def matches(wanted: tuple[str, ...], said: tuple[str, ...]) -> bool:
 
 def run(step: Step, environment: Mapping[str, str], directory: Path) -> tuple[str, ...]:
     """The command's final output as lines, with the exit code if it is not 0."""
-    ends_at = time.monotonic() + PATIENCE_SECONDS
+    ends_at, pause = time.monotonic() + PATIENCE_SECONDS, 0.2
     while True:
         done = subprocess.run(
             ["/bin/sh", "-c", step.command],
@@ -98,7 +98,8 @@ def run(step: Step, environment: Mapping[str, str], directory: Path) -> tuple[st
         said = (*lines, f"[{done.returncode}]") if done.returncode else tuple(lines)
         if not step.until or matches(step.wanted, said) or time.monotonic() > ends_at:
             return said
-        time.sleep(0.1)
+        time.sleep(pause)
+        pause = min(2 * pause, 1.0)  # each kubectl takes processor time from the cluster
 
 
 def check(transcript: Path, environment: Mapping[str, str], directory: Path) -> None:
