@@ -2,16 +2,24 @@
 
 from __future__ import annotations
 
+import atexit
 import gc
 import sys
 
-__all__ = ["collect_less_often", "module_command"]
+__all__ = ["collect_at_exit", "collect_less_often", "module_command"]
 
 
 def collect_less_often() -> None:
     """For entry points. Imports make many objects and little garbage, and looking for cycles at
-    Python's usual pace takes a tenth of their time."""
+    Python's usual pace takes a tenth of their time. Freeing them all at the exit takes a third of
+    a short command's, so that is left to the kernel."""
     gc.set_threshold(20_000, 20, 50)
+    atexit.register(gc.freeze)
+
+
+def collect_at_exit() -> None:
+    """Free all objects at the exit after all. A user's code may rely on that to flush its files."""
+    atexit.unregister(gc.freeze)
 
 
 def module_command(module: str, *arguments: str) -> list[str]:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 
+from raftkv.base.python import collect_less_often
+
 __all__ = ["main"]
 
 INTERRUPTED = 130
@@ -22,6 +24,8 @@ def main(argv: Sequence[str] | None = None) -> int:
             from raftkv.base.linux.timeslice import set_low_priority
 
             set_low_priority(True)
+        elif argv is None:
+            collect_less_often()
         from raftkv.cli import command
 
         return command.main(argv)

@@ -15,6 +15,7 @@ import attrs
 
 from k8slite.grammar.fields import Invalid, Type, key_of
 from k8slite.lab.base.user_code import USER_MODULES, error_text, is_ours, place_of
+from raftkv.base.python import collect_at_exit
 
 __all__ = ["Table", "extended"]
 
@@ -106,6 +107,7 @@ class Table(Mapping[str, type[T]]):
         if flaw := next(flaws, ""):
             raise Invalid(f"the class {cls.__name__} ({place_of(cls)}) {flaw}")
         USER_MODULES.add(cls.__module__)
+        collect_at_exit()
 
     def _flaws(self, cls: type[Any], others: Iterable[type[T]]) -> Iterator[str]:
         kind = getattr(cls, "kind", None)

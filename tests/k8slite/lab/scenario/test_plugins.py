@@ -2,6 +2,7 @@
 
 import json
 import re
+import subprocess
 
 import pytest
 import trio
@@ -16,6 +17,7 @@ from k8slite.lab.scenario.files import read_scenario
 from k8slite.lab.scenario.format import mapping_of, scenario_from
 from k8slite.lab.workloads import open_loads
 from k8slite.lab.workloads.http import HttpLoad
+from raftkv.base.python import module_command
 
 HEAD = "import attrs, sys; from k8slite.experiments import *\n"
 OPEN = "\n  async def open(self, context): return Client()"
@@ -143,3 +145,13 @@ def test_broken_entry_points_are_left_out_with_a_warning(tmp_path, monkeypatch, 
     reasons = ["taken by HttpLoad", "7 is not a subclass", "bad_points.py:2", "No module named"]
     for line, reason in zip(capsys.readouterr().err.splitlines(), reasons, strict=True):
         assert re.match(f"warning: the entry point .* of points .*{reason}", line)
+
+
+@pytest.mark.slow
+def test_a_file_that_a_plugin_leaves_open_is_flushed_at_the_exit(read, tmp_path):
+    read("class Mine(Checker):\n  kind = 'mine'" + CHECK)
+    with open(tmp_path / "my.py", "a") as plugin:
+        plugin.write("\nLOG = open('log', 'w')\nLOG.write('loaded')")
+    command = module_command("k8slite.cli.main", "chaos", "run", "s.json", "--dry-run")
+    subprocess.run(command, cwd=tmp_path, check=True)
+    assert (tmp_path / "log").read_text() == "loaded"
