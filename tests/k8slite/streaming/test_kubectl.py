@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import socket
 from pathlib import Path
 
 import httptools
@@ -11,6 +10,7 @@ import pytest
 import trio
 
 from tests.k8slite.streaming.lab import SECONDS, Lab, open_lab
+from tests.ports import free_port
 
 pytestmark = pytest.mark.tool("kubectl")
 KINDS = ["process", pytest.param("oci", marks=[pytest.mark.root, pytest.mark.tool("runc")])]
@@ -132,12 +132,6 @@ async def test_debug(kind: str, tmp_path: Path) -> None:
         done = await lab.kubectl("debug", "p", "--image=busybox", "--target=x", "--", "true")
         assert done.code == 1
         assert 'targetContainerName: Not found: "x"' in done.err
-
-
-def free_port() -> int:
-    with socket.socket() as sock:
-        sock.bind(("127.0.0.1", 0))
-        return int(sock.getsockname()[1])
 
 
 async def fetch(port: int, path: str = "/") -> bytes:

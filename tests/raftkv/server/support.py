@@ -21,10 +21,7 @@ FAST: dict[str, Any] = {"tick_seconds": 0.02, "fsync": False}
 
 
 def free_addresses(count: int) -> list[Address]:
-    ports: set[int] = set()
-    while len(ports) < count:
-        ports.add(free_port())
-    return [Address("127.0.0.1", port) for port in ports]
+    return [Address("127.0.0.1", free_port()) for _ in range(count)]
 
 
 def configs(directory: Path, members: int, **options: Any) -> dict[int, ServerConfig]:
