@@ -30,7 +30,9 @@ def pure_modules() -> list[Path]:
     found = []
     for package in ("raftkv", "netsim", "k8slite"):
         for path in sorted((ROOT / package).rglob("*.py")):
-            said = ast.get_docstring(ast.parse(path.read_bytes())) or ""
+            if not SAYS_PURE.search(source := path.read_text()):
+                continue  # parsing every file would take each worker seconds
+            said = ast.get_docstring(ast.parse(source)) or ""
             if SAYS_PURE.search(said.split("\n\n")[0]):
                 found.append(path)
     return found

@@ -1,5 +1,6 @@
 """What the schedules of a search reach, and that each is an ordinary scenario."""
 
+import functools
 import itertools
 import random
 from collections import Counter
@@ -15,31 +16,38 @@ from k8slite.lab.search.trials import Seen
 from tests.k8slite.lab.runner.test_leaders import APP, scenario
 from tests.k8slite.lab.search.models import DB, in_order, trial, trials
 
-SEARCHES = [trials(seed, 12) for seed in range(12)]
-SCHEDULES = [each.schedule for search in SEARCHES for each in search]
-FAULTS = [fault for schedule in SCHEDULES for fault in schedule.faults]
 CRASH, SILENCE = ("kill", "restart", "power-loss"), ("pause", "partition")
 
 
+@functools.cache
+def searches():
+    return [trials(seed, 12) for seed in range(12)]
+
+
+def all_schedules():
+    return [each.schedule for search in searches() for each in search]
+
+
 def test_a_seed_decides_the_schedules():
-    assert trials(0, 12) == SEARCHES[0] != SEARCHES[1]
+    assert trials(0, 12) == searches()[0] != searches()[1]
 
 
 def test_short_schedules_come_first():
-    for search in SEARCHES:
+    for search in searches():
         assert [len(each.schedule.faults) for each in search[:3]] == [1, 2, 4]
 
 
 def test_each_trial_has_a_subset_of_the_kinds_and_all_are_used():
-    used = [frozenset(fault.kind for fault in each.faults) for each in SCHEDULES]
+    used = [frozenset(fault.kind for fault in each.faults) for each in all_schedules()]
     assert frozenset().union(*used) == set(FAIR)
     assert sum(len(kinds) < len(FAIR) for kinds in used) > 0.9 * len(used)
 
 
 def test_faults_overlap_follow_a_healing_and_aim_by_every_role():
-    assert {fault.link for fault in FAULTS} == {"overlap", "return", "rest"}
+    faults = [fault for schedule in all_schedules() for fault in schedule.faults]
+    assert {fault.link for fault in faults} == {"overlap", "return", "rest"}
     roles = {"leader", "follower", "followers", "majority", "all", "same", "bridge"}
-    assert {fault.aim for fault in FAULTS} == roles
+    assert {fault.aim for fault in faults} == roles
     five = trials(0, 40, Space((Group("db", FAIR, 5),)))
     others = {fault.aim for each in five for fault in each.schedule.faults}
     assert others >= {"any", "minority", "halves", "ring"}
@@ -71,7 +79,7 @@ BUGS = {
 
 @pytest.mark.parametrize("bug", BUGS)
 def test_most_searches_of_twelve_trials_reach(bug):
-    assert sum(any(BUGS[bug](each.schedule) for each in search) for search in SEARCHES) >= 6
+    assert sum(any(BUGS[bug](each.schedule) for each in search) for search in searches()) >= 6
 
 
 def test_later_trials_prefer_what_was_not_tried():
@@ -83,11 +91,11 @@ def test_later_trials_prefer_what_was_not_tried():
             for a, b in itertools.chain.from_iterable(faults)
         }
 
-    guided = sum(len(pairs(each.schedule for each in search[4:])) for search in SEARCHES)
+    guided = sum(len(pairs(each.schedule for each in search[4:])) for search in searches())
     blind = Experience(trials=9, failovers={"db": [2.0]})
     unguided = sum(
         len(pairs(generate(DB, blind, random.Random(f"{seed} {n}")) for n in range(5, 13)))
-        for seed in range(len(SEARCHES))
+        for seed in range(len(searches()))
     )
     assert guided > unguided
 
@@ -148,7 +156,7 @@ def test_unfair_faults_spare_a_majority_unless_told_otherwise(size):
 
 def test_each_schedule_and_what_is_left_of_it_is_a_scenario_that_heals_all_faults():
     base, rng = scenario_from(scenario(apps=[APP])), random.Random(0)
-    for whole in SCHEDULES[:48]:
+    for whole in all_schedules()[:48]:
         for schedule in (whole, whole.without([f.id for f in whole.faults if rng.random() < 0.4])):
             steps = schedule.steps()
             assert scenario_from(mapping_of(attrs.evolve(base, steps=steps))).steps == steps

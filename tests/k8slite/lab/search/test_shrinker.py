@@ -1,5 +1,6 @@
 """Shrinking finds the faults that matter, also when a failure comes only now and then."""
 
+import functools
 import random
 
 import attrs
@@ -13,10 +14,14 @@ from k8slite.lab.search.trials import Kind
 from tests.k8slite.lab.search import models
 from tests.k8slite.lab.search.models import in_order, trial, trials
 
-WHOLE = [each.schedule for seed in range(20) for each in trials(seed, 7)[4:]]
-LONG = [each.without([fault.id for fault in each.faults[14:]]) for each in WHOLE]
 NEEDS = ((["pause", "partition"], ["follower", "followers", "majority"]), (["kill"], ["leader"]))
-FAILING = [schedule for schedule in LONG if in_order(schedule, *NEEDS)]
+
+
+@functools.cache
+def failing():
+    whole = [each.schedule for seed in range(20) for each in trials(seed, 7)[4:]]
+    long = [each.without([fault.id for fault in each.faults[14:]]) for each in whole]
+    return [schedule for schedule in long if in_order(schedule, *NEEDS)]
 
 
 @pytest.fixture(params=[1, 3], ids=["alone", "three at once"])
@@ -31,7 +36,7 @@ def shrunk(request):
 @pytest.mark.parametrize("chance", [1.0, 0.5])
 def test_only_the_faults_that_matter_are_left(chance, shrunk):
     rng, sizes = random.Random(0), []
-    for schedule in FAILING:
+    for schedule in failing():
         failure = shrunk(schedule, lambda s: in_order(s, *NEEDS) and rng.random() < chance)
         assert in_order(failure.best.schedule, *NEEDS)
         assert failure.is_minimal or failure.rate()[0] < 2
@@ -51,7 +56,7 @@ def test_targets_are_narrowed_and_times_shortened(shrunk):
 
 
 def test_another_kind_of_violation_does_not_count():
-    first = trial(FAILING[0], True)
+    first = trial(failing()[0], True)
 
     def run(schedule):
         return trial(
@@ -62,7 +67,7 @@ def test_another_kind_of_violation_does_not_count():
 
 
 def test_a_failure_that_never_comes_again_is_kept_and_called_so(shrunk):
-    failure = shrunk(FAILING[0], lambda schedule: False, 900)
+    failure = shrunk(failing()[0], lambda schedule: False, 900)
     assert failure.best == failure.first
     assert "seen once and in none of 5 more runs, so see its journal" in finding_words(
         "db", failure, False
@@ -70,7 +75,7 @@ def test_a_failure_that_never_comes_again_is_kept_and_called_so(shrunk):
 
 
 def test_the_limit_holds_and_leaves_time_to_measure_the_rate(shrunk):
-    for schedule in FAILING:
+    for schedule in failing():
         failure = shrunk(schedule, lambda s: in_order(s, *NEEDS), 300)
         assert sum(each.elapsed for each in failure.attempts[:-3]) <= 300
         assert failure.rate()[1] >= 2
@@ -85,7 +90,7 @@ def test_a_run_that_shows_nothing_does_not_clear_a_schedule():
         done = trial(schedule, in_order(schedule, *NEEDS) and not is_new)
         return attrs.evolve(done, result=Result.INCONCLUSIVE) if is_new else done
 
-    failure = models.shrunk(trial(FAILING[0], True), run)
+    failure = models.shrunk(trial(failing()[0], True), run)
     assert (len(failure.best.schedule.faults), failure.rate()) == (2, (5, 5))
 
 
