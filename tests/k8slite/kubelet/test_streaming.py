@@ -234,6 +234,11 @@ async def test_attach(kind: str, tmp_path: Path) -> None:
             await watcher.receive()
             async with dialled(node, path, V5) as (stream, answer):
                 client = Channels(stream, answer.early)
+                # containerd answers a client before it connects that one to the container's output.
+                while kind == "cri" and not watcher.output[STDOUT]:
+                    await client.send(STDIN, b"ping\n")
+                    with trio.move_on_after(1):
+                        await watcher.receive()
                 await client.send(STDIN, b"one\n")
                 await client.until(STDOUT, b"got one\n")
                 await client.until(STDERR, b"err\n")
@@ -243,7 +248,7 @@ async def test_attach(kind: str, tmp_path: Path) -> None:
                 assert client.output[STDOUT].endswith(b"end\n")
                 assert client.status()["status"] == "Success"
             await watcher.receive_all()
-            assert watcher.output[STDOUT] == b"got one\nend\n"
+            assert watcher.output[STDOUT].replace(b"got ping\n", b"") == b"got one\nend\n"
         await node.until(lambda: node.state()["terminated"]["exitCode"] == 6)
 
 
