@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests.sharing import ISOLATED, assign_lanes, is_quick, lane_of, niceness
+from tests.sharing import ISOLATED, assign_lanes, is_quick, is_simulation, lane_of
 from tests.times import Times
 from tests.unforeseen import nothing_unforeseen
 
@@ -141,9 +141,8 @@ def pytest_keyboard_interrupt() -> None:
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    if hasattr(item.config, "workerinput"):
-        # It stays, but a worker gets its tests in the order of their niceness.
-        os.nice(max(0, niceness(item) - os.nice(0)))
+    if hasattr(item.config, "workerinput") and is_simulation(item):
+        os.nice(19)  # for good, since only simulations follow
     if item.get_closest_marker("root") and os.geteuid() != 0:
         pytest.skip("needs root")
     for marker in item.iter_markers("tool"):

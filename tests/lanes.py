@@ -36,7 +36,7 @@ def lanes_of(suite, options, *, isolates):
         for lane, files in ISOLATED.items():
             lanes[lane] = [ISOLATE, *pytest, f"--lane={lane}", *files]
     if suite != "long":
-        lanes["lint"] = ["nice", "make", "--no-print-directory", "lint"]
+        lanes["lint"] = ["make", "--no-print-directory", "lint"]
     return lanes
 
 

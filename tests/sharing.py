@@ -11,7 +11,7 @@ from typing import Final
 
 import pytest
 
-__all__ = ["assign_lanes", "is_quick", "lane_of", "niceness"]
+__all__ = ["assign_lanes", "is_quick", "is_simulation", "lane_of"]
 
 SERIAL: Final = "machine"
 
@@ -103,13 +103,6 @@ def is_simulation(item: pytest.Item) -> bool:
 
 def _is_serial(item: pytest.Item) -> bool:
     return bool(item.get_closest_marker("machine") or item.get_closest_marker("root"))
-
-
-def niceness(item: pytest.Item) -> int:
-    """The serial tests go first: they take longest, and a cluster also computes while it waits."""
-    if _is_serial(item):
-        return 0
-    return 19 if is_simulation(item) else 4
 
 
 def _rank(item: pytest.Item) -> tuple[int, int]:
