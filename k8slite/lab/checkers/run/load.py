@@ -11,14 +11,17 @@ from attrs import evolve
 
 from k8slite.lab.checkers.changes import register_loads
 from k8slite.lab.checkers.checker import Checker
-from k8slite.lab.checkers.loads import HELD_BACK_REMEDY
-from k8slite.lab.journal import Journal, LoadEnded, LoadStarted, Op, Unsent
+from k8slite.lab.checkers.loads import HELD_BACK_REMEDY, load_subject, succeeded
+from k8slite.lab.journal import AppState, Journal, LoadEnded, LoadStarted, Op, Unsent
 from k8slite.lab.journal.causes import cause_of
 from k8slite.lab.journal.fault_records import FaultArmed
 from k8slite.lab.journal.records import NOT_SENT
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Subject
 
 WRITES_MIN: Final = 10
+BACKGROUND_WRITES_MIN: Final = 3
+"""The least if an application had enough load. The control plane's load is then so light that a
+short run could miss WRITES_MIN by chance."""
 SENT_SHARE_MIN: Final = 0.8
 """The least share of its due requests that a load must send, or the runner was the bottleneck."""
 NEAR_SECONDS: Final = 1.0
@@ -33,15 +36,16 @@ class EnoughLoad(Checker):
         writes = sum(
             op.acknowledged for load in register_loads(journal) for op in journal.ops.get(load, ())
         )
+        least = BACKGROUND_WRITES_MIN if _has_tested_application(journal) else WRITES_MIN
         stalled = sum(op.error == NOT_SENT for op in journal.of(Op))
         measured = [
             Measurement("requests", len(journal.of(Op)) - stalled),
-            Measurement("acknowledged writes", writes, limit=WRITES_MIN, at_least=True),
+            Measurement("acknowledged writes", writes, limit=least, at_least=True),
         ]
         if unsent := stalled + len(journal.of(Unsent)):
             measured.append(Measurement("not sent", unsent))
         doubt = next(_gaps_in_load(journal), "")
-        if writes < WRITES_MIN and not doubt:
+        if writes < least and not doubt:
             doubt = (
                 f"too little load: {writes} acknowledged writes; raise the rate, or run for longer"
             )
@@ -51,6 +55,12 @@ class EnoughLoad(Checker):
         remark = "; ".join(text for _, text in short)
         check = self.conclude("there was enough load", (), measured, doubt, remark, cause)
         return evolve(check, caveat="; ".join(text for share, text in short if share < 0.5))
+
+
+def _has_tested_application(journal: Journal) -> bool:
+    loads = (each for each in journal.ops if load_subject(journal, each) is Subject.APPLICATION)
+    successes = sum(succeeded(op) for load in loads for op in journal.ops[load])
+    return bool(journal.of(AppState)) and successes >= WRITES_MIN
 
 
 def _shortfalls(journal: Journal) -> Iterator[tuple[float, str]]:

@@ -5,8 +5,10 @@ import pytest
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.checkers import check_references, judge
 from k8slite.lab.checkers.conditions.object_state import state_of
+from k8slite.lab.checkers.run.load import EnoughLoad
 from k8slite.lab.checkers.table import EXPECTATION
 from k8slite.lab.journal import (
+    AppState,
     Checksum,
     End,
     FaultEnded,
@@ -19,6 +21,7 @@ from k8slite.lab.journal import (
     LeaseSought,
     LeaseWrite,
     Listing,
+    LoadStarted,
     Op,
     Probe,
     RoleChanged,
@@ -161,6 +164,17 @@ def test_too_little_load_is_inconclusive():
     assert "too little load" in verdict.reason
     behind = judged(drop=lambda r: of(Op, load="http")(r) and r.t > 10)
     assert troubles(behind) == {"load": "inconclusive", "serving/http": "inconclusive"}
+
+
+@pytest.mark.parametrize(
+    ("writes", "served", "result"),
+    [(9, 10, "pass"), (9, 9, "inconclusive"), (2, 50, "inconclusive")],
+)
+def test_an_application_that_has_served_needs_few_writes_beside_it(writes, served, result):
+    records = [LoadStarted(0, "api", "api"), LoadStarted(0, "web", "http"), AppState(0, "web", ())]
+    records += (Op(1, 1, 2, "api", "put", "ok", "k", f"v{n}", n + 1) for n in range(writes))
+    records += [Op(1, 1, 2, "web", "request", "ok")] * served
+    assert EnoughLoad().check(Journal(records)).result == result
 
 
 @pytest.mark.parametrize(
