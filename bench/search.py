@@ -79,7 +79,8 @@ ROWS: Final = {
 
 def environment_with(requirement: str, place: Path) -> str:
     """Make a virtual environment with one package, and return its path."""
-    subprocess.run([sys.executable, "-m", "venv", place], check=True)
+    if not (place / "bin/pip").exists():  # a second Python would break what another has made
+        subprocess.run([sys.executable, "-m", "venv", place], check=True)
     subprocess.run([place / "bin/pip", "install", "--quiet", requirement], check=True)
     return str(place)
 
