@@ -11,8 +11,8 @@ __all__ = ["collect_at_exit", "collect_less_often", "module_command"]
 
 def collect_less_often() -> None:
     """For entry points. Imports make many objects and little garbage, and looking for cycles at
-    Python's usual pace takes a tenth of their time. Freeing them all at the exit takes a third of
-    a short command's, so that is left to the kernel."""
+    Python's usual pace takes a tenth of their time. Freeing them all at the exit takes a quarter
+    of a short command's, so that is left to the kernel."""
     gc.set_threshold(20_000, 20, 50)
     atexit.register(gc.freeze)
 
