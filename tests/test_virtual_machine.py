@@ -15,7 +15,7 @@ import pytest
 
 ROOT = Path(__file__).parents[1]
 PATIENCE_SECONDS = 3000
-"""It needs two minutes of a processor, and beside the other lanes it may get a tenth of one."""
+"""It needs three minutes of a processor, and beside the other lanes it may get a tenth of one."""
 FILES = ("tests/k8slite/proxy/test_kernel.py", "tests/k8slite/kubelet/test_limits.py")
 TESTS = "(ipvs and (ipv6 or who_a_pod_sees)) or (iptables and sctp) or runc"
 

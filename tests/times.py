@@ -9,7 +9,7 @@ FILES_MAX = 30
 
 
 def processor_seconds():
-    """Of this process, and of the children that it has waited for. A detached cluster is none."""
+    """The processor time of this process and its ended children, without detached clusters."""
     return sum(os.times()[:4])
 
 

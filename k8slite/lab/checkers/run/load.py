@@ -20,8 +20,8 @@ from k8slite.lab.journal.verdict import Cause, Check, Measurement, Subject
 
 WRITES_MIN: Final = 10
 BACKGROUND_WRITES_MIN: Final = 3
-"""The least if an application had enough load. The control plane's load is then so light that a
-short run could miss WRITES_MIN by chance."""
+"""The fewest writes that the control plane needs once an application had enough load. Its own load
+is then so light that a short run could miss WRITES_MIN by chance."""
 SENT_SHARE_MIN: Final = 0.8
 """The least share of its due requests that a load must send, or the runner was the bottleneck."""
 NEAR_SECONDS: Final = 1.0
