@@ -17,7 +17,11 @@ from pathlib import Path
 
 from tests.sharing import ISOLATED
 
-MARKERS = {"short": "not long", "long": "long", "all": ""}
+MARKERS = {
+    "short": "not long and not campaign",
+    "long": "long and not campaign",
+    "all": "not campaign",
+}
 ISOLATE = ".ci/isolated"
 
 

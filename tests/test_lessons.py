@@ -121,9 +121,7 @@ def test_first_experiment_has_the_same_verdicts_in_containers(terminal):
             rows.append(re.search(r"^errors +(\w+) +errors ([\d.]+)%.*", printed, re.MULTILINE))
             assert rows[-1], printed
     before, after = rows
-    # A machine that is short of processors excuses a missed limit, and the verdict says so.
-    for row, result in ((before, "fail"), (after, "pass")):
-        assert row[1] == result or "the machine was too busy" in row[0], row[0]
+    assert (before[1], after[1]) == ("fail", "pass"), (before[0], after[0])
     assert float(before[2]) > float(after[2])
 
 

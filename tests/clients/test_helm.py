@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from tests.clients.transcript import check
-from tests.k8slite.cluster.real import Cluster, eventually
+from tests.k8slite.cluster.real import Cluster
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.machine, pytest.mark.slow, pytest.mark.tool("helm")]
 

@@ -14,7 +14,8 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.k8slite.cluster.real import Cluster, eventually
+from tests.k8slite.cluster.real import Cluster
+from tests.waiting import eventually
 
 kubernetes = pytest.importorskip("kubernetes")
 pytest.importorskip("kopf")
@@ -103,10 +104,10 @@ def test_an_operator_lives_through_it_all(running: Cluster, tmp_path: Path) -> N
                 )
             )
             gadgets.create_namespaced_custom_object(**where, body=gadget)
-            assert eventually(lambda: size_is("1")), log.read_text()
-            assert eventually(lambda: told().get("create") == {"size": 1}), log.read_text()
+            eventually(lambda: size_is("1"), explain=log.read_text)
+            eventually(lambda: told().get("create") == {"size": 1}, explain=log.read_text)
             say(2)
-            assert eventually(lambda: size_is("2")), log.read_text()
+            eventually(lambda: size_is("2"), explain=log.read_text)
             assert eventually(
                 lambda: [
                     e
@@ -116,7 +117,7 @@ def test_an_operator_lives_through_it_all(running: Cluster, tmp_path: Path) -> N
             )
         say(3)  # while it is away
         with operator(running, namespace, log):
-            assert eventually(lambda: size_is("3")), log.read_text()
+            eventually(lambda: size_is("3"), explain=log.read_text)
             gadgets.delete_namespaced_custom_object(**where, name="g")
             assert eventually(lambda: not gadgets.list_namespaced_custom_object(**where)["items"])
             left = core.list_namespaced_config_map(namespace).items

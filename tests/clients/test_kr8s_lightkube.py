@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.k8slite.cluster.real import Cluster, eventually
+from tests.k8slite.cluster.real import Cluster
+from tests.waiting import eventually
 
 pytestmark = [
     pytest.mark.machine,

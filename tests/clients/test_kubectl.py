@@ -16,7 +16,8 @@ import pytest
 import yaml
 
 from tests.clients.transcript import check, parse
-from tests.k8slite.cluster.real import Cluster, eventually
+from tests.k8slite.cluster.real import Cluster
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.machine, pytest.mark.slow]
 

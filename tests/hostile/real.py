@@ -21,8 +21,9 @@ from raftkv.base.host import Address
 from raftkv.base.linux.host import OsHost
 from raftkv.base.tls import verifying_context
 from tests.hostile.assault import BATCH, Case, assault, cases, furnish
-from tests.k8slite.cluster.real import Cluster, cluster, eventually
+from tests.k8slite.cluster.real import Cluster, cluster
 from tests.ordinary import as_user, make_home
+from tests.waiting import eventually
 
 READ_BY_NODES = r"(Pod|Service|EndpointSlice|NetworkPolicy|Node|APIService)\.(?!metadata)"
 

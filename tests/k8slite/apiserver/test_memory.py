@@ -21,16 +21,11 @@ from tests.k8slite.apiserver.support import (
     open_watch,
 )
 from tests.k8slite.apiserver.test_custom import definition
+from tests.waiting import until
 
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 FOOS = "/apis/rec.io/v1/namespaces/default/foos"
 MAPS = "/api/v1/namespaces/default/configmaps"
-
-
-async def until(condition):
-    with trio.fail_after(30):
-        while not condition():
-            await trio.sleep(0.01)
 
 
 async def create_foo(session):

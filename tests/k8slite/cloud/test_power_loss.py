@@ -14,7 +14,7 @@ from k8slite.cloud.disk_server import PAGE_BYTES, Image
 from k8slite.lab.faults.values import Platform
 from k8slite.lab.faults.vocabulary import parse_step
 from tests.k8slite.cloud import test_disks
-from tests.k8slite.cluster.real import eventually
+from tests.waiting import eventually
 
 disk = test_disks.disk
 MIB = 1 << 20
@@ -134,10 +134,11 @@ def test_a_sync_that_hangs_when_the_power_goes_is_torn(disk):
     disk.set_faults(hangs=True)
     with ThreadPoolExecutor() as pool:
         pool.submit(write, disk.directory / "pages", b"n" * MIB, syncs=True)
-        is_held = eventually(lambda: disk.counters() == (0, 1))
-        disk.power_off(keeps=True)
+        try:
+            eventually(lambda: disk.counters() == (0, 1))
+        finally:
+            disk.power_off(keeps=True)
     disk.power_cycle(0.5)
-    assert is_held
     assert set(sectors(contents(disk)["pages"])) == {b"o" * SECTOR_BYTES, b"n" * SECTOR_BYTES}
 
 

@@ -13,13 +13,12 @@ import ssl
 import subprocess
 import sys
 import tempfile
-import time
 import urllib.error
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import attrs
 import yaml
@@ -28,30 +27,9 @@ from k8slite.cluster import control
 from k8slite.cluster.launcher.cleanup import leftovers, strays
 from k8slite.cluster.layout import Layout
 from tests.ports import free_port
+from tests.waiting import eventually
 
 PATIENCE_SECONDS: Final = 60.0
-T = TypeVar("T")
-
-
-def eventually(look: Callable[[], T], *, seconds: float = PATIENCE_SECONDS) -> T:
-    """Repeat `look` until its result is true, for at most `seconds`; returns the last result.
-
-    OSErrors are ignored, as a server that is being killed may refuse connections. The pauses grow,
-    since each look takes processor time from the cluster.
-    """
-    began = time.monotonic()
-    while True:
-        waited = time.monotonic() - began
-        in_time = waited < seconds
-        try:
-            found = look()
-        except OSError:
-            if not in_time:
-                raise
-        else:
-            if found or not in_time:
-                return found
-        time.sleep(min(0.05 + waited / 20, 0.3))
 
 
 @functools.lru_cache(maxsize=8)

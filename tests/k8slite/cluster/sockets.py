@@ -14,7 +14,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from k8slite.network.namespaces import inside
-from tests.k8slite.cluster.real import Cluster, eventually
+from tests.k8slite.cluster.real import Cluster
+from tests.waiting import eventually
 
 Obj = dict[str, Any]
 NAMESPACE: Final = "/api/v1/namespaces/default"
@@ -73,9 +74,7 @@ def netns_of(made: Cluster, pod: str) -> str:
             (f"{each}/ns/net" for each in Path("/proc").glob("[0-9]*") if is_there(each)), ""
         )
 
-    found = eventually(look)
-    assert found, f"{pod} does not run"
-    return found
+    return eventually(look, explain=lambda: f"{pod} does not run")
 
 
 def ask(netns: str, address: str, port: int, protocol: str = "TCP") -> str:

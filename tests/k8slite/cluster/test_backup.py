@@ -15,7 +15,8 @@ import pytest
 
 from k8slite.cli import main as program
 from k8slite.cluster.backup import archive
-from tests.k8slite.cluster.real import cluster, eventually
+from tests.k8slite.cluster.real import cluster
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.long, pytest.mark.machine]
 
@@ -50,8 +51,8 @@ def original(tmp_path_factory):
         job = {"name": "c", "image": "busybox", "command": ["sh", "-c", script]}
         spec = {"containers": [job], "restartPolicy": "OnFailure"}
         made.get(f"{DEFAULT}/pods", {"metadata": {"name": "job"}, "spec": spec})
-        assert eventually(lambda: status_of(made, "job")["phase"] == "Succeeded"), made.logs()
-        assert eventually(lambda: endpoints_of(made)), made.logs()
+        eventually(lambda: status_of(made, "job")["phase"] == "Succeeded", explain=made.logs)
+        eventually(lambda: endpoints_of(made), explain=made.logs)
         yield made
 
 

@@ -11,7 +11,8 @@ from typing import Any
 
 import pytest
 
-from tests.k8slite.cluster.real import Cluster, cluster, eventually
+from tests.k8slite.cluster.real import Cluster, cluster
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow]
 
@@ -28,7 +29,7 @@ def processes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 @pytest.fixture
 def healed(processes: Cluster) -> Iterator[Cluster]:
     """The cluster, without faults before and after the test."""
-    assert eventually(processes.all_run), processes.logs()
+    eventually(processes.all_run, explain=processes.logs)
     yield processes
     processes.must("chaos", "heal")
     assert eventually(processes.answers)

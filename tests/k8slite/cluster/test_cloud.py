@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.k8slite.cluster.real import cluster, eventually
+from tests.k8slite.cluster.real import cluster
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow]
 

@@ -12,7 +12,8 @@ from urllib.request import urlopen
 import pytest
 
 from k8slite.cluster.launcher.cleanup import leftovers
-from tests.k8slite.cluster.real import Cluster, cluster, eventually
+from tests.k8slite.cluster.real import Cluster, cluster
+from tests.waiting import eventually
 
 pytestmark = [
     pytest.mark.long,
@@ -78,7 +79,9 @@ def test_pods_reach_each_other_by_their_services(made: Cluster) -> None:
     made.get(PODS, pod("client", "node-2", ask))
     made.get(PODS, pod("on-node", "node-2", 'ip -4 -o addr | grep -q " $NODE/"', hostNetwork=True))
     for name in ("client", "on-node"):
-        assert eventually(lambda name=name: phase(made, name) == "Succeeded"), name
+        eventually(
+            lambda name=name: phase(made, name) == "Succeeded", explain=lambda name=name: name
+        )
     found = made.get(f"{PODS}/server")["status"]
     assert found["podIP"].startswith("10.244.1.")
     assert found["containerStatuses"][0]["containerID"].startswith("containerd://")
@@ -106,7 +109,9 @@ def test_plugins_connect_pods(tmp_path: Path) -> None:
         for number in (1, 2):
             made.get(PODS, pod(f"client-{number}", f"node-{number}", ASK))
         for name in ("client-1", "client-2"):
-            assert eventually(lambda name=name: phase(made, name) == "Succeeded"), name
+            eventually(
+                lambda name=name: phase(made, name) == "Succeeded", explain=lambda name=name: name
+            )
         found = made.get(f"{PODS}/server")["status"]
         assert found["podIP"].startswith("10.244.1.")
         with urlopen(f"http://{found['hostIP']}:9090/", timeout=10) as answer:

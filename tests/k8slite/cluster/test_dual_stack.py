@@ -10,7 +10,8 @@ from typing import Any
 
 import pytest
 
-from tests.k8slite.cluster.real import Cluster, cluster, eventually
+from tests.k8slite.cluster.real import Cluster, cluster
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.machine, pytest.mark.slow, pytest.mark.root, pytest.mark.tool("runc")]
 

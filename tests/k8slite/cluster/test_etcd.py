@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 
 from tests.certificates import Authority
-from tests.k8slite.cluster.real import Cluster, cluster, eventually
+from tests.k8slite.cluster.real import Cluster, cluster
 from tests.raftkv.etcd.processes import etcd_members, etcdctl
+from tests.waiting import eventually
 
 pytestmark = [
     pytest.mark.long,

@@ -12,7 +12,8 @@ from typing import Final
 import attrs
 import pytest
 
-from tests.k8slite.cluster.real import Cluster, cluster, eventually
+from tests.k8slite.cluster.real import Cluster, cluster
+from tests.waiting import eventually
 
 pytestmark = [
     pytest.mark.long,

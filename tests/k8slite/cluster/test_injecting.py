@@ -10,7 +10,8 @@ import pytest
 from k8slite.cluster import control
 from k8slite.lab.injection.processes.remote import RemoteFaults
 from k8slite.testing import ProcessCluster
-from tests.k8slite.cluster.real import cluster, eventually
+from tests.k8slite.cluster.real import cluster
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.machine, pytest.mark.slow]
 
@@ -25,7 +26,7 @@ def started(tmp_path_factory):
 @pytest.fixture
 def made(started):
     """The cluster, healthy before the test, and without faults after it."""
-    assert eventually(lambda: started.status()["health"] == "healthy"), started.logs()
+    eventually(lambda: started.status()["health"] == "healthy", explain=started.logs)
     yield started
     RemoteFaults(started.layout.socket).heal()
 
@@ -133,7 +134,7 @@ def test_a_member_that_loses_its_disk_is_replaced_but_never_a_majority(made, pyt
         with pytest.raises(control.Refused, match="it takes a majority"):
             python.lose_disk("raftkv-1")
     assert fault.evidence.took_effect
-    assert eventually(lambda: made.status()["health"] == "healthy"), made.logs()
+    eventually(lambda: made.status()["health"] == "healthy", explain=made.logs)
     assert made.row("raftkv-3")["status"]["id"] == 13
     assert eventually(lambda: made.has("before-the-loss"))
 

@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 
 from k8slite.cluster.launcher.cleanup import leftovers
-from tests.k8slite.cluster.real import Cluster, cluster, eventually
+from tests.k8slite.cluster.real import Cluster, cluster
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow]
 

@@ -18,7 +18,8 @@ from typing import Final
 import pytest
 
 from k8slite.cluster.control import NotRunning
-from tests.k8slite.cluster.real import Cluster, cluster, eventually
+from tests.k8slite.cluster.real import Cluster, cluster
+from tests.waiting import eventually
 
 pytestmark = [
     pytest.mark.long,
@@ -88,7 +89,7 @@ def test_down_leaves_nothing_whenever_up_was_killed(tmp_path: Path) -> None:
         with cluster(tmp_path / "home", name) as made:
             with made.popen("up", *OCI) as up:
                 if moment % 2:  # during the work, while pods are starting
-                    assert eventually(lambda: is_ready(made)), made.logs()
+                    eventually(lambda: is_ready(made), explain=made.logs)
                     made.must("chaos", "drop", "node-1", "--percent", "2")
                     for number in range(3):
                         pod = {

@@ -19,8 +19,8 @@ import yaml
 from k8slite.cluster.host import doctor
 from k8slite.cluster.spec import InvalidSpec
 from k8slite.demo import story
-from tests.k8slite.cluster.real import eventually
 from tests.ordinary import as_user
+from tests.waiting import eventually
 
 pytestmark = [
     pytest.mark.long,

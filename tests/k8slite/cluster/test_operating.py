@@ -11,7 +11,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.k8slite.cluster.real import cluster, eventually
+from tests.k8slite.cluster.real import cluster
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.long, pytest.mark.machine]
 

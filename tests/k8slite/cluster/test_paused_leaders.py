@@ -10,8 +10,9 @@ from typing import Any
 
 import pytest
 
-from tests.k8slite.cluster.real import Cluster, cluster, eventually
+from tests.k8slite.cluster.real import Cluster, cluster
 from tests.k8slite.testing.acts import ROLES, Act, Acts
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow]
 
@@ -101,7 +102,7 @@ def test_leaders_that_were_stopped_do_not_act_when_they_wake(tmp_path: Path) -> 
         scale(made, 40)
         for leader in leaders.values():
             made.must("chaos", "resume", leader)
-        assert eventually(lambda: settled(made, 40)), made.logs()
+        eventually(lambda: settled(made, 40), explain=made.logs)
         acts = audited(made)
     for role in ROLES:
         assert acts.usurpations(role) == []

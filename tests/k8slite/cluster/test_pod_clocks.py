@@ -10,8 +10,8 @@ import time
 import pytest
 
 from k8slite.lab.faults.vocabulary import parse_step
-from tests.k8slite.cluster.real import eventually
 from tests.k8slite.cluster.test_pod_faults import PODS, open_lab
+from tests.waiting import eventually
 
 pytestmark = [
     pytest.mark.long,
@@ -51,7 +51,7 @@ def start(lab, name, app, script=CLOCK, containers=("main",), **spec):
     spec |= {"containers": [{**base, "name": each} for each in containers]}
     spec["terminationGracePeriodSeconds"] = 0
     lab.cluster.get(PODS, {"metadata": {"name": name, "labels": {"app": app}}, "spec": spec})
-    assert eventually(lambda: all(log(lab, name, each) for each in containers)), lab.cluster.logs()
+    eventually(lambda: all(log(lab, name, each) for each in containers), explain=lab.cluster.logs)
 
 
 def days(seconds):

@@ -16,8 +16,8 @@ import yaml
 from k8slite.cloud import disks
 from k8slite.cluster import control, lock
 from k8slite.lab.faults.vocabulary import parse_step
-from tests.k8slite.cluster.real import eventually
 from tests.k8slite.cluster.test_pod_faults import PODS, open_lab
+from tests.waiting import eventually
 
 pytestmark = [
     pytest.mark.long,
@@ -59,7 +59,7 @@ def start(lab, name, *, init="", limits=None, **volumes):
         "terminationGracePeriodSeconds": 0,
     }
     lab.cluster.get(PODS, {"metadata": {"name": name}, "spec": spec})
-    assert eventually(lambda: running(lab, name)), lab.cluster.logs()
+    eventually(lambda: running(lab, name), explain=lab.cluster.logs)
 
 
 def running(lab, pod):
@@ -75,7 +75,7 @@ def strike(lab, kind, pod, target=""):
     """Inject a fault that kills a pod, and wait until that runs again. Returns the evidence."""
     before = running(lab, pod)
     fault = inject(lab, kind, target or f"pod:default/{pod}", **{"for": "0s"})
-    assert eventually(lambda: running(lab, pod) not in (False, before)), lab.cluster.logs()
+    eventually(lambda: running(lab, pod) not in (False, before), explain=lab.cluster.logs)
     return fault.evidence
 
 

@@ -19,9 +19,10 @@ import yaml
 from k8slite.cluster import control
 from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.injection.processes.remote import RemoteFaults
-from tests.k8slite.cluster.real import cluster, eventually
+from tests.k8slite.cluster.real import cluster
 from tests.ordinary import as_user, make_home
 from tests.ports import free_port
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow]
 
@@ -79,7 +80,7 @@ class Lab:
 
     def wait_until_healthy(self):
         assert eventually(lambda: self.container("client").get("ready"))
-        assert eventually(lambda: self.from_machine(timeout=2)), self.cluster.logs()
+        eventually(lambda: self.from_machine(timeout=2), explain=self.cluster.logs)
 
     def from_machine(self, path="", timeout=20.0):
         """The seconds that a request to the node port takes; None if it fails."""
@@ -276,7 +277,7 @@ def test_a_killed_pod_stays_dead_until_the_end_and_so_does_a_later_one(lab):
     with lab.faults.kill("pods:default/app=victim", seconds="10m") as killed:
         lab.create("second", "exec sleep 600", "node-2", app="victim")
         counters = {"containers killed": 1, "starts held back": 2}
-        assert eventually(lambda: killed.evidence.counters == counters), killed.evidence
+        eventually(lambda: killed.evidence.counters == counters, explain=lambda: killed.evidence)
         assert eventually(lambda: not lab.container("first")["ready"])
         assert not lab.container("second").get("ready")
     assert eventually(lambda: lab.container("first")["ready"] and lab.container("second")["ready"])
@@ -294,7 +295,7 @@ def test_manifests_of_chaos_mesh(lab):
     lab.mesh("NetworkChaos", by_name, name="cut")
     assert not lab.reaches_service(1)
     with lab.mesh("NetworkChaos", by_name.replace("web.default", "198.18.0.1"), name="cut"):
-        assert eventually(lambda: lab.reaches_service(1)), "the manifest has replaced the first"
+        eventually(lambda: lab.reaches_service(1))  # the manifest has replaced the first
     with pytest.raises(control.Refused, match="default/client has no container 'app', but main"):
         lab.mesh("PodChaos", f"{{action: container-kill, containerNames: [app], {client}}}")
     lab.mesh("PodChaos", f"{{action: container-kill, containerNames: [main], {client}}}")

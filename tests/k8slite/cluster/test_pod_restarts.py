@@ -7,10 +7,10 @@ import socket
 import pytest
 
 from k8slite.cluster import control
-from tests.k8slite.cluster.real import eventually
 from tests.k8slite.cluster.test_pod_faults import CLIENT, PODS, PROCESSES, ROOTLESS, WEB, on
 from tests.k8slite.cluster.test_pod_faults import lab as lab
 from tests.k8slite.cluster.test_pod_faults import shared as shared
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow]
 

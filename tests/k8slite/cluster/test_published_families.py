@@ -6,9 +6,10 @@ import pytest
 
 from k8slite.cluster.nodes.publishing import Objects, destinations
 from k8slite.cluster.ports import parse_port
-from tests.k8slite.cluster.real import cluster, eventually
+from tests.k8slite.cluster.real import cluster
 from tests.k8slite.cluster.test_user_namespace import fetch, pod
 from tests.ports import free_port
+from tests.waiting import eventually
 
 ADDRESSES = [{"type": "InternalIP", "address": each} for each in ("10.0.0.1", "fd00::1")]
 NODE = {"metadata": {"name": "n"}, "status": {"addresses": ADDRESSES}}

@@ -10,8 +10,9 @@ import sys
 import pytest
 import yaml
 
-from tests.k8slite.cluster.real import cluster, eventually
+from tests.k8slite.cluster.real import cluster
 from tests.ports import free_port
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow]
 

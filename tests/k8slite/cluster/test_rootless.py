@@ -9,7 +9,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.k8slite.cluster.real import Cluster, cluster, eventually
+from tests.k8slite.cluster.real import Cluster, cluster
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.machine, pytest.mark.slow]
 
@@ -25,7 +26,7 @@ def whole(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 @pytest.fixture(autouse=True)
 def healthy(whole: Cluster) -> None:
-    assert eventually(whole.all_run), whole.logs()
+    eventually(whole.all_run, explain=whole.logs)
 
 
 def test_status_tells_who_leads_and_what_it_takes(whole: Cluster) -> None:

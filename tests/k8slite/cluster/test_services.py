@@ -12,7 +12,7 @@ import dns.rcode
 import pytest
 
 from k8slite.network.namespaces import inside
-from tests.k8slite.cluster.real import Cluster, cluster, eventually
+from tests.k8slite.cluster.real import Cluster, cluster
 from tests.k8slite.cluster.sockets import (
     PODS,
     SERVICES,
@@ -26,6 +26,7 @@ from tests.k8slite.cluster.sockets import (
     sleeper,
     speaking,
 )
+from tests.waiting import eventually
 
 pytestmark = [
     pytest.mark.long,
@@ -86,9 +87,10 @@ def test_a_named_port_is_another_one_in_each_pod(made: Cluster) -> None:
             stack.enter_context(serving(netns_of(made, name), port, name))
         client = netns_of(made, "client-1")
         for address in addresses(made, "named"):
-            assert eventually(
-                lambda to=address: askers(client, to, 80) == {"pet-1", "pet-2"}  # type: ignore[misc]
-            ), address
+            eventually(
+                lambda to=address: askers(client, to, 80) == {"pet-1", "pet-2"},  # type: ignore[misc]
+                explain=lambda address=address: address,
+            )
     found = eventually(lambda: (there := lookup(client, "_http._tcp.pets.", "SRV"))[1:] and there)
     assert [each.split()[2:] for each in found] == [
         ["8080", f"pet-1.pets.{DOMAIN}"],
@@ -146,7 +148,7 @@ def test_a_client_of_udp_finds_who_serves_now(made: Cluster) -> None:
             if number == 2:
                 made.get(f"{PODS}/udp-1", method="DELETE")
             for ask, where in zip(clients, wanted, strict=True):
-                assert eventually(lambda: ask() == name, seconds=10), where  # noqa: B023
+                eventually(lambda: ask() == name, seconds=10, explain=lambda where=where: where)  # noqa: B023
 
 
 def test_a_client_of_udp_follows_a_port_of_the_node(made: Cluster) -> None:

@@ -11,7 +11,8 @@ from k8slite.cluster.node_settings import NodeSettings
 from k8slite.cluster.nodes.system_pods import CONTROL_PLANE, announce_pod, withdraw_stale_pods
 from k8slite.cluster.spec import ClusterSpec, components
 from k8slite.kubelet.node.agent_records import read_records
-from tests.k8slite.cluster.real import cluster, eventually
+from tests.k8slite.cluster.real import cluster
+from tests.waiting import eventually
 
 PLANE = {"etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"}
 DESCRIPTION = """\

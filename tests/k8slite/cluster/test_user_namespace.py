@@ -16,8 +16,9 @@ from typing import Any
 import pytest
 
 from k8slite.cluster.launcher.cleanup import leftovers
-from tests.k8slite.cluster.real import Cluster, cluster, eventually
+from tests.k8slite.cluster.real import Cluster, cluster
 from tests.ordinary import PROJECT, as_user, make_home
+from tests.waiting import eventually
 
 pytestmark = [
     pytest.mark.long,

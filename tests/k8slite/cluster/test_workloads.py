@@ -13,7 +13,8 @@ from urllib.request import urlopen
 
 import pytest
 
-from tests.k8slite.cluster.real import Cluster, cluster, eventually
+from tests.k8slite.cluster.real import Cluster, cluster
+from tests.waiting import eventually
 
 pytestmark = [
     pytest.mark.long,
@@ -223,7 +224,7 @@ def test_a_pod_does_what_it_says(made: Cluster, name: str) -> None:
             return found.get("phase") == case.phase == "Failed" and case.holds(found)
         return found.get("phase") == case.phase and case.holds(found)
 
-    assert eventually(is_so), status()
+    eventually(is_so, explain=status)
     if case.prints:
         assert case.prints in made.text(f"{CORE}/pods/{name}/log?container=c")
 

@@ -2,8 +2,6 @@
 
 import json
 
-import trio
-
 from k8slite.api.kinds import ENDPOINT_SLICES, SERVICES
 from k8slite.client.client import ClientConfig, open_client
 from k8slite.client.informer import open_informers
@@ -11,6 +9,7 @@ from k8slite.dns.dns import open_dns
 from raftkv.base.linux.host import OsHost
 from tests.k8slite.apiserver.support import ADMIN, open_test_apiserver
 from tests.k8slite.dns.test_dns import config
+from tests.waiting import until
 
 COREDNS = {
     "apiVersion": "v1",
@@ -37,12 +36,6 @@ def slice_of(pod):
         "addressType": "IPv4",
         "endpoints": [{**endpoint, "targetRef": {"kind": "Pod", "name": pod}}],
     }
-
-
-async def until(condition):
-    with trio.fail_after(20):
-        while not await condition():
-            await trio.sleep(0.01)
 
 
 async def test_coredns_is_installed_and_removed():

@@ -402,7 +402,7 @@ async def test_requests_that_fail_are_repeated(autojump_clock: MockClock) -> Non
         await trio.sleep(60)
         node.api.fault = None
         await node.until(lambda: node.status()["phase"] == "Running")
-        assert len(node.api.events()) >= 0
+        assert [each["restartCount"] for each in node.status()["containerStatuses"]] == [0]
 
 
 async def test_a_finished_pod_is_not_run_again_by_a_new_kubelet(autojump_clock: MockClock) -> None:

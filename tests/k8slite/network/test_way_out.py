@@ -19,7 +19,7 @@ from k8slite.network.topology import (
     create_switch,
     delete_cluster,
 )
-from tests.k8slite.cluster.real import eventually
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.machine, pytest.mark.root, pytest.mark.tool("iptables-restore")]
 

@@ -20,8 +20,8 @@ from k8slite.cluster.launcher.start import CannotStart
 from k8slite.cluster.layout import Layout, known
 from k8slite.kubelet.images.store import ImageStore
 from k8slite.lab.clusters.processes import open_processes
-from tests.k8slite.cluster.real import eventually
 from tests.k8slite.kubelet.archives import docker_archive, member, tar
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.machine
 

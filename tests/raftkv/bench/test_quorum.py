@@ -7,7 +7,6 @@ import json
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -22,6 +21,7 @@ from raftkv.bench.scenarios.quorum import Grid, add_arguments, measure, run, sho
 from raftkv.bench.stores.links import Wires, parse_latency
 from raftkv.bench.stores.table import open_store
 from raftkv.client import open_client
+from tests.waiting import eventually
 
 COMMAND = [sys.executable, "-m", "raftkv.cli", "bench"]
 
@@ -45,19 +45,14 @@ def test_nothing_is_left_when_it_is_ended(how: signal.Signals, tmp_path: Path) -
     )
     assert process.stderr is not None
     try:
-        deadline = time.monotonic() + 30
-        while len(members_below(tmp_path)) < 4 and time.monotonic() < deadline:
-            time.sleep(0.02)
-        assert len(members_below(tmp_path)) == 4  # three members, and the benchmark itself
+        # These are three members, and the benchmark itself.
+        eventually(lambda: len(members_below(tmp_path)) == 4)
     finally:
         process.send_signal(how)
         code = process.wait(30)
     complaint = process.stderr.read()
     process.stderr.close()
-    deadline = time.monotonic() + 10  # after SIGKILL the kernel ends them later than us
-    while members_below(tmp_path) and time.monotonic() < deadline:
-        time.sleep(0.02)
-    assert members_below(tmp_path) == []
+    eventually(lambda: not members_below(tmp_path))  # after SIGKILL they end later than it
     if how != signal.SIGKILL:
         assert (code, complaint, list(tmp_path.iterdir())) == (130, "", [])
 

@@ -4,18 +4,10 @@ import contextlib
 import json
 import signal
 import subprocess
-import time
 
 from tests.ports import free_port
 from tests.raftkv.cli.support import COMMAND, PATIENCE, ROOT, environment, raftkv
-
-
-def eventually(condition):
-    deadline = time.monotonic() + PATIENCE
-    while not (found := condition()):
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
-    return found
+from tests.waiting import eventually
 
 
 class Store:

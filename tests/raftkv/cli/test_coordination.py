@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import signal
 import subprocess
-import time
 from collections.abc import Iterator
 
 import pytest
@@ -13,6 +12,7 @@ import pytest
 from raftkv.cli.output import UsageError
 from raftkv.cli.transactions import comparison, operation, paragraphs
 from tests.raftkv.cli.support import COMMAND, PATIENCE, Member, environment, raftkv, running
+from tests.waiting import eventually
 
 
 @pytest.fixture(scope="module")
@@ -116,9 +116,11 @@ def test_lock_is_held_by_one_and_fences(member: Member) -> None:
         waiting = start(member, "lock", "l", "--", "sh", "-c", script)
         fenced = ("txn", "--if", f"create {key} = {revision}", "--then", "put guarded x")
         assert raftkv(*fenced, endpoints=member.client).returncode == 0
-        deadline = time.monotonic() + PATIENCE
-        while raftkv("get", "l/", "--prefix", "--count", endpoints=member.client).stdout != "2\n":
-            assert time.monotonic() < deadline
+        eventually(
+            lambda: (
+                raftkv("get", "l/", "--prefix", "--count", endpoints=member.client).stdout == "2\n"
+            )
+        )
         assert waiting.poll() is None
         holder.send_signal(signal.SIGINT)
         assert holder.wait(PATIENCE) == 130
@@ -136,9 +138,11 @@ def test_lost_lock_ends_the_command(member: Member) -> None:
     try:
         misplaced = raftkv("lock", "m", "--ttl", "2", endpoints=member.client)
         assert (misplaced.returncode, "must come before" in misplaced.stderr) == (2, True)
-        deadline = time.monotonic() + PATIENCE
-        while raftkv("get", "m/", "--prefix", "--count", endpoints=member.client).stdout != "1\n":
-            assert time.monotonic() < deadline
+        eventually(
+            lambda: (
+                raftkv("get", "m/", "--prefix", "--count", endpoints=member.client).stdout == "1\n"
+            )
+        )
         for lease in raftkv("lease", "list", endpoints=member.client).stdout.split():
             raftkv("lease", "revoke", lease, endpoints=member.client)
         assert holder.wait(PATIENCE) == 5

@@ -13,9 +13,10 @@ import pytest
 from raftkv.base.host import parse_address
 from tests.certificates import Authority
 from tests.ports import free_port
-from tests.raftkv.cli.stores import eventually, open_store
+from tests.raftkv.cli.stores import open_store
 from tests.raftkv.cli.support import COMMAND, PATIENCE, environment, raftkv
 from tests.raftkv.etcd.client import EtcdClient, grpc
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.slow
 

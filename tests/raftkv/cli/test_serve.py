@@ -6,7 +6,6 @@ import contextlib
 import signal
 import ssl
 import threading
-import time
 import urllib.error
 import urllib.request
 from pathlib import Path
@@ -20,6 +19,7 @@ from raftkv.errors import UnknownOutcome
 from tests.certificates import Authority
 from tests.raftkv.cli.support import PATIENCE, Member, raftkv, raftkv_process, running
 from tests.raftkv.server.support import free_addresses
+from tests.waiting import eventually
 
 
 def put_until_killed(address: str, acknowledged: list[bytes], enough: threading.Event) -> None:
@@ -168,10 +168,10 @@ def test_tls_without_client_certificates_and_a_plain_port_for_probes(tmp_path: P
     try:
         for member in members:
             member.start()
-        deadline = time.monotonic() + PATIENCE
-        while any(status(f"http://{probe}/readyz") != 200 for probe in probes):
-            assert time.monotonic() < deadline, members[0].log.read_text()
-            time.sleep(0.05)
+        eventually(
+            lambda: all(status(f"http://{probe}/readyz") == 200 for probe in probes),
+            explain=members[0].log.read_text,
+        )
         put = b'{"key": "YQ==", "value": "MQ=="}'
         # One of the two passes the request on to the leader.
         assert [status(f"https://{client}/v3/kv/put", put) for client in clients] == [200, 200]

@@ -12,9 +12,10 @@ import pytest
 import trio
 
 from raftkv.client import connect
-from tests.raftkv.cli.stores import eventually, open_store
+from tests.raftkv.cli.stores import open_store
 from tests.raftkv.cli.support import PATIENCE, ROOT
 from tests.raftkv.etcd.client import EtcdClient
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.long
 

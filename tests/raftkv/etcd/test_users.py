@@ -16,10 +16,11 @@ from raftkv.client import AuthError, AuthFailed, PermissionDenied, connect
 from raftkv.etcd.gateway_json import ROUTES
 from tests.certificates import Authority
 from tests.ports import free_port
-from tests.raftkv.cli.stores import eventually, open_store
+from tests.raftkv.cli.stores import open_store
 from tests.raftkv.cli.support import Member, raftkv
 from tests.raftkv.etcd.client import EtcdClient, Refused, grpc
 from tests.raftkv.server.support import open_cluster
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.slow
 

@@ -6,14 +6,9 @@ import trio
 
 from raftkv.server import snapshots
 from tests.raftkv.server.support import client_of, open_cluster, put_surely
+from tests.waiting import until
 
 VALUE = bytes(200_000)
-
-
-async def until(condition):
-    with trio.fail_after(30):
-        while not condition():
-            await trio.sleep(0.01)
 
 
 def copies(*files):

@@ -23,11 +23,7 @@ from raftkv.storage.wal import Wal
 from raftkv.wire.framing import pack
 from tests.raftkv.server.support import client_of, configs, open_cluster, put_surely
 from tests.raftkv.storage.fake_disk import Crashed, FakeDisk
-
-
-async def until(condition):
-    while not condition():
-        await trio.sleep(0.01)
+from tests.waiting import until
 
 
 def inspected(cluster):

@@ -11,7 +11,7 @@ from pathlib import Path
 import attrs
 import pytest
 
-from tests.raftkv.server.support import free_addresses
+from tests.ports import free_port
 
 NOBODY = 65534
 
@@ -78,7 +78,7 @@ def redis(directory, port, *flags):
 
 @contextlib.contextmanager
 def sentinel(directory, port):
-    own = free_port()
+    own = str(free_port())
     Path(directory, "sentinel.conf").write_text(
         f"bind 127.0.0.1\nport {own}\nsentinel monitor shop 127.0.0.1 {port} 1\n"
     )
@@ -122,13 +122,12 @@ def mariadb(directory, port):
             process.kill()  # it ignores SIGINT
 
 
-def free_port():
-    return str(free_addresses(1)[0].port)
-
-
 @contextlib.contextmanager
 def server_for(client):
     serve = {"redis": redis, "redis-sentinel": sentinel, "etcd": etcd, "postgresql": postgresql}
     serve["mariadb"] = mariadb
-    with tempfile.TemporaryDirectory() as directory, serve[client](directory, free_port()) as found:
+    with (
+        tempfile.TemporaryDirectory() as directory,
+        serve[client](directory, str(free_port())) as found,
+    ):
         yield found

@@ -8,7 +8,8 @@ import uuid
 import pytest
 
 from tests.k8slite.lab.clients import servers
-from tests.k8slite.lab.clients.test_ready_made import client, ok, until
+from tests.k8slite.lab.clients.test_ready_made import client, ok, repeated
+from tests.ports import free_port
 
 pytestmark = pytest.mark.slow
 APPEND = [["append", 1, 7]]
@@ -53,7 +54,7 @@ def lose_the_answer(near):
 def ready(name):
     with servers.server_for(name) as server:
         with client(name, "set", server.env) as ask:
-            until(lambda: ask("read"))
+            repeated(lambda: ask("read"))
         yield server.env
 
 
@@ -83,7 +84,7 @@ def test_a_broken_transaction_is_unknown_only_after_its_commit(name, step, commi
             with relay(direct, word, lose_the_answer) as env:
                 with client(name, "append", env, load) as ask:
                     assert ask("txn", APPEND)["type"] == outcome
-                until(lambda: reader("txn", [["r", 1, None]]), ok([["r", 1, elements]]).__eq__)
+                repeated(lambda: reader("txn", [["r", 1, None]]), ok([["r", 1, elements]]).__eq__)
 
 
 def test_redis_has_written_whatever_its_wait_answers():
@@ -97,10 +98,10 @@ def test_redis_has_written_whatever_its_wait_answers():
 
 def test_redis_serves_a_user_with_few_rights(tmp_path):
     rules = ["--user", "shop", "on", ">word", "~*", "+@all", "-@dangerous", "-rpush"]
-    with servers.redis(tmp_path, servers.free_port(), *rules) as server:
+    with servers.redis(tmp_path, str(free_port()), *rules) as server:
         env = server.env | {"CLIENT_USER": "shop", "CLIENT_PASSWORD": "word"}
         with client("redis", "set", env) as ask:
-            until(lambda: ask("add", 1))
+            repeated(lambda: ask("add", 1))
             assert ask("enqueue", 1)["type"] == "fail"
 
 
@@ -177,7 +178,7 @@ def test_a_commit_whose_wait_for_a_standby_was_cancelled_is_unknown(postgresql):
         require("absent")
         canceller.start()
         try:
-            answer = until(lambda: ask("add", 2), lambda answer: answer["type"] != "ok")
+            answer = repeated(lambda: ask("add", 2), lambda answer: answer["type"] != "ok")
         finally:
             ended.set()
             canceller.join()

@@ -17,6 +17,8 @@ from k8slite.cli.command import main
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.clients import READY_MADE, command_of
 from tests.k8slite.lab.clients import servers
+from tests.ports import free_port
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.slow
 NAMES = [
@@ -47,19 +49,16 @@ def client(name, workload, env, load=None):
         yield ask
 
 
-def until(ask, is_wanted=lambda answer: answer["type"] == "ok"):
-    deadline = time.monotonic() + 60
-    while not is_wanted(answer := ask()):
-        assert time.monotonic() < deadline, answer
-        time.sleep(0.05)
-    return answer
+def repeated(ask, is_wanted=lambda answer: answer["type"] == "ok"):
+    """Repeat a call until it gets a wanted answer, and return that."""
+    return eventually(lambda: is_wanted(answer := ask()) and answer, explain=ask)
 
 
 @pytest.fixture(scope="module", params=NAMES)
 def system(request):
     with servers.server_for(request.param) as server:
         with client(request.param, "set", server.env) as ask:
-            until(lambda: ask("read"))
+            repeated(lambda: ask("read"))
         yield request.param, server
 
 
@@ -104,11 +103,11 @@ def test_a_lock_that_is_granted_late_or_has_expired_is_not_ok(system):
     name, server = system
     env, load = server.env | {"CLIENT_LEASE": "1"}, str(uuid.uuid4())
     with client(name, "lock", env, load) as one, client(name, "lock", env, load) as other:
-        until(lambda: one("acquire"))
-        until(lambda: other("acquire"))
+        repeated(lambda: one("acquire"))
+        repeated(lambda: other("acquire"))
         assert one("release")["type"] == "info"
     with client(name, "lock", env) as ask:
-        until(lambda: ask("acquire") and ask("release"))
+        repeated(lambda: ask("acquire") and ask("release"))
         with server.frozen() as pids:
             late = ask("acquire", None, lambda: (time.sleep(1), servers.send(pids, signal.SIGCONT)))
         assert (late["type"], "half of the lock's lease" in late["error"]) == ("info", True)
@@ -128,7 +127,7 @@ def test_append(system):
 def test_a_write_without_an_answer_is_unknown_and_not_repeated(system):
     name, server = system
     with client(name, "queue", server.env | {"CLIENT_TIMEOUT": "0.3"}) as ask:
-        until(lambda: ask("dequeue"))
+        repeated(lambda: ask("dequeue"))
         with server.frozen() as pids:
             # This client waits for a server that hangs, so its backend ends instead.
             def end_backend():
@@ -139,28 +138,28 @@ def test_a_write_without_an_answer_is_unknown_and_not_repeated(system):
             # The client of MariaDB has not sent its COMMIT by then.
             outcome, copies = ("fail", 0) if name == "mariadb" else ("info", 1)
             assert ask("enqueue", 1, end_backend)["type"] == outcome
-        assert [until(lambda: ask("dequeue")) for _ in range(3)].count(ok(1)) <= copies
+        assert [repeated(lambda: ask("dequeue")) for _ in range(3)].count(ok(1)) <= copies
 
 
 @pytest.mark.parametrize("name", NAMES)
 def test_without_a_connection_a_write_has_certainly_failed(name):
-    with client(name, "lock", {"CLIENT_PORT": servers.free_port()}) as ask:
+    with client(name, "lock", {"CLIENT_PORT": str(free_port())}) as ask:
         answer = ask("acquire")
         assert (answer["type"], "refused" in answer["error"]) == ("fail", True)
         assert ask("release")["type"] == "info"
 
 
 def test_redis_refuses_a_write_or_leaves_it_unconfirmed(tmp_path):
-    with servers.redis(tmp_path, servers.free_port(), "--min-replicas-to-write", "1") as server:
+    with servers.redis(tmp_path, str(free_port()), "--min-replicas-to-write", "1") as server:
         with client("redis", "set", server.env) as ask:
-            until(lambda: ask("read"))
+            repeated(lambda: ask("read"))
             answer = ask("add", 1)
             assert (answer["type"], answer["error"].split()[0]) == ("fail", "NOREPLICAS")
-    with servers.redis(tmp_path, servers.free_port()) as server:
+    with servers.redis(tmp_path, str(free_port())) as server:
         env = server.env | {"CLIENT_REPLICAS": "1", "CLIENT_TIMEOUT": "0.4"}
         with client("redis", "set", env) as ask:
             unconfirmed = {"type": "info", "error": "0 of 1 replicas have the write"}
-            until(lambda: ask("add", 1), unconfirmed.__eq__)
+            repeated(lambda: ask("add", 1), unconfirmed.__eq__)
 
 
 def test_a_missing_library_is_named_with_its_command(monkeypatch):
@@ -188,10 +187,10 @@ def test_mysql_takes_any_password_and_creates_no_table_that_exists():
     with servers.server_for("mariadb") as server:
         env = server.env | {"K8SLITE_LOAD": "numbers"}
         with client("mariadb", "set", env) as ask:
-            until(lambda: ask("add", 1))
+            repeated(lambda: ask("add", 1))
         with pymysql.connect(host="127.0.0.1", port=int(env["CLIENT_PORT"]), user="root") as admin:
             before = creations(admin)
             # This server accepts every password, but the client must be able to send it.
             with client("mariadb", "set", env | {"CLIENT_PASSWORD": "ä€"}) as ask:
-                until(lambda: ask("add", 2))
+                repeated(lambda: ask("add", 2))
             assert creations(admin) == before

@@ -7,7 +7,6 @@ import shlex
 import signal
 import subprocess
 import sys
-import time
 from urllib.parse import urlencode, urlsplit
 
 import pytest
@@ -18,6 +17,7 @@ from k8slite.lab.injection.processes.remote import RemoteFaults
 from k8slite.lab.scenario.format import scenario_from
 from k8slite.lab.scenario.steps import Inject
 from tests.browser import PATIENCE, open_browser
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow]
 
@@ -59,13 +59,6 @@ def active(cluster):
     return [each.fault.kind for each, _ in RemoteFaults(cluster.layout.socket).list_faults()]
 
 
-def until(condition):
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
-
-
 @pytest.mark.tool("chromium")
 def test_clicks_inject_and_heal_faults_and_are_saved_as_a_scenario(cluster, tmp_path):
     def inject(word):
@@ -98,7 +91,7 @@ def test_clicks_inject_and_heal_faults_and_are_saved_as_a_scenario(cluster, tmp_
         browser.wait_for_text(".broken", "delay")
         shown = browser.text("#done code")
         browser.click("#heal-all")
-        until(lambda: not active(cluster))
+        eventually(lambda: not active(cluster))
 
         # The command that the page showed does the same, and the page shows what it did.
         browser.wait("!document.querySelector('.broken')")
@@ -106,7 +99,7 @@ def test_clicks_inject_and_heal_faults_and_are_saved_as_a_scenario(cluster, tmp_
         browser.wait_for_text(".links", "control-plane-1 ⇄ control-plane-2: delay")
 
         browser.click("#save")
-        until((tmp_path / "recorded.yaml").exists)
+        eventually((tmp_path / "recorded.yaml").exists)
         steps = scenario_from(yaml.safe_load((tmp_path / "recorded.yaml").read_text())).steps
         faults = [step.fault for step in steps if isinstance(step, Inject)]
         assert [fault.kind for fault in faults] == ["kill", "delay", "delay"]
@@ -144,4 +137,4 @@ def test_bad_requests_change_nothing_and_faults_end_with_a_killed_dashboard(clus
         assert ask(url, "POST", "/inject", step=step)[0] == 200
         assert active(cluster) == ["pause"]
         process.kill()
-        until(lambda: not active(cluster))
+        eventually(lambda: not active(cluster))

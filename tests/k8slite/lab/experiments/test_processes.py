@@ -7,7 +7,6 @@ import re
 import signal
 import subprocess
 import sys
-import time
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -21,6 +20,7 @@ from k8slite.cluster.layout import find
 from k8slite.testing import open_processes
 from raftkv.base.python import module_command
 from tests.ordinary import as_user
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.machine, pytest.mark.slow]
 
@@ -36,13 +36,6 @@ spec:
   - delay: {target: raftkv-1, by: 5ms, for: 1h}
   - run: sleep 3600 & echo $K8SLITE_CLUSTER $! > new; mv new started; wait
 """
-
-
-def eventually(holds):
-    deadline = time.monotonic() + 120
-    while not holds():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
 
 
 def is_alive(pid):

@@ -13,8 +13,8 @@ import pytest
 
 from k8slite.lab.injection.processes.pods import clock_tracer, system_calls
 from k8slite.lab.injection.processes.pods.call_rules import SHORT_WRITE
-from tests.k8slite.cluster.real import eventually
 from tests.k8slite.lab.injection.test_clocks import ask, running
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.slow
 on_x86_64 = pytest.mark.skipif(os.uname().machine != "x86_64", reason="needs x86_64")

@@ -15,7 +15,7 @@ import pytest
 from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.injection.processes.pods import clock_threads, clock_tracer, vdso
 from k8slite.lab.injection.processes.pods.clocks import offsets_of
-from tests.k8slite.cluster.real import eventually
+from tests.waiting import eventually
 
 pytestmark = [
     pytest.mark.slow,

@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from k8slite.experiments import search_scenario
-from tests.k8slite.cluster.real import cluster, eventually
+from tests.k8slite.cluster.real import cluster
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow, pytest.mark.root]
 

@@ -15,7 +15,7 @@ from k8slite.lab.workloads.application.protocol import Operation
 from k8slite.lab.world import PodNetwork
 from k8slite.lab.worlds.processes.client_places import ProcessLauncher
 from raftkv.base.nursery import open_background
-from tests.k8slite.cluster.real import eventually
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.slow
 

@@ -3,8 +3,8 @@
 import pytest
 
 from k8slite.testing import CommandError, WaitFailed
-from tests.k8slite.cluster.real import eventually
 from tests.k8slite.testing.light.test_cluster import runs
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.slow
 

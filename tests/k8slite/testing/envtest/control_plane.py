@@ -8,7 +8,6 @@ import http.client
 import ipaddress
 import os
 import re
-import socket
 import ssl
 import subprocess
 import time
@@ -18,12 +17,9 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from tests.ports import free_port
+
 LIMIT_SECONDS = 60
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as sock:
-        return sock.getsockname()[1]
 
 
 def certify(path, name, group, issuer=None, *, serving=False, key=None):

@@ -7,9 +7,9 @@ import pytest
 
 from k8slite.cli.main import main
 from k8slite.testing.envtest.controllers import read_choice
-from tests.k8slite.cluster.real import eventually
 from tests.k8slite.testing.envtest.control_plane import ControlPlane
 from tests.k8slite.testing.manifests import WIDGETS, obj
+from tests.waiting import eventually
 
 
 @pytest.fixture

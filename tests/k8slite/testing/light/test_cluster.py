@@ -14,8 +14,8 @@ from k8slite.cluster.layout import find, home
 from k8slite.cluster.spec import InvalidSpec
 from k8slite.lab.clusters.base.rest import UnknownResource
 from k8slite.testing import ApiError, open_light
-from tests.k8slite.cluster.real import eventually
 from tests.k8slite.testing.manifests import WIDGETS, deployment, obj, pod
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.slow
 
