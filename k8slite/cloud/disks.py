@@ -266,6 +266,7 @@ class Disk:
             control = opened(os.open(self._file("control"), os.O_RDWR))
             undo = stack.enter_context(tempfile.TemporaryFile(dir=self._file("")))
             served = opened(_serve(stored, control, undo.fileno()))
+            os.fstat(served)  # older kernels do not ask FUSE for the size, and would take it for 0
             device = f"/proc/self/fd/{opened(_open_loop(served))}"
             source, target = os.fsencode(os.readlink(device)), os.fsencode(place)
             _checked(_libc.mount(source, target, b"ext4", 0, MOUNT_OPTIONS), f"mount {place}")
