@@ -1,18 +1,30 @@
 """Latency histograms, which pass between processes as text and are merged without loss. Pure.
 
-They are HdrHistograms of microseconds with three digits, so percentiles are within 0.1%.
+They are HdrHistograms of microseconds with three digits, so percentiles are within 0.1%. The text is
+HdrHistogram's compressed encoding of version 2, which its own tools read.
 """
 
 from __future__ import annotations
 
+import base64
+import bisect
+import itertools
+import struct
+import zlib
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from typing import Any, Final
+from typing import Final
+
+from raftkv.base.varint import read_varint, varint
 
 __all__ = ["histogram", "merged", "percentile", "quantiles_ms", "summary"]
 
 PERCENTILES: Final = {"p50_ms": 50, "p90_ms": 90, "p99_ms": 99, "p999_ms": 99.9}
 MICROSECONDS_MAX: Final = 3_600_000_000
+BUCKETS_PER_DOUBLING: Final = 1024
+ENVELOPE, ENVELOPE_COOKIE = struct.Struct(">II"), 0x1C849314
+HEADER, HEADER_COOKIE = struct.Struct(">IIIIQQd"), 0x1C849313
+"""The cookie, the bytes of the counts, an offset, the digits, the range of values, and a scale."""
 
 
 def percentile(ordered: Sequence[float], share: float) -> float:
@@ -33,26 +45,59 @@ def summary(latencies: list[float], seconds: float) -> dict[str, float]:
 
 
 def histogram(seconds: Iterable[float]) -> str:
-    found = _sum(())
+    counts = Counter[int]()
     for value, count in Counter(round(each * 1e6) for each in seconds).items():
-        found.record_value(min(max(value, 0), MICROSECONDS_MAX), count)
-    return str(found.encode(), "ascii")
+        counts[_bucket_of(min(max(value, 0), MICROSECONDS_MAX))] += count
+    return _encode(counts)
 
 
 def merged(histograms: Iterable[str]) -> str:
-    return str(_sum(histograms).encode(), "ascii")
+    return _encode(sum(map(_decode, histograms), Counter[int]()))
 
 
 def quantiles_ms(encoded: str) -> dict[str, float]:
     """The percentiles by the names in `PERCENTILES`; 0 without values."""
-    found = _sum([encoded])
-    return {name: found.get_value_at_percentile(at) / 1000 for name, at in PERCENTILES.items()}
+    counts = _decode(encoded)
+    buckets, ranks = list(counts), list(itertools.accumulate(counts.values()))
+
+    def at(percent: float) -> float:
+        rank = int(percent * ranks[-1] / 100 + 0.5)
+        return _highest_in(buckets[bisect.bisect_left(ranks, rank)]) / 1000
+
+    return {name: at(percent) if counts else 0.0 for name, percent in PERCENTILES.items()}
 
 
-def _sum(histograms: Iterable[str]) -> Any:
-    from hdrh.histogram import HdrHistogram
+def _bucket_of(value: int) -> int:
+    dropped_bits = max(0, value.bit_length() - BUCKETS_PER_DOUBLING.bit_length())
+    return dropped_bits * BUCKETS_PER_DOUBLING + (value >> dropped_bits)
 
-    together = HdrHistogram(1, MICROSECONDS_MAX, 3)
-    for encoded in histograms:
-        together.decode_and_add(encoded)
-    return together
+
+def _highest_in(bucket: int) -> int:
+    dropped_bits = max(0, bucket // BUCKETS_PER_DOUBLING - 1)
+    return ((bucket - dropped_bits * BUCKETS_PER_DOUBLING + 1) << dropped_bits) - 1
+
+
+def _encode(counts: Counter[int]) -> str:
+    """Write each count as an even number, and each run of empty buckets as an odd one (zigzag)."""
+    body = bytearray()
+    for previous, bucket in itertools.pairwise([-1, *sorted(counts)]):
+        if empty := bucket - previous - 1:
+            body += varint(2 * empty - 1)
+        body += varint(2 * counts[bucket])
+    header = HEADER.pack(HEADER_COOKIE, len(body), 0, 3, 1, MICROSECONDS_MAX, 1.0)
+    packed = zlib.compress(header + body)
+    return base64.b64encode(ENVELOPE.pack(ENVELOPE_COOKIE, len(packed)) + packed).decode()
+
+
+def _decode(encoded: str) -> Counter[int]:
+    """The counts by bucket, in ascending order."""
+    data = zlib.decompress(base64.b64decode(encoded)[ENVELOPE.size :])
+    counts, bucket, at = Counter[int](), 0, HEADER.size
+    while at < len(data):
+        number, at = read_varint(data, at)
+        if number % 2:
+            bucket += (number + 1) // 2
+        else:
+            counts[bucket] = number // 2
+            bucket += 1
+    return +counts

@@ -26,3 +26,12 @@ def test_histograms_add_up_and_stay_within_a_thousandth(
         rank = share * len(ordered)
         low, high = ordered[max(int(rank) - 1, 0)], percentile(ordered, share)
         assert 999 * low - 0.001 <= found[name] <= 1001 * high + 0.001
+
+
+def test_a_histogram_that_release_1_1_wrote_is_read_and_written_alike():
+    seconds = [0, 0.000002, 0.001, 0.001, 0.002047, 0.002048, 0.0123456, 0.5, 7.7, 9999]
+    written = (
+        "HISTFAAAADh4nJNpmSzMwMAgzgABzFCaEURcm7yEwf4DRICJkekkP8tqASambg2mjWFML+2YtvcyMgEA+4gKbA=="
+    )
+    assert list(quantiles_ms(written).values()) == [2.047, 7700.479, 3600809.983, 3600809.983]
+    assert histogram(seconds) == merged([written])
