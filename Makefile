@@ -3,6 +3,8 @@
 PACKAGES := raftkv netsim k8slite bench
 WITH_VENV := PATH="$(CURDIR)/.venv/bin:$$PATH:/usr/sbin:/sbin"
 LANES := exec env $(WITH_VENV) python -m tests.lanes
+COMPILE := .venv/bin/uv pip compile -q --no-header --no-emit-index-url --no-emit-find-links \
+	--no-annotate --generate-hashes --python-version 3.11.0
 
 .PHONY: setup test test-long test-all quick lint docs site demo soak lock clean
 
@@ -34,7 +36,8 @@ lint: setup
 	.venv/bin/lint-imports --no-cache --no-logo
 	@.ci/lint-js
 
-demo: setup
+demo:
+	@.ci/setup demo
 	$(WITH_VENV) k8slite demo
 
 # Real members under real faults, until stopped. Simulated ones: SIM_SEEDS=0:5000 make test-long
@@ -44,9 +47,8 @@ soak: setup
 # After a change of dependencies in pyproject.toml; pins that still fit are kept.
 lock:
 	.venv/bin/python -m pip install -q uv
-	.venv/bin/uv pip compile -q --no-header --no-emit-index-url --no-emit-find-links \
-		--no-annotate --generate-hashes --python-version 3.11.0 --extra dev pyproject.toml \
-		-o requirements.lock
+	$(COMPILE) --extra dev pyproject.toml -o requirements.lock
+	echo hatch-fancy-pypi-readme | $(COMPILE) -c requirements.lock pyproject.toml - -o .ci/demo.lock
 
 clean:
 	rm -rf .venv .hypothesis .import_linter_cache .mypy_cache .pytest_cache .ruff_cache build dist

@@ -12,9 +12,13 @@ from packaging.utils import canonicalize_name
 ROOT = Path(__file__).parents[1]
 
 
+def pins_of(file):
+    pins = re.findall(r"^([\w.-]+)==([^\s;\\]+)", (ROOT / file).read_text(), re.M)
+    return {canonicalize_name(name): version for name, version in pins}
+
+
 def test_the_lock_holds_what_the_project_asks_for() -> None:
-    pins = re.findall(r"^([\w.-]+)==([^\s;\\]+)", (ROOT / "requirements.lock").read_text(), re.M)
-    locked = {canonicalize_name(name): version for name, version in pins}
+    locked = pins_of("requirements.lock")
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     extras = project["optional-dependencies"]
     lines = project["dependencies"] + extras["dev"]
@@ -26,3 +30,12 @@ def test_the_lock_holds_what_the_project_asks_for() -> None:
         version = locked.get(canonicalize_name(wanted.name))
         assert version is not None, f"{wanted.name} is not locked: make lock"
         assert wanted.specifier.contains(version), f"{line}, but {version} is locked: make lock"
+
+
+def test_the_demo_gets_the_same_versions_and_no_tool_of_the_tests():
+    demo = pins_of(".ci/demo.lock")
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())
+    needed = project["project"]["dependencies"] + project["build-system"]["requires"]
+    assert {canonicalize_name(Requirement(line).name) for line in needed} <= demo.keys()
+    assert demo.items() <= pins_of("requirements.lock").items()
+    assert not demo.keys() & {"pytest", "mypy", "kubernetes"}
