@@ -44,7 +44,7 @@ class Need(enum.Flag):
     CGROUPS = enum.auto()
     """A cgroup for each container, which needs root."""
     X86_64 = enum.auto()
-    """The architecture for which the code that skews clocks is written."""
+    """An architecture for which there is code that skews clocks: x86-64, or arm64."""
 
 
 class Traits(NamedTuple):

@@ -76,10 +76,9 @@ def why_not(fault: Fault, spec: ClusterSpec) -> str:
 
 
 def _lack_of_machine(fault: Fault, is_root: bool) -> str:
-    if pods.needs_x86_64(fault) and platform.machine() != "x86_64":
-        return f"skew of pods needs the architecture x86_64, not {platform.machine()}"
-    if pods.traces_calls(fault) and platform.machine() not in ("x86_64", "aarch64"):
-        return f"faults at calls need the architecture x86_64 or aarch64, not {platform.machine()}"
+    is_traced = pods.needs_x86_64(fault) or pods.traces_calls(fault)
+    if is_traced and platform.machine() not in ("x86_64", "aarch64"):
+        return f"tracing pods needs the architecture x86_64 or aarch64, not {platform.machine()}"
     if pods.needs_cgroups(fault) and not is_root:
         return "stress needs root, to join the cgroups of containers: run k8slite as root"
     if not pods.needs_disks(fault):

@@ -180,7 +180,6 @@ def test_points_have_no_numbers_or_random_names_and_mappings_are_named(pod):
     assert report["unseen"] == ["mmap of /data/log"]
 
 
-@on_x86_64
 def test_a_clock_can_be_skewed_while_calls_are_traced(pod):
     pod.arm(calls=["sync"], error=errno.EIO)
     pod.offsets = {"": 10**15}

@@ -13,14 +13,11 @@ from pathlib import Path
 import pytest
 
 from k8slite.lab.faults.vocabulary import parse_step
-from k8slite.lab.injection.processes.pods import clock_threads, clock_tracer, vdso
+from k8slite.lab.injection.processes.pods import clock_threads, clock_tracer, vdso, vdso_arm64
 from k8slite.lab.injection.processes.pods.clocks import offsets_of
 from tests.waiting import eventually
 
-pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.skipif(os.uname().machine != "x86_64", reason="needs x86_64"),
-]
+pytestmark = pytest.mark.slow
 
 DAY = 86_400
 PROGRAM = """
@@ -133,6 +130,7 @@ def test_the_clock_returns_and_the_program_runs_on_if_the_tracer_is_killed(progr
 
 
 @pytest.mark.long
+@pytest.mark.skipif(vdso.IS_ARM64, reason="arm64 borrows no thread")
 def test_a_thread_finds_back_if_the_tracer_dies_while_it_measures(program):
     script = f"""
 import os, sys
@@ -177,6 +175,15 @@ def test_a_program_that_another_traces_is_refused(program, tracer):
     answer = ask(tracer, json.dumps(request))
     assert answer["refused"] == {"c": f"the process {os.getpid()} traces it already"}
     assert not answer["measured"]
+
+
+@pytest.mark.parametrize(
+    ("first", "at", "instruction"),
+    [("1f3c0071", 0, "41000014"), ("5f2403d5", 4, "40000014"), ("3f2303d5", 4, "3f000014")],
+    ids=["cmp", "bti", "paciasp"],
+)
+def test_a_jump_on_arm64_keeps_the_branch_protection(first, at, instruction):
+    assert vdso_arm64.jump(bytes.fromhex(first), 0, 0x100) == (at, bytes.fromhex(instruction))
 
 
 def test_skews_add_up_for_each_container():

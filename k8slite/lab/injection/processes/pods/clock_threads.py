@@ -15,7 +15,14 @@ import time
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from k8slite.lab.injection.processes.pods.vdso import PROBE, PROBE_DONE, PROBE_SAVES, Vdso, layout
+from k8slite.lab.injection.processes.pods.vdso import (
+    IS_ARM64,
+    PROBE,
+    PROBE_DONE,
+    PROBE_SAVES,
+    Vdso,
+    layout,
+)
 
 # From linux/ptrace.h.
 CONT, GETREGS, SETREGS, DETACH, SYSCALL = 7, 12, 13, 17, 24
@@ -257,6 +264,8 @@ def read_skew(vdso: Vdso, tid: int) -> int | None:
     """
     if not (_await_stop(tid, time.monotonic() + STOP_SECONDS / 10)).is_interruption:
         return None
+    if IS_ARM64:  # its kernel would begin the sleep of a borrowed thread anew
+        return vdso.offset()
     saved = _registers(tid)
     resumed = _after_restart(saved)
     frame = bytes(READINGS.size) + b"".join(struct.pack("<q", resumed[n]) for n in PROBE_SAVES)

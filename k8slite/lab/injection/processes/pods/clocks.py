@@ -10,11 +10,13 @@ from k8slite.lab.faults.effect_values import ClockOffset
 from k8slite.lab.injection.processes.pods import vdso
 from k8slite.lab.injection.processes.pods.mechanism import Part, PodMechanism
 from k8slite.lab.injection.processes.pods.tracers import ALL
+from k8slite.lab.injection.processes.pods.vdso import IS_ARM64
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import NoTarget
 
 SENTENCES_MAX: Final = 6
 SKEWED: Final = "clocks skewed"
+OBSERVED: Final = "read back" if IS_ARM64 else "measured"
 MISSED: Final = "not skewed in"
 LATE_WITH_CRI: Final = (
     "with the runtime cri, containers and commands that start later are skewed only after a moment"
@@ -69,7 +71,7 @@ class PodClocks(PodMechanism[ClockOffset]):
             for name, nanoseconds in answer.measured.items():
                 key = f"{pod.uid}/{name}"
                 if _applies(part, pod, name) and self.ledger.count_once(part.id, SKEWED, key):
-                    observed.append(f"{nanoseconds / 1e9:+.3f}s measured in {pod.key} ({name})")
+                    observed.append(f"{nanoseconds / 1e9:+.3f}s {OBSERVED} in {pod.key} ({name})")
             refused = (each for each in answer.refused.items() if _applies(part, pod, each[0]))
             lacks += [f"{MISSED} {pod.key} ({name}): {reason}" for name, reason in refused]
             lacks += [f"{MISSED} {pod.key}: {each} is a 32-bit program" for each in answer.missed]

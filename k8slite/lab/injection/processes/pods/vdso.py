@@ -1,4 +1,4 @@
-"""Shifts the wall clock of one process on x86-64, by redirecting three functions of its vDSO.
+"""Shifts the wall clock of one process, by redirecting functions of its vDSO.
 
 The vDSO is the library that the kernel maps into every process. The C library and Go's runtime read
 clocks through it. A write through `/proc/PID/mem` gives the process a private copy of the page, so
@@ -20,11 +20,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final, NamedTuple
 
+from k8slite.lab.injection.processes.pods import vdso_arm64
+
+IS_ARM64: Final = os.uname().machine == "aarch64"
 LEASE_SECONDS: Final = 5
 SETTINGS: Final = struct.Struct("<qq")
 """The offset in nanoseconds, and the second of the machine's clock at which it expires."""
 
-# The addresses in the comments count from the start of SETTINGS.
+# This is the code for x86-64. The addresses in the comments count from the start of SETTINGS.
 CODE: Final = bytes.fromhex(
     # 0x10 clock_gettime(edi: clock, rsi: timespec)
     "b8e4000000 0f05"  # mov eax, SYS_clock_gettime; syscall
@@ -87,8 +90,8 @@ class Layout(NamedTuple):
 @functools.cache
 def layout() -> Layout:
     """The layout, from this process's own vDSO. Raises OSError with words for the user."""
-    if (machine := os.uname().machine) != "x86_64":
-        raise OSError(f"it needs the architecture x86_64, not {machine}")
+    if (machine := os.uname().machine) not in ("x86_64", "aarch64"):
+        raise OSError(f"it needs the architecture x86_64 or aarch64, not {machine}")
     with open("/proc/self/maps") as maps:
         span = next((line.split()[0] for line in maps if line.endswith(" [vdso]\n")), None)
     if span is None:
@@ -96,9 +99,10 @@ def layout() -> Layout:
     start, end = (int(each, 16) for each in span.split("-"))
     image = ctypes.string_at(start, end - start)
     symbols, settings = dict(_symbols(image)), len(image) - RESERVED_BYTES
-    if _loaded_bytes(image) > settings or not REPLACEMENTS.keys() <= symbols.keys():
+    replacements = vdso_arm64.REPLACEMENTS if IS_ARM64 else REPLACEMENTS
+    if _loaded_bytes(image) > settings or not replacements.keys() <= symbols.keys():
         raise OSError("the vDSO of this kernel has an unknown layout")
-    return Layout(image, {symbols[name]: settings + at for name, at in REPLACEMENTS.items()})
+    return Layout(image, {symbols[name]: settings + at for name, at in replacements.items()})
 
 
 def _loaded_bytes(image: bytes) -> int:
@@ -131,11 +135,17 @@ class Vdso:
         return self.address + next(iter(layout().entries))
 
     def is_redirected(self) -> bool:
-        return all(self._read(entry, JUMP.size) == jump for entry, jump in _jumps().items())
+        return all(self._read(entry, len(jump)) == jump for entry, jump in _jumps().items())
 
     def unsafe_addresses(self) -> set[int]:
         """Where no thread may go on after `redirect`: in the middle of the new jumps."""
-        return {self.address + at + n for at in layout().entries for n in range(1, JUMP.size)}
+        return {self.address + at + n for at, jump in _jumps().items() for n in range(1, len(jump))}
+
+    def offset(self) -> int:
+        """The offset that the process's own memory has in effect, in nanoseconds."""
+        settings = self._read(layout().settings, SETTINGS.size).ljust(SETTINGS.size, b"\0")
+        offset, expiry = SETTINGS.unpack(settings)
+        return offset if self.is_redirected() and time.time() < expiry else 0
 
     def set_offset(self, nanoseconds: int) -> None:
         """Set the offset for the next LEASE_SECONDS. The process may be running."""
@@ -144,14 +154,14 @@ class Vdso:
 
     def redirect(self) -> None:
         """Make the functions apply the offset. No thread may be running."""
-        self._write(layout().settings + SETTINGS.size, CODE)
+        self._write(layout().settings + SETTINGS.size, vdso_arm64.CODE if IS_ARM64 else CODE)
         for entry, jump in _jumps().items():
             self._write(entry, jump)
 
     def restore(self) -> None:
         """Undo `redirect`. No thread may be running. The code stays for those that are in it."""
-        for entry in layout().entries:
-            self._write(entry, layout().image[entry : entry + JUMP.size])
+        for entry, jump in _jumps().items():
+            self._write(entry, layout().image[entry : entry + len(jump)])
 
     def _read(self, offset: int, size: int) -> bytes:
         return os.pread(self.memory, size, self.address + offset)
@@ -162,7 +172,10 @@ class Vdso:
 
 
 def _jumps() -> dict[int, bytes]:
-    return {at: JUMP.pack(JMP_REL32, to - at - JUMP.size) for at, to in layout().entries.items()}
+    image, entries = layout()
+    if IS_ARM64:
+        return dict(vdso_arm64.jump(image, at, to) for at, to in entries.items())
+    return {at: JUMP.pack(JMP_REL32, to - at - JUMP.size) for at, to in entries.items()}
 
 
 @contextmanager
