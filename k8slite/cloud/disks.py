@@ -17,6 +17,7 @@ import fcntl
 import hashlib
 import os
 import shutil
+import stat
 import struct
 import subprocess
 import sys
@@ -392,7 +393,7 @@ def _open_loop(file: int) -> int:
     config = struct.pack("=II52xI240x", file, BLOCK_BYTES, LO_FLAGS_AUTOCLEAR)
     with open("/dev/loop-control", "rb") as control:
         while True:
-            loop = os.open(f"/dev/loop{fcntl.ioctl(control, LOOP_CTL_GET_FREE)}", os.O_RDWR)
+            loop = os.open(_loop_device(fcntl.ioctl(control, LOOP_CTL_GET_FREE)), os.O_RDWR)
             try:
                 fcntl.ioctl(loop, LOOP_CONFIGURE, config)
                 return loop
@@ -400,6 +401,16 @@ def _open_loop(file: int) -> int:
                 os.close(loop)
                 if error.errno != errno.EBUSY:  # otherwise somebody else was faster
                     raise
+
+
+def _loop_device(number: int) -> str:
+    """The path of a loop device. A container's /dev lacks those that are younger than it."""
+    path = f"/dev/loop{number}"
+    if not os.path.exists(path):
+        major, minor = Path(f"/sys/block/loop{number}/dev").read_text().split(":")
+        with contextlib.suppress(FileExistsError):
+            os.mknod(path, stat.S_IFBLK | 0o600, os.makedev(int(major), int(minor)))
+    return path
 
 
 @contextlib.contextmanager

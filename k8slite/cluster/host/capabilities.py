@@ -15,7 +15,6 @@ from typing import Any, Final, NamedTuple
 
 from k8slite.cluster.host import requirements, user_namespace
 from k8slite.cluster.host.environment import add_system_directories
-from k8slite.kubelet.runtime.local.oci.delegated import delegated_group
 
 __all__ = [
     "UnsupportedOption",
@@ -70,14 +69,19 @@ def choose(runtime: str, proxy: str, directory: Path) -> Choice:
             raise UnsupportedOption(f"--runtime oci is not available here: {missing}")
         runtime = "process" if missing else "oci"
         if missing:
-            notice = f"{missing}: {AS_PROCESSES}"
+            notice = f"{missing}: {AS_PROCESSES} (see `k8slite doctor`)"
         elif confined:
             notice = _confinement()
         else:
-            notice = _seclusion()
+            notice = "; ".join(filter(None, (_lack_of_limits(), _seclusion())))
     if proxy == "auto":
         proxy = PROXIES.get(runtime, "none")
     return Choice(runtime, proxy, notice, confined and runtime == "oci")
+
+
+def _lack_of_limits() -> str:
+    problem = requirements.limits_problem()
+    return f"pods run without resource limits: {problem}" if problem else ""
 
 
 def _seclusion() -> str:
@@ -91,7 +95,7 @@ def _seclusion() -> str:
 def _confinement() -> str:
     """What containers in a user namespace lack."""
     words = "not root: nodes and containers run in a user namespace"
-    if not delegated_group():
+    if requirements.limits_problem():
         words += ", without resource limits (see `k8slite doctor`)"
     if secluded := _seclusion():
         words += f", and {secluded}"

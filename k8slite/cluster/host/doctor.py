@@ -1,22 +1,25 @@
-"""Examines what this machine allows this user, for `k8slite doctor`. It changes nothing."""
+"""Examines what this machine allows this user, for `k8slite doctor`."""
 
 from __future__ import annotations
 
 import getpass
 import ipaddress
 import os
+import re
 import shutil
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
 from k8slite.cluster import address_ranges
 from k8slite.cluster.host import file_systems, requirements, user_namespace
-from k8slite.cluster.host.capabilities import AS_PROCESSES
+from k8slite.cluster.host.capabilities import AS_PROCESSES, why_no_ipvs
 from k8slite.cluster.host.environment import add_system_directories
 from k8slite.cluster.host.requirements import Problem, install_command
+from k8slite.kubelet.ids import own_ids
 from k8slite.kubelet.images.builtin import find_busybox
-from k8slite.kubelet.runtime.local.oci import delegated
 from k8slite.network import firewall
 from k8slite.network.egress import egress_unavailable_reason
 from k8slite.network.host_routes import host_routes
@@ -25,11 +28,12 @@ from k8slite.text_files import read_host_file
 __all__ = ["Finding", "Report", "examine"]
 
 LITTLE_SPACE_BYTES: Final = 1_000_000_000
-DELEGATE_CONTROLLERS: Final = (
-    "sudo mkdir -p /etc/systemd/system/user@.service.d && "
-    "printf '[Service]\\nDelegate=cpu memory pids\\n' | "
-    "sudo tee /etc/systemd/system/user@.service.d/delegate.conf && sudo reboot"
-)
+PROFILE: Final = "/etc/apparmor.d/k8slite"
+POLICY_RULES: Final = """
+add table inet trial
+add chain inet trial forward { type filter hook forward priority 0; }
+add rule inet trial forward ct state established ip saddr { 10.0.0.0/24, 10.0.2.1 } accept
+"""
 
 
 class Finding(NamedTuple):
@@ -53,10 +57,13 @@ def examine(directory: Path) -> Report:
     add_system_directories()
     basics = [_directory(directory), _loopback(), _node_addresses()]
     containers = list(_containers(directory))
-    findings = [*basics, *containers, *_features(), _kubectl()]
+    has_containers = all(each.status == "ok" for each in containers)
+    features = _features(has_containers)
+    busybox = _finding("busybox", _no_busybox(), "the image busybox also runs offline")
+    findings = [*basics, *containers, *features, busybox, _kubectl()]
     if any(each.status == "error" for each in findings):
         return Report("", findings)
-    return Report("oci" if all(each.status == "ok" for each in containers) else "process", findings)
+    return Report("oci" if has_containers else "process", findings)
 
 
 def _finding(check: str, problem: Problem | None, otherwise: str) -> Finding:
@@ -114,20 +121,46 @@ def _containers(directory: Path) -> Iterator[Finding]:
     yield _finding("iptables", requirements.iptables_problem(), shutil.which("iptables") or "")
     who = "as root" if os.geteuid() == 0 else "in a user namespace"
     problem = requirements.kernel_problem(directory)
+    if problem and requirements.APPARMOR in problem.fix:
+        problem = problem._replace(
+            fix=f"{_profile()}\n# Or for all programs, until the next boot: {problem.fix}"
+        )
+    if not problem and (requirements.runtime_problem() or requirements.iptables_problem()):
+        problem = Problem("they need oci-runtime and iptables")
     problem = problem and problem._replace(what=f"{problem.what}: {AS_PROCESSES}")
-    yield _finding("containers", problem, f"namespaces and overlayfs work {who}")
+    yield _finding("containers", problem, f"a container could be created {who}")
 
 
-def _features() -> Iterator[Finding]:
+def _profile() -> str:
+    """Commands that make AppArmor allow user namespaces to k8slite and its children."""
+    script = (
+        sys.argv[0]
+        if Path(sys.argv[0]).name == "k8slite"
+        else Path(sys.executable).with_name("k8slite")
+    )
+    # Other bytes could end the quotes or begin a pattern, so a wildcard stands for each.
+    path = re.sub(rb"[^\w/. -]", b"?", os.fsencode(os.path.realpath(script))).decode()
+    profile = f'abi <abi/4.0>, profile k8slite "{path}" flags=(unconfined) {{ userns, }}'
+    return f"echo '{profile}' | sudo tee {PROFILE}\nsudo apparmor_parser -r {PROFILE}"
+
+
+def _features(has_containers: bool = True) -> Iterator[Finding]:
+    """What only clusters with containers can have."""
+    checks = {
+        "container-users": (_no_other_users, "containers can run as any user"),
+        "resource-limits": (_no_limits, "cgroups enforce CPU and memory limits"),
+        "outbound": (_no_way_out, "pods reach other machines by slirp4netns"),
+        "nftables": (_no_nftables, "the kernel accepts the rules of nft"),
+        "network-policies": (_no_policies, "enforced by nft"),
+        "ipvs": (_no_ipvs, "the kernel accepts a virtual server"),
+        "node-faults": (_no_bridge_filter, "br_netfilter can cut links between nodes"),
+    }
     if os.geteuid() == 0:
         yield _firewall()
-    else:
-        yield _finding("container-users", _no_other_users(), "containers can run as any user")
-    yield _finding("resource-limits", _no_limits(), "cgroups enforce CPU and memory limits")
-    yield _finding("outbound", _no_way_out(), "pods reach other machines by slirp4netns")
-    yield _finding("network-policies", _no_policies(), "enforced by nft")
-    yield _finding("node-faults", _no_bridge_filter(), "br_netfilter can cut links between nodes")
-    yield _finding("busybox", _no_busybox(), "the image busybox also runs offline")
+    for check, (problem, otherwise) in checks.items():
+        yield _finding(
+            check, problem() if has_containers else Problem("needs containers"), otherwise
+        )
 
 
 def _firewall() -> Finding:
@@ -142,7 +175,7 @@ def _firewall() -> Finding:
 
 
 def _no_other_users() -> Problem | None:
-    if user_namespace.has_other_ids():
+    if own_ids().has_user(1000) if os.geteuid() == 0 else user_namespace.has_other_ids():
         return None
     steps = [] if shutil.which("newuidmap") else [install_command("uidmap")]
     files = ("/etc/subuid", "/etc/subgid")
@@ -167,24 +200,10 @@ def _user_name() -> str:
 
 
 def _no_limits() -> Problem | None:
-    if user_namespace.is_machines_root() or delegated.delegated_group():
-        return None
-    what = "CPU and memory limits are not enforced"
-    if not (delegated.BASE / "cgroup.controllers").exists():
-        fix = "run as root, or boot with systemd.unified_cgroup_hierarchy=1"
-        return Problem(f"{what}: cgroups of version 1 cannot be delegated", fix)
-    uid = os.geteuid()
-    manager = delegated.BASE / "user.slice" / f"user-{uid}.slice" / f"user@{uid}.service"
-    if not manager.is_dir():
-        return Problem(
-            f"{what}: you have no systemd user manager", "sudo loginctl enable-linger $USER"
-        )
-    offered = read_host_file(manager / "cgroup.controllers").split()
-    if lacking := [each for each in delegated.CONTROLLERS if each not in offered]:
-        why = f"systemd does not delegate {' and '.join(lacking)} to users"
-        return Problem(f"{what}: {why}", DELEGATE_CONTROLLERS)
-    fix = "systemd-run --user --scope -p Delegate=yes k8slite up"
-    return Problem(f"{what} without a delegated cgroup", fix)
+    problem = requirements.limits_problem()
+    return problem and problem._replace(
+        what=f"CPU and memory limits are not enforced: {problem.what}"
+    )
 
 
 def _no_way_out() -> Problem | None:
@@ -197,10 +216,28 @@ def _no_way_out() -> Problem | None:
     return Problem(f"pods cannot reach other machines: {why}", fix)
 
 
+def _no_nftables() -> Problem | None:
+    def load_rules() -> None:
+        done = subprocess.run(
+            ["nft", "-f", "-"], input=POLICY_RULES, capture_output=True, text=True
+        )
+        if done.returncode:
+            raise OSError(done.stderr.partition("\n")[0])
+
+    if not shutil.which("nft"):
+        return Problem("nft is not installed", install_command("nftables"))
+    why = user_namespace.try_on_node(load_rules)
+    return Problem(f"nft fails: {why}", "sudo modprobe -a nf_tables nft_ct") if why else None
+
+
 def _no_policies() -> Problem | None:
-    if shutil.which("nft"):
-        return None
-    return Problem("NetworkPolicies are not enforced without nft", install_command("nftables"))
+    problem = _no_nftables()
+    return problem and problem._replace(what=f"NetworkPolicies are not enforced: {problem.what}")
+
+
+def _no_ipvs() -> Problem | None:
+    why = why_no_ipvs("rr")
+    return Problem(f"`--proxy ipvs` is not available: {why}") if why else None
 
 
 def _no_bridge_filter() -> Problem | None:

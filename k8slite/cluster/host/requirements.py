@@ -11,9 +11,10 @@ import shutil
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from k8slite.cluster.host import file_systems, user_namespace
+from k8slite.cluster.host import file_systems, systemd, user_namespace
 from k8slite.cluster.layout import Layout, NoSuchCluster
 from k8slite.cluster.spec import ClusterSpec
+from k8slite.kubelet.runtime.local.oci.delegated import delegated_group
 from k8slite.network import firewall, namespaces
 from k8slite.text_files import read_host_file
 
@@ -31,10 +32,11 @@ __all__ = [
 
 SYSCTLS: Final = Path("/proc/sys")
 CGROUPS: Final = Path("/sys/fs/cgroup")
+APPARMOR: Final = "kernel.apparmor_restrict_unprivileged_userns"
 RESTRICTIONS: Final = (
     ("user.max_user_namespaces", "0", "15000", "user namespaces are disabled"),
     ("kernel.unprivileged_userns_clone", "0", "1", "user namespaces are for root only"),
-    ("kernel.apparmor_restrict_unprivileged_userns", "1", "0", "AppArmor denies user namespaces"),
+    (APPARMOR, "1", "0", "AppArmor denies user namespaces"),
 )  # fmt: skip
 """Settings that forbid user namespaces: name, the forbidding and the allowing value, and effect."""
 INSTALLERS: Final = {
@@ -131,7 +133,7 @@ def iptables_problem() -> Problem | None:
 def kernel_problem(directory: Path) -> Problem | None:
     """The problem if this user may not create the namespaces and mounts of nodes and containers."""
     if os.geteuid() == 0:
-        why = _why_no_namespaces() or _why_no_cgroups() or user_namespace.why_no_overlay(directory)
+        why = _why_no_namespaces() or _why_no_cgroups() or user_namespace.missing(directory)
     else:
         why = user_namespace.missing(directory)
     if not why:
@@ -140,8 +142,24 @@ def kernel_problem(directory: Path) -> Problem | None:
         return Problem(why, OTHER_DIRECTORY)
     if os.geteuid() == 0:
         return Problem(why, PRIVILEGED)
-    is_refused = why in (user_namespace.NO_NAMESPACES, user_namespace.NO_PROC)
-    return _restriction() or Problem(why, f"run as root; {PRIVILEGED}" if is_refused else "")
+    if why in (user_namespace.NO_NAMESPACES, user_namespace.NO_PROC):
+        return _restriction() or Problem(why, f"run as root; {PRIVILEGED}")
+    return Problem(why)
+
+
+def limits_problem() -> Problem | None:
+    """The problem if the containers of a new cluster would have no CPU and memory limits."""
+    if os.geteuid() == 0:
+        from k8slite.kubelet.runtime.local.oci import cgroups
+
+        group = cgroups.place_of(f"/trial-{os.getpid()}")
+        why = cgroups.why_no_limits(group)
+        cgroups.remove_groups(group)
+        return Problem(why) if why else None
+    if delegated_group():
+        return None
+    lack = systemd.why_no_scope()
+    return Problem(*lack) if lack else None
 
 
 def _restriction() -> Problem | None:

@@ -43,6 +43,7 @@ __all__ = [
 ]
 
 CLONE_NEWNS: Final = 0x00020000
+CLONE_NEWUTS: Final = 0x04000000
 CLONE_NEWIPC: Final = 0x08000000
 CLONE_NEWUSER: Final = 0x10000000
 CLONE_NEWPID: Final = 0x20000000
@@ -175,8 +176,8 @@ def enter(flags: int = 0) -> None:
     _mount("none", "/", "", MS_REC | MS_SLAVE)
 
 
-def _own_mounts() -> None:
-    _checked(_libc.unshare(CLONE_NEWNS), "make a mount namespace")
+def _own_namespaces(flags: int) -> None:
+    _checked(_libc.unshare(CLONE_NEWNS | CLONE_NEWIPC | flags), "make namespaces")
     _mount("none", "/", "", MS_REC | MS_SLAVE)
 
 
@@ -251,7 +252,7 @@ def _in_child(work: Callable[[], None], flags: int = 0) -> str:
         try:
             words = FORBIDDEN
             with contextlib.suppress(OSError):
-                enter(flags) if is_needed() else _own_mounts()
+                enter(flags) if is_needed() else _own_namespaces(flags)
                 words = ""
                 # If the command is killed, its work must stop too: it may be run again at once.
                 _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
@@ -279,12 +280,19 @@ def _in_child(work: Callable[[], None], flags: int = 0) -> str:
 
 
 def missing(directory: Path) -> str:
-    """Why an ordinary user cannot have nodes and containers here; "" if he can.
+    """Why this user cannot have nodes and containers here, found by trying; "" if they work.
 
     `directory`: where the cluster's files will be. It need not exist.
     """
-    words = _try_in(directory, _try_all, CLONE_NEWPID | CLONE_NEWNET)
-    return NO_NAMESPACES if words == FORBIDDEN else words
+    words = _try_in(directory, _try_all, CLONE_NEWPID | CLONE_NEWNET | CLONE_NEWUTS)
+    if words == FORBIDDEN:
+        return NO_NAMESPACES if is_needed() else "namespaces cannot be made here"
+    return words
+
+
+def try_on_node(work: Callable[[], None]) -> str:
+    """Run a function with the rights of a node, in an empty network. Returns its OSError, or ""."""
+    return _in_child(work, CLONE_NEWNET)
 
 
 def why_no_overlay(directory: Path) -> str:
@@ -294,7 +302,7 @@ def why_no_overlay(directory: Path) -> str:
 
 
 def _try_in(directory: Path, attempt: Callable[[str], None], flags: int) -> str:
-    directory = nearest_directory(directory)
+    directory = nearest_directory(directory).resolve()
     with _scratch(directory) as scratch:
         if scratch is None:
             return f"{directory} cannot be written to"
@@ -317,13 +325,13 @@ def _scratch(directory: Path) -> Iterator[str | None]:
 
 def _try_overlay(scratch: str) -> None:
     os.chdir(scratch)  # its path may have characters that mount options cannot
-    for name in ("lower", "upper", "work", "root"):
+    for name in ("lower", "upper", "work", "rootfs"):
         os.mkdir(name)
     options = "lowerdir=lower,upperdir=upper,workdir=work" + (
         "" if is_machines_root() else ",userxattr"
     )
     try:
-        _mount("overlay", "root", "overlay", 0, options)
+        _mount("overlay", "rootfs", "overlay", 0, options)
     except OSError as error:
         directory = Path(scratch).parent
         where = f"{directory}, which is on {file_system_of(directory)}"
@@ -332,16 +340,23 @@ def _try_overlay(scratch: str) -> None:
 
 def _try_all(scratch: str) -> None:
     """Try the kernel features that nodes and containers need. Raises OSError."""
-    proc = f"{scratch}/proc"
-    os.mkdir(proc)
+    from k8slite.kubelet.runtime.local.oci.trial import try_container
+
     try:
-        _mount("proc", proc, "proc")
+        _mount("proc", "/proc", "proc")
     except OSError:  # as in most containers
         raise OSError(NO_PROC) from None
     _try_overlay(scratch)
-    _own_run()
-    if not shutil.which("iptables-restore"):
-        return  # which is a problem of its own
+    if not is_machines_root():
+        _own_run()
+    # A program that is not installed is a problem of its own.
+    if shutil.which("iptables-restore"):
+        _try_iptables()
+    if binary := shutil.which("runc") or shutil.which("crun"):
+        try_container(binary, Path(scratch))
+
+
+def _try_iptables() -> None:
     done = subprocess.run(
         ["iptables-restore", "--noflush"],
         input=MASQUERADE,
@@ -350,4 +365,4 @@ def _try_all(scratch: str) -> None:
         check=False,
     )
     if done.returncode:
-        raise OSError(f"iptables cannot be used by ordinary users: {done.stderr.strip()}")
+        raise OSError(f"iptables does not work for this user: {' '.join(done.stderr.split())}")

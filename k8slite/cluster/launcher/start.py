@@ -13,12 +13,13 @@ import contextlib
 import json
 import socket
 import subprocess
+import sys
 from collections.abc import Callable
 
 import attrs
 
 from k8slite.cluster import lock
-from k8slite.cluster.host import requirements
+from k8slite.cluster.host import requirements, systemd
 from k8slite.cluster.host.environment import add_system_directories
 from k8slite.cluster.launcher import allocate, cleanup
 from k8slite.cluster.launcher import stop as ending
@@ -132,9 +133,12 @@ class Started:
             raise CannotStart(_could_not(self.name, why) + (f"\n{note}" if note else ""))
 
     def detach(self) -> None:
-        """Let the cluster run after this process has ended."""
+        """Let the cluster run after this process has ended. Warns if a logout will end it."""
         self._socket.sendall(b"detach")
         self._socket.close()
+        if warning := systemd.logout_warning():
+            with contextlib.suppress(BrokenPipeError):
+                print(f"note: {warning}", file=sys.stderr)
 
     def wait_end(self) -> None:
         """Wait until the cluster is stopped by others."""

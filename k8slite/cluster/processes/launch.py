@@ -66,17 +66,20 @@ def start_zygote(
 ) -> tuple[subprocess.Popen[bytes], socket.socket]:
     """Start the zygote. Returns it, and the socket for `link.Link`. Raises OSError."""
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    scope: tuple[str, ...] = ()
     if spec.user_namespace:
-        from k8slite.kubelet.runtime.local.oci.delegated import settle
+        from k8slite.cluster.host import systemd
+        from k8slite.kubelet.runtime.local.oci.delegated import delegated_group
 
-        settle()
+        if not delegated_group() and not systemd.why_no_scope():
+            scope = systemd.IN_SCOPE
         # The zygote gets its own PID namespace, and the kernel translates pids.
         ours.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
     where = IN_USER_NAMESPACE if spec.user_namespace else ON_MACHINE
     command = module_command("k8slite.programs.zygote", str(theirs.fileno()), where)
     with theirs, open(layout.log("zygote"), "ab") as output:
         process = subprocess.Popen(
-            [*command, *_roles(spec)],
+            [*scope, *command, *_roles(spec)],
             pass_fds=[theirs.fileno()],
             stdin=subprocess.DEVNULL,
             stdout=output,

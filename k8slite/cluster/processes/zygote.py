@@ -179,7 +179,9 @@ def main(fd: int, where: str, roles: list[str], load: Load, run: Run) -> None:
     """Run the zygote on the socket `fd`. It expects requests for `roles`, in this order."""
     if where == IN_USER_NAMESPACE:
         from k8slite.cluster.host.user_namespace import become_first
+        from k8slite.kubelet.runtime.local.oci.delegated import settle
 
+        settle()
         try:
             become_first()
         except OSError as error:

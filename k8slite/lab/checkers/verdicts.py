@@ -34,6 +34,8 @@ __all__ = ["judge"]
 
 PLUGIN_HINT: Final = "name the file of your own checker with --plugin"
 DATA_UNCHECKED: Final = "faults hit your pods, and nothing checks their data"
+MACHINE_LIMIT: Final = "machine limit"
+"""The key in a run's `about` for what its machine lacked, which may explain any result."""
 FAULT_LINGERS: Final = 60.0
 """For how long a healed fault is named as a possible cause."""
 
@@ -75,6 +77,8 @@ def _judge(journal: Journal) -> Verdict:
         checks.append(_unjudged("checks", "nothing was checked"))
     checks = [_in_context(journal, check) for check in _named_apart(checks)]
     caveats += _unchecked(journal, saw_data) if run.always and began else ()
+    if limit := run.about.get(MACHINE_LIMIT):
+        caveats.append(str(limit))
     facts = (journal.duration, run.world, run.seed, run.command)
     verdict = Verdict(run.name, checks, journal.derived(failovers), *facts, caveats)
     return _with_crash(verdict, journal)

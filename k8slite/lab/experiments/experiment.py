@@ -16,12 +16,13 @@ import threading
 import traceback
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import IO, Any
+from typing import IO, Any, Final
 
 import attrs
 import trio
 
-from k8slite.cluster.layout import NoSuchCluster
+from k8slite.cluster.host.capabilities import what_containers_lack
+from k8slite.cluster.layout import NoSuchCluster, find
 from k8slite.cluster.lock import holder
 from k8slite.cluster.spec import ClusterSpec
 from k8slite.grammar.documents import BadFile
@@ -29,6 +30,7 @@ from k8slite.grammar.fields import Invalid, key_of
 from k8slite.lab.base.table import extended
 from k8slite.lab.base.user_code import as_invalid
 from k8slite.lab.checkers import CHECKERS, Checker, judge
+from k8slite.lab.checkers.verdicts import MACHINE_LIMIT
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import FAULTS
 from k8slite.lab.journal import Journal, JournalWriter, Note, Record, read_journal
@@ -61,6 +63,8 @@ __all__ = [
 ]
 
 Listener = Callable[[Record], None]
+
+PLAIN_PROCESSES: Final = "pods are plain processes, without the files of their images or mounts"
 
 # The journal has what the clients of the load would complain of.
 for _package in ("k8slite", "raftkv"):
@@ -157,9 +161,15 @@ class Experiment:
                 if ending_signals():
                     await nursery.start(_cancel_at_signal, nursery.cancel_scope)
                 nursery.start_soon(observe_starvation, journal, holder(world.layout.lock))
-                options: dict[str, Any] = {"command": self.command, "about": _about(spec)}
+                options: dict[str, Any] = {"command": self.command, "about": about}
                 await run(self.scenario, world, journal, seed=self.seed, keep=keep, **options)
 
+        about = _about(spec)
+        if spec.runtime == "process" and (self.scenario.setup or self.scenario.apps):
+            lack = what_containers_lack(spec.runtime, find(spec.name).root)
+            tell(f"note: {PLAIN_PROCESSES}{lack or '. The runtime oci gives them containers'}")
+            if lack:
+                about[MACHINE_LIMIT] = f"{PLAIN_PROCESSES}{lack}; see `k8slite doctor`"
         _allow_many_sockets()
         with series.open_world(
             self.scenario, spec, is_new=self.is_new, keep=self.keep, tell=tell

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
 import shutil
 import subprocess
 import sys
@@ -46,12 +45,13 @@ ln -s /run/proc/sys/net/* /proc/sys/net; rm -f /proc/sys/net/bridge
 CHECKED = {
     "bare": {
         "addresses", "container-users", "directory", "kubectl", "network-policies", "outbound",
-        "resource-limits",
+        "resource-limits", "nftables", "ipvs",
     },
     "root": {"node-faults", "outbound"},
-    "no runc": {"oci-runtime", "busybox"},
+    "no runc": {"oci-runtime", "busybox", "containers"},
     "no iptables": {"iptables"},
-    "unprivileged": {"containers", "firewall"},
+    "unprivileged": {"containers", "firewall", "container-users", "network-policies"},
+    "broken runc": {"containers"},
 }  # fmt: skip
 """The checks of `doctor` that each machine fails."""
 POLICY = {
@@ -142,10 +142,8 @@ def open_machine(name, script, prefix):
                 machine.k8slite("down")
 
 
-def test_every_check_of_doctor_has_a_machine(tmp_path, monkeypatch):
+def test_every_check_of_doctor_has_a_machine(tmp_path):
     names = {each.check for each in doctor.examine(tmp_path).findings}
-    monkeypatch.setattr(os, "geteuid", lambda: 1000)
-    names |= {each.check for each in doctor._features()}
     assert names - {"loopback"} == set().union(*CHECKED.values())  # that one is never optional
 
 
@@ -237,8 +235,9 @@ def test_without_br_netfilter_only_cutting_off_nodes_is_refused():
         ("no runc", "hide runc crun busybox", as_user(), "crun or runc"),
         ("no iptables", "hide iptables-restore", as_user(), "iptables is not installed"),
         ("unprivileged", "", ("setpriv", "--bounding-set=-sys_admin,-net_admin"), "namespaces"),
+        ("broken runc", "mount --bind /bin/false $(command -v runc)", (), "create a container"),
     ],
-    ids=["oci-runtime", "iptables", "containers"],
+    ids=["oci-runtime", "iptables", "containers", "broken-runtime"],
 )
 def test_without_containers_pods_are_processes(name, script, prefix, part):
     with open_machine(name, script, prefix) as machine:
@@ -247,3 +246,17 @@ def test_without_containers_pods_are_processes(name, script, prefix, part):
         assert part in refused(machine.k8slite("chaos", "dns", "pod:default/web"))
         assert "are not enforced" in works(machine.create(POLICY))
         works(machine.k8slite("chaos", "kill", "pod:default/web"))
+
+
+def test_a_run_without_containers_blames_the_machine_and_not_the_client():
+    client = {"run": """while read -r _; do echo '{"type": "fail"}'; done"""}
+    with open_machine("no iptables", "hide iptables-restore", as_user()) as machine:
+        said = machine.scenario(
+            apps=[{"name": "web", "pods": "default/app=web"}],
+            load=[{"set": {"app": "web", "client": client}}],
+            steps=[{"wait": "1s"}],
+        )
+    verdict = refused(said).rpartition("INCONCLUSIVE")[2]
+    assert "pods are plain processes" in verdict
+    assert "install iptables" in verdict
+    assert "password" not in verdict

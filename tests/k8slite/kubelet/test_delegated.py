@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from k8slite.kubelet.runtime.local.oci import cgroups
 from k8slite.kubelet.runtime.local.oci.delegated import delegated_group, find_groups, settle
 
 pytestmark = pytest.mark.machine
@@ -56,3 +57,20 @@ def test_they_are_found_again(base: Path) -> None:
     (base / SCOPE / "k8slite-1f2e3d4c/podu").mkdir(parents=True)
     assert find_groups("k8slite-1f2e3d4c", base, 1000) == [base / SCOPE / "k8slite-1f2e3d4c"]
     assert find_groups("k8slite-1f2e3d4c", base, 1001) == []
+
+
+@pytest.mark.parametrize("is_container", [True, False])
+def test_root_moves_processes_only_inside_a_container(base, monkeypatch, is_container):
+    top = base / SCOPE
+    if is_container:
+        (top / "cgroup.type").write_text("domain")
+    monkeypatch.setattr(cgroups, "BASE", top)
+    cgroups._allow_limits_below(top)
+    assert (top / "cgroup.subtree_control").read_text() == "+cpu +memory +pids"
+    assert (top / "k8slite-own").exists() == is_container
+
+
+def test_a_missing_controller_is_named(base):
+    (base / SCOPE / "cgroup.controllers").write_text("cpu pids\n")
+    with pytest.raises(OSError, match="no controller for memory"):
+        cgroups._allow_limits_below(base / SCOPE)

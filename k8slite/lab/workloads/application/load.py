@@ -55,6 +55,9 @@ SURPLUS_SECONDS: Final = 0.05
 """How long to wait for a second answer to a client's last operation, which would be a mistake."""
 NOT_SIMULATED: Final = "its clients are real programs, so it cannot be part of a simulation"
 NO_PODS: Final = "its clients need pods that really run, and this cluster has none"
+NO_CONTAINER: Final = (
+    "its pod is no container, so the application may lack its files, its volumes or its port"
+)
 UNREACHABLE: Final = (
     "it runs in the network of its pod, so check the address ($K8SLITE_POD_IP or a Service), the "
     'port and the password; an "error" in its answers would be shown here'
@@ -382,6 +385,8 @@ class Driver(w.LoadClient):
                     said = f"{answer.outcome}: {answer.error}".removesuffix(": ")
                     what = f"cannot use {self.app}: it answers {operation.line} with {said}"
                     hint = UNREACHABLE.partition(";")[0] if answer.error else UNREACHABLE
+                    if client.network and not client.network.holder:
+                        hint = NO_CONTAINER
                     raise w.NotReady(client.complaint(self.pool.load, what, hint))
                 await trio.sleep(RETRY_SECONDS)
             served = min(served, trio.current_time())

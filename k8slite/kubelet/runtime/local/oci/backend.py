@@ -88,7 +88,7 @@ class OciBackend:
         ids = own_ids()
         self._ids = None if ids.is_whole else ids
         """The IDs of our user namespace; None if we are root on the host."""
-        limited = self._ids is None or cgroups.can_make(self._parent)
+        limited = not cgroups.why_no_limits(self._parent)
         self.features = Features(
             mounts=True,
             real_processes=True,
@@ -168,8 +168,7 @@ class OciBackend:
             there=self._capabilities,
             one_tree=cgroups.is_one_tree(),
         )
-        if self._ids is not None:
-            bundle = adapt(bundle, self._ids, limited=self.features.limits)
+        bundle = adapt(bundle, own_ids(), limited=self.features.limits)
         bundle_dir = directory / "bundle"
         lower, target = list(root_of(image.layers).paths), str(bundle_dir / "rootfs")
         first = first_user(directory.parent.parent / "sandboxes" / sandbox.id)

@@ -8,15 +8,24 @@ group, named after its directory.
 from __future__ import annotations
 
 import contextlib
+import functools
 import hashlib
 import os
+import re
 import signal
 from collections.abc import Callable
 from pathlib import Path
 
 from k8slite.kubelet.ids import own_ids
 from k8slite.kubelet.runtime.interface import Resources
-from k8slite.kubelet.runtime.local.oci.delegated import CONTROLLERS, delegated_group, find_groups
+from k8slite.kubelet.runtime.local.oci.delegated import (
+    CONTROLLERS,
+    delegated_group,
+    divide,
+    enable_controllers,
+    find_groups,
+    is_containers_root,
+)
 from k8slite.kubelet.runtime.local.oci.weights import container_weight, pod_weight
 from k8slite.kubelet.runtime.local.usage import BASE
 
@@ -26,8 +35,20 @@ weight_of = container_weight
 
 def parent_of(root_dir: str | Path) -> str:
     """The parent cgroup for a directory, such as `k8slite-1f2e3d4c`."""
-    digest = hashlib.sha256(str(Path(root_dir).absolute()).encode()).hexdigest()
+    digest = hashlib.sha256(f"{_container()}{Path(root_dir).absolute()}".encode()).hexdigest()
     return f"k8slite-{digest[:8]}"
+
+
+@functools.cache
+def _container() -> str:
+    """The id of our container if it sees the machine's cgroups, as Kubernetes' privileged ones do.
+
+    Its neighbours may have clusters in the same directories, whose pods we must not remove.
+    """
+    with contextlib.suppress(OSError):
+        if is_one_tree():
+            return "".join(re.findall("[0-9a-f]{64}", Path("/proc/1/cgroup").read_text()))
+    return ""
 
 
 def place_of(root_dir: str | Path) -> str:
@@ -64,9 +85,7 @@ def make_group(group: str, resources: Resources) -> None:
     if is_one_tree():
         path = BASE
         for part in Path(group).parts:
-            control = path / "cgroup.subtree_control"
-            if not set(control.read_text().split()).issuperset(CONTROLLERS):  # it may not be ours
-                _write(control, " ".join(f"+{each}" for each in CONTROLLERS))
+            _allow_limits_below(path)
             path /= part
             path.mkdir(exist_ok=True)
         swap = path / "memory.swap.max"
@@ -77,6 +96,32 @@ def make_group(group: str, resources: Resources) -> None:
     if swap.exists():
         _write(swap, "0")
     set_limits(group, resources, weight=pod_weight)
+
+
+def _allow_limits_below(group: Path) -> None:
+    if set((group / "cgroup.subtree_control").read_text().split()).issuperset(CONTROLLERS):
+        return  # it may not be ours
+    offered = (group / "cgroup.controllers").read_text().split()
+    if lacking := [each for each in CONTROLLERS if each not in offered]:
+        raise OSError(f"{group} has no controller for {' and '.join(lacking)}")
+    if group == BASE and is_containers_root(group):
+        divide(group)
+    else:
+        enable_controllers(group)
+
+
+def why_no_limits(parent: str) -> str:
+    """Why the groups below this one cannot have limits, found by making one; "" if they can."""
+    if not own_ids().is_whole and not can_make(parent):
+        return f"no cgroup can be made in {BASE}"
+    group = f"{parent}/trial-{os.urandom(4).hex()}"
+    try:
+        make_group(group, Resources(cpu_quota_us=50_000, memory_bytes=64 << 20))
+    except OSError as error:
+        return str(error)
+    finally:
+        remove_groups(group)
+    return ""
 
 
 def oom_files(group: str) -> tuple[str, ...]:

@@ -1,6 +1,4 @@
-"""Delegated cgroups, with which rootless containers can have limits.
-
-    systemd-run --user --scope -p Delegate=yes k8slite up
+"""Cgroups that were handed to us: by systemd to an ordinary user, or by an engine to a container.
 
 In cgroup version 2, a group with child groups that have limits must not contain processes itself.
 So the processes of the delegated group move to a child group, and the containers' groups are
@@ -13,8 +11,10 @@ Standard library only. `base`: the mount point of the hierarchy. `own`: the text
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import subprocess
+import time
 from pathlib import Path
 from typing import Final
 
@@ -25,6 +25,7 @@ OWN: Final = "k8slite-own"
 DELEGATED: Final = "user.delegate"
 CONTROLLERS: Final = ("cpu", "memory", "pids")
 SYSTEMCTL_SECONDS: Final = 5.0
+ATTEMPTS_MAX: Final = 20
 
 
 def own_group(own: str | None = None) -> str:
@@ -76,17 +77,39 @@ def settle(base: Path = BASE, own: str | None = None) -> bool:
     path = delegated_group(base, own)
     if not path:
         return False
-    group = base / path
     try:
-        (group / OWN).mkdir(exist_ok=True)
-        for pid in (group / "cgroup.procs").read_text().split():
-            with contextlib.suppress(ProcessLookupError):
-                (group / OWN / "cgroup.procs").write_text(pid)
-        words = " ".join(f"+{each}" for each in CONTROLLERS)
-        (group / "cgroup.subtree_control").write_text(words)
-    except OSError:  # another process is in the group
+        divide(base / path)
+    except OSError:
         return False
     return True
+
+
+def divide(group: Path) -> None:
+    """Move a group's processes to a child, and let its children have limits. Raises OSError."""
+    (group / OWN).mkdir(exist_ok=True)
+    for attempts_left in reversed(range(ATTEMPTS_MAX)):
+        pids = (group / "cgroup.procs").read_text().split()
+        if "0" in pids:
+            raise OSError(f"{group} has a process of another PID namespace, which cannot be moved")
+        for pid in pids:
+            with contextlib.suppress(ProcessLookupError):
+                (group / OWN / "cgroup.procs").write_text(pid)
+        try:
+            enable_controllers(group)
+            return
+        except OSError as error:
+            if error.errno != errno.EBUSY or not attempts_left:
+                raise
+            time.sleep(0.01)  # a process has forked meanwhile, or is about to end
+
+
+def enable_controllers(group: Path) -> None:
+    (group / "cgroup.subtree_control").write_text(" ".join(f"+{each}" for each in CONTROLLERS))
+
+
+def is_containers_root(base: Path = BASE) -> bool:
+    """Whether the top of the hierarchy is only that of a cgroup namespace, as in a container."""
+    return (base / "cgroup.type").exists()  # the machine's root has no type
 
 
 def find_groups(name: str, base: Path = BASE, uid: int | None = None) -> list[Path]:

@@ -44,7 +44,9 @@ def adapt(bundle: dict[str, Any], ids: Ids, *, limited: bool) -> dict[str, Any]:
             for mount in mounts
         ]
     linux = dict(bundle["linux"])
-    if not limited:
+    if not limited and ids.is_whole:  # root's containers keep a group, which guards the devices
+        linux["resources"] = {"devices": linux["resources"]["devices"]}
+    elif not limited:
         mounts = [mount for mount in mounts if mount["type"] != "cgroup"]
         linux["resources"] = {}
         del linux["cgroupsPath"]

@@ -1,0 +1,1 @@
+"""The part of `k8slite doctor` that needs the laboratory: faults, and trials on real clusters."""
