@@ -31,7 +31,7 @@ and what you did can be saved as a scenario for `k8slite chaos run`.
   k8slite dashboard --service default/web  also sends requests to your Service
   k8slite dashboard --scenario redis.yaml  also shows its application, and checks its data
 
-It listens on 127.0.0.1 only, and its address holds a token. It runs until Ctrl-C, and then heals
+It answers as 127.0.0.1 only, and its address holds a token. It runs until Ctrl-C, and then heals
 the faults that it has injected.
 """
 
@@ -40,6 +40,8 @@ def add_commands(commands: Any) -> None:
     words = "watch a cluster in the browser, and break it with a click"
     add = add_name(add_command(commands, "dashboard", words, _run, DESCRIPTION)).add_argument
     add("--port", type=int, default=0, help="the port on 127.0.0.1 (default: a free one)")
+    words = "listen on all addresses, so that a container can publish the port"
+    add("--all-addresses", action="store_true", help=words)
     add(
         "--rate",
         type=float,
@@ -132,7 +134,12 @@ async def _serve(arguments: argparse.Namespace, layout: Layout, loads: Sequence[
     scenario = _scenario(arguments)
     named = "" if arguments.name == DEFAULT_NAME else arguments.name
     async with open_dashboard(
-        layout, loads, port=arguments.port, named=named, scenario=scenario
+        layout,
+        loads,
+        port=arguments.port,
+        named=named,
+        scenario=scenario,
+        all_addresses=arguments.all_addresses,
     ) as dashboard:
         endings = [signal.SIGINT, signal.SIGTERM]
         if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # not under nohup

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from pathlib import Path
 from typing import Any
 
 __all__ = ["add_commands"]
@@ -31,6 +32,7 @@ def add_commands(commands: Any) -> None:
         action="store_true",
         help="use the slower timeouts of Kubernetes instead of those of `up --fast`",
     )
+    add("--report", type=Path, metavar="DIR", help="default: a new temporary directory")
     parser.set_defaults(run=run)
 
 
@@ -41,4 +43,4 @@ def run(arguments: argparse.Namespace) -> int:
     ClusterSpec(control_planes=arguments.control_planes, nodes=arguments.nodes)  # checks both
     up = ["--control-planes", str(arguments.control_planes), "--nodes", str(arguments.nodes)]
     up += ["--runtime", arguments.runtime, "--proxy", arguments.proxy]
-    return tell(up if arguments.default_timings else [*up, "--fast"])
+    return tell(up if arguments.default_timings else [*up, "--fast"], arguments.report)

@@ -36,7 +36,7 @@ SURVIVED: Final = (
 )
 
 
-def tell(up: list[str]) -> int:
+def tell(up: list[str], report: Path | None = None) -> int:
     """Run the demo, and return its exit code. `up`: flags of `k8slite up`. Raises InvalidSpec."""
     os.environ["K8SLITE_OFFLINE"] = "1"  # the built-in busybox is enough, and the same everywhere
     experiment = _plan(up)
@@ -44,7 +44,7 @@ def tell(up: list[str]) -> int:
     rules_before = rules_of_ours()
     try:
         outcome = run_and_show(
-            experiment, Path(tempfile.mkdtemp(prefix="k8slite-demo-")), show=_show
+            experiment, report or Path(tempfile.mkdtemp(prefix="k8slite-demo-")), show=_show
         )
     except WorldError as error:
         print(f"error: {error}", file=sys.stderr)

@@ -1,7 +1,7 @@
 """Latency histograms, which pass between processes as text and are merged without loss. Pure.
 
-They are HdrHistograms of microseconds with three digits, so percentiles are within 0.1%. The text is
-HdrHistogram's compressed encoding of version 2, which its own tools read.
+They are HdrHistograms of microseconds with three digits, so percentiles are within 0.1%. The text
+is HdrHistogram's compressed encoding of version 2, which its own tools read.
 """
 
 from __future__ import annotations

@@ -54,6 +54,7 @@ async def open_dashboard(
     port: int = 0,
     named: str = "",
     scenario: Scenario | None = None,
+    all_addresses: bool = False,
 ) -> AsyncIterator[Dashboard]:
     """Serve the dashboard of a running cluster during the block, and then heal its faults.
 
@@ -74,7 +75,9 @@ async def open_dashboard(
                 pass
         except (Invalid, NotReady) as error:
             raise WorldError(getattr(error, "message", str(error))) from None
-        listener = await world.host.net.listen(Address(LOOPBACK, port))
+        listener = await world.host.net.listen(
+            Address("0.0.0.0" if all_addresses else LOOPBACK, port)
+        )
         async with (
             contextlib.aclosing(listener),
             open_observers(world, journal) as observers,
@@ -98,7 +101,9 @@ async def open_dashboard(
             nursery.start_soon(server.serve, listener, routes.handle)
             nursery.start_soon(_fail_when_stopped, layout, world.spec.name)
             nursery.start_soon(loading.run, loads, template)
-            yield Dashboard(f"http://{listener.address}/?token={routes.token}", nemesis)
+            yield Dashboard(
+                f"http://{LOOPBACK}:{listener.address.port}/?token={routes.token}", nemesis
+            )
 
 
 def _template(spec: ClusterSpec, loads: Sequence[Workload], given: Scenario | None) -> Scenario:

@@ -1,0 +1,25 @@
+#!/bin/sh
+# Runs a cluster and its dashboard until the container stops. The arguments are flags of `k8slite up`.
+set -eu
+
+stop() {
+    if [ -n "${dashboard:-}" ] && kill "$dashboard" 2>/dev/null; then
+        wait "$dashboard" || true
+    fi
+    k8slite stop
+    exit
+}
+trap stop TERM INT
+
+# The host's port 6443 leads to 7443, so one kubeconfig works on both sides.
+k8slite up --detach --port 6443 --publish 0.0.0.0:7443:apiserver "$@"
+install -m 600 "$KUBECONFIG" kubeconfig
+chown --reference=. kubeconfig || true
+echo "On the host, the file kubeconfig is in the directory that is mounted at $PWD."
+
+k8slite dashboard --all-addresses --port 8001 --rate 0 &
+dashboard=$!
+
+# The container outlives the dashboard, so that `k8slite stop` and `k8slite down` work in it.
+sleep infinity &
+wait $!
