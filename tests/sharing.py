@@ -45,7 +45,7 @@ Such a test has only a loopback interface, and sees the other lanes' processes.
 """
 
 FIRST: Final = (
-    "tests/test_virtual_machine.py",
+    "tests/machines/",
     "tests/k8slite/lab/explorer/",
     "tests/k8slite/lab/test_matrix.py",
     "tests/k8slite/lab/clients/",

@@ -82,6 +82,7 @@ def shows(shown, printed, *, same_numbers):
 def follow(lesson, terminal, *, same_numbers=False):
     for command, shown in commands_of(lesson, terminal.home):
         printed = terminal.run(command)
+        print(f"$ {command}", *re.findall("^(?:PASS|FAIL) .*", printed, re.MULTILINE), sep="\n")
         exact = same_numbers or command == "echo $?"
         assert shows(shown, printed, same_numbers=exact), f"$ {command}\n{printed}"
 

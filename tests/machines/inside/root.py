@@ -1,0 +1,19 @@
+"""Everything works for root."""
+
+from tests.machines.inside.shell import lacks_in, sh
+
+TRACES = """
+cut -d' ' -f5 /proc/self/mountinfo | grep -vx /run/netns; losetup; ip -br link; nft list ruleset
+find /sys/fs/cgroup -name 'k8slite*'; find /root /var/tmp; ls -A /tmp
+pgrep -a 'k8slite|python|httpd' || true
+"""
+
+
+def test_doctor_finds_everything():
+    assert not lacks_in(sh("k8slite doctor -o json"))
+
+
+def test_every_trial_succeeds_and_leaves_nothing():
+    before = sh(TRACES)
+    assert not lacks_in(sh("k8slite doctor --full -o json"))
+    assert sh(TRACES) == before

@@ -1,0 +1,85 @@
+"""The wheel on machines as distributions ship them. `make test-machines` runs all."""
+
+import os
+import platform
+import shlex
+from xml.etree import ElementTree
+
+import pytest
+
+from tests.machines.guest import boot
+from tests.machines.image import build_image
+
+pytestmark = [
+    pytest.mark.long,
+    # Not the marker `root`: a guest changes nothing outside of itself, so it needs no serial lane.
+    pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
+    pytest.mark.skipif(platform.machine() != "x86_64", reason="builds its guests on x86-64"),
+    pytest.mark.tool("mmdebstrap"),
+    pytest.mark.tool("qemu-system-x86_64"),
+]
+
+INSIDE = "tests/machines/inside"
+DISKS_AND_TRACER = (
+    "tests/k8slite/cloud/test_disks.py",
+    "tests/k8slite/cloud/test_power_loss.py",
+    "tests/k8slite/lab/injection/test_calls.py",
+    "tests/k8slite/lab/injection/test_clocks.py",
+)
+
+
+@pytest.fixture
+def passes(tmp_path):
+    """Runs pytest in a guest, where it must succeed. Returns how many tests were not skipped."""
+
+    def run(machine, *words):
+        options = ("-qs", "--color=no", "-p", "no:cacheprovider", "--junitxml=/shared/results.xml")
+        assert boot(machine, shlex.join(["pytest", *options, *words]), tmp_path) == 0
+        counts = ElementTree.parse(tmp_path / "results.xml").find("testsuite").attrib
+        return int(counts["tests"]) - int(counts["skipped"])
+
+    return run
+
+
+def test_a_stock_kernel(passes):
+    """A sample of what this machine's kernel may lack or do otherwise."""
+    files = (
+        f"{INSIDE}/root.py",
+        "tests/k8slite/proxy/test_kernel.py",
+        "tests/k8slite/kubelet/test_limits.py",
+    )
+    chosen = "doctor or (ipvs and (ipv6 or who_a_pod_sees)) or (iptables and sctp) or runc"
+    assert passes("debian-13", *files, "-k", chosen) == 8
+
+
+@pytest.mark.campaign
+@pytest.mark.parametrize(
+    "machine",
+    [
+        "debian-13",
+        "debian-12",
+        pytest.param("debian-13-arm64", marks=pytest.mark.tool("qemu-system-aarch64")),
+    ],
+)
+def test_as_root(passes, machine):
+    assert passes(machine, f"{INSIDE}/root.py", *DISKS_AND_TRACER)
+
+
+@pytest.mark.campaign
+def test_as_a_user(passes):
+    assert passes("debian-13", f"{INSIDE}/user.py")
+
+
+@pytest.mark.campaign
+def test_the_lesson_with_the_power_loss(passes):
+    assert passes("debian-13", "tests/test_lessons.py::test_first_application")
+
+
+@pytest.mark.campaign
+@pytest.mark.tool("buildah")
+def test_in_docker(passes, tmp_path):
+    build_image(tmp_path / "image.tar")
+    try:
+        assert passes("debian-13-docker", f"{INSIDE}/docker.py")
+    finally:
+        (tmp_path / "image.tar").unlink()
