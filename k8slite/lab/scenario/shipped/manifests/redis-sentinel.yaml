@@ -32,9 +32,9 @@ spec:
             - |
               # Sentinel records the server's role in this file, so a restart keeps the role.
               if [ ! -f /data/redis.conf ]; then
-                printf 'dir /data\nprotected-mode no\nrepl-diskless-sync-delay 0\n' >/data/redis.conf
-                [ $HOSTNAME = redis-0 ] || echo "replicaof redis-0.redis 6379" >>/data/redis.conf
-                sync /data/redis.conf /data  # or a power loss leaves it empty
+                printf 'dir /data\nprotected-mode no\nrepl-diskless-sync-delay 0\n' >/data/redis.new &&
+                { [ $HOSTNAME = redis-0 ] || echo "replicaof redis-0.redis 6379" >>/data/redis.new; } &&
+                sync /data/redis.new && mv /data/redis.new /data/redis.conf || exit  # whole or absent
               fi
               exec redis-server /data/redis.conf
           volumeMounts: [{name: data, mountPath: /data}]
@@ -50,12 +50,13 @@ spec:
                 ask() { redis-cli -h redis-0.redis "$@" 2>/dev/null; }
                 until [ "$(ask info replication | grep -c state=online)" = 2 ]; do sleep 0.5; done
                 primary=$(ask client info | sed 's/.*laddr=\([0-9.]*\):.*/\1/')
-                cat >/data/sentinel.conf <<END
+                cat >/data/sentinel.new <<END || exit
               protected-mode no
               sentinel monitor mymaster $primary 6379 2
               sentinel down-after-milliseconds mymaster 3000
               sentinel failover-timeout mymaster 6000
               END
+                sync /data/sentinel.new && mv /data/sentinel.new /data/sentinel.conf || exit
               fi
               exec redis-server /data/sentinel.conf --sentinel
           startupProbe:
