@@ -46,7 +46,7 @@ class Replacer:
         await self._until_replaced(pods, len(pods))
 
     async def evict(self, pod: PodInfo) -> None:
-        """Evict a pod, as the drain of its node does."""
+        """Evict a pod. Its node is not cordoned, so the new pod may come to the same one."""
         count = await self._count_with(pod)
         metadata = {"name": pod.name, "namespace": pod.namespace}
         eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata}
@@ -86,6 +86,8 @@ class Replacer:
                     f"{pod.name} belongs to a {owner['kind']}, which has no rollouts"
                 )
             obj = await self._client.get(kind, owner["name"], pod.namespace)
+            if obj["spec"].get("paused"):
+                raise NotReplaceable(f"{owner['name']} is paused: run `kubectl rollout resume`")
             strategy = obj["spec"].get("updateStrategy") or {}
             if strategy.get("type") == "OnDelete" or strategy.get("rollingUpdate", {}).get(
                 "partition"

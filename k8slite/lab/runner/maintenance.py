@@ -49,6 +49,8 @@ class Maintainer:
     _directory: str
     _turn: trio.Lock = attrs.Factory(trio.Lock)
     _begun: int = 0
+    _replacing: set[int] = attrs.Factory(set)
+    """The ids of the tasks that have made a pod go away."""
 
     async def perform(self, step: Maintenance) -> str:
         """Run a task. Returns its error if it has failed although nothing has disturbed it."""
@@ -79,10 +81,12 @@ class Maintainer:
                 error = str(failure)
             finally:
                 journal.write(FaultEnded(journal.now(), id_))
+            is_command = task is not None or app is None
+            if has_run and not is_command and id_ not in self._replacing:
+                has_run, error = False, f"no pod was replaced: {error or 'none was running'}"
             journal.write(FaultEvidence(journal.now(), id_, error or "it succeeded", has_run, keys))
         is_disturbed = self._nemesis.has_struck or self._begun > 1
         # Pods that Kubernetes has replaced and that do not come back are the checkers' concern.
-        is_command = task is not None or app is None
         return error if has_run and is_command and not is_disturbed else ""
 
     async def _pods_for(self, step: Maintenance, app: App, client: Client) -> list[PodInfo]:
@@ -101,6 +105,7 @@ class Maintainer:
         self, name: str, id_: int, app: App | None, pods: Sequence[PodInfo], client: Client
     ) -> None:
         def note_loss(pod: PodInfo) -> None:
+            self._replacing.add(id_)
             volumes = pod.obj["spec"].get("volumes") or ()
             if names := [each["name"] for each in volumes if "emptyDir" in each]:
                 self._journal.write(EmptyDirLost(self._journal.now(), id_, pod.key, names))

@@ -7,6 +7,7 @@ import pytest
 import yaml
 
 from k8slite.experiments import run_scenario, search_scenario
+from k8slite.lab.journal import LogLine
 from k8slite.lab.journal.fault_records import EmptyDirLost
 from k8slite.lab.journal.verdict import Result
 from tests.k8slite.lab.search.test_real import home  # noqa: F401
@@ -78,6 +79,7 @@ def test_a_sound_service_survives_failed_calls_and_what_kubernetes_does():
     )
     assert outcome
     assert len(outcome.journal.faults) == 7
+    assert any("Errno 5" in each.text for each in outcome.journal.of(LogLine))
 
 
 BUDGETED = """
@@ -120,3 +122,12 @@ def test_a_task_that_fails_without_a_fault_fails_the_run_with_its_output():
     outcome = run_scenario({**yaml.safe_load(BUDGETED), "steps": [{"maintenance": "compact"}]})
     assert outcome.verdict.result is Result.FAIL
     assert "`maintenance compact` failed: exit code 3: no space" in outcome.verdict.reason
+
+
+@pytest.mark.long
+def test_an_eviction_that_the_api_refuses_is_no_pass():
+    scenario = yaml.safe_load(BUDGETED)
+    scenario["setup"].append({**scenario["setup"][0], "metadata": {"name": "second"}})
+    outcome = run_scenario({**scenario, "steps": [{"maintenance": "evict"}]})
+    assert outcome.verdict.result is Result.INCONCLUSIVE
+    assert "no pod was replaced" in outcome.verdict.check("faults").text
