@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ctypes
 import errno
 import fcntl
 import os
@@ -15,6 +16,9 @@ FIEMAP: Final = struct.Struct("=QQIII4x")
 FIEMAP_EXTENT: Final = struct.Struct("=QQQ32x")
 EXTENTS_PER_CALL: Final = 256
 FILE_BYTES_MAX: Final = 1 << 62
+FALLOC_FL_KEEP_SIZE: Final = 1
+
+_libc = ctypes.CDLL(None)
 
 
 class Extent(NamedTuple):
@@ -25,9 +29,9 @@ class Extent(NamedTuple):
     length: int
 
 
-def data_ranges(fd: int) -> Iterator[range]:
+def data_ranges(fd: int, offset: int = 0) -> Iterator[range]:
     """The parts of an open file that are no holes. This moves the file's position."""
-    stop = 0
+    stop = offset
     while True:
         try:
             start = os.lseek(fd, stop, os.SEEK_DATA)
@@ -52,6 +56,22 @@ def extents_of(fd: int) -> list[Extent]:
         found += map(Extent._make, FIEMAP_EXTENT.iter_unpack(answer))
         if count < EXTENTS_PER_CALL:
             return found
+
+
+def allocated_ranges(path: str) -> list[range]:
+    """Where on its disk a file's data is, or is going to be written.
+
+    ext4 chooses blocks only when it writes data back, so this makes it choose them now. What finds
+    no room on a full disk is left out.
+    """
+    fd = os.open(path, os.O_WRONLY | os.O_NONBLOCK)
+    try:
+        for logical, physical, length in extents_of(fd):
+            if not physical:
+                _libc.fallocate(fd, FALLOC_FL_KEEP_SIZE, *map(ctypes.c_long, (logical, length)))
+        return [range(start, start + length) for _, start, length in extents_of(fd) if start]
+    finally:
+        os.close(fd)
 
 
 def has_freed_blocks(earlier: Sequence[Extent], later: Sequence[Extent]) -> bool:

@@ -12,7 +12,7 @@ import os
 import random
 import shutil
 import stat
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
@@ -82,7 +82,19 @@ def _files(inodes: dict[str, Inode]) -> dict[Inode, str]:
     return {inode: path for path, inode in inodes.items() if inode.kind == stat.S_IFREG}
 
 
-def keep_part(directory: Path, saved: Saved, share: float, seed: str) -> int:
+def flushed_files(saved: Saved, image: int) -> set[Inode]:
+    """The files of which some block has reached the image. Ask before that is mounted again."""
+
+    def has_data(extent: Extent) -> bool:
+        found = next(data_ranges(image, extent.physical), None) if extent.physical else None
+        return found is not None and found.start < extent.physical + extent.length
+
+    return {inode for inode, file in saved.files.items() if any(map(has_data, file.extents))}
+
+
+def keep_part(
+    directory: Path, saved: Saved, share: float, seed: str, flushed: Collection[Inode]
+) -> int:
     """Bring back a share of what the directory has lost. Returns the bytes that were kept."""
     former, present, kept = saved.inodes, inodes_in(directory), 0
     # ext4 commits changes of names in their order, which is not known here. So new names are kept
@@ -99,7 +111,9 @@ def keep_part(directory: Path, saved: Saved, share: float, seed: str) -> int:
             # What was written after a truncation went to other blocks, and is undone with it.
             if not has_freed_blocks(extents_of(file.fileno()), before.extents):
                 rng = random.Random(os.fsencode(f"{seed}/{path}"))
-                kept += keep_sectors(file, written, share, rng, before.data)
+                # With O_TMPFILE, a file can be synced before it has a name.
+                is_whole = path in new and inode in flushed
+                kept += keep_sectors(file, written, 1.0 if is_whole else share, rng, before.data)
     return kept
 
 

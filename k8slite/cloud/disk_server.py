@@ -16,6 +16,7 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import errno
+import fcntl
 import mmap
 import os
 import select
@@ -23,6 +24,7 @@ import stat
 import struct
 import sys
 import time
+from collections.abc import Sequence
 
 SETTINGS = struct.Struct("<B??5xd")
 """The state of the power, whether faults are over for good, whether flushes hang, and the seconds
@@ -33,11 +35,9 @@ ON, OFF, READABLE = range(3)
 """The states of the power. A READABLE disk goes on answering, but will lose all that it gets."""
 COUNTERS = struct.Struct("<QQ")
 """How many flushes were delayed, and how many were held."""
-FAILING = struct.Struct("<d")
-"""Until when, on the monotonic clock, all writes outside of the file system's journal fail."""
+FAILING, RANGE = struct.Struct("<dQ"), struct.Struct("<QQ")
+"""Until when writes fail, on the monotonic clock, and in how many ranges of bytes, which follow."""
 FAILING_OFFSET = SETTINGS.size + COUNTERS.size
-JOURNAL_EXTENT, JOURNAL_EXTENT_OFFSET = struct.Struct("<H2xI"), 1024 + 0x10C + 16
-"""The length and the first block of the journal, in ext4's superblock."""
 
 CLONE_NEWNS, MS_REC, MS_PRIVATE, MNT_DETACH = 0x20000, 0x4000, 1 << 18, 2
 PR_SET_IO_FLUSHER, PUNCH_HOLE = 57, 3
@@ -62,10 +62,13 @@ HELD_SECONDS = 0.01
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def fail_writes(control: str, seconds: float) -> None:
-    """Make the disk with this control file lose the data of files for a time, and say so."""
+def fail_writes(control: str, ranges: Sequence[range], seconds: float = 0.0) -> None:
+    """Make the disk with this control file refuse writes to these bytes, and to no others."""
+    setting = FAILING.pack(time.monotonic() + seconds, len(ranges))
+    setting += b"".join(RANGE.pack(each.start, each.stop) for each in ranges)
     with contextlib.suppress(FileNotFoundError), open(control, "r+b") as file:
-        os.pwrite(file.fileno(), FAILING.pack(time.monotonic() + seconds), FAILING_OFFSET)
+        fcntl.flock(file, fcntl.LOCK_EX)
+        os.pwrite(file.fileno(), setting, FAILING_OFFSET)
 
 
 class Image:
@@ -103,6 +106,8 @@ class Image:
             raise OSError(ctypes.get_errno(), "cannot punch a hole")
 
     def flush(self) -> None:
+        if not self._saved:  # a database that recovers may sync thousands of unchanged files
+            return
         os.fdatasync(self.file)
         for offset, size, _ in self._saved:
             first, pages = offset // PAGE_BYTES, size // PAGE_BYTES
@@ -177,7 +182,7 @@ class Server:
             return os.pread(self._image.file, size, offset)
         if operation == WRITE:
             offset, size = TRANSFER.unpack_from(body)
-            if self._fails(offset):
+            if self._fails(offset, size):
                 raise OSError(errno.EIO, "a fault fails this write")
             data = body[TRANSFER.size : TRANSFER.size + size]
             self._has_committed |= data[: len(COMMIT_BLOCK)] == COMMIT_BLOCK
@@ -200,14 +205,19 @@ class Server:
             return struct.pack("=QI4x", 0, DIRECT_IO)
         raise OSError(errno.ENOSYS, "not needed for a disk")
 
-    def _fails(self, offset: int) -> bool:
-        """Whether a write fails. One of the journal never does, or ext4 would turn read-only."""
-        setting = os.pread(self._control, FAILING.size, FAILING_OFFSET)
-        if not setting or FAILING.unpack(setting)[0] < time.monotonic():
-            return False
-        extent = os.pread(self._image.file, JOURNAL_EXTENT.size, JOURNAL_EXTENT_OFFSET)
-        length, first = JOURNAL_EXTENT.unpack(extent)
-        return offset > 0 and offset // PAGE_BYTES not in range(first, first + length)
+    def _fails(self, offset: int, size: int) -> bool:
+        fcntl.flock(self._control, fcntl.LOCK_SH)
+        try:
+            setting = os.pread(self._control, FAILING.size, FAILING_OFFSET)
+            until, count = FAILING.unpack(setting.ljust(FAILING.size, b"\0"))
+            if until < time.monotonic():
+                return False
+            ranges = os.pread(self._control, count * RANGE.size, FAILING_OFFSET + FAILING.size)
+        finally:
+            fcntl.flock(self._control, fcntl.LOCK_UN)
+        return any(
+            start < offset + size and offset < stop for start, stop in RANGE.iter_unpack(ranges)
+        )
 
     def _flush(self) -> None:
         """ext4 flushes before and after a commit block. Both belong to one sync of a program, so

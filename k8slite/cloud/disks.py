@@ -176,9 +176,14 @@ class Disk:
             try:
                 _run("cp", "-a", "--attributes-only", self.directory, copy)
                 saved = disk_remains.save(self.directory, copy)
+                self.power_off()
+                self._eject()
+                with open(self._file("image"), "rb") as image:
+                    _lock(image.fileno(), OFF_SECONDS)  # its server has dropped the cache by then
+                    flushed = disk_remains.flushed_files(saved, image.fileno())
             finally:
                 self.power_cycle()
-            kept = disk_remains.keep_part(self.directory, saved, share, seed)
+            kept = disk_remains.keep_part(self.directory, saved, share, seed, flushed)
         _run("sync", "-f", self.directory)
         return kept
 
@@ -263,7 +268,7 @@ class Disk:
                 if not _lock(stored, OFF_SECONDS):
                     raise OSError(f"the disk of {self.directory} is still in use")
             self._control(0, bytes(SETTINGS.size))
-            disk_server.fail_writes(str(self.control_file), 0.0)
+            disk_server.fail_writes(str(self.control_file), ())
             control = opened(os.open(self._file("control"), os.O_RDWR))
             undo = stack.enter_context(tempfile.TemporaryFile(dir=self._file("")))
             served = opened(_serve(stored, control, undo.fileno()))
@@ -390,7 +395,7 @@ def _serve(image: int, control: int, undo: int) -> int:
 
 def _open_loop(file: int) -> int:
     """A new loop device for an open file. It ends when it is neither open nor mounted."""
-    config = struct.pack("=II52xI240x", file, BLOCK_BYTES, LO_FLAGS_AUTOCLEAR)
+    config = struct.pack("=II52xI240x", file, disk_remains.SECTOR_BYTES, LO_FLAGS_AUTOCLEAR)
     with open("/dev/loop-control", "rb") as control:
         while True:
             loop = os.open(_loop_device(fcntl.ioctl(control, LOOP_CTL_GET_FREE)), os.O_RDWR)

@@ -215,3 +215,9 @@ class FailingCalls(Traced):
     share: float = 1.0
     then: Killed | None = None
     """How the pods are restarted at the end. They do not start again before that."""
+    methods: tuple[str, ...] = ()
+    """For an IOChaos, in place of `calls`: methods of FUSE. As in Chaos Mesh, such a failure never
+    reaches the disk, and only the first container is hit unless the fault names others."""
+    expression: str = ""
+    """With `methods`: a regular expression for the paths."""
+    seed: int = 0

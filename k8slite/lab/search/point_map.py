@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 import attrs
 
-from k8slite.lab.base.path_patterns import matches
+from k8slite.lab.base.path_patterns import patterns_of
 from k8slite.lab.faults.points import Point
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.search.planned import IO_ERROR, Occasion, PlannedFault, Stage
@@ -17,8 +17,6 @@ from k8slite.lab.search.trials import Trial
 
 FREQUENT_SECONDS: Final = 0.5
 """A point that the load passes at least this often is a part of serving requests."""
-RANDOM_NAMES_MIN: Final = 5
-RANDOM_LETTERS_MIN: Final = 4
 MISSES_MAX: Final = 2
 CRASHES: Final[tuple[str, ...]] = ("kill", "power-loss")
 
@@ -99,7 +97,8 @@ class PointMap:
         for group in dict.fromkeys(each.group for each in traces):
             own = [each for each in traces if each.group == group]
             self.unseen[group] = {way for each in own for way in each.unseen}
-            general = _generalized([seen.point for each in own for seen in each.points])
+            seen = [seen.point for each in own for seen in each.points]
+            general = patterns_of(frozenset(path for each in seen for path in (each.path, each.to)))
             for trace in own:
                 self.surveyed[group, trace.occasion] += 1
                 counts = _counted(trace, general)
@@ -191,7 +190,7 @@ class PointMap:
         return any(self.outcome(places, each) for each in TREATMENTS if each.kind in CRASHES)
 
 
-def _counted(trace: Survey, general: dict[str, str]) -> Counter[Point]:
+def _counted(trace: Survey, general: Mapping[str, str]) -> Counter[Point]:
     """The points of a trace with their counts. Only writes and syncs differ by what they follow."""
     counts = Counter[Point]()
     for seen in trace.points:
@@ -203,24 +202,3 @@ def _counted(trace: Survey, general: dict[str, str]) -> Counter[Point]:
         for point in [each for each in counts if each.following]:
             counts.pop(attrs.evolve(point, following=""), None)
     return counts
-
-
-def _generalized(points: Sequence[Point]) -> dict[str, str]:
-    """For each path of these points, the pattern that stands for it and its like.
-
-    The tracer masks each name by itself. Only all names together show that `log.a` belongs to
-    `log.#`, or that some letters are random.
-    """
-    paths = sorted({path for each in points for path in (each.path, each.to)} | {""})
-    alike = defaultdict[object, list[str]](list)
-    for path in paths:
-        shape = "".join("x" if each.isalnum() or each == "_" else each for each in path)
-        alike[path.rpartition("/")[0], shape].append(path)
-    patterns = [path for path in paths if "#" in path]
-    for names in (each for each in alike.values() if len(each) >= RANDOM_NAMES_MIN):
-        letters = [set(column) for column in zip(*names, strict=True)]
-        pattern = "".join(each.pop() if len(each) == 1 else "?" for each in letters)
-        if "?" * RANDOM_LETTERS_MIN in pattern:
-            patterns.append(pattern)
-    patterns.sort(key=len)
-    return {path: next((p for p in patterns if matches(p, path)), path) for path in paths}

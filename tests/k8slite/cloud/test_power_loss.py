@@ -223,3 +223,17 @@ def test_a_missing_sync_before_a_rename_shows(disk):
         write(disk.directory / "other", b"1", syncs=True)
     disk.power_cycle()
     assert contents(disk)["state"] == b""
+
+
+@on_a_disk
+def test_a_file_that_was_synced_before_it_got_its_name_is_not_torn(disk):
+    disk.mount()
+    directory = os.open(disk.directory, os.O_RDONLY)
+    fd = os.open(disk.directory, os.O_TMPFILE | os.O_WRONLY)
+    os.write(fd, b"n" * MIB)
+    os.fsync(fd)
+    os.link(f"/proc/self/fd/{fd}", "state", dst_dir_fd=directory)
+    os.close(fd)
+    os.close(directory)
+    disk.power_cycle(0.9, "seed")
+    assert contents(disk) == {"state": b"n" * MIB}

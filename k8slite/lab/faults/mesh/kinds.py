@@ -23,6 +23,7 @@ from k8slite.grammar.fields import (
     record,
     shown,
 )
+from k8slite.lab.base.path_patterns import glob_expression
 from k8slite.lab.faults.effect_values import ClockOffset, Deleted, DnsFailure, Killed, KilledOnce
 from k8slite.lab.faults.kinds.clocks import check_skew
 from k8slite.lab.faults.mesh.selectors import TEXTS, SomePods
@@ -357,12 +358,11 @@ class _TimeChaos(Spec):
         return PodFault(effect=effect, pods=pods, containers=self.container_names)
 
 
-IO_METHODS: Final = {
-    "open": "open", "read": "read", "write": "write", "fsync": "sync", "fsyncdir": "sync",
-    "create": "create", "mknod": "create", "mkdir": "create", "link": "create", "symlink": "create",
-    "setattr": "truncate", "rename": "rename", "unlink": "delete", "rmdir": "delete",
-}  # fmt: skip
-"""The kind of call for each method of FUSE that an IOChaos can name."""
+IO_METHODS: Final = (
+    "open", "read", "write", "fsync", "fsyncdir", "create", "mknod", "mkdir", "link", "symlink",
+    "setattr", "rename", "unlink", "rmdir",
+)  # fmt: skip
+"""The methods of FUSE that an IOChaos can name."""
 
 
 @attrs.frozen(kw_only=True)
@@ -376,7 +376,7 @@ class _IoChaos(Spec):
     percent: int = option(integer(0, 100), "the share of the calls that are hit", 100)
     errno: int = option(integer(0, 4095), "for fault: the number of the error", 0)
     delay: float = option(DURATION, "for latency: the delay of each call", 0.0)
-    container_names: tuple[str, ...] = option(TEXTS, "the containers (default: all)", ())
+    container_names: tuple[str, ...] = option(TEXTS, "the containers (default: the first)", ())
     attr: None = _lacking("only the actions fault and latency are")
     mistake: None = _lacking("use the fault `corrupt`")
 
@@ -386,13 +386,14 @@ class _IoChaos(Spec):
             raise Invalid(f"{needed!r} is missing, which the action {self.action} needs")
         with at("methods"):
             methods = [choice(*IO_METHODS).read(each.lower()) for each in self.methods]
-        # Our `*` also matches slashes, as `**` does there.
-        pattern = self.path.replace("**/", "*") or "*"
-        if not pattern.startswith("/"):
-            pattern = f"{self.volume_path.rstrip('/')}/{pattern}"
+        volume = self.volume_path.rstrip("/")
+        pattern = self.path if self.path.startswith("/") else f"{volume}/{self.path or '**'}"
+        files = glob_expression(pattern) if self.path else ".*"
         effect = FailingCalls(
             Trigger(path=pattern),
-            calls=tuple(dict.fromkeys(IO_METHODS[each] for each in methods or IO_METHODS)),
+            calls=(),
+            methods=tuple(methods or IO_METHODS),
+            expression=f"(?s)(?={re.escape(volume)}(?:/|$)){files}",
             errno=self.errno if self.action == "fault" else 0,
             delay=self.delay if self.action == "latency" else 0.0,
             share=self.percent / 100,

@@ -1,5 +1,6 @@
 """The tracer holds, fails and lists the calls of plain processes, without a cluster."""
 
+import contextlib
 import errno
 import json
 import os
@@ -8,11 +9,15 @@ import signal
 import socket
 import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from k8slite.lab.faults.mesh.kinds import KINDS
 from k8slite.lab.injection.processes.pods import clock_tracer, system_calls
 from k8slite.lab.injection.processes.pods.call_rules import SHORT_WRITE
+from k8slite.lab.injection.processes.pods.call_tracer import CallTracer, Origin
+from k8slite.lab.injection.processes.pods.calls import _rule_of
 from tests.k8slite.lab.injection.test_clocks import ask, running
 from tests.waiting import eventually
 
@@ -20,7 +25,7 @@ pytestmark = pytest.mark.slow
 on_x86_64 = pytest.mark.skipif(os.uname().machine != "x86_64", reason="needs x86_64")
 
 PROGRAM = """
-import ctypes, json, mmap, os, signal, subprocess, sys, tempfile, threading, time
+import ctypes, json, mmap, os, signal, struct, subprocess, sys, tempfile, threading, time
 libc = ctypes.CDLL(None, use_errno=True)
 libc.prctl(0x59616d61, ctypes.c_long(-1), 0, 0, 0)  # PR_SET_PTRACER, for machines with Yama
 log = os.open("log", os.O_CREAT | os.O_RDWR)
@@ -36,6 +41,12 @@ def submit_sync():
     context, request = ctypes.c_long(), (ctypes.c_long * 8)(0, 0, log << 32 | 3)
     libc.syscall(setup, 1, ctypes.byref(context))
     return libc.syscall(submit, context, 1, ctypes.byref(ctypes.pointer(request)))
+
+def forbid_unknown_calls():
+    steps = 0x20, 0, 0, 0, 0x35, 0, 1, 1000, 6, 0, 0, 1 << 31, 6, 0, 0, 0x7FFF0000
+    rules = ctypes.c_buffer(struct.pack("HBBI" * 4, *steps))
+    libc.prctl(38, 1, 0, 0, 0)
+    return libc.prctl(22, 2, struct.pack("HP", 4, ctypes.addressof(rules)), 0, 0)
 
 def in_thread(*call):
     threading.Thread(target=call[0], args=call[1:]).start()
@@ -84,18 +95,21 @@ class Pod:
         return {e.name: e.read_text() for e in self.directory.iterdir() if e.name != "log"}
 
 
-@pytest.fixture
-def pod(tmp_path):
+@contextlib.contextmanager
+def running_tracer():
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind("")
         listener.listen()
         fd = listener.fileno()
-        with (
-            running("-c", PROGRAM, cwd=tmp_path) as program,
-            running(clock_tracer.__file__, str(fd), pass_fds=[fd]) as tracer,
-        ):
-            assert ask(program, "1") == 1
-            yield Pod(program, tracer, tmp_path.resolve())
+        with running(clock_tracer.__file__, str(fd), pass_fds=[fd]) as tracer:
+            yield tracer
+
+
+@pytest.fixture
+def pod(tmp_path):
+    with running("-c", PROGRAM, cwd=tmp_path) as program, running_tracer() as tracer:
+        assert ask(program, "1") == 1
+        yield Pod(program, tracer, tmp_path.resolve())
 
 
 @pytest.mark.parametrize(
@@ -160,6 +174,108 @@ def test_a_short_write_writes_what_it_says(pod, call):
     assert pod.do(call) == 4
 
 
+def test_a_call_fails_also_under_a_filter_that_kills_for_unknown_calls(pod):
+    assert pod.do("forbid_unknown_calls()") == 0
+    pod.arm(calls=["write", "create"], error=errno.EIO, times=2)
+    assert [pod.do("os.write(log, b'x')"), pod.do("os.mkdir('a')")] == [-errno.EIO] * 2
+
+
+def test_a_file_has_its_own_name_by_whatever_links_it_is_reached(pod):
+    pod.do("os.makedirs('a/b'), os.symlink('a/b', 'deep'), os.symlink('log', 'alias')")
+    pod.do("open('a/x', 'w').close(), os.symlink('.', 'volume'), os.link('log', 'a/second')")
+    pod.directory /= "volume"
+    pod.arm()
+    pod.do("open('alias', 'w').close(), os.unlink('deep/../x'), os.unlink('log'), os.fsync(log)")
+    assert [each[:2] for each in pod.report()["points"]] == [
+        ["truncate", "/data/log"],
+        ["delete", "/data/a/x"],
+        ["delete", "/data/log"],
+        ["sync", "/data/a/second"],
+    ]
+
+
+def test_fixed_names_stay_also_if_they_are_created_like_temporary_ones(pod):
+    names = ["postmaster.pid", "manifest", "LockFile", "LockFile", "MANIFEST"]
+    names += ["pg_dynshmem", "pg_replslot", "pg_stat_tmp", "pg_subtrans", "pg_twophase"]
+    pod.arm()
+    pod.do(f"[(os.open(n, os.O_CREAT | os.O_EXCL, 0o600), os.unlink(n)) for n in {names}]")
+    assert {each[1] for each in pod.report()["points"]} == {f"/data/{name}" for name in names}
+
+
+def test_calls_that_cannot_be_read_are_reported(monkeypatch):
+    def deny(*_):
+        raise PermissionError(errno.EACCES, "Permission denied")
+
+    tracer = CallTracer(lambda: None)
+    with monkeypatch.context() as patch:
+        patch.setattr(system_calls, "entry_or_result", lambda tid: 0)
+        tracer.entered(os.getpid(), Origin("c"), system_calls.Entry("write", [10**6]))
+        assert not tracer.report()["unread"]
+        patch.setattr(os, "readlink", deny)
+        tracer.entered(os.getpid(), Origin("c"), system_calls.Entry("write", [1]))
+    assert tracer.report()["unread"] == 1
+    assert tracer.report()["unseen"] == ["calls that could not be read (Permission denied)"]
+
+
+def io_chaos(containers=("c", "second"), **spec):
+    """The rule for an IOChaos in a pod with these containers."""
+    common = {"action": "fault", "errno": errno.EIO, "mode": "all", "volumePath": "/data"}
+    fault = KINDS["IOChaos"].read({**common, "selector": {}, **spec}).fault("default")
+    info = SimpleNamespace(obj={"spec": {"containers": [{"name": each} for each in containers]}})
+    return _rule_of(SimpleNamespace(effect=fault.effect, fault=fault), info)._asdict()
+
+
+BY_METHOD = {
+    "open": ["os.open('log', os.O_RDONLY)"],
+    "write": ["os.write(log, b'x')"],
+    "read": ["os.preadv(log, [bytearray(1)], 0)", "os.sendfile(os.pipe()[1], log, 0, 1)"],
+    "fsync": ["os.fdatasync(log)"],
+    "fsyncdir": ["os.fsync(os.open('.', os.O_RDONLY))"],
+    "setattr": ["os.chmod('log', 0o600)", "os.utime(log)", "os.ftruncate(log, 1)"],
+    "create": ["os.open('file', os.O_CREAT)"],
+    "mknod": ["os.mkfifo('pipe')"],
+    "mkdir": ["os.mkdir('sub')"],
+    "link": ["os.link('log', 'hard')"],
+    "symlink": ["os.symlink('log', 'soft')"],
+    "rename": ["os.rename('hard', 'other')"],
+    "unlink": ["os.unlink('file')"],
+    "rmdir": ["os.rmdir('sub', dir_fd=os.open('.', os.O_RDONLY))"],
+}
+
+
+@pytest.mark.parametrize("method", BY_METHOD)
+def test_an_io_chaos_fails_the_calls_of_its_method_and_no_others(pod, method):
+    pod.arm(**io_chaos(methods=[method]))
+    calls = (call for some in BY_METHOD.values() for call in some)
+    assert [call for call in calls if pod.do(call) == -errno.EIO] == BY_METHOD[method]
+
+
+@pytest.mark.parametrize(
+    ("spec", "hit"),
+    [
+        ({"path": "/data/*.log"}, ["a.log"]),
+        ({"path": "/data/**/wal"}, ["wal", "sub/wal"]),
+        ({"path": "/data/[!a]*"}, ["wal", "old-wal"]),
+        ({"path": "/**/*", "volumePath": "/data/sub"}, ["sub/a.log", "sub/wal"]),
+        ({"containers": ["first", "c"]}, []),
+    ],
+)
+def test_an_io_chaos_hits_the_files_that_chaos_mesh_would(pod, spec, hit):
+    pod.do("os.mkdir('sub')")
+    pod.arm(**io_chaos(**spec))
+    names = ["a.log", "sub/a.log", "wal", "sub/wal", "old-wal"]
+    assert [name for name in names if pod.do(f"open('{name}', 'w')") == -errno.EIO] == hit
+
+
+def test_the_seed_decides_which_calls_a_share_hits(pod):
+    def results(key, seed):
+        pod.rules = {key: io_chaos(percent=50) | {"seed": seed}}
+        pod.report()
+        return [pod.do("os.write(log, b'x')") for _ in range(30)]
+
+    assert results("1", "a") == results("2", "a") != results("3", "b")
+
+
 def test_an_asynchronous_sync_is_a_point(pod):
     pod.arm(calls=["sync"], path="log", error=errno.EIO)
     assert pod.do("submit_sync(), ctypes.get_errno()") == [-1, errno.EIO]
@@ -207,5 +323,6 @@ def test_the_numbers_for_arm64_are_those_of_the_kernel():
     if not header.exists():
         pytest.skip("needs the kernel's headers")
     known = dict(re.findall(r"#define __NR(?:3264)?_(\w+)\s+(\d+)", header.read_text()))
+    known.setdefault("fchmodat2", "452")  # the headers have it since Linux 6.6
     for name, (_, number) in system_calls.NUMBERS.items():
         assert known.get(name) == (number and str(number)), name

@@ -7,19 +7,27 @@ cheaper, but cannot be removed, and fails the program's calls once the tracer ha
 from __future__ import annotations
 
 import contextlib
+import errno
 import math
 import os
-import random
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
+from k8slite.cloud.disk_extents import allocated_ranges
 from k8slite.cloud.disk_server import fail_writes
 from k8slite.lab.base.path_patterns import masked
-from k8slite.lab.injection.processes.pods import file_calls, system_calls
-from k8slite.lab.injection.processes.pods.call_rules import SHORT_WRITE, Event, Rule, Watch
+from k8slite.lab.injection.processes.pods import file_calls, short_writes, system_calls
+from k8slite.lab.injection.processes.pods.call_rules import (
+    POINTS_MAX,
+    SHORT_WRITE,
+    Event,
+    Rule,
+    Watch,
+)
 from k8slite.lab.injection.processes.pods.file_calls import FileCall
 from k8slite.lab.injection.processes.pods.system_calls import Entry
+from k8slite.lab.injection.processes.pods.traced_files import File, Volumes
 
 FILES_MAX: Final = 10_000
 UNSEEN_MAX: Final = 10
@@ -29,6 +37,16 @@ INVISIBLE: Final = {
     "io_uring_enter": "io_uring",
     system_calls.FOREIGN: "32-bit calls",
 }
+NO_FILES: Final = ("/dev/", "/proc/", "/sys/")
+BAD_CALLS: Final = (
+    errno.ENOENT,
+    errno.ENOTDIR,
+    errno.ELOOP,
+    errno.ENAMETOOLONG,
+    errno.EIO,
+    errno.ESRCH,
+)
+"""The errors from reading a call which only mean that it will fail, or that its thread has died."""
 
 
 class Origin(NamedTuple):
@@ -44,13 +62,17 @@ class Origin(NamedTuple):
 class _Running(NamedTuple):
     """A call on a file that has begun, and what must be done at its end."""
 
+    call: FileCall
     event: Event
     origin: Origin
     error: int = 0
     original: Entry | None = None
-    """The call as the program has made it, if it was replaced by a shorter one."""
+    """The call as the program has made it, if its arguments were changed."""
     disk: str = ""
-    """The control file of the disk whose writes fail meanwhile."""
+    """The control file of the disk on which writes to `blocks` fail meanwhile."""
+    blocks: Sequence[range] = ()
+    undecided: Watch | None = None
+    """The rule that hits this sync if it turns out to have anything to write."""
 
 
 class _Held(NamedTuple):
@@ -64,15 +86,16 @@ class CallTracer:
     def __init__(self, notify: Callable[[], None]) -> None:
         self._notify = notify
         self.watches: dict[str, Watch] = {}
-        self._volumes: Mapping[str, str] = {}
+        self._mount_paths: Mapping[str, str] = {}
+        self._volumes: dict[Origin, Volumes] = {}
         self._disks: Mapping[str, str] = {}
-        self._with_reads = False
+        self._only_points = True
         self._running: dict[int, _Running] = {}
         self._held: dict[int, _Held] = {}
         self._freezing: Watch | None = None
-        self._previous: dict[tuple[Origin, str], str] = {}
+        self._previous: dict[tuple[Origin, object], str] = {}
         """The kind of the last call on each file."""
-        self._temporary: set[str] = set()
+        self._unread = 0
         self._unseen: set[str] = set()
 
     def configure(
@@ -80,52 +103,73 @@ class CallTracer:
     ) -> None:
         """Replace the rules. Those that it had before keep their state."""
         self.watches = {
-            key: self.watches.get(key) or Watch(Rule(**rule), time.monotonic(), random.Random())
+            key: self.watches.get(key) or Watch(Rule(**rule), time.monotonic())
             for key, rule in rules.items()
         }
-        self._volumes = volumes
+        self._mount_paths, self._volumes = volumes, {}
         self._disks = disks
-        kinds = {kind for watch in self.watches.values() for kind in watch.rule.calls}
-        self._with_reads = bool(kinds & {"open", "read"})
+        self._only_points = not any(watch.rule.operations for watch in self.watches.values())
         if self._freezing not in self.watches.values():
             self._freezing = None
 
     def report(self) -> dict[str, Any]:
         watches = {key: watch.report() for key, watch in self.watches.items()}
-        return {"watches": watches, "unseen": sorted(self._unseen)[:UNSEEN_MAX]}
+        unseen = sorted(self._unseen)[:UNSEEN_MAX]
+        if any(watch.is_full for watch in self.watches.values()):
+            unseen.append(f"more than {POINTS_MAX} points")
+        return {"watches": watches, "unseen": unseen, "unread": self._unread}
 
-    def look_at(self, pid: int) -> None:
+    def look_at(self, pid: int, origin: Origin) -> None:
         """Note the files that a process has mapped before it was traced. Raises OSError."""
-        for _, path in file_calls.shared_mappings(pid):
-            self._note_mapping(path)
+        for file in () if origin.outside else file_calls.mapped_files(pid):
+            self._note_mapping(pid, origin, file)
 
     # Stops of threads. These methods raise OSError if the thread was killed.
 
     def entered(self, tid: int, origin: Origin, entry: Entry) -> None:
-        if self._freezing:
-            self._held[tid] = _Held(self._freezing)
-        elif entry.name in INVISIBLE:
-            self._unseen.add(INVISIBLE[entry.name])
-        elif entry.name == "mmap":
-            self._note_mapping(file_calls.mapped_for_writing(tid, entry))
-        elif entry.name and (call := file_calls.file_call(tid, entry, self._with_reads)):
-            event = self._event_of(call, origin)
-            self._running[tid] = _Running(event, origin)
-            for watch in self._watches_of(origin):
-                watch.observe(event)
-                if watch.stalls(event):
-                    self._hold(tid, watch)
-                elif not watch.rule.is_after and watch.wants(event):
-                    self._hit_before(tid, entry, call, watch)
+        try:
+            if self._freezing:
+                self._held[tid] = _Held(self._freezing)
+            elif entry.name in INVISIBLE:
+                self._unseen.add(INVISIBLE[entry.name])
+            elif entry.name == "mmap":
+                self._note_mapping(tid, origin, file_calls.mapped_for_writing(tid, entry))
+            elif entry.name:
+                for call in file_calls.file_calls(tid, entry, self._only_points):
+                    self._begin(tid, origin, entry, call)
+        except OSError as error:
+            if error.errno not in BAD_CALLS:
+                system_calls.entry_or_result(tid)  # a thread that was killed is unreadable too
+                self._unread += 1
+                self._unseen.add(f"calls that could not be read ({error.strerror})")
+
+    def _begin(self, tid: int, origin: Origin, entry: Entry, call: FileCall) -> None:
+        if tid in self._running and self._running[tid].error:
+            return  # the call fails at the file from which it copies
+        event = self._event_of(tid, call, origin)
+        if not event.is_on_volume and event.path.startswith(NO_FILES):
+            return
+        self._running[tid] = _Running(call, event, origin)
+        for watch in self._watches_of(origin):
+            watch.observe(event)
+            if watch.stalls(event):
+                self._hold(tid, watch)
+            elif not watch.rule.is_after and watch.wants(event):
+                self._hit_before(tid, entry, watch)
 
     def left(self, tid: int, result: int) -> None:
         if (running := self._finish(tid)) is None:
             return
         if running.original:
             system_calls.restore_arguments(tid, running.original)
-        if running.error:
+        if running.undecided and result < 0:
+            self._count(running.undecided, running.event)
+            system_calls.set_result(tid, -running.undecided.rule.error)
+        elif running.error:
             system_calls.set_result(tid, -running.error)
         elif result >= 0:
+            if running.call.kind == "create":
+                self._note_inode(running.origin, running.call.file)
             for watch in self._watches_of(running.origin):
                 if watch.rule.is_after and watch.wants(running.event):
                     self._hold(tid, watch)
@@ -142,7 +186,7 @@ class CallTracer:
     @property
     def is_changing_calls(self) -> bool:
         """Whether a call is under way whose end the tracer must not miss."""
-        return any(each.error or each.original for each in self._running.values())
+        return any(each.disk or each.original for each in self._running.values())
 
     def release(self) -> list[int]:
         """Let go of the threads whose delay is over or whose rule is gone, and return them."""
@@ -161,10 +205,14 @@ class CallTracer:
 
     def _finish(self, tid: int) -> _Running | None:
         running = self._running.pop(tid, None)
-        failing = (each.disk for each in self._running.values())
-        if running and running.disk and running.disk not in failing:
-            fail_writes(running.disk, 0.0)
+        if running and running.disk:
+            self._fail_blocks(running.disk)
         return running
+
+    def _fail_blocks(self, disk: str) -> None:
+        """Tell a disk the blocks of all files whose syncs are failing now."""
+        blocks = [part for e in self._running.values() if e.disk == disk for part in e.blocks]
+        fail_writes(disk, blocks, SYNC_SECONDS_MAX)
 
     def _watches_of(self, origin: Origin) -> list[Watch]:
         return [
@@ -174,63 +222,81 @@ class CallTracer:
             if not watch.rule.only_new or origin.entered > watch.since
         ]
 
-    def _on_volume(self, path: str) -> str:
+    def _on_volume(self, tid: int, origin: Origin, file: File | None) -> str:
         """A file's path as the pod's manifest has it; "" if the file is on no volume."""
-        for directory, mount_path in self._volumes.items():
-            if f"{path}/".startswith(f"{directory}/"):
-                return mount_path + path.removeprefix(directory)
-        return ""
+        if origin not in self._volumes:
+            self._volumes[origin] = Volumes(self._mount_paths)
+        return self._volumes[origin].path_of(tid, file) if file else ""
 
-    def _note_mapping(self, path: str) -> None:
-        if (path := self._on_volume(path)) and len(self._unseen) < UNSEEN_MAX:
+    def _note_mapping(self, tid: int, origin: Origin, file: File | None) -> None:
+        if (path := self._on_volume(tid, origin, file)) and len(self._unseen) < UNSEEN_MAX:
             self._unseen.add(f"mmap of {masked(path)}")
 
-    def _event_of(self, call: FileCall, origin: Origin) -> Event:
-        kind, path, to = call.kind, self._on_volume(call.path), self._on_volume(call.to)
-        is_on_volume = bool(path or to)
-        path, to = path or call.path, to or call.to
+    def _note_inode(self, origin: Origin, file: File) -> None:
+        """Begin the history of a file that was just created. Its inode may have been another's."""
+        with contextlib.suppress(FileNotFoundError):
+            created = file._replace(status=os.lstat(file.handle))
+            self._previous[origin, created.identity] = "create"
+
+    def _event_of(self, tid: int, call: FileCall, origin: Origin) -> Event:
+        file = call.file
+        path, to = self._on_volume(tid, origin, file), self._on_volume(tid, origin, call.to)
         if len(self._previous) > FILES_MAX:
             self._previous.clear()
-            self._temporary.clear()
-        if call.is_temporary:
-            self._temporary.add(path)
-        following = self._previous.get((origin, path), "")
-        if kind not in ("open", "read"):
-            self._previous[origin, to or path] = kind
-        patterns = masked(path, path in self._temporary), masked(to, to in self._temporary)
-        return Event(time.time(), kind, path, to, following, patterns, is_on_volume)
+        following = self._previous.get((origin, file.identity), "")
+        if call.kind:
+            remaining = file._replace(status=None) if call.kind == "delete" else file
+            self._previous[origin, remaining.identity] = call.kind
+        return Event(
+            time=time.time(),
+            kind=call.kind,
+            operation=call.operation,
+            path=path or file.path,
+            to=to or (call.to.path if call.to else ""),
+            following=following,
+            is_on_volume=bool(path or to),
+            is_temporary=call.is_temporary,
+        )
 
-    def _hit_before(self, tid: int, entry: Entry, call: FileCall, watch: Watch) -> None:
+    def _hit_before(self, tid: int, entry: Entry, watch: Watch) -> None:
         running, error = self._running[tid], watch.rule.error
+        call = running.call
         if not error:
             self._hold(tid, watch)
-        elif running.error or running.original:
+        elif running.disk or running.original:
             return  # another fault has this call already
         elif error == SHORT_WRITE:
-            if (shorter := file_calls.halved(tid, entry)) is None:
+            if not (shorter := short_writes.halved(tid, entry, entry.arguments[call.position])):
                 return
             system_calls.replace(tid, shorter)
             self._running[tid] = running._replace(original=entry)
-        elif (
-            call.kind == "sync"
-            and entry.name != "io_submit"
-            and (disk := self._disk_of(tid, call.path))
-        ):
-            if watch.hits and running.event.following == "sync":
-                return  # Linux reports a failure once, and then takes the lost pages for clean
-            fail_writes(disk, SYNC_SECONDS_MAX)
-            self._running[tid] = running._replace(error=error, disk=disk)
+        elif watch.rule.loses_data and (disk := self._disk_to_sync(entry, call)):
+            self._fail_sync(tid, disk, watch)
+            return
         else:
-            system_calls.skip(tid, -error)
-            self._running[tid] = running._replace(error=error)
+            system_calls.spoil(tid, call.position)
+            self._running[tid] = running._replace(error=error, original=entry)
         self._count(watch, running.event)
 
-    def _disk_of(self, tid: int, path: str) -> str:
-        """The control file of the disk with a regular file; "" if it is on none of ours."""
-        file = f"/proc/{tid}/root{path}"
+    def _fail_sync(self, tid: int, disk: str, watch: Watch) -> None:
+        """Let a sync run while the disk refuses the blocks of its file."""
+        running = self._running[tid]
+        running = running._replace(disk=disk, blocks=allocated_ranges(running.call.file.handle))
+        if watch.hits and running.event.following == "sync":
+            # Linux takes the lost pages for clean. Only it knows whether mmap has changed others.
+            self._running[tid] = running._replace(undecided=watch)
+        else:
+            self._running[tid] = running._replace(error=watch.rule.error)
+            self._count(watch, running.event)
+        self._fail_blocks(disk)
+
+    def _disk_to_sync(self, entry: Entry, call: FileCall) -> str:
+        """The control file of our disk, if a call waits until one file is on it; otherwise ""."""
+        if call.operation != "fsync" or entry.name == "io_submit" or not call.file.status:
+            return ""
         for directory, control in self._disks.items():
             with contextlib.suppress(OSError):
-                if os.path.isfile(file) and os.stat(file).st_dev == os.stat(directory).st_dev:
+                if call.file.status.st_dev == os.stat(directory).st_dev:
                     return control
         return ""
 

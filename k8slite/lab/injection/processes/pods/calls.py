@@ -40,6 +40,11 @@ from k8slite.lab.targets.resolution import NoTarget
 
 LOOK_UP_SECONDS: Final = 2.0
 LISTED_MAX: Final = 60
+OPERATIONS: Final = {
+    "open": ["open", "open-truncate"],
+    "setattr": ["setattr", "truncate", "open-truncate"],
+}
+"""The tracer's operations for those methods of FUSE that stand for several."""
 LATE_WITH_CRI: Final = "with the runtime cri, the first calls of a container that starts are missed"
 
 
@@ -73,7 +78,7 @@ class PodCalls(PodMechanism[Traced]):
         rules: dict[str, dict[int, Any]] = {uid: {} for uid in pods}
         for part in parts:
             for pod in part.pods:
-                rules[pod.uid][part.id] = _rule_of(part)._asdict()
+                rules[pod.uid][part.id] = _rule_of(part, pod)._asdict()
         self._volumes = {uid: each for uid, each in self._volumes.items() if uid in pods}
         wishes = [
             (pod, {"rules": rules[uid], **await self._places(pod)}) for uid, pod in pods.items()
@@ -89,11 +94,15 @@ class PodCalls(PodMechanism[Traced]):
             return {}
         own, context = await self._volumes_of(pod), self.cluster.context
         mounts = [m for each in all_containers(pod.obj) for m in each.get("volumeMounts") or ()]
-        paths = {str(PurePosixPath("/", each["mountPath"])): each["name"] for each in mounts}
-        volumes = {path: path for path in paths}
-        if context.spec.runtime == "process":  # it links volumes instead of mounting them
-            directories = {each.name: str(each.directory.resolve()) for each in own}
-            volumes = {directories.get(name, path): path for path, name in paths.items()}
+        is_linked = context.spec.runtime == "process"  # it links volumes instead of mounting them
+        directories = {each.name: each.directory for each in own if is_linked}
+        volumes = {}
+        for mount in mounts:
+            path, linked = (
+                str(PurePosixPath("/", mount["mountPath"])),
+                directories.get(mount["name"]),
+            )
+            volumes[str(linked / (mount.get("subPath") or "")) if linked else path] = path
         disks = (Disk(home_of(context.layout.volumes), each.directory) for each in own)
         controls = {str(disk.directory): str(disk.control_file) for disk in disks if disk.exists()}
         return {"volumes": volumes, "disks": controls}
@@ -113,7 +122,11 @@ class PodCalls(PodMechanism[Traced]):
         reports, refusals = self._reports[part.id], []
         for pod, answer in self.cluster.tracers.answers(part.pods):
             if report := answer.watches.get(str(part.id)):
-                reports[pod.key, pod.uid] = {**report, "unseen": answer.unseen}
+                reports[pod.key, pod.uid] = {
+                    **report,
+                    "unseen": answer.unseen,
+                    "unread": answer.unread,
+                }
             refusals += [f"{pod.key} cannot be traced: {why}" for why in answer.refused.values()]
         seen = _summed([(name, report) for (name, _), report in reports.items()])
         if self.ledger.calls[part.id].reached and not seen.reached:
@@ -121,6 +134,7 @@ class PodCalls(PodMechanism[Traced]):
         self.ledger.calls[part.id] = seen
         counters = self.ledger.counters[part.id]
         counters[CALLS_HIT] = sum(report["hits"] for report in reports.values())
+        counters["calls not readable"] = sum(report["unread"] for report in reports.values())
         if type(part.effect) is Traced:
             counters[POINTS_SEEN] = len({_without_order(each) for each in seen.points})
         matched = max((report["matched"] for report in reports.values()), default=0)
@@ -135,7 +149,7 @@ def _is_whole(pod: PodInfo) -> bool:
     return "containers" in pod.obj["spec"]
 
 
-def _rule_of(part: Part[Traced]) -> Rule:
+def _rule_of(part: Part[Traced], pod: PodInfo) -> Rule:
     effect, at = part.effect, part.effect.at
     rule = Rule(
         is_after=bool(at.after),
@@ -153,7 +167,17 @@ def _rule_of(part: Part[Traced]) -> Rule:
     if isinstance(effect, FailingCalls):
         error = SHORT_WRITE if effect.is_short else effect.errno
         rule = rule._replace(calls=effect.calls, times=effect.times, share=effect.share)
-        return rule._replace(error=error, delay=effect.delay)
+        rule = rule._replace(error=error, delay=effect.delay, seed=str(effect.seed))
+        if effect.methods:
+            first = [each["name"] for each in pod.obj["spec"].get("containers", ())[:1]]
+            return rule._replace(
+                operations=[
+                    each for name in effect.methods for each in OPERATIONS.get(name, [name])
+                ],
+                expression=effect.expression,
+                containers=rule.containers or first,
+                loses_data=False,
+            )
     return rule
 
 

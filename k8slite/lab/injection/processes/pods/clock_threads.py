@@ -152,13 +152,13 @@ def next_stop(tid: int = 0) -> Stop | None:
 
 
 def consume(stop: Stop) -> None:
-    """Keep `next_stop` from returning a stop at a call again. The thread stays stopped."""
+    """Keep `next_stop` from returning a stop without a signal again. The thread stays stopped."""
     with contextlib.suppress(ChildProcessError):
         os.waitid(os.P_PID, stop.tid, WAIT_FLAGS & ~(os.WNOWAIT | os.WEXITED))
 
 
 def born_at(stop: Stop) -> int:
-    """The thread or process that was created at one of the BIRTHS. Raises OSError."""
+    """The thread that one of the BIRTHS has created, or that has called exec. Raises OSError."""
     message = ctypes.c_ulong()
     ptrace(GETEVENTMSG, stop.tid, ctypes.byref(message))
     return message.value

@@ -20,6 +20,7 @@ Each line of its input is a request in JSON, and gets one line as its answer:
     missed     the programs whose clocks cannot be skewed
     watches    what was seen for each rule
     unseen     the ways in which programs write without a call that can be seen
+    unread     how many calls the kernel did not let us read
 
 It runs as a script, with the standard library only.
 """
@@ -104,7 +105,7 @@ class Tracer:
         with contextlib.suppress(OSError):
             for tid in threads.threads_of(pid):
                 threads.interrupt(tid)
-            self._calls.look_at(pid)
+            self._calls.look_at(pid, self._origins[pid])
 
     def admit(self, connection: socket.socket) -> None:
         """Trace a process that is about to enter a container."""
@@ -156,6 +157,7 @@ class Tracer:
             elif stop.is_exit:
                 self._on_exit(stop)
             elif stop.event == threads.EVENT_EXEC:
+                self._forget_former_threads(stop)
                 self._on_exec(stop)
             else:
                 if stop.event in threads.BIRTHS:
@@ -198,10 +200,23 @@ class Tracer:
 
     def _on_exit(self, stop: threads.Stop) -> None:
         self._origins.pop(stop.tid, None)
-        self._processes.pop(stop.tid, None)
-        self._calls.forget(stop.tid)
-        self._waits.forget(stop.tid)
+        self._forget(stop.tid)
         threads.resume(stop)
+
+    def _forget_former_threads(self, stop: threads.Stop) -> None:
+        """At an exec, the calling thread takes the id of the first one, and neither reports an end.
+
+        Linux refuses all requests for a thread with a new id until its stop has been consumed.
+        """
+        threads.consume(stop)
+        self._forget(stop.tid)
+        with contextlib.suppress(OSError):
+            self._forget(threads.born_at(stop))
+
+    def _forget(self, tid: int) -> None:
+        self._processes.pop(tid, None)
+        self._calls.forget(tid)
+        self._waits.forget(tid)
 
     def _offset(self, container: str) -> int | None:
         """A container's offset in nanoseconds; None without a skew, and 0 if skews cancel."""

@@ -188,6 +188,9 @@ class _PodInjector:
         for index, part in enumerate(parts):
             addresses = tuple(a for name in (*part.addresses, *part.hosts) for a in found[name])
             parts[index] = attrs.evolve(part, addresses=addresses, hosts=())
+            if isinstance(part.effect, FailingCalls):
+                seeded = attrs.evolve(part.effect, seed=request.seed)
+                parts[index] = attrs.evolve(parts[index], effect=seeded)
         aimed = aiming.aim(parts, self._pods.all(), rng)
         for each in _parts_of(request.id, aimed, self._pods.all()):
             notes = await self._mechanism(each.effect).check(each)

@@ -11,15 +11,13 @@ import struct
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from k8slite.lab.injection.processes.pods.clock_threads import ptrace
+from k8slite.lab.injection.processes.pods.clock_threads import RED_ZONE_BYTES, ptrace
 
 # From linux/ptrace.h, linux/elf.h and linux/audit.h.
 GETREGSET, SETREGSET, GET_SYSCALL_INFO = 0x4204, 0x4205, 0x420E
-NT_PRSTATUS, NT_ARM_SYSTEM_CALL = 1, 0x404
+NT_PRSTATUS: Final = 1
 INFO_ENTRY: Final = 1
 INFO: Final = struct.Struct("=B3xI16x7q")
-SKIPPED: Final = -1
-"""The number of a call that the kernel does not carry out."""
 PATH_BYTES_MAX: Final = 4096
 ADDRESS_MASK: Final = (1 << 56) - 1
 """arm64 allows a tag in the top byte of a pointer."""
@@ -36,6 +34,10 @@ NUMBERS: Final[dict[str, tuple[int, int | None]]] = {
     "rename": (82, None), "renameat": (264, 38), "renameat2": (316, 276),
     "unlink": (87, None), "rmdir": (84, None), "unlinkat": (263, 35),
     "read": (0, 63), "pread64": (17, 67), "readv": (19, 65), "preadv": (295, 69),
+    "preadv2": (327, 286), "mknod": (133, None), "mknodat": (259, 33),
+    "chmod": (90, None), "fchmod": (91, 52), "fchmodat": (268, 53), "fchmodat2": (452, 452),
+    "chown": (92, None), "fchown": (93, 55), "lchown": (94, None), "fchownat": (260, 54),
+    "utime": (132, None), "utimes": (235, None), "utimensat": (280, 88),
     "mmap": (9, 222), "io_uring_enter": (426, 426), "io_submit": (209, 2),
     "epoll_wait": (232, None), "epoll_pwait": (281, 22), "epoll_pwait2": (441, 441),
     "rt_sigtimedwait": (128, 137), "semop": (65, 193), "semtimedop": (220, 192),
@@ -54,12 +56,15 @@ class Architecture(NamedTuple):
     registers: int
     arguments: tuple[int, ...]
     result: int
+    stack: int
     number: int | None
     """None if the number of the call is in a register set of its own."""
 
 
-X86_64: Final = Architecture(0xC000003E, 0, 27, (14, 13, 12, 7, 9, 8), result=10, number=15)
-ARM64: Final = Architecture(0xC00000B7, 1, 34, (0, 1, 2, 3, 4, 5), result=0, number=None)
+X86_64: Final = Architecture(
+    0xC000003E, 0, 27, (14, 13, 12, 7, 9, 8), result=10, stack=19, number=15
+)
+ARM64: Final = Architecture(0xC00000B7, 1, 34, (0, 1, 2, 3, 4, 5), result=0, stack=31, number=None)
 OURS: Final = ARM64 if os.uname().machine == "aarch64" else X86_64
 NAMES: Final = {numbers[OURS.column]: name for name, numbers in NUMBERS.items()}
 FOREIGN: Final = "32-bit"
@@ -97,15 +102,26 @@ def last_call(tid: int) -> tuple[Entry, int] | None:
     return Entry(NAMES.get(values[OURS.number], ""), arguments), values[OURS.result]
 
 
-def skip(tid: int, result: int) -> None:
-    """Before a call: make it return this result without doing anything."""
-    _change(tid, {OURS.result: result}, SKIPPED)
+def spoil(tid: int, position: int) -> None:
+    """Before a call: make a descriptor or an address invalid, so that the call does nothing.
+
+    The number -1 would skip it too, but a seccomp filter may kill a program for an unknown call.
+    `restore_arguments` must follow at its end.
+    """
+    _change(tid, {OURS.arguments[position]: -1})
 
 
 def replace(tid: int, entry: Entry) -> None:
-    """Before a call: make another one. `restore_arguments` must follow at its end."""
-    changes = dict(zip(OURS.arguments, entry.arguments, strict=True))
-    _change(tid, changes, NUMBERS[entry.name][OURS.column])
+    """Before a call: give it other arguments. `restore_arguments` must follow at its end."""
+    _change(tid, dict(zip(OURS.arguments, entry.arguments, strict=True)))
+
+
+def put_on_stack(tid: int, data: bytes) -> int:
+    """Before a call: write a few bytes beyond the used part of the stack, and return where."""
+    address: int = _registers(tid)[OURS.stack] - RED_ZONE_BYTES - len(data)
+    with open(f"/proc/{tid}/mem", "r+b", buffering=0) as memory:
+        os.pwrite(memory.fileno(), data, address & ADDRESS_MASK)
+    return address
 
 
 def restore_arguments(tid: int, entry: Entry) -> None:
@@ -145,19 +161,15 @@ def _registers(tid: int) -> ctypes.Array[ctypes.c_long]:
     return values
 
 
-def _change(tid: int, changes: dict[int, int], number: int | None = None) -> None:
+def _change(tid: int, changes: dict[int, int]) -> None:
     values = _registers(tid)
     for index, value in changes.items():
         values[index] = value
-    if number is not None and OURS.number is not None:
-        values[OURS.number] = number
     _transfer(SETREGSET, tid, NT_PRSTATUS, values)
-    if number is not None and OURS.number is None:
-        _transfer(SETREGSET, tid, NT_ARM_SYSTEM_CALL, ctypes.c_int(number))
 
 
 def _transfer(
-    request: int, tid: int, register_set: int, values: ctypes.Array[ctypes.c_long] | ctypes.c_int
+    request: int, tid: int, register_set: int, values: ctypes.Array[ctypes.c_long]
 ) -> None:
     vector = (ctypes.c_size_t * 2)(ctypes.addressof(values), ctypes.sizeof(values))
     ptrace(request, tid, vector, register_set)

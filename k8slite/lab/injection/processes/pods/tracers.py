@@ -39,6 +39,7 @@ class Answer:
     missed: Sequence[str] = ()
     watches: Mapping[str, Any] = attrs.field(factory=dict)
     unseen: Sequence[str] = ()
+    unread: int = 0
 
 
 @attrs.define
