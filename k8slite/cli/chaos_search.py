@@ -26,6 +26,7 @@ interrupted. Ctrl-C while shrinking keeps the best so far.
 EPILOG: Final = """\
 examples:
   k8slite chaos search app.yaml --for 10m --report out     then: k8slite chaos run out/failure.yaml
+  k8slite chaos search app.yaml --until-covered            each fault at each point
   k8slite chaos search app.yaml --keep-going               one failure does not hide the next
   k8slite chaos search app.yaml --faults fair,corrupt
   k8slite chaos search leader-kill --simulate --for 1m     look for bugs in k8slite's own store
@@ -34,6 +35,8 @@ examples:
 exit codes: 0 nothing found, 1 a finding, 2 bad file or usage, 3 inconclusive, 4 error of the tool
 """
 INTERRUPTED: Final = 130
+USUAL_SECONDS: Final = 600.0
+"""The default of --for. Its identity tells it from a limit that was given."""
 
 
 def _duration(text: str) -> float:
@@ -44,6 +47,10 @@ def _duration(text: str) -> float:
     except Invalid as error:
         raise argparse.ArgumentTypeError(error.message) from None
     return seconds
+
+
+def _words(text: str) -> list[str]:
+    return [word.strip() for word in text.split(",")]
 
 
 def add_commands(actions: Any) -> None:
@@ -62,8 +69,14 @@ def add_commands(actions: Any) -> None:
         dest="seconds",
         metavar="TIME",
         type=_duration,
-        default=600.0,
-        help="start no trial after this time (default: 10m)",
+        default=USUAL_SECONDS,
+        help="start no trial after this time (default: 10m, or no limit with --until-covered)",
+    )
+    add(
+        "--until-covered",
+        action="store_true",
+        help="run until each point has had each fault that fits it. It goes on with a search "
+        "in DIR that has left some",
     )
     add("--trials", metavar="N", type=whole_number, help="stop after so many, if that comes first")
     add(
@@ -88,7 +101,7 @@ def add_commands(actions: Any) -> None:
     add(
         "--faults",
         metavar="A,B",
-        type=lambda text: [word.strip() for word in text.split(",")],
+        type=_words,
         default=["fair"],
         help="the kinds to use. The default, fair, is kill, restart, pause, partition, delay, "
         "power-loss, slow-disk, io-error, rolling-restart, evict and reschedule. There are also "
@@ -98,6 +111,21 @@ def add_commands(actions: Any) -> None:
         "--no-points",
         action="store_true",
         help="aim no faults at the calls of programs on their files",
+    )
+    add(
+        "--skip-stages",
+        metavar="A,B",
+        type=_words,
+        action="extend",
+        help="leave out the points of first-start, load, recovery, catch-up, shutdown, of all "
+        "tasks (task) or of one by its name",
+    )
+    add(
+        "--skip-paths",
+        metavar="A,B",
+        type=_words,
+        action="extend",
+        help="leave out the points on these files or directories, such as '*.pid,/data/tmp'",
     )
     add(
         "--keep-going",
@@ -158,6 +186,9 @@ def _run(arguments: argparse.Namespace) -> int:
             parameters=dict(arguments.set or ()),
             points=not arguments.no_points,
             keep_going=arguments.keep_going,
+            until_covered=arguments.until_covered,
+            skip_stages=arguments.skip_stages or (),
+            skip_paths=arguments.skip_paths or (),
         )
     except (BadFile, Invalid, NoSuchCluster) as error:
         raise UsageError(str(error)) from None
@@ -166,8 +197,10 @@ def _run(arguments: argparse.Namespace) -> int:
     part = search.part
     how = f"continuing after {len(part.trials)} runs" if part.trials else "searching"
     progress.say(f"{part.name}: {how}, seed {part.seed}")
+    is_endless = arguments.until_covered and arguments.seconds is USUAL_SECONDS
+    seconds = math.inf if is_endless else arguments.seconds
     try:
-        search.run(arguments.seconds, arguments.shrink_for, arguments.trials or math.inf, progress)
+        search.run(seconds, arguments.shrink_for, arguments.trials or math.inf, progress)
     except Invalid as error:
         raise UsageError(f"{arguments.file}: {error}") from None
     except KeyboardInterrupt:

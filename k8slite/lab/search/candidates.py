@@ -14,7 +14,7 @@ from typing import Final
 import attrs
 
 from k8slite.lab.search.generator import kind_of
-from k8slite.lab.search.planned import SHAPES, TRACE, PlannedFault, Stage
+from k8slite.lab.search.planned import SHAPES, PlannedFault, Stage
 from k8slite.lab.search.point_map import Place
 from k8slite.lab.search.schedule import Schedule
 from k8slite.lab.search.trials import Trial
@@ -63,13 +63,9 @@ def guesses(run: Trial, at_points: Sequence[Schedule] = ()) -> Iterator[Schedule
     # A violation is mostly dated to the fault that caused it, or to just before.
     near = next((n for n, (_, seen) in enumerate(working) if seen.end >= run.at), len(working) - 1)
 
-    # Of a survey, mostly only the restart or the task matters.
-    traces = (each for each in schedule.faults if each.kind == TRACE)
-    untraced = schedule.replacing(*(each.provocation or each for each in traces))
-
     def keeping(kept: Collection[int]) -> Iterator[Schedule]:
         if 0 < len(kept) < len(ids):
-            yield untraced.without([each for each in ids if each not in kept])
+            yield schedule.without([each for each in ids if each not in kept])
 
     yield from keeping(effective[near : near + 1])
     if ids:
@@ -126,7 +122,7 @@ def _parts_of(fault: PlannedFault) -> Iterator[PlannedFault]:
     """What is left of a fault at a point without its provocation, its crash or its error."""
     if fault.moment and (cause := fault.provocation):
         yield cause
-        if fault.kind != TRACE and not fault.then and fault.kind != cause.kind:
+        if not fault.then and fault.kind != cause.kind:
             yield attrs.evolve(fault, moment=None)
     if fault.then:
         yield attrs.evolve(fault, kind=fault.then, options=(), hold=0.0, moment=None)
@@ -227,4 +223,4 @@ def _halved(schedule: Schedule) -> Schedule:
         return round((seconds + 1) / 2, 1) if seconds > 1 else seconds
 
     faults = (attrs.evolve(f, hold=half(f.hold), gap=half(f.gap)) for f in schedule.faults)
-    return Schedule(half(schedule.lead), tuple(faults)).without(())
+    return Schedule(half(schedule.lead), tuple(faults)).with_tail()

@@ -20,15 +20,19 @@ from k8slite.grammar.fields import Invalid
 from k8slite.lab.report.directory import report_files
 from k8slite.lab.report.results import write_junit
 from k8slite.lab.search.page import search_page
+from k8slite.lab.search.private_files import remove_private_files
 from k8slite.lab.search.results import Part, SearchResult
+from k8slite.lab.search.shrinker import Failure
+from k8slite.lab.search.surveys import untraced
+from k8slite.lab.search.trials import Trial
 from raftkv.base.version import VERSION
 
 __all__ = ["STATE", "merge", "parts_in", "read_part", "save_part", "write_reports"]
 
 STATE: Final = "search.json"
-FORMAT: Final = 2
-FORMATS: Final = (1, FORMAT)
-"""Format 1 lacks points, tasks and further findings. All their fields have defaults."""
+FORMAT: Final = 3
+FORMATS: Final = (1, 2, FORMAT)
+"""The fields that an older format lacks have defaults. Format 2 gave surveys negative numbers."""
 FILE: Final = "failure.yaml"
 RUN: Final = "failure"
 """The directory with the report of the failing run."""
@@ -59,6 +63,7 @@ def clear(directory: Path, finding: str = "") -> None:
     names = [finding] if finding else [RUN, f"{RUN}-[0-9]*", TRIALS]
     report_files(directory).remove(*(f"{name}.yaml" for name in names), "report.html", "junit.xml")
     for place in (each for name in names for each in directory.glob(name) if each.is_dir()):
+        remove_private_files(place)
         report_files(place).remove("*")
 
 
@@ -85,12 +90,28 @@ def read_part(directory: Path) -> Part:
         state = json.loads(path.read_bytes())
         if state["kind"] == "Search" and state["version"] in FORMATS:
             part: Part = _read(Part, state)
-            return part
+            return _from_format_2(part) if state["version"] == 2 else part
     except OSError as error:
         raise BadFile(f"{path} cannot be read: {error.strerror}") from None
     except (ValueError, TypeError, LookupError, RecursionError):
         raise BadFile(f"{path} is damaged, or not the state of a search") from None
     raise BadFile(f"{path} has the format {state['version']}: use a newer k8slite")
+
+
+def _from_format_2(part: Part) -> Part:
+    def numbered(run: Trial) -> Trial:
+        return attrs.evolve(run, number=abs(run.number))
+
+    def failure(old: Failure) -> Failure:
+        first, best, *runs = (untraced(numbered(e)) for e in (old.first, old.best, *old.attempts))
+        return attrs.evolve(old, first=first, best=best, attempts=tuple(runs))
+
+    return attrs.evolve(
+        part,
+        trials=tuple(map(numbered, part.trials)),
+        failure=failure(part.failure) if part.failure else None,
+        further=tuple(map(failure, part.further)),
+    )
 
 
 _hints_of: Final = functools.cache(get_type_hints)

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from k8slite.lab.experiments.progress import several
 from k8slite.lab.search.candidates import size_of, without_faults
 from k8slite.lab.search.planned import PlannedFault
-from k8slite.lab.search.point_map import CRASHES
+from k8slite.lab.search.point_map import CRASHES, Treatment
 from k8slite.lab.search.schedule import WORDS_FAULTS_MAX
 from k8slite.lab.search.shrinker import Failure
 from k8slite.lab.search.trials import Trial
@@ -25,8 +25,19 @@ def finding_words(subject: str, failure: Failure, is_simulated: bool) -> str:
         when = f"if {best.schedule.words(failure.first.pods, best.seen)}"
     else:
         when = "without any fault"
+    if count and not best.had_data:
+        when += ". No data had been acknowledged yet"
     often = "The simulation repeats this exactly" if is_simulated else _rate_words(failure)
     return f"{who} {kind.words} {when}. {often}{_doubt_words(failure)}"
+
+
+def fate_of_last_call(run: Trial) -> str:
+    """What a fault has done to the last of a run's `calls`."""
+    pairs = zip(run.schedule.faults, run.seen, strict=False)
+    treatment = Treatment.of([each for each, seen in pairs if seen.reached][-1])
+    if not treatment.is_crash:
+        return str(treatment)
+    return f"{treatment} it" if treatment.is_after else f"never made: {treatment} it"
 
 
 def _rate_words(failure: Failure) -> str:
@@ -46,8 +57,10 @@ def _doubt_words(failure: Failure) -> str:
     if failure.is_minimal or not size:
         return ""
     passed = failure.tally(failure.runs_of(without_faults(failure.best))).passed
-    if size > 1:
+    if len(failure.best.schedule.faults) > 1:
         return ", and may need fewer faults" if passed else ", and may need fewer faults or none"
+    if passed and size > 1:
+        return ", and too few runs show that it needs this very point"
     if passed:
         return f", and 0 of {passed} without the fault, which is too few to be sure"
     return ", and no run shows that it needs the fault"

@@ -1,7 +1,7 @@
 """Makes a schedule of faults at random times, from a seed and the earlier trials. Pure.
 
 Each trial draws a subset of the kinds of faults (swarm testing: Groce et al., ISSTA 2012). Each of
-its faults is the most promising of a few that are drawn: one that forms singles, pairs and triples
+its faults is the most promising of a few that are drawn: one that forms singles and pairs
 which were tried least, or that has led to new states.
 """
 
@@ -20,36 +20,38 @@ from k8slite.lab.journal.verdict import Result
 from k8slite.lab.search.planned import CONTROL_GROUPS, RETURN_SECONDS, SHAPES, PlannedFault
 from k8slite.lab.search.schedule import Schedule
 from k8slite.lab.search.trials import Trial
+from k8slite.lab.search.weights import WEIGHTS
 
 __all__ = ["FAIR", "KINDS", "Experience", "Group", "Space", "generate"]
 
 
 class _Kind(NamedTuple):
     family: str
-    """Kinds of one family tend to show the same bugs, so they count alike in pairs and triples."""
+    """Kinds of one family tend to show the same bugs, so they count alike in pairs."""
     weight: float
     is_fair: bool = True
     """Whether a correct system keeps its data, whomever it hits."""
 
 
 KINDS: Final[Mapping[str, _Kind]] = {
-    "kill": _Kind("crash", 4),
-    "restart": _Kind("crash", 1),
-    "pause": _Kind("silence", 3),
-    "partition": _Kind("silence", 4),
-    "delay": _Kind("slowness", 1),
-    "power-loss": _Kind("power", 3),
-    "slow-disk": _Kind("slowness", 0.7),
-    "skew": _Kind("clock", 3, is_fair=False),
-    "corrupt": _Kind("damage", 3, is_fair=False),
-    "lose-disk": _Kind("damage", 3, is_fair=False),
+    word: _Kind(
+        family, WEIGHTS.kinds.get(word, WEIGHTS.strong_kind), family not in ("clock", "damage")
+    )
+    for word, family in {
+        "kill": "crash",
+        "restart": "crash",
+        "pause": "silence",
+        "partition": "silence",
+        "delay": "slowness",
+        "power-loss": "power",
+        "slow-disk": "slowness",
+        "skew": "clock",
+        "corrupt": "damage",
+        "lose-disk": "damage",
+    }.items()
 }
-OF_PLUG_INS: Final = _Kind("plug-in", 3)
+OF_PLUG_INS: Final = _Kind("plug-in", WEIGHTS.strong_kind)
 FAIR: Final = tuple(word for word, kind in KINDS.items() if kind.is_fair)
-ROLES: Final = {
-    "leader": 3.5, "follower": 4, "any": 4, "same": 2, "all": 2.5, "majority": 1,
-    "followers": 0.8, "minority": 1, "halves": 0.7, "bridge": 0.8, "ring": 0.7,
-}  # fmt: skip
 SUSPECTS: Final = {
     ("leader", "overlap", "leader"),  # a new leader is lost, too
     ("follower", "overlap", "leader"),  # a member is behind when the leader is lost
@@ -60,13 +62,11 @@ SUSPECTS: Final = {
 }
 """The pairs of faults in which replication tends to go wrong: whom the first hits, how the second
 follows, and whom that hits."""
-SUSPECT_FACTOR: Final = 2.5
 LENGTHS: Final = (1, 2, 4, 8)
 """The numbers of faults in the first trials."""
 LENGTH_MAX: Final = 50
 SECONDS_MAX: Final = 50.0
 """No further fault is added to a schedule that is this long."""
-DRAWS: Final = 8
 USUAL_FAILOVER_SECONDS: Final = 2.0
 FIRST_PATIENCE_SECONDS: Final = 45.0
 """How long a leader is kept away for the first failover, whose duration nobody knows."""
@@ -227,7 +227,7 @@ def generate(
     length = LENGTHS[count] if count < len(LENGTHS) else LENGTH_MAX
     while len(draft.faults) < length and draft.seconds < SECONDS_MAX and draft.choices():
         draft.add_fault()
-    return Schedule(round(rng.uniform(1.0, 2.0), 1), tuple(draft.faults)).without(())
+    return Schedule(round(rng.uniform(1.0, 2.0), 1), tuple(draft.faults)).with_tail()
 
 
 class _Draft:
@@ -273,7 +273,7 @@ class _Draft:
         """Draw a few faults, and keep the most promising."""
         choices = self.choices()
         weights = [kind_of(kind).weight * group.weight for kind, group in choices]
-        drawn = self._rng.choices(choices, weights, k=DRAWS)
+        drawn = self._rng.choices(choices, weights, k=WEIGHTS.draws)
         self.faults = max((self._longer(*each) for each in drawn), key=self._promise)
         self._count(self.faults[:-1], self.faults[-1])
 
@@ -318,12 +318,12 @@ class _Draft:
         rng, experience, hold = self._rng, self._experience, fault.hold
         stops_all = fault.role in WIDE_ROLES and experience.sizes.get(fault.group) != 1
         is_brisk = self._is_brisk and fault.group not in CONTROL_GROUPS
-        weights = {"overlap": 4.0, "return": 3.0, "rest": 4.0 if stops_all else 2.0}
+        links = WEIGHTS.links
+        if is_brisk and fault.role in WIDE_ROLES:
+            links = WEIGHTS.links_after_outage
         if hold < (0.5 if is_brisk else 1) or self._is_second_outage(fault):
-            weights["overlap"] = 0.0
-        if is_brisk and fault.role in WIDE_ROLES:  # mostly, the next should meet a serving system
-            weights = {"overlap": weights["overlap"] / 20, "return": 0.6, "rest": 9.0}
-        link = rng.choices(list(weights), list(weights.values()))[0]
+            links = links._replace(overlap=0.0)
+        link = rng.choices(("overlap", "return", "rest"), links)[0]
         if link == "overlap":
             gap = hold * rng.uniform(0.2, 0.85)
         elif link == "return":
@@ -382,8 +382,8 @@ def roles_of(kind: str, group: Group, spares_majority: bool) -> list[str]:
 def _swarm(kinds: Iterable[str], used: set[str], rng: random.Random) -> set[str]:
     """A random subset of the kinds, with one of those that weigh most and some not `used` yet."""
     known = list(kinds)
-    swarm = {kind for kind in known if rng.random() < kind_of(kind).weight / 5}
-    strong = [kind for kind in known if kind_of(kind).weight >= 3]
+    swarm = {kind for kind in known if rng.random() < kind_of(kind).weight / WEIGHTS.certain_kind}
+    strong = [kind for kind in known if kind_of(kind).weight >= WEIGHTS.strong_kind]
     if not swarm.intersection(strong) and (strong or not swarm):
         swarm.update(rng.sample(strong or known, min(1, len(known))))
     # Chance alone would keep a kind out of a short search too often.
@@ -403,7 +403,7 @@ def draw_fault(
     own = [each for each in earlier if each.group == group.name]
     singles = [each for each in own if each.role not in ("all", "ring")]
     roles = [r for r in roles_of(kind, group, space.spares_majority) if r != "same" or singles]
-    role = rng.choices(roles, [ROLES[each] for each in roles])[0]
+    role = rng.choices(roles, [WEIGHTS.roles[each] for each in roles])[0]
     fault = PlannedFault(id=len(earlier) + 1, kind=kind, group=group.name, role=role)
     damaged = [each for each in own if not kind_of(each.kind).is_fair]
     if damaged and not kind_of(kind).is_fair and space.spares_majority:
@@ -438,13 +438,13 @@ def _timed(
     deposes = fault.aim in ("leader", "minority") and family not in ("slowness", "clock")
     can_await = group.has_leader and group.name not in CONTROL_GROUPS
     can_await &= known is not None or experience.awaited[group.name] < 2
-    if deposes and can_await and (known is None or rng.random() < 0.7):
+    if deposes and can_await and (known is None or rng.random() < WEIGHTS.awaits_failover):
         patience = round(3 + 1.5 * known if known else FIRST_PATIENCE_SECONDS)
         hold = rng.uniform(1.0, 3.0)
-    elif ends_process and (fault.role in ("all", "majority") or rng.random() < 0.4):
+    elif ends_process and (
+        fault.role in ("all", "majority") or rng.random() < WEIGHTS.returns_at_once
+    ):
         hold = rng.choice([0.0, rng.uniform(0.3, 1.5)])
-    elif rng.random() < 0.25:
-        hold = rng.uniform(0.5, 1.5)
     else:
         hold = min(failover, 5.0) + rng.uniform(0.5, 2.5)
     return attrs.evolve(fault, hold=round(hold, 1), patience=patience)
@@ -453,7 +453,7 @@ def _timed(
 def _briefer(fault: PlannedFault, rng: random.Random) -> PlannedFault:
     """Mostly, the fault with a fraction of its duration. Some stay long enough for timeouts."""
     stops_service = fault.role in WIDE_ROLES
-    if rng.random() < (0.05 if stops_service else 0.12):
+    if rng.random() < WEIGHTS.stays_long:
         return fault
     if stops_service and kind_of(fault.kind).family in ("crash", "power"):
         return attrs.evolve(fault, hold=0.0)
@@ -481,14 +481,11 @@ def _features(
     def broadly(each: PlannedFault) -> Feature:
         return kind_of(each.kind).family, each.group, "shape" if each.aim in SHAPES else each.aim
 
-    worth = (kind_of(fault.kind).weight * ROLES[fault.aim]) ** 0.25
-    yield _single(fault), worth * (1.2 if fault.aim == "leader" else 1)
+    worth = (kind_of(fault.kind).weight * WEIGHTS.roles[fault.aim]) ** WEIGHTS.damping
+    yield _single(fault), worth * (WEIGHTS.leader if fault.aim == "leader" else 1)
     if earlier:
         last = earlier[-1]
         # The second fault of a suspect pair begins no other, or schedules would be chains of them.
         is_first = len(earlier) < 2 or not _is_suspect(earlier[-2], last)
-        worth *= SUSPECT_FACTOR if is_first and _is_suspect(last, fault) else 1
+        worth *= WEIGHTS.suspect if is_first and _is_suspect(last, fault) else 1
         yield (broadly(last), last.link, broadly(fault)), worth
-        yield (last.kind, last.aim, last.link, fault.kind, fault.aim), worth
-    if len(earlier) > 1:
-        yield (broadly(earlier[-2]), broadly(earlier[-1]), broadly(fault)), worth / 4

@@ -6,6 +6,8 @@ import io
 import itertools
 import os
 import random
+import shutil
+import tempfile
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
@@ -17,9 +19,7 @@ from k8slite.lab.base.table import extended
 from k8slite.lab.checkers import judge
 from k8slite.lab.experiments.experiment import Experiment
 from k8slite.lab.experiments.progress import several
-from k8slite.lab.journal import FaultStarted, LoadEnded, Note, Phase, Record, Run, read_journal
-from k8slite.lab.journal.codec import encode
-from k8slite.lab.journal.fault_records import FaultArmed
+from k8slite.lab.journal import read_journal
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.report.directory import JOURNAL, report_files
 from k8slite.lab.report.results import write_results
@@ -34,32 +34,31 @@ from k8slite.lab.search.directory import (
 )
 from k8slite.lab.search.failure_file import failure_file, trial_file
 from k8slite.lab.search.findings import is_distinct, is_known
-from k8slite.lab.search.generator import Experience
-from k8slite.lab.search.planned import TRACE
+from k8slite.lab.search.generator import Experience, Group
+from k8slite.lab.search.performing import perform
 from k8slite.lab.search.planner import Planner, Sort
-from k8slite.lab.search.point_map import PointMap
 from k8slite.lab.search.point_schedules import single_crashes
+from k8slite.lab.search.private_files import keep_private_files, place_of
 from k8slite.lab.search.results import Part, SearchResult, finding_name, finding_words
 from k8slite.lab.search.schedule import WORDS_FAULTS_MAX, Schedule
 from k8slite.lab.search.shrinker import CONFIRMATIONS, Failure, Purpose, Shrinker
 from k8slite.lab.search.subject import (
     Subject,
     limits_of,
+    skipped,
     unlearnt,
+    without_disks,
+    without_refused_traces,
 )
-from k8slite.lab.search.trials import Trial, trial_of
-from k8slite.lab.search.workers import Workers, tell_activity
+from k8slite.lab.search.surveys import untraced
+from k8slite.lab.search.trials import Trial, Use
+from k8slite.lab.search.workers import Workers
 from k8slite.lab.worlds.processes.series import Series
 
 NO_FAULTS: Final = Schedule(3.0)
 TROUBLES_MAX: Final = 3
 """How many trials in a row may fail to run before that ends the search."""
 STATES_MAX: Final = 20_000
-ACTIVITIES: Final = {
-    "setup": "waiting for the setup",
-    "steps": "under load",
-    "recovery": "waiting for the recovery",
-}
 
 
 class Progress:
@@ -82,7 +81,7 @@ class _Shrinking:
     _purposes: dict[tuple[Schedule, float], Purpose] = attrs.Factory(dict)
 
     def owns(self, trial: Trial) -> bool:
-        return trial.number == self._first.number
+        return trial.use is Use.SHRINKING
 
     @property
     def only_waits(self) -> bool:
@@ -100,13 +99,12 @@ class _Shrinking:
                 return bool(chosen or pending)
             purpose, schedule = chosen
             self._purposes[schedule, schedule.short_wait] = purpose
-            workers.start(
-                Trial.planned(self._first.number, self._first.seed, schedule), frozenset()
-            )
+            planned = Trial.planned(self._first.number, self._first.seed, schedule)
+            workers.start(attrs.evolve(planned, use=Use.SHRINKING), frozenset())
 
     def label(self, trial: Trial) -> str:
         if not self.owns(trial):
-            return _name_of(trial)
+            return trial.name
         if not trial.schedule.faults:
             return "  the load without faults"
         purpose = self._purposes[trial.schedule, trial.schedule.short_wait]
@@ -134,10 +132,21 @@ class Search:
     """The journal of the latest run, unless that has passed."""
     _postponed: list[tuple[Trial, bytes]] = attrs.field(factory=list, init=False)
     """The trials that have failed while another was shrunk, with their journals."""
+    _scratch: Path = attrs.field(factory=Path, init=False)
+    """Where workers leave the volumes and logs of runs that have failed."""
+    _has_lost_time: bool = attrs.field(default=False, init=False)
+    """Whether a run has shown that the machine cannot do something."""
+    _share_done: str = attrs.field(default="", init=False)
 
     @property
     def result(self) -> SearchResult:
         return SearchResult((self.part,), (str(self.directory),), is_one_shard=True)
+
+    @property
+    def _groups(self) -> list[Group]:
+        """The groups with the sizes that trials have seen."""
+        sizes = self._experience.sizes
+        return [attrs.evolve(e, size=sizes.get(e.name, e.size)) for e in self.subject.space.groups]
 
     def run(
         self, seconds: float, shrink_seconds: float, trials: float, progress: Progress
@@ -152,8 +161,10 @@ class Search:
         with (
             locked(self.directory),
             extended(self.experiment.scenario.extensions),
+            tempfile.TemporaryDirectory(prefix="k8slite-search-") as scratch,
             workers.closing(),
         ):
+            self._scratch = Path(scratch)
             if not self.part.trials:
                 clear(self.directory)
             for trial in self.part.trials:
@@ -192,12 +203,14 @@ class Search:
             if self._postponed:
                 trial, self._journal = self._postponed.pop(0)
             elif start_trials():
-                trial = self._wait(workers, _name_of, start_trials)
+                trial = self._wait(workers, lambda each: each.name, start_trials)
             else:
                 break
-            self._add(trial)
-            if trial.result is Result.FAIL and not is_known(trial, self.part.findings):
-                self._keep((*self.part.findings, Failure(trial, trial)))
+            self._add(trial, workers)
+            if trial.result is Result.FAIL and not is_known(
+                run := untraced(trial), self.part.findings
+            ):
+                self._keep((*self.part.findings, Failure(run, run)))
                 self._write_run()
                 return True
         return False
@@ -213,10 +226,13 @@ class Search:
     def _next(self, pending: Sequence[Trial], seconds: float, most: float) -> Trial | None:
         """The trial to run beside the pending ones, or None if no other may begin."""
         part, (shard, shards) = self.part, self.part.shard
-        taken = {e.number for e in (*part.trials, *pending, *(e for e, _ in self._postponed))}
-        if taken and sum(number > 0 for number in taken) >= most:
+        runs = [*part.trials, *pending, *(each for each, _ in self._postponed)]
+        counted = runs[part.earlier_runs :]
+        begun = sum(each.use is Use.TRIAL for each in counted)
+        if counted and begun >= most:
             return None
-        if part.trials and self.result.seconds >= seconds:
+        is_late = part.trials and sum(each.elapsed for each in counted) >= seconds
+        if is_late and (begun or not self._has_lost_time):
             return None
         if any(not each.best.schedule.faults for each in part.findings):
             return None  # every trial would show that failure again
@@ -224,6 +240,7 @@ class Search:
         is_proven = any(each.pods or each.result is Result.PASS for each in part.trials)
         if not (is_proven or pending):
             return _planned(0, random.Random(f"search {part.seed} 0"), NO_FAULTS)
+        taken = {each.number for each in runs if each.use is Use.TRIAL}
         number = next(n for n in itertools.count(shard, shards) if n not in taken)
         rng, others = random.Random(f"search {part.seed} {number}"), [e.schedule for e in pending]
         planner = Planner(
@@ -234,34 +251,55 @@ class Search:
             part.findings,
             part.shard,
             part.repeated,
+            part.scope,
         )
         if schedule := planner.next(rng) if is_proven else planner.first_look(rng):
-            if schedule.faults[0].kind == TRACE:
-                number = min(taken) - 1
+            if Use.of(schedule) is Use.SURVEY:
+                number = 1 + max((e.number for e in runs if e.use is Use.SURVEY), default=0)
             return _planned(number, rng, schedule)
         if not (pending or self.result.covered()):
             self._save(attrs.evolve(part, problem="no fault can hit it; see what is left out"))
         return None
 
-    def _add(self, trial: Trial) -> None:
+    def _add(self, trial: Trial, workers: Workers) -> None:
         """Learn from a trial of the search, and keep what the user needs to examine it."""
-        before = PointMap.of(self.part.trials) if trial.traced else PointMap()
+        if trial.lack_of_disks and (workers.disks or trial.use is not Use.TRIAL):
+            if workers.disks:
+                workers.disks = False
+                self._go_on_with(without_disks(self.subject, trial.lack_of_disks))
+            return
         self._learn(trial)
         done = (*self.part.trials, trial)
+        self._go_on_with(without_refused_traces(self.subject, done))
         self._save(attrs.evolve(self.part, trials=done, problem=_problem(done)))
-        for group in dict.fromkeys(each.group for each in trial.traced):
-            count = len(PointMap.of(done).points(group))
-            if count > len(before.points(group)):
-                self._progress.say(
-                    f"{group} has {several(count, 'point')} at which it changes its files"
-                )
-        name = f"survey-{-trial.number}" if trial.number < 0 else str(trial.number)
+        self._tell_coverage(trial, workers.width)
+        name = f"survey-{trial.number}" if trial.use is Use.SURVEY else str(trial.number)
         base = self._base_from(self.directory / TRIALS)
-        notes = [f"{_name_of(trial).capitalize()} of a search: {trial.result.value}.", trial.reason]
+        notes = [f"{trial.name.capitalize()} of a search: {trial.result.value}.", trial.reason]
         text = trial_file(self.experiment.scenario, base, trial, name, notes, self.has_cut_expect)
         report_files(self.directory / TRIALS).write(f"{name}.yaml", text)
         if self._journal and trial.result is not Result.FAIL:
             keep_journal(self.directory, name, self._journal)
+
+    def _go_on_with(self, subject: Subject) -> None:
+        """Leave out what the machine has turned out not to allow."""
+        if subject is not self.subject:
+            self.subject, self._has_lost_time = subject, True
+            self._progress.say(f"going on without {subject.left_out[0]}")
+
+    def _tell_coverage(self, trial: Trial, width: int) -> None:
+        if Sort.of(trial.schedule) not in (Sort.SURVEY, Sort.POINTS):
+            return
+        result = self.result
+        points = result.points()
+        for group in dict.fromkeys(each.group for each in trial.traced):
+            count = several(len(points.points(group)), "point")
+            self._progress.say(f"{group} has {count} at which it changes its files")
+        if result.coverage.tried and trial.result is not Result.FAIL:
+            words = result.coverage.progress(points, self.part.trials, width)
+            if words != self._share_done:
+                self._progress.say(words)
+            self._share_done = words
 
     def _learn(self, trial: Trial) -> None:
         if Sort.of(trial.schedule) is Sort.TIMES:
@@ -293,7 +331,7 @@ class Search:
                 if failure.proof is trial:
                     self._write_run()
             elif trial.result is not Result.FAIL:
-                self._add(trial)
+                self._add(trial, workers)
             else:
                 self._postponed.append((trial, self._journal))
         if is_distinct(failure, earlier):
@@ -308,9 +346,10 @@ class Search:
 
     def _make_shrinker(self, seconds: float) -> Shrinker:
         groups = {group.name: group for group in self.subject.space.groups}
-        points, experience = PointMap.of(self.part.trials), self._experience
-        sized = (attrs.evolve(g, size=experience.sizes.get(g.name, 1)) for g in groups.values())
-        crashes = (single_crashes(group, points, experience.settle_seconds) for group in sized)
+        points, experience = self.result.points(), self._experience
+        crashes = (
+            single_crashes(group, points, experience.settle_seconds) for group in self._groups
+        )
         return Shrinker(
             seconds,
             elects=lambda name: groups[name].has_leader,
@@ -339,6 +378,8 @@ class Search:
                 [f"{label(e).strip()}: {e.reason or 'starting'}" for e in pending]
             )
 
+        if all(self._journal is not journal for _, journal in self._postponed):
+            shutil.rmtree(place_of(self._journal, self._scratch), ignore_errors=True)
         trial, self._journal = workers.wait(tick)
         verb = {"pass": "passes", "fail": "fails"}.get(trial.result, "shows nothing")
         if trial.is_suspect:
@@ -364,29 +405,7 @@ class Search:
         """In a worker: the trial, and its journal unless it has passed."""
         if not series.cluster_for(self.experiment.scenario):
             self.experiment = self.experiment.with_seed(planned.seed)  # a new cluster, a new name
-        scenario = attrs.evolve(self.experiment.scenario, steps=planned.schedule.steps(named=True))
-        is_short = 0 < planned.schedule.short_wait < scenario.recovery_timeout
-        if is_short:
-            scenario = attrs.evolve(
-                scenario, recovery_timeout=planned.schedule.short_wait, is_hurried=True
-            )
-        experiment = attrs.evolve(self.experiment, scenario=scenario, seed=planned.seed)
-        journal = io.BytesIO()
-
-        def keep(record: Record) -> None:
-            # Notes on the start of the cluster come before the journal's first record.
-            if journal.tell() or isinstance(record, Run):
-                journal.write(encode(record))
-            if activity := _activity_of(record):
-                tell_activity(activity)
-
-        outcome = experiment.run(None, [keep], series)
-        if outcome.is_interrupted:
-            raise KeyboardInterrupt
-        trial = trial_of(planned, outcome.journal, outcome.verdict, known)
-        if is_short and any(kind.is_about_recovery for kind in trial.kinds):
-            trial = attrs.evolve(trial, result=Result.INCONCLUSIVE)
-        return trial, b"" if trial.result is Result.PASS else journal.getvalue()
+        return perform(self.experiment, series, planned, known, self._scratch)
 
     # Saving
 
@@ -417,37 +436,25 @@ class Search:
         journal, place = read_journal(io.BytesIO(text)), self.directory / name
         report_files(place).write(JOURNAL, text)
         write_results(journal, judge(journal, self.experiment.scenario.extensions), place)
+        try:
+            keep_private_files(place_of(self._journal, self._scratch), place)
+        except OSError as error:  # the finding holds without them
+            self._progress.say(f"warning: the pods' files cannot be kept: {error}")
 
     def _save(self, part: Part) -> None:
         experience = self._experience
         learnt = [*limits_of(self.subject.space, experience.sizes), *unlearnt(part.trials)]
         learnt += [f"{kind} on {of}: {why}" for (kind, of), why in experience.futile().items()]
-        self.part = attrs.evolve(part, left_out=(*dict.fromkeys(learnt), *self.subject.left_out))
+        left_out = dict.fromkeys(
+            [*learnt, *skipped(part.scope, part.trials), *self.subject.left_out]
+        )
+        scope = part.scope.with_groups(self._groups)
+        self.part = attrs.evolve(part, left_out=tuple(left_out), scope=scope)
         save_part(self.part, self.directory)
 
 
 def _planned(number: int, rng: random.Random, schedule: Schedule) -> Trial:
     return Trial.planned(number, rng.randrange(10**6), schedule)
-
-
-def _name_of(trial: Trial) -> str:
-    if trial.number < 0:
-        return f"survey {-trial.number}"
-    return f"trial {trial.number}" if trial.number else "the run without faults"
-
-
-def _activity_of(record: Record) -> str:
-    """What a run waits for from this record on; "" if that is as before."""
-    match record:
-        case Phase():
-            return ACTIVITIES[record.name]
-        case FaultArmed():
-            return f"armed: {record.text}"
-        case FaultStarted() | Note():
-            return record.text
-        case LoadEnded():
-            return "reading the final state"
-    return ""
 
 
 def _problem(trials: Sequence[Trial]) -> str:

@@ -7,11 +7,12 @@ from typing import Final
 from urllib.parse import quote
 
 from k8slite.lab.experiments.progress import several
-from k8slite.lab.faults.points import Point
 from k8slite.lab.journal.verdict import Result, seconds
 from k8slite.lab.report.views import asset
+from k8slite.lab.search.findings import fate_of_last_call
 from k8slite.lab.search.generator import kind_of
-from k8slite.lab.search.point_map import TREATMENTS, Place, PointMap, Treatment
+from k8slite.lab.search.point_map import TREATMENTS, Cell, Place, PointMap, Treatment
+from k8slite.lab.search.private_files import private_words
 from k8slite.lab.search.results import ROLE_ORDER, Finding, SearchResult
 from k8slite.lab.search.shrinker import Failure
 from k8slite.lab.search.trials import Trial
@@ -21,6 +22,8 @@ from raftkv.base.page import table as plain_table
 __all__ = ["search_page"]
 
 FAMILIES: Final = {"maintenance": "task", "trace": "trace", "io-error": "damage"}
+ROWS_OPEN_MAX: Final = 30
+"""With more points, only the tables that have a failure are open."""
 LANE: Final = 19
 """The height of a row of faults, in pixels."""
 LETTER_SHARE: Final = 0.0072
@@ -59,15 +62,17 @@ def _banner(result: SearchResult) -> Html:
         (f"{first.unit.capitalize()}s", f"{len(result.trials):,}"),
         ("Without a result", f"{counts[Result.INCONCLUSIVE] + counts[Result.ERROR]:,}"),
         ("Changes of leaders", f"{result.elections:,}"),
-        ("Time", seconds(result.seconds)),
+        ("Searching", seconds(result.seconds)),
     ]
+    if shrinking := sum(e.elapsed for p in result.parts for f in p.findings for e in f.attempts):
+        known.append(("Shrinking", seconds(shrinking)))
     if first.unit == "trial":
         known.append(("Seed", str(first.seed)))
     if first.shard[1] > 1:
         known.append(("Shards", f"{len(result.parts)} of {first.shard[1]}"))
     if len(result.findings) > 1:
         known.append(("Findings", str(len(result.findings))))
-    words = tag("strong", f"{result.headline}.")
+    words = tag("strong", result.headline if result.sequel else f"{result.headline}.")
     return banner(result.result.value, result.name, words, facts(known))
 
 
@@ -81,6 +86,7 @@ def _finding(number: int, finding: Finding, scenario: str, link: str | None) -> 
         tag("div", _timeline(best, span), _axis(span)) if best and best.seen else None,
         _crash(best) if best and best.calls else None,
         tag("p", tag("a", "Open its report", href=quote(link))) if link else None,
+        tag("p", private_words(finding)) if finding.private_files else None,
         command(finding.command) if finding.command else None,
         tag("details", tag("summary", finding.name), code(scenario)) if scenario else None,
         note="The dashed line marks the violation." if best and best.seen else None,
@@ -90,8 +96,6 @@ def _finding(number: int, finding: Finding, scenario: str, link: str | None) -> 
 
 def _crash(run: Trial) -> Html:
     """The calls that led to the point, beside what the program logged afterwards."""
-    pairs = zip(run.schedule.faults, run.seen, strict=False)
-    fault = [each for each, seen in pairs if seen.reached][-1]
     rows: list[list[Child]] = [
         [
             f"{1000 * each.time:,.1f} ms",
@@ -101,7 +105,7 @@ def _crash(run: Trial) -> Html:
         ]
         for each in run.calls
     ]
-    rows[-1][-1] = badge("fail", str(Treatment.of(fault)))
+    rows[-1][-1] = badge("fail", fate_of_last_call(run))
     calls = plain_table(["Time", "Call", "File", ""], rows, numeric=["Time"])
     logged = code("\n".join(run.logged)) if run.logged else tag("p", "Nothing.", class_="muted")
     return tag(
@@ -113,22 +117,42 @@ def _crash(run: Trial) -> Html:
 
 
 def _points(points: PointMap, group: str) -> Html:
-    def cell(point: Point, places: Sequence[Place], treatment: Treatment) -> Child:
+    """A table for each occasion, with the points that are tried on it first."""
+    known, by_occasion = points.points(group), dict[str, list[list[Place]]]()
+    for places in known.values():
+        by_occasion.setdefault(str(places[0].occasion), []).append(places)
+    tables = []
+    for occasion, rows in by_occasion.items():
+        failed = [e for e in rows if Result.FAIL in (points.outcome(e, t) for t in TREATMENTS)]
+        crashed = sum(map(points.was_crashed, rows))
+        words = f"{occasion}: crashed at {crashed} of {several(len(rows), 'point')} "
+        ordered = (_point_row(points, e) for e in sorted(rows, key=lambda e: e not in failed))
+        table = plain_table(["Point", "Also during", *map(str, TREATMENTS)], ordered)
+        title = tag("summary", words, badge("fail") if failed else None)
+        tables.append(
+            tag("details", title, table, open=bool(failed) or len(known) <= ROWS_OPEN_MAX)
+        )
+    note = (
+        f"The search {points.coverage(group)[0]}. A dot: not tried. In paths, # stands for a "
+        "number, ? for a random letter, and * for any name."
+    )
+    return section(f"Points of {group}", tag("div", tables, class_="points"), note=note)
+
+
+def _point_row(points: PointMap, places: Sequence[Place]) -> list[Child]:
+    point, files = places[0].point, points.files[places[0]]
+
+    def cell(treatment: Treatment) -> Child:
         if outcome := points.outcome(places, treatment):
             return badge(outcome.value)
-        return tag("span", "·", class_="muted") if point.call in TREATMENTS[treatment] else ""
+        if point.call not in treatment.depths:
+            return ""
+        is_missed = points.is_unreachable(Cell(point, treatment, places))
+        return tag("span", "not reached" if is_missed else "·", class_="muted")
 
-    rows = (
-        [
-            tag("code", str(point)),
-            ", ".join(dict.fromkeys(str(each.occasion) for each in places)),
-            *(cell(point, places, each) for each in TREATMENTS),
-        ]
-        for point, places in points.points(group).items()
-    )
-    table = plain_table(["Point", "Seen during", *map(str, TREATMENTS)], rows)
-    note = f"The search {points.coverage(group)[0]}. A dot: not tried. # stands for a number."
-    return section(f"Points of {group}", tag("div", table, class_="points"), note=note)
+    alike = tag("span", f" for {files} files", class_="muted") if files > 1 else None
+    others = ", ".join(dict.fromkeys(str(each.occasion) for each in places[1:]))
+    return [[tag("code", str(point)), alike], others, *map(cell, TREATMENTS)]
 
 
 def _shrinking(number: int, failure: Failure) -> Html:

@@ -73,8 +73,8 @@ class Stage(enum.StrEnum):
     """The part of a program's life in which it passes a point."""
 
     LOAD = "load"
-    RECOVERY = "recovery"
     TASK = "task"
+    RECOVERY = "recovery"
     CATCH_UP = "catch-up"
     SHUTDOWN = "shutdown"
     FIRST_START = "first start"

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import zlib
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 import attrs
@@ -11,13 +12,21 @@ import attrs
 from k8slite.lab.base.path_patterns import patterns_of
 from k8slite.lab.faults.points import Point
 from k8slite.lab.journal.verdict import Result
+from k8slite.lab.search.alike_files import merged
+from k8slite.lab.search.generator import Group
 from k8slite.lab.search.planned import IO_ERROR, Occasion, PlannedFault, Stage
 from k8slite.lab.search.run_summary import Survey
+from k8slite.lab.search.scope import Scope
 from k8slite.lab.search.trials import Trial
+from k8slite.lab.search.weights import WEIGHTS
 
 FREQUENT_SECONDS: Final = 0.5
 """A point that the load passes at least this often is a part of serving requests."""
 MISSES_MAX: Final = 2
+"""A place is given up when it was awaited in vain so often in a row."""
+UNCLEAR_MAX: Final = 3
+"""An attempt is given up when so many of its trials have not passed."""
+EVERYTHING: Final = Scope()
 CRASHES: Final[tuple[str, ...]] = ("kill", "power-loss")
 
 
@@ -37,23 +46,28 @@ class Treatment(NamedTuple):
         is_after = bool(fault.moment and fault.moment.is_after)
         return cls(fault.kind, is_after, dict(fault.options).get("error", ""))
 
+    @staticmethod
+    def fitting(call: str, group: Group) -> list[Treatment]:
+        return [e for e in TREATMENTS if e.kind in group.point_kinds and call in e.depths]
 
-TREATMENTS: Final = {
-    Treatment("kill"):
-        {"create": 1, "write": 0, "sync": 1, "truncate": 0, "rename": 0, "delete": 0},
-    Treatment("kill", is_after=True):
-        {"create": 1, "write": 3, "sync": 3, "truncate": 1, "rename": 0, "delete": 1},
-    Treatment("power-loss"):
-        {"create": 3, "write": 3, "sync": 0, "truncate": 3, "rename": 2, "delete": 3},
-    Treatment("power-loss", is_after=True):
-        {"create": 3, "write": 3, "sync": 1, "truncate": 2, "rename": 1, "delete": 2},
-    Treatment(IO_ERROR, error="EIO"):
-        {"write": 3, "sync": 0, "truncate": 2, "rename": 2, "delete": 2},
-    Treatment(IO_ERROR, error="ENOSPC"): {"create": 2, "write": 1},
-    Treatment(IO_ERROR, error="short-write"): {"write": 1},
-}  # fmt: skip
-"""The rank of each treatment at each kind of call; 0 is tried first. A crash after one call mostly
-leaves the files as one before the next does, and only a sync changes what a power loss leaves."""
+    @property
+    def depths(self) -> Mapping[str, int]:
+        return WEIGHTS.depths[str(self)]
+
+    @property
+    def is_crash(self) -> bool:
+        return self.kind in CRASHES
+
+    @property
+    def always_strikes(self) -> bool:
+        """False if a call can pass unharmed: it fails by itself, or is too small to be cut."""
+        return not self.is_after and self.error != "short-write"
+
+
+TREATMENTS: Final = (
+    *(Treatment(kind, is_after) for kind in CRASHES for is_after in (False, True)),
+    *(Treatment(IO_ERROR, error=error) for error in ("EIO", "ENOSPC", "short-write")),
+)
 
 
 class Place(NamedTuple):
@@ -64,6 +78,17 @@ class Place(NamedTuple):
     occasion: Occasion
 
 
+class Cell(NamedTuple):
+    """A treatment that fits a point. It is covered once it was tried at any of the places."""
+
+    point: Point
+    treatment: Treatment
+    places: Sequence[Place]
+
+    def is_of(self, shard: tuple[int, int]) -> bool:
+        return zlib.crc32(f"{self.point} {self.treatment}".encode()) % shard[1] == shard[0] - 1
+
+
 @attrs.define
 class PointMap:
     """All that is known of the points of a search's applications."""
@@ -72,7 +97,8 @@ class PointMap:
     """For each place, the seconds that it usually takes to get there."""
     once: set[Place] = attrs.Factory(set)
     """The places that only the first run of a task has reached, as those of an upgrade."""
-    surveyed: Counter[tuple[str, Occasion]] = attrs.Factory(Counter)
+    surveyed: dict[tuple[str, Occasion], float] = attrs.Factory(dict)
+    """The duration of the longest trace of each application and occasion."""
     unseen: dict[str, set[str]] = attrs.Factory(dict)
     """By application, how it writes without a call that can be seen."""
     passed: Counter[tuple[Place, Treatment]] = attrs.Factory(Counter)
@@ -81,56 +107,82 @@ class PointMap:
     failed: set[tuple[Place, Treatment]] = attrs.Factory(set)
     missed: Counter[Place] = attrs.Factory(Counter)
     """How often in a row each place was awaited in vain."""
+    misses: Counter[tuple[Place, Treatment]] = attrs.Factory(Counter)
+    """How often in all each treatment has waited in vain."""
+    reached: set[Place] = attrs.Factory(set)
+    early: set[Place] = attrs.Factory(set)
+    """The places that a fault has missed, perhaps because only a fresh application passes them."""
+    files: dict[Place, int] = attrs.Factory(dict)
+    """For how many files that are treated alike each place stands."""
+    _variants: dict[Place, list[Place]] = attrs.Factory(dict)
 
     @classmethod
-    def of(cls, trials: Iterable[Trial], causes: Iterable[PlannedFault] = ()) -> PointMap:
+    def of(
+        cls, trials: Iterable[Trial], causes: Iterable[PlannedFault] = (), scope: Scope = EVERYTHING
+    ) -> PointMap:
         """What these trials have shown. `causes` are the faults of the findings."""
         points, trials = cls(), list(trials)
-        points._learn_places([each for trial in trials for each in trial.traced])
+        points._learn_places([each for trial in trials for each in trial.traced], scope)
         for trial in trials:
             points._learn_results(trial)
         for fault in causes:
             points.failed.update((place, Treatment.of(fault)) for place in points.places_of(fault))
         return points
 
-    def _learn_places(self, traces: Sequence[Survey]) -> None:
+    def _learn_places(self, traces: Sequence[Survey], scope: Scope) -> None:
         for group in dict.fromkeys(each.group for each in traces):
             own = [each for each in traces if each.group == group]
             self.unseen[group] = {way for each in own for way in each.unseen}
             seen = [seen.point for each in own for seen in each.points]
             general = patterns_of(frozenset(path for each in seen for path in (each.path, each.to)))
             for trace in own:
-                self.surveyed[group, trace.occasion] += 1
-                counts = _counted(trace, general)
-                if trace.occasion.stage is Stage.TASK:
-                    known = (
-                        e for e in self.places if (e.group, e.occasion) == (group, trace.occasion)
-                    )
-                    self.once.update(each for each in known if each.point not in counts)
-                for point, count in counts.items():
-                    place = Place(group, point, trace.occasion)
-                    is_periodic = trace.occasion.stage is Stage.LOAD
-                    seconds = trace.seconds / count if is_periodic else trace.seconds
-                    self.places[place] = max(self.places.get(place, 0.0), seconds)
+                self._learn_trace(trace, _counted(trace, general), scope)
         # The load goes on during all other occasions.
         frequent = {place[:2] for place in self.places if self.is_frequent(place)}
         self.places = {
             place: seconds
             for place, seconds in self.places.items()
             if place.occasion.stage is Stage.LOAD or place[:2] not in frequent
+            if scope.has_occasion(place.occasion)
         }
+        for place in self.places:
+            self._variants.setdefault(_without_order(place), []).append(place)
+
+    def _learn_trace(self, trace: Survey, counts: Counter[Point], scope: Scope) -> None:
+        group, occasion = key = trace.group, trace.occasion
+        self.surveyed[key] = max(self.surveyed.get(key, 0.0), trace.seconds)
+        found = merged([each for each in counts if scope.has_point(each)])
+        if occasion.stage is Stage.TASK:
+            known = (each for each in self.places if (each.group, each.occasion) == key)
+            self.once.update(e for e in known if e.point not in found and e.point not in counts)
+        for point, alike in found.items():
+            place, count = (
+                Place(group, point, occasion),
+                counts[point] or sum(counts[e] for e in alike),
+            )
+            seconds = trace.seconds / count if occasion.stage is Stage.LOAD else trace.seconds
+            self.places[place] = max(self.places.get(place, 0.0), seconds)
+            self.files[place] = len(alike)
 
     def _learn_results(self, trial: Trial) -> None:
         for index, fault in enumerate(trial.schedule.faults[: max(1, len(trial.seen))]):
             for place in self.places_of(fault):
                 if index < len(trial.seen) and not trial.seen[index].took_effect:
-                    self.missed[place] += 1
+                    self._learn_miss(place, Treatment.of(fault), is_fresh=index == 0)
                     continue
                 self.missed[place] = 0
+                self.reached.add(place)
                 if trial.result is Result.FAIL and len(trial.schedule.faults) == 1:
                     self.failed.add((place, Treatment.of(fault)))
                 results = self.passed if trial.result is Result.PASS else self.unclear
                 results[place, Treatment.of(fault)] += 1
+
+    def _learn_miss(self, place: Place, treatment: Treatment, is_fresh: bool) -> None:
+        self.misses[place, treatment] += 1
+        if treatment.always_strikes:
+            self.early.add(place)
+            # Only a miss in a fresh application shows that a place cannot be reached.
+            self.missed[place] = self.missed[place] + 1 if is_fresh else max(1, self.missed[place])
 
     def places_of(self, fault: PlannedFault) -> list[Place]:
         """The known place at which a fault is aimed; none if it has no point."""
@@ -143,24 +195,35 @@ class PointMap:
 
     def variants_of(self, place: Place) -> list[Place]:
         """The places that differ from this one at most in the call that they follow."""
-        group, point, occasion = place
-        return [
-            each
-            for each in self.places
-            if each.point.path == point.path and each.point.call == point.call
-            if (each.group, each.point.to, each.occasion) == (group, point.to, occasion)
-        ]
+        return self._variants.get(_without_order(place), [])
 
     def is_frequent(self, place: Place) -> bool:
         return place.occasion.stage is Stage.LOAD and self.places[place] < FREQUENT_SECONDS
 
-    def needs_fresh_start(self, place: Place) -> bool:
-        """Whether a place comes only once in the life of an application, or may do so."""
-        is_first = place.occasion.stage is Stage.FIRST_START
-        return is_first or place in self.once or self.missed[place] > 0
+    def comes_once(self, place: Place) -> bool:
+        """Whether a place comes only once in the life of an application."""
+        return place.occasion.stage is Stage.FIRST_START or place in self.once
+
+    def needs_fresh_start(self, place: Place, treatment: Treatment) -> bool:
+        return self.comes_once(place) or place in self.early or self.misses[place, treatment] > 0
+
+    def cells(self, group: Group) -> Iterator[Cell]:
+        for point, places in self.points(group.name).items():
+            yield from (Cell(point, each, places) for each in Treatment.fitting(point.call, group))
+
+    def open_places(self, cell: Cell) -> list[Place]:
+        """The places at which a cell is worth another try."""
+        reachable = (each for each in cell.places if self._can_reach(each, cell.treatment))
+        return [each for each in reachable if self.unclear[each, cell.treatment] < UNCLEAR_MAX]
+
+    def is_unreachable(self, cell: Cell) -> bool:
+        return not any(self._can_reach(each, cell.treatment) for each in cell.places)
+
+    def _can_reach(self, place: Place, treatment: Treatment) -> bool:
+        return max(self.missed[place], self.misses[place, treatment]) < MISSES_MAX
 
     def points(self, group: str) -> dict[Point, list[Place]]:
-        """The points of an application, each with its places, the cheapest to reach first."""
+        """The points of an application, each with its places in the order of the stages."""
         found = defaultdict[Point, list[Place]](list)
         for place in sorted(self.places, key=lambda each: list(Stage).index(each.occasion.stage)):
             if place.group == group:
@@ -187,7 +250,11 @@ class PointMap:
         return f"crashed {group} at {len(points) - len(others)} of its {len(points)} points", others
 
     def was_crashed(self, places: Sequence[Place]) -> bool:
-        return any(self.outcome(places, each) for each in TREATMENTS if each.kind in CRASHES)
+        return any(self.outcome(places, each) for each in TREATMENTS if each.is_crash)
+
+
+def _without_order(place: Place) -> Place:
+    return place._replace(point=attrs.evolve(place.point, following=""))
 
 
 def _counted(trace: Survey, general: Mapping[str, str]) -> Counter[Point]:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from functools import cached_property
 from typing import Any, Final, NamedTuple
 
 import attrs
@@ -12,16 +14,19 @@ import attrs
 from k8slite.cluster.health.reasons import listed
 from k8slite.lab.experiments.progress import several
 from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict, Violation
+from k8slite.lab.search.coverage import Coverage
 from k8slite.lab.search.findings import finding_words, is_known
 from k8slite.lab.search.generator import KINDS
 from k8slite.lab.search.planned import PlannedFault
 from k8slite.lab.search.point_map import TREATMENTS, PointMap
+from k8slite.lab.search.scope import Scope
 from k8slite.lab.search.shrinker import Failure
-from k8slite.lab.search.trials import Trial
+from k8slite.lab.search.trials import Trial, Use
 from raftkv.base.version import VERSION
 
 __all__ = ["Part", "SearchResult", "finding_words"]
 
+VOLUMES, LOGS = "volumes", "logs"
 ROLE_ORDER: Final = (
     "leader", "follower", "any", "same", "followers", "minority", "majority", "all", "halves",
     "bridge", "ring",
@@ -57,6 +62,11 @@ class Part:
     """The failures that `--keep-going` has found after the first."""
     repeated: tuple[PlannedFault, ...] = ()
     """The faults that have brought about one of the failures once more."""
+    scope: Scope = attrs.Factory(Scope)
+    sequel: str = ""
+    """The command that goes on until all points are covered."""
+    earlier_runs: int = 0
+    """How many of the trials are from a search that had ended. Limits do not count them."""
 
     @property
     def findings(self) -> tuple[Failure, ...]:
@@ -82,6 +92,12 @@ class Finding(NamedTuple):
         return f"{self.place}/{self.name}".removeprefix("./") if self.name else ""
 
     @property
+    def private_files(self) -> list[str]:
+        """The directories with its pods' volumes and logs, as far as they were kept."""
+        places = (f"{self.file.removesuffix('.yaml')}/{name}" for name in (VOLUMES, LOGS))
+        return [each for each in places if self.file and os.path.isdir(each)]
+
+    @property
     def command(self) -> str:
         command = f"k8slite chaos run {shlex.quote(self.file)} {self.part.flags}"
         return command.strip() if self.file else ""
@@ -94,7 +110,7 @@ class Finding(NamedTuple):
         return finding_words(self.part.subject, self.failure, self.part.is_simulated)
 
 
-@attrs.frozen
+@attrs.frozen(slots=False)
 class SearchResult:
     """The verdict on a search. It is true if the search was whole and found nothing."""
 
@@ -121,7 +137,7 @@ class SearchResult:
         trials = (trial for part in self.parts for trial in part.trials)
         is_seeds = self.parts[0].unit == "seed"
         return sorted(
-            (e for e in trials if (e.schedule.faults and e.number > 0) or is_seeds),
+            (e for e in trials if e.use is Use.TRIAL or is_seeds),
             key=lambda e: e.number,
         )
 
@@ -196,25 +212,49 @@ class SearchResult:
                 which = f"shard {part.shard[0]}" if total > 1 else "the search"
                 yield f"{which} was interrupted; its command continues it"
         unclear = [trial for trial in self.trials if trial.result is not Result.PASS]
+        if self.counts[Result.PASS]:  # the coverage tells of points that were not reached
+            unclear = [trial for trial in unclear if not trial.has_missed_points]
         # Each seed is a scenario that the user wrote, so each must pass.
         if unclear and (unit == "seed" or 2 * len(unclear) > len(self.trials)):
             count = f"{len(unclear):,} of {several(len(self.trials), unit)}"
             last = unclear[-1]
             yield f"{count} showed nothing, such as {unit} {last.number}: {last.reason}"
         if not self.trials and unit == "trial":
-            yield "no fault was tried: give --for more time"
+            errors = (e.reason for p in self.parts for e in p.trials if e.result is Result.ERROR)
+            yield f"no fault was tried: {next(errors, 'give --for more time')}"
+        if any(part.scope.until_covered for part in self.parts):
+            if not self.coverage.is_complete:
+                yield "not all points are covered"
+            elif not self.coverage.tried:
+                yield "no fault at a point could be tried; see what is left out"
 
     @property
     def headline(self) -> str:
         """One or two sentences on the result."""
-        unit = self.parts[0].unit
-        if self.failing is None:
-            passed, others = self.counts[Result.PASS], len(self.trials) - self.counts[Result.PASS]
-            text = f"no failure in {several(passed, unit)}"
-            if doubt := next(self._doubts(), ""):
-                return f"{text}, but {doubt}" if passed else doubt
-            return f"{text}; {others:,} more showed nothing" if others else text
-        return self.findings[0].headline
+        if self.failing:
+            return self.findings[0].headline
+        passed, others = self.counts[Result.PASS], len(self.trials) - self.counts[Result.PASS]
+        text = f"no failure in {several(passed, self.parts[0].unit)}"
+        if doubt := next(self._doubts(), ""):
+            text = f"{text}, but {doubt}" if passed else doubt
+        elif others:
+            text += f"; {others:,} more showed nothing"
+        if self.trials and str(self.coverage):
+            text += f"; {self.coverage}"
+        return f"{text}. To go on: {self.sequel}" if self.trials and self.sequel else text
+
+    @cached_property
+    def coverage(self) -> Coverage:
+        """Which faults at points were tried, of those that are possible."""
+        first = self.parts[0]
+        return Coverage.of(self.points(), first.scope, first.shard if self.is_one_shard else (1, 1))
+
+    @property
+    def sequel(self) -> str:
+        """The command that covers the remaining points, or ""."""
+        if self.failing or self.coverage.is_complete:
+            return ""
+        return "; ".join(part.sequel for part in self.parts if part.sequel and not part.problem)
 
     def covered(self) -> dict[str, dict[str, int]]:
         """By kind and role, how many faults took effect in trials that passed or failed."""
@@ -234,7 +274,8 @@ class SearchResult:
         schedules = [each.best.schedule for each in failures if each.best is not each.first]
         causes = [fault for each in schedules for fault in each.faults]
         causes += [fault for part in self.parts for fault in part.repeated]
-        return PointMap.of((each for part in self.parts for each in part.trials), causes)
+        trials = (each for part in self.parts for each in part.trials)
+        return PointMap.of(trials, causes, self.parts[0].scope)
 
     @property
     def elections(self) -> int:
@@ -298,12 +339,14 @@ class SearchResult:
                     "headline": e.headline,
                     "file": e.file,
                     "command": e.command,
+                    "privateFiles": e.private_files,
                     **_failure_json(e.failure),
                 }
                 for e in self.findings
                 if e.failure
             ],
             "points": list(_points_json(self.points())),
+            "coverage": {**self.coverage.to_json(), "command": self.sequel},
         }
 
 
@@ -321,6 +364,7 @@ def _points_json(points: PointMap) -> Iterator[dict[str, Any]]:
                 "app": group,
                 **attrs.asdict(point),
                 "occasions": [str(each.occasion) for each in places],
+                "files": points.files[places[0]],
                 "crashed": points.was_crashed(places),
                 "faults": {str(each): result.value for each, result in outcomes if result},
             }
@@ -343,6 +387,8 @@ def _failure_json(failure: Failure) -> dict[str, Any]:
     failed, runs = failure.rate()
     return {
         "trial": failure.first.number,
+        "foundBy": failure.first.use.value,
+        "hadData": failure.best.had_data,
         "check": failure.first.kinds[0].check,
         "cause": failure.first.kinds[0].cause or None,
         "reason": failure.best.reason,

@@ -28,6 +28,7 @@ from k8slite.lab.search.failure_file import secret_parameters
 from k8slite.lab.search.generator import KINDS
 from k8slite.lab.search.loop import Progress, Search
 from k8slite.lab.search.results import Part, SearchResult
+from k8slite.lab.search.scope import Scope
 from k8slite.lab.search.subject import (
     asked_kinds,
     holds_under_any_faults,
@@ -37,7 +38,8 @@ from k8slite.lab.search.subject import (
 
 __all__ = ["Progress", "Search", "identity_of", "plan_search", "search_scenario"]
 
-
+USUAL_SECONDS: Final = 600.0
+"""The default for `seconds`. Its identity tells it from a limit that was given."""
 OWN_STEPS: Final = (
     "the scenario's steps: the search makes its own, and runs the tasks of `maintenance`"
 )
@@ -66,6 +68,9 @@ def plan_search(
     parameters: Mapping[str, object] | None = None,
     points: bool = True,
     keep_going: bool = False,
+    until_covered: bool = False,
+    skip_stages: Sequence[str] = (),
+    skip_paths: Sequence[str] = (),
 ) -> Search:
     """Check a search without starting anything. It continues one that was interrupted.
 
@@ -89,6 +94,12 @@ def plan_search(
         subject = subject_of(experiment, kinds, spare_majority, points)
     if not any(each.kinds or each.point_kinds or each.routines for each in subject.space.groups):
         raise Invalid(f"none of these faults is possible here. {subject.left_out[0]}")
+    if until_covered and (simulate or not points or not scenario.apps):
+        raise Invalid(
+            "--until-covered needs the points of `apps`, without --simulate or --no-points"
+        )
+    scope = Scope((), tuple(skip_stages), tuple(skip_paths), until_covered)
+    scope.check([task.name for app in scenario.apps for task in app.maintenance])
     notes = [OWN_STEPS] if written.steps else []
     if cut := [each.name or each.kind for each in written.expect if each not in expect]:
         notes.append(f"{', '.join(cut)} of `expect`: limits and windows hold only for known faults")
@@ -112,6 +123,20 @@ def plan_search(
         subject=subject.name,
         flags=shlex.join(flags),
     )
+    given = {
+        "--report": directory,
+        "--faults": list(faults) != ["fair"] and ",".join(faults),
+        "--spare-none": not spare_majority,
+        "--keep-going": keep_going,
+        "--shard": shard[1] > 1 and f"{shard[0]}/{shard[1]}",
+        "--jobs": jobs,
+        "--name": name,
+        "--skip-stages": ",".join(skip_stages),
+        "--skip-paths": ",".join(skip_paths),
+    }
+    part = attrs.evolve(
+        part, scope=scope.with_groups(subject.space.groups), sequel=_sequel(file, scenario, given)
+    )
     path = find_file(file)
     if path.resolve().parent == directory.resolve() and path.match("failure*.yaml"):
         raise Invalid(
@@ -130,15 +155,38 @@ def plan_search(
     )
 
 
+def _sequel(file: str | Path, scenario: Scenario, flags: Mapping[str, object]) -> str:
+    """The command that goes on with a search, with those of the flags that have a true value."""
+    words, secret = (
+        ["k8slite", "chaos", "search", str(file), "--until-covered"],
+        secret_parameters(scenario),
+    )
+    for flag, value in flags.items():
+        if value:
+            words += [flag] if value is True else [flag, str(value)]
+    for name, value in scenario.parameters:
+        words += ["--set", f"{name}={'...' if name in secret else value}"]
+    return shlex.join(words)
+
+
 def _continued(part: Part, directory: Path, any_seed: bool, loads: Sequence[str]) -> Part:
-    """The interrupted search in the directory, or else `part`. Raises BadFile and OSError."""
+    """The search in the directory that is to go on, or else `part`. Raises BadFile and OSError."""
     directory.mkdir(parents=True, exist_ok=True)
     report_files(directory).check(STATE, FILE, "report.html", "junit.xml")
     check_report(directory / RUN, loads)
-    if not (directory / STATE).exists() or (earlier := read_part(directory)).is_finished:
+    if not (directory / STATE).exists():
         return part
+    earlier = read_part(directory)
     is_same = (earlier.identity, earlier.shard) == (part.identity, part.shard)
-    if not (is_same and (any_seed or earlier.seed == part.seed)):
+    is_same &= any_seed or earlier.seed == part.seed
+    scope = attrs.evolve(part.scope, groups=earlier.scope.groups or part.scope.groups)
+    earlier = attrs.evolve(earlier, scope=scope, sequel=part.sequel)
+    if earlier.is_finished:
+        has_rest = SearchResult((earlier,), (str(directory),), is_one_shard=True).sequel
+        if not (is_same and has_rest and scope.until_covered):
+            return part
+        return attrs.evolve(earlier, is_finished=False, earlier_runs=len(earlier.trials))
+    if not is_same:
         raise BadFile(
             f"{directory} has an interrupted search with another scenario, seed or flags: "
             f"continue it with its command, delete {directory / STATE}, or choose another directory"
@@ -149,7 +197,7 @@ def _continued(part: Part, directory: Path, any_seed: bool, loads: Sequence[str]
 def search_scenario(
     scenario: str | Path,
     *,
-    seconds: float = 600.0,
+    seconds: float = USUAL_SECONDS,
     trials: int | None = None,
     shrink_seconds: float = 300.0,
     seed: int | None = None,
@@ -163,6 +211,9 @@ def search_scenario(
     parameters: Mapping[str, object] | None = None,
     points: bool = True,
     keep_going: bool = False,
+    until_covered: bool = False,
+    skip_stages: Sequence[str] = (),
+    skip_paths: Sequence[str] = (),
 ) -> SearchResult:
     """Search for a failure as `k8slite chaos search` does, whose flags are the arguments.
 
@@ -184,5 +235,10 @@ def search_scenario(
         parameters=parameters,
         points=points,
         keep_going=keep_going,
+        until_covered=until_covered,
+        skip_stages=skip_stages,
+        skip_paths=skip_paths,
     )
+    if until_covered and seconds is USUAL_SECONDS:
+        seconds = math.inf
     return search.run(seconds, shrink_seconds, math.inf if trials is None else trials, Progress())

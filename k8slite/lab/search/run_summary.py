@@ -10,6 +10,7 @@ import attrs
 
 from k8slite.lab.faults.points import Point, SeenCall, SeenPoint
 from k8slite.lab.journal import (
+    Call,
     FaultSpan,
     Journal,
     LoadEnded,
@@ -149,6 +150,16 @@ class RunSummary:
         if len(lines) > LOG_LINES_MAX:
             lines = [*lines[: LOG_LINES_MAX // 4], SKIPPED, *lines[-LOG_LINES_MAX * 3 // 4 :]]
         return calls, tuple(lines)
+
+    def had_data(self) -> bool:
+        """Whether a write had been acknowledged when the last fault ended."""
+        journal = self._journal
+        ended = max((span.end for span in journal.faults), default=journal.duration)
+        if calls := journal.of(Call):
+            return any(e.outcome == "ok" and e.f != "read" and e.end <= ended for e in calls)
+        # Other loads do not tell what they write, and the setup may have stored data as well.
+        is_at_first_start = [each.stage for each in self._faults] == [Stage.FIRST_START]
+        return not is_at_first_start or self._has_served(0.0, ended)
 
     def _time(self, t: float) -> float:
         return round(t - self.begin, 2)

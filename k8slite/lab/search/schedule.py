@@ -75,10 +75,15 @@ class Schedule:
                 kept[-1] = attrs.evolve(last, gap=round(max(last.gap, gap), 2))
             elif keep_lead and not kept:
                 lead = round(lead + each.seconds, 2)
-        if kept:
-            rest = 0.0 if kept[-1].settle else kept[-1].hold
-            kept[-1] = attrs.evolve(kept[-1], gap=round(rest + TAIL_SECONDS, 2))
-        return Schedule(lead, tuple(kept))
+        return Schedule(lead, tuple(kept)).with_tail()
+
+    def with_tail(self) -> Schedule:
+        """The schedule with the usual time of load after the end of its last fault."""
+        if not self.faults:
+            return self
+        last = self.faults[-1]
+        gap = round(TAIL_SECONDS + (0.0 if last.settle else last.hold), 2)
+        return Schedule(self.lead, (*self.faults[:-1], attrs.evolve(last, gap=gap)))
 
     def with_wait_for(self, fault: PlannedFault, seconds: float) -> Schedule:
         """The schedule with a wait in the place of one fault. All other times stay."""

@@ -15,7 +15,7 @@ from k8slite.lab.search.directory import STATE, save_part
 from k8slite.lab.search.results import Part
 from k8slite.lab.search.run import identity_of
 from k8slite.lab.search.schedule import Schedule
-from k8slite.lab.search.trials import Trial
+from k8slite.lab.search.trials import Trial, Use
 
 __all__ = ["run_shard"]
 
@@ -44,6 +44,7 @@ def run_shard(
             number=each.seed or 0,
             seed=each.seed or 0,
             schedule=Schedule(0.0),
+            use=Use.TRIAL,
             result=each.result,
             reason="" if each.result is Result.PASS else each.reason,
             seconds=each.duration,

@@ -15,9 +15,10 @@ from k8slite.lab.scenario.format import mapping_of
 from k8slite.lab.scenario.steps import Inject, Manifests, Run
 from k8slite.lab.scenario.values import Scenario, holds_under_any_faults
 from k8slite.lab.search.generator import FAIR, KINDS, Group, Space, roles_of
-from k8slite.lab.search.planned import IO_ERROR, TRACE
+from k8slite.lab.search.planned import IO_ERROR, TRACE, Stage
 from k8slite.lab.search.point_map import CRASHES
 from k8slite.lab.search.schedule import PlannedFault
+from k8slite.lab.search.scope import Scope, skips
 from k8slite.lab.search.trials import Trial
 from k8slite.lab.targets.tasks import CLUSTER_TASKS, KUBERNETES_TASKS
 from k8slite.lab.worlds.processes import clusters
@@ -39,6 +40,11 @@ DATA_VOLUMES: Final = (
 )
 ALSO_FAIR: Final = (IO_ERROR, *KUBERNETES_TASKS, *CLUSTER_TASKS)
 """What `--faults fair` has besides the kinds that strike at random times."""
+DISK_KINDS: Final = ("power-loss", "slow-disk")
+PLAIN_PROCESSES: Final = (
+    "all that needs containers: pods are plain processes here, which share this machine's files "
+    "and ports; `k8slite doctor` tells how to get containers"
+)
 
 
 class Subject(NamedTuple):
@@ -78,9 +84,38 @@ def subject_of(
         left_out.append(f"{', '.join(unasked)}: --faults does not ask for them")
     if scenario.apps and not points:
         left_out.append("faults at points: --no-points leaves them out")
+    if scenario.apps and experiment.spec and experiment.spec.runtime == "process":
+        left_out.append(PLAIN_PROCESSES)
     loaded = [app.name for app in scenario.apps if _is_loaded(scenario, app.name)]
     name = " and ".join(loaded or [app.name for app in scenario.apps]) or "the application"
     return Subject(Space(tuple(groups), spares_majority), name, needs_disks, tuple(left_out))
+
+
+def without_disks(subject: Subject, why: str) -> Subject:
+    """What is left of a subject on a machine that turns out to allow no disks."""
+    groups = subject.space.groups
+    lost = [kind for kind in DISK_KINDS if any(kind in group.kinds for group in groups)]
+    subject = subject._replace(needs_disks=False)
+    return _reduced(subject, [each.without(lost) for each in groups], f"{', '.join(lost)}: {why}")
+
+
+def without_refused_traces(subject: Subject, trials: Sequence[Trial]) -> Subject:
+    """What is left of a subject if the first trace of an application was refused."""
+    groups = {group.name: group for group in subject.space.groups}
+    traced = {trace.group for trial in trials for trace in trial.traced if trace.points}
+    for fault, seen in ((e.schedule.faults[0], e.seen[0]) for e in trials if e.seen):
+        is_refused = fault.kind == TRACE and fault.stage is Stage.LOAD and not seen.took_effect
+        if is_refused and fault.group not in traced and groups[fault.group].point_kinds:
+            groups[fault.group] = attrs.evolve(groups[fault.group], point_kinds=())
+            subject = _reduced(
+                subject, [*groups.values()], f"points of {fault.group}: {seen.evidence}"
+            )
+    return subject
+
+
+def _reduced(subject: Subject, groups: Sequence[Group], why: str) -> Subject:
+    space = attrs.evolve(subject.space, groups=tuple(groups))
+    return subject._replace(space=space, left_out=(why, *subject.left_out))
 
 
 @attrs.define
@@ -190,6 +225,18 @@ def unlearnt(trials: Sequence[Trial]) -> Iterator[str]:
     traces = [trace for trial in trials for trace in trial.traced]
     for group in {each.group for each in traces} - {each.group for each in traces if each.points}:
         yield f"points of {group}: it was not seen to change a file on a volume"
+
+
+def skipped(scope: Scope, trials: Sequence[Trial]) -> Iterator[str]:
+    """What the user's flags leave out."""
+    if scope.until_covered:
+        yield "long schedules at random times, also with tasks: --until-covered works on the points"
+    if scope.skipped_stages:
+        yield f"points of {', '.join(scope.skipped_stages)}: --skip-stages leaves them out"
+    points = [seen.point for trial in trials for trace in trial.traced for seen in trace.points]
+    for pattern in scope.skipped_paths:
+        remark = "" if any(skips(pattern, each) for each in points) else ", but none was seen"
+        yield f"points on {pattern}: --skip-paths leaves them out{remark}"
 
 
 def jobs_of(experiment: Experiment) -> int:

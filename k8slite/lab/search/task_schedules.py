@@ -15,6 +15,7 @@ from k8slite.lab.search.generator import Experience, Group, Space, draw_fault, k
 from k8slite.lab.search.planned import PlannedFault
 from k8slite.lab.search.schedule import Schedule
 from k8slite.lab.search.trials import Trial
+from k8slite.lab.search.weights import WEIGHTS
 from k8slite.lab.targets.tasks import EVICT, RESCHEDULE
 
 TRIAL_SECONDS: Final = 25.0
@@ -59,7 +60,7 @@ def with_faults(
     seconds = dict(seconds)
     while seconds and sum(each.hold + 1 for each in faults) < TRIAL_SECONDS:
         # The user's own tasks are what the user wants to know about.
-        costs = {task: 1 if task in group.tasks else 4 for task in seconds}
+        costs = {task: 1 if task in group.tasks else 1 / WEIGHTS.routine for task in seconds}
         name = min(seconds, key=lambda task: ((1 + tried[task]) * costs[task], rng.random()))
         task = attrs.evolve(_task(group, name, rng), hold=round(max(seconds[name], 0.1), 1))
         pair = [attrs.evolve(task, settle=experience.settle_seconds)]
@@ -72,7 +73,7 @@ def with_faults(
         if name not in group.tasks_in_pods:  # a second upgrade would do nothing
             del seconds[name]
         faults += [attrs.evolve(each, id=id_) for id_, each in enumerate(pair, len(faults) + 1)]
-    return Schedule(round(rng.uniform(1.0, 2.0), 1), tuple(faults)).without(())
+    return Schedule(round(rng.uniform(1.0, 2.0), 1), tuple(faults)).with_tail()
 
 
 def _task(group: Group, name: str, rng: random.Random) -> PlannedFault:

@@ -11,6 +11,8 @@ from typing import Final
 from k8slite.lab.experiments.progress import say, several, show
 from k8slite.lab.faults.points import Point
 from k8slite.lab.report.results.summary import COLOURS, printable
+from k8slite.lab.search.findings import fate_of_last_call
+from k8slite.lab.search.private_files import private_words
 from k8slite.lab.search.results import Finding, SearchResult
 from k8slite.lab.search.run import Progress
 from raftkv.base.cli.colour import colour
@@ -18,6 +20,7 @@ from raftkv.base.cli.colour import colour
 __all__ = ["TerminalProgress", "summary"]
 
 TURN_SECONDS: Final = 2
+POINTS_SHOWN: Final = 15
 CALLS_SHOWN: Final = 5
 LINE_CHARS_MAX: Final = 200
 LINES_SHOWN: Final = 5
@@ -72,7 +75,9 @@ def _coverage(result: SearchResult) -> Iterator[str]:
     points = result.points()
     for sentence, others in map(points.coverage, points.groups):
         yield f"The search {sentence}. Not at:" if others else f"The search {sentence}."
-        yield from (f"  {each}" for each in others)
+        yield from (f"  {each}" for each in others[:POINTS_SHOWN])
+        if more := others[POINTS_SHOWN:]:
+            yield f"  and {len(more):,} more, which the report lists"
     if result.left_out:
         yield "Left out:"
     yield from (f"  {text}" for text in result.left_out)
@@ -84,12 +89,14 @@ def _evidence(finding: Finding) -> Iterator[str]:
         return
     if run.calls:
         yield f"The last calls of {run.calls[0].pod}:"
-        yield from (
-            f"  {Point(each.call, each.path, each.to)}" for each in run.calls[-CALLS_SHOWN:]
-        )
+        *before, last = (Point(each.call, each.path, each.to) for each in run.calls[-CALLS_SHOWN:])
+        yield from (f"  {each}" for each in before)
+        yield f"  {last}   <- {fate_of_last_call(run)}"
     if run.logged:
         yield "The end of its log since then:"
         yield from (
             f"  {textwrap.shorten(line, LINE_CHARS_MAX)}" for line in run.logged[-LINES_SHOWN:]
         )
     yield run.reason
+    if finding.private_files:
+        yield private_words(finding)

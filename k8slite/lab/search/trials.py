@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import enum
 import re
 import zlib
 from bisect import bisect_right
@@ -15,7 +16,7 @@ from k8slite.lab.faults.points import SeenCall
 from k8slite.lab.journal import AppState, Call, Journal, LogLine, ProcessorTime, RoleChanged, Step
 from k8slite.lab.journal.fault_records import MAINTENANCE
 from k8slite.lab.journal.verdict import Cause, Check, Result, Subject, Verdict
-from k8slite.lab.search.planned import Seen
+from k8slite.lab.search.planned import TRACE, Seen
 from k8slite.lab.search.run_summary import Phases, RunSummary, Survey
 from k8slite.lab.search.schedule import Schedule
 
@@ -71,12 +72,27 @@ class Kind:
         return next(known, f"fails the check {self.check}")
 
 
+class Use(enum.StrEnum):
+    """What a run is for. Surveys and trials are numbered separately."""
+
+    BASELINE = "baseline"
+    SURVEY = "survey"
+    TRIAL = "trial"
+    SHRINKING = "shrinking"
+
+    @classmethod
+    def of(cls, schedule: Schedule) -> Use:
+        """The use of a schedule that the planner has made."""
+        if not schedule.faults:
+            return cls.BASELINE
+        return cls.SURVEY if schedule.faults[0].kind == TRACE else cls.TRIAL
+
+
 @attrs.frozen(kw_only=True)
 class Trial:
     """One run of a schedule."""
 
     number: int
-    """0 for the run without faults, and negative for a survey, which learns points."""
     seed: int
     schedule: Schedule
     result: Result
@@ -119,6 +135,15 @@ class Trial:
     """What the pod of these calls has logged from then on."""
     has_missed_points: bool = False
     """Whether it is inconclusive only because none of its points was reached."""
+    use: Use = attrs.Factory(lambda self: Use.of(self.schedule), takes_self=True)
+    had_data: bool = True
+    """False if no write had been acknowledged when its last fault ended."""
+    lack_of_disks: str = ""
+    """Why the machine could not give its volumes disks, so that it has not run."""
+
+    @property
+    def name(self) -> str:
+        return "the run without faults" if self.use is Use.BASELINE else f"{self.use} {self.number}"
 
     @classmethod
     def planned(cls, number: int, seed: int, schedule: Schedule) -> Trial:
@@ -173,6 +198,7 @@ def trial_of(
         error=_error_of(journal) if failed and failed[0].timed else "",
         calls=calls,
         logged=logged,
+        had_data=summary.had_data(),
         has_missed_points=_has_missed_points(planned.schedule, verdict, result),
     )
 

@@ -24,8 +24,9 @@ from k8slite.kubelet.runtime.shim import kernel
 from k8slite.lab.experiments.experiment import ending_signals, problem_of
 from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal.verdict import Result
-from k8slite.lab.search.trials import Trial
+from k8slite.lab.search.trials import Trial, Use
 from k8slite.lab.world import WorldError
+from k8slite.lab.worlds.processes.clusters import NoDisks
 from k8slite.lab.worlds.processes.series import Series
 from k8slite.lab.worlds.simulation.workers import cores
 
@@ -127,7 +128,11 @@ class Workers:
             if began > self._narrowed:  # or else it tells of a crowding that has been answered
                 self.width, self._narrowed = max(self.least, self.width - 1), time.monotonic()
         # A survey, or the run without faults, needs much less than a trial.
-        elif trial.starved < CALM and trial.number > 0 and len(self._busy) + 1 >= self.width:
+        elif (
+            trial.starved < CALM
+            and trial.use in (Use.TRIAL, Use.SHRINKING)
+            and len(self._busy) + 1 >= self.width
+        ):
             self.width = min(self.most, self.width + 1)
 
     def _widen_if_idle(self) -> None:
@@ -225,5 +230,7 @@ class Workers:
             return self.perform(series, planned, known)
         except Invalid as error:
             return error
+        except NoDisks as error:
+            return attrs.evolve(planned, reason=str(error), lack_of_disks=str(error)), b""
         except Exception as error:  # a night's search must outlast one cluster that fails
             return attrs.evolve(planned, reason=problem_of(error)), b""

@@ -38,6 +38,10 @@ __all__ = [
 ]  # fmt: skip
 
 
+class NoDisks(WorldError):
+    """A cluster has tried to make a disk for volumes, and this machine does not allow that."""
+
+
 def plan_cluster(wanted: WantedCluster, paths_from: str = ".") -> ClusterSpec:
     """The cluster that this machine can give, under a new name. Raises Invalid.
 
@@ -121,7 +125,8 @@ def switch_disks_on(layout: Layout) -> None:
         with contextlib.closing(RemoteFaults(layout.socket, owned=True)) as faults:
             faults.connect(disks=True)
     except (control.NotRunning, control.Refused, OSError) as error:
-        raise WorldError(f"the disks of volumes cannot be prepared: {error}") from error
+        kind = NoDisks if isinstance(error, control.Refused) else WorldError
+        raise kind(f"the disks of volumes cannot be prepared: {error}") from error
 
 
 @contextlib.contextmanager

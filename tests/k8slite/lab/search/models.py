@@ -59,6 +59,8 @@ class VirtualWorkers:
 
     def start(self, planned, known=()):
         done = self.run(planned)
+        if isinstance(planned, Trial):
+            done = attrs.evolve(done, use=planned.use)
         self.running.append((self.now + done.seconds, planned, done))
 
     def wait(self, tick=None):

@@ -233,7 +233,7 @@ def test_the_state_is_read_as_it_was_saved_and_damage_is_named(chaos, tmp_path):
     for damaged, words in [
         (text[:200], "is damaged"),
         (text.replace('"number":1', '"number":"x"'), "is damaged"),
-        (text.replace('"version":2', '"version":3'), "use a newer k8slite"),
+        (text.replace('"version":3', '"version":4'), "use a newer k8slite"),
     ]:
         (tmp_path / "search.json").write_text(damaged)
         code, printed = chaos("report .")

@@ -4,6 +4,7 @@ import itertools
 import json
 import math
 import shutil
+import tarfile
 from pathlib import Path
 
 import attrs
@@ -15,11 +16,11 @@ from k8slite.lab.faults.points import Point, SeenPoint
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.scenario.files import read_scenario
 from k8slite.lab.search import directory, loop
-from k8slite.lab.search.planned import Stage
+from k8slite.lab.search.planned import Seen, Stage
 from k8slite.lab.search.run import Progress, plan_search
 from k8slite.lab.search.run_summary import Survey
 from k8slite.lab.search.terminal import summary
-from k8slite.lab.search.trials import NOT_RECOVERED, Kind
+from k8slite.lab.search.trials import NOT_RECOVERED, Kind, Use
 from tests.k8slite.lab.search.models import VirtualWorkers, trial
 
 HEADER = "apiVersion: k8slite.io/v1\nkind: Scenario\n"
@@ -72,11 +73,13 @@ def search(tmp_path, monkeypatch):
     )
     monkeypatch.setattr(loop.Search, "_write_run", lambda search: None)
 
-    def run(breaks=lambda fault: False, trials=26, change=lambda done: done, **options):
+    def run(
+        breaks=lambda fault: False, trials=26, change=lambda done: done, file="app.yaml", **options
+    ):
         workers = VirtualWorkers(lambda planned: change(played(planned, breaks)))
         monkeypatch.setattr(loop, "Workers", lambda *_: workers)
-        options = {"faults": ["kill", "io-error", "evict"], "jobs": 2, **options}
-        planned = plan_search("app.yaml", seed=1, report="out", **options)
+        options = {"faults": ["kill", "io-error", "evict"], "jobs": 2, "report": "out", **options}
+        planned = plan_search(file, seed=1, **options)
         return planned.run(math.inf, math.inf, trials, Progress())
 
     return run
@@ -133,8 +136,67 @@ def test_keep_going_searches_on_while_a_finding_gets_its_whole_timeout(search):
     assert failure.proof.elapsed < failure.proof.seconds / 2
 
 
-def test_the_points_that_are_left_are_named(search):
-    assert "  create /d/id (first start)" in summary(search(trials=1))
+def test_a_pass_says_what_it_covers_and_its_command_goes_on(search):
+    first = search(trials=1)
+    assert "  truncate /d/log.# (recovery)" in summary(first)
+    words = "tried 0 of 12 crashes and 0 of 8 failed calls"
+    assert words in summary(first).splitlines()[-1]
+    assert words in Path("out/junit.xml").read_text()
+    assert "app.yaml --until-covered --report out" in first.to_json()["coverage"]["command"]
+    assert (first.exit_code, search(trials=1, until_covered=True).exit_code) == (0, 3)
+    last = search(trials=math.inf, until_covered=True)
+    assert last.trials[0] == first.trials[0]
+    assert last.headline.endswith("tried 14 of 14 crashes and 9 of 9 failed calls at points")
+    assert (last.exit_code, last.to_json()["coverage"]["complete"]) == (0, True)
+    stages = [fault.stage for e in last.trials for fault in e.schedule.faults if fault.point]
+    assert stages[20:] == [Stage.FIRST_START] * 3
+
+
+def test_stages_and_paths_can_be_left_out(search):
+    result = search(until_covered=True, skip_stages=["first-start"], skip_paths=["log.*"])
+    assert result
+    assert {each["path"] for each in result.to_json()["points"]} == {"/d/db", "/d/db.new"}
+    with pytest.raises(Invalid, match="did you mean 'recovery'"):
+        search(skip_stages=["recover"])
+
+
+def test_many_files_that_are_treated_alike_are_one_point(search, monkeypatch):
+    paths = ["/d/keys/index", *(f"/d/keys/{'n' * length}.value" for length in range(1, 30))]
+    monkeypatch.setitem(POINTS, Stage.TASK, {Point("delete", path): 1 for path in paths})
+    points = search(trials=1).to_json()["points"]
+    found = {each["path"]: each["files"] for each in points if each["call"] == "delete"}
+    assert found == {"/d/keys/index": 1, "/d/keys/*.value": 29}
+
+
+def test_the_trace_of_a_survey_is_no_cause(search):
+    result = search(lambda fault: fault.kind == "trace" and fault.stage is Stage.RECOVERY)
+    assert result.headline.startswith("db loses writes if the pod is killed.")
+    assert "trace" not in Path(result.file).read_text()
+
+
+def test_a_search_goes_on_if_its_traces_are_refused(search):
+    def refuse(done):
+        seen = (Seen(0, 0, False, "no ptrace"),) * len(done.seen)
+        return attrs.evolve(done, traced=(), seen=seen) if done.traced else done
+
+    result = search(trials=3, change=refuse)
+    assert result.headline == "no failure in 3 trials"
+    assert "points of db: no ptrace" in result.left_out
+
+
+def test_a_search_that_release_1_1_has_interrupted_continues(search):
+    with tarfile.open(Path(__file__).with_name("interrupted-by-107bb467.tar.xz")) as archive:
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)
+        archive.extractall()
+    before = directory.read_part(Path("old")).trials
+    assert [(e.use, e.number) for e in before] == [
+        (Use.BASELINE, 0),
+        (Use.SURVEY, 1),
+        (Use.TRIAL, 1),
+    ]
+    result = search(trials=3, file="log_service.yaml", report="old", faults=["kill", "io-error"])
+    assert result.parts[0].trials[:3] == before
+    assert (result.exit_code, [each.number for each in result.trials]) == (0, [1, 2, 3])
 
 
 def test_keep_going_reports_each_failure_once_with_its_own_file(search):

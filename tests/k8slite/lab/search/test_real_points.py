@@ -34,6 +34,11 @@ def test_the_search_finds_the_point_and_its_file_passes_after_the_fix(tmp_path):
     assert found.headline.startswith("db loses writes"), found
     faults = found.to_json()["failure"]["faults"]
     assert any("before rename /data/log.new" in e or "after delete" in e for e in faults)
+    volumes, logs = map(Path, found.findings[0].private_files)
+    left = [{each.name for each in copy.iterdir()} for copy in volumes.glob("*/default/db-0/data")]
+    assert {"id", "log.new"} in left
+    assert "starting as 1" in (logs / "default_db-0_db.log").read_text()
+    assert not any(each.stat().st_mode & 0o077 for each in (volumes, logs, *volumes.rglob("*")))
     fixed = run_scenario(found.file, parameters={"bug": "none"})
     assert {check.name: check.result for check in fixed.verdict.checks}["set"] is Result.PASS
     if not fixed:  # the fix has removed a point

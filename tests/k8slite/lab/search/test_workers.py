@@ -16,14 +16,16 @@ from k8slite.lab.scenario.files import read_scenario
 from k8slite.lab.search import workers as module
 from k8slite.lab.search.schedule import Schedule
 from k8slite.lab.search.subject import jobs_of
-from k8slite.lab.search.trials import Trial
+from k8slite.lab.search.trials import Trial, Use
 from k8slite.lab.search.workers import Workers
 
 pytestmark = pytest.mark.slow
 
 
 def planned(**fields):
-    return Trial(number=1, seed=1, schedule=Schedule(0), result=Result.ERROR, **fields)
+    return Trial(
+        number=1, seed=1, schedule=Schedule(0), result=Result.ERROR, use=Use.TRIAL, **fields
+    )
 
 
 def perform(series, trial, known):

@@ -12,6 +12,7 @@ import random
 import time
 from collections.abc import Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import Any, Final
 
 import attrs
@@ -45,12 +46,14 @@ from k8slite.lab.injection.processes.pods.mechanisms import mechanism_of
 from k8slite.lab.injection.processes.pods.requests import (
     Begin,
     Begun,
+    CopyVolumes,
     End,
     Prepare,
     ReadEvidence,
     Strike,
 )
 from k8slite.lab.injection.processes.pods.signals import Signals
+from k8slite.lab.injection.processes.pods.volume_copies import Copies
 from k8slite.lab.injection.processes.pods.volume_faults import VolumeFaults
 from k8slite.lab.journal.records import INJECTOR_TROUBLE
 from k8slite.lab.targets.pods import PodInfo
@@ -122,6 +125,7 @@ class _PodInjector:
             ReadEvidence: self._evidence,
             End: self._evidence,
             Strike: self._strike,
+            CopyVolumes: self._copy_volumes,
         }
 
     async def _prepare(self, request: Prepare) -> None:
@@ -139,6 +143,7 @@ class _PodInjector:
         if ends:
             async with self._striking:
                 await self._finish_strike(request.id)
+                await self._copy_crashed(request.id)
                 await self._end(request.id)
         else:
             self._ledger.save()
@@ -151,6 +156,26 @@ class _PodInjector:
             self._troubles.pop(request.id, None)
             self._ledger.forget(request.id)
         return evidence
+
+    async def _copy_crashed(self, fault_id: int) -> None:
+        """Before a fault ends: copy the volumes of the pods that it has killed and still holds."""
+        aimed = self._faults.get(fault_id, AimedFault((), ()))
+        for part in _parts_of(fault_id, aimed, self._pods.all()):
+            if isinstance(part.effect, Killed):
+                keys = tuple(pod.key for pod in part.pods)
+                await self._copy_volumes(CopyVolumes(keys, str(fault_id)))
+
+    async def _copy_volumes(self, request: CopyVolumes) -> None:
+        if (copies := Copies.wanted_in(self._cluster.context.layout)) is None:
+            return
+        sources: dict[str, Path] = {}
+        with trio.move_on_after(API_SECONDS), suppress(NoTarget, OSError, *REQUEST_ERRORS):
+            for pod in (pod for pod in self._pods.all() if pod.key in request.pods and pod.node):
+                if volumes := await self._volumes.disks.look_up(pod):
+                    sources |= {f"{pod.key}/{e.name}": e.directory for e in volumes.own}
+            await trio.to_thread.run_sync(
+                copies.make, request.name, sources, abandon_on_cancel=True
+            )
 
     async def _begin_once(self, request: Begin) -> Begun:
         aimed = self._faults.get(request.id) or await self._begin(request)

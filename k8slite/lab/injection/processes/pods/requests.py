@@ -66,3 +66,12 @@ class Strike(Request[Evidence]):
     op = "strike"
     id: int
     seed: int
+
+
+@attrs.frozen
+class CopyVolumes(Request[None]):
+    """Copies the volumes of these pods as they are now. See `volume_copies.py`."""
+
+    op = "copy-volumes"
+    pods: tuple[str, ...]
+    name: str

@@ -1,0 +1,77 @@
+"""Runs one planned trial, in a worker."""
+
+from __future__ import annotations
+
+import io
+from pathlib import Path
+from typing import Final
+
+import attrs
+
+from k8slite.cluster.layout import find
+from k8slite.lab.experiments.experiment import Experiment
+from k8slite.lab.journal import FaultStarted, LoadEnded, Note, Phase, Record, Run
+from k8slite.lab.journal.codec import encode
+from k8slite.lab.journal.fault_records import FaultArmed
+from k8slite.lab.journal.verdict import Result
+from k8slite.lab.search.private_files import Collector, place_of
+from k8slite.lab.search.trials import Trial, trial_of
+from k8slite.lab.search.workers import tell_activity
+from k8slite.lab.worlds.processes.series import Series
+
+ACTIVITIES: Final = {
+    "setup": "waiting for the setup",
+    "steps": "under load",
+    "recovery": "waiting for the recovery",
+}
+
+
+def perform(
+    experiment: Experiment, series: Series, planned: Trial, known: frozenset[int], scratch: Path
+) -> tuple[Trial, bytes]:
+    """The trial, and its journal unless it has passed. A failure leaves its files in `scratch`."""
+    schedule = planned.schedule
+    scenario = attrs.evolve(experiment.scenario, steps=schedule.steps(named=True))
+    is_short = 0 < schedule.short_wait < scenario.recovery_timeout
+    if is_short:
+        scenario = attrs.evolve(scenario, recovery_timeout=schedule.short_wait, is_hurried=True)
+    experiment = attrs.evolve(experiment, scenario=scenario, seed=planned.seed)
+    journal, spec = io.BytesIO(), experiment.spec
+    collector = Collector(find(spec.name), schedule) if spec and scenario.apps else None
+
+    def keep(record: Record) -> None:
+        # Notes on the start of the cluster come before the journal's first record.
+        if journal.tell() or isinstance(record, Run):
+            journal.write(encode(record))
+        if activity := _activity_of(record):
+            tell_activity(activity)
+        if collector:
+            collector.saw_record(record)
+
+    try:
+        outcome = experiment.run(None, [keep], series)
+        if outcome.is_interrupted:
+            raise KeyboardInterrupt
+        trial = trial_of(planned, outcome.journal, outcome.verdict, known)
+        if is_short and any(kind.is_about_recovery for kind in trial.kinds):
+            trial = attrs.evolve(trial, result=Result.INCONCLUSIVE)
+        if collector and trial.result is Result.FAIL:
+            collector.move_to(place_of(journal.getvalue(), scratch), outcome.journal)
+    finally:
+        if collector:
+            collector.discard()
+    return trial, b"" if trial.result is Result.PASS else journal.getvalue()
+
+
+def _activity_of(record: Record) -> str:
+    """What a run waits for from this record on; "" if that is as before."""
+    match record:
+        case Phase():
+            return ACTIVITIES[record.name]
+        case FaultArmed():
+            return f"armed: {record.text}"
+        case FaultStarted() | Note():
+            return record.text
+        case LoadEnded():
+            return "reading the final state"
+    return ""
