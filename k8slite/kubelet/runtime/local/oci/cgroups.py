@@ -157,8 +157,10 @@ def remove_groups(parent: str) -> None:
 
 
 def pids_of(group: Path) -> list[int]:
-    with contextlib.suppress(OSError):
-        return [int(pid) for pid in (group / "cgroup.procs").read_text().split()]
+    # runc makes threaded groups below one that has processes, and those list only threads.
+    for file in ("cgroup.procs", "cgroup.threads"):
+        with contextlib.suppress(OSError):
+            return [int(pid) for pid in (group / file).read_text().split() if pid != "0"]
     return []
 
 
