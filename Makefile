@@ -6,7 +6,7 @@ LANES := exec env $(WITH_VENV) python -m tests.lanes
 COMPILE := .venv/bin/uv pip compile -q --no-header --no-emit-index-url --no-emit-find-links \
 	--no-annotate --generate-hashes --python-version 3.11.0
 
-.PHONY: setup test test-long test-all quick lint docs site demo soak lock clean
+.PHONY: setup test test-long test-all test-machines test-campaigns quick lint docs site demo soak lock clean
 
 setup:
 	@.ci/setup
@@ -19,6 +19,12 @@ test-long: setup
 
 test-all: setup
 	$(LANES) all
+
+test-machines: setup
+	$(WITH_VENV) python -m pytest -sv tests/machines
+
+test-campaigns: setup
+	$(WITH_VENV) python -m pytest -q -n auto -m campaign
 
 quick: lint
 	$(WITH_VENV) python -m pytest -q -n auto --quick

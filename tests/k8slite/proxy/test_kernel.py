@@ -52,7 +52,7 @@ KINDS: dict[str, Kind] = {
     "nftables": NftablesWriter,
     "ipvs": IpvsWriter,
 }
-NO_IPVS = "needs a kernel with IPVS: .ci/kernel-vm .venv/bin/python -m pytest " + __file__
+NO_IPVS = "needs a kernel with IPVS: .ci/kernel-vm pytest tests/k8slite/proxy/test_kernel.py"
 
 
 def make_writers(lab: Lab, kind: Kind) -> list[Any]:
