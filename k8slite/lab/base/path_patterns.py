@@ -69,16 +69,16 @@ def patterns_of(
     `temporary` has the paths that were created as mkstemp does it, and only once. Programs also
     create fixed names in that way, so the letters must look random too.
     """
-    random = dict(_in_random_families(paths))
-    random |= {path: found for path in paths & temporary if (found := _as_temporary(path))}
-    patterns = {path: masked(random.get(path, path)) for path in paths}
+    varying = dict(_in_random_families(paths))
+    varying |= {path: found for path in paths & temporary if (found := _as_temporary(path))}
+    patterns = {path: masked(varying.get(path, path)) for path in paths}
     # By chance, random letters can look like a word, and a hexadecimal number can lack digits.
     general = defaultdict[str, list[str]](list)
     for pattern in sorted(set(patterns.values()), key=lambda each: (len(each), each)):
         directory, _, name = pattern.rpartition("/")
         if set(name) & set("?#") and any(each.isalpha() for each in name):
             general[directory].append(pattern)
-    for path in paths - random.keys():
+    for path in paths - varying.keys():
         others = general[patterns[path].rpartition("/")[0]]
         wider = (e for e in others if "?" in e or "#" not in patterns[path].rpartition("/")[2])
         patterns[path] = next((each for each in wider if matches(each, path)), patterns[path])
