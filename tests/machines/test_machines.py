@@ -49,7 +49,7 @@ def test_a_stock_kernel(passes):
         "tests/k8slite/kubelet/test_limits.py",
     )
     chosen = "doctor or (ipvs and (ipv6 or who_a_pod_sees)) or (iptables and sctp) or runc"
-    assert passes("debian-13", *files, "-k", chosen) == 8
+    assert passes("debian-13", *files, "-k", chosen) == 9
 
 
 @pytest.mark.campaign

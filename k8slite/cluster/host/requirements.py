@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from k8slite.cluster.host import file_systems, systemd, user_namespace
 from k8slite.cluster.layout import Layout, NoSuchCluster
 from k8slite.cluster.spec import ClusterSpec
-from k8slite.kubelet.runtime.local.oci.delegated import delegated_group
+from k8slite.kubelet.runtime.local.oci.delegated import delegated_group, is_containers_root
 from k8slite.network import firewall, namespaces
 from k8slite.text_files import read_host_file
 
@@ -133,6 +133,10 @@ def iptables_problem() -> Problem | None:
 def kernel_problem(directory: Path) -> Problem | None:
     """The problem if this user may not create the namespaces and mounts of nodes and containers."""
     if os.geteuid() == 0:
+        if is_containers_root():
+            # This divides the container's cgroup. The trial below could not, since it has a PID
+            # namespace of its own, in which the container's processes have no ids.
+            limits_problem()
         why = _why_no_namespaces() or _why_no_cgroups() or user_namespace.missing(directory)
     else:
         why = user_namespace.missing(directory)

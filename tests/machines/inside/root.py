@@ -17,3 +17,9 @@ def test_every_trial_succeeds_and_leaves_nothing():
     before = sh(TRACES)
     assert not lacks_in(sh("k8slite doctor --full -o json"))
     assert sh(TRACES) == before
+
+
+def test_doctor_finds_limits_below_a_cgroup_with_processes():
+    container = "systemd-run --quiet --scope -p Delegate=yes unshare --cgroup --mount"
+    script = "umount /sys/fs/cgroup; mount -t cgroup2 none /sys/fs/cgroup; k8slite doctor -o json"
+    assert not lacks_in(sh(f"{container} sh -ec '{script}'"))

@@ -146,7 +146,7 @@ class Application:
 
     def network_of(self, pod):
         ip = self.ips.get(pod.name)
-        return ip and PodNetwork(pod.key, pod.uid, "node-1", ip)
+        return ip and PodNetwork(pod.key, pod.uid, "node-1", ip, holder=1)
 
     async def start(self, network, environment):
         self.processes.append(Process(environment))
