@@ -24,7 +24,7 @@ test-machines: setup
 	$(WITH_VENV) python -m pytest -sv tests/machines
 
 test-campaigns: setup
-	$(WITH_VENV) python -m pytest -q -n auto -m campaign
+	$(WITH_VENV) python -m pytest -q -m campaign
 
 quick: lint
 	$(WITH_VENV) python -m pytest -q -n auto --quick

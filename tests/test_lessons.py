@@ -114,6 +114,7 @@ def test_first_experiment(terminal):
 @pytest.mark.machine
 @pytest.mark.root
 @pytest.mark.tool("runc")
+@pytest.mark.campaign  # beside the lanes of CI it can be starved, and so inconclusive
 def test_first_experiment_has_the_same_verdicts_in_containers(terminal):
     rows = []
     for command, _ in commands_of("first-experiment.md", terminal.home):
