@@ -25,6 +25,7 @@ from raftkv.raft.membership import Configuration, decode
 from raftkv.raft.messages import MEMBERSHIP, Snapshot, SnapshotMeta
 from raftkv.storage import backup
 from raftkv.storage.backup import describe
+from raftkv.storage.locking import exclusively
 from raftkv.storage.loss import recorded_loss
 from raftkv.storage.peer_file import read_incarnations
 from raftkv.storage.replay import Identity, Recovered, is_segment, replay
@@ -168,9 +169,14 @@ async def force_new_quorum(
 
     Raises Corrupt (no usable data), StorageFailed (also if the member is running).
     """
+    with exclusively(disk):
+        return await _force(disk, rng, now, bump_revision)
+
+
+async def _force(disk: Disk, rng: random.Random, now: float, bump_revision: int | None) -> Forced:
     segments = [name for name in disk.names() if is_segment(name)]
     try:
-        # A running member holds the lock of its last segment, so opening that one fails.
+        # A running member of release 1.1 or older locks only its last segment.
         for name in segments[-1:]:
             disk.open_append(name).close()
         found, machine, configuration = _load(disk)

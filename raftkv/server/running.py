@@ -17,7 +17,7 @@ from collections.abc import AsyncIterator
 
 import trio
 
-from raftkv.base.host import Host
+from raftkv.base.host import Disk, Host
 from raftkv.errors import (
     StorageFailed,
 )
@@ -27,6 +27,7 @@ from raftkv.server.failure import ended_by
 from raftkv.server.integrity import require_log
 from raftkv.server.main import Server
 from raftkv.server.slow_disk import log_disk
+from raftkv.storage.locking import exclusively
 from raftkv.storage.replay import Identity
 from raftkv.storage.wal import Wal
 
@@ -42,13 +43,20 @@ async def open_server(config: ServerConfig, host: Host) -> AsyncIterator[Server]
     Raises OSError (an address), WalDamaged, SnapshotDamaged, Corrupt, WrongCluster (the data
     directory). Also raises StorageFailed, DataLost and MemberRemoved, which can happen at any time.
     """
-    identity = Identity(
-        zlib.crc32(config.cluster.encode()), config.id, host.rng.getrandbits(62) | 1
-    )
     try:
         disk = host.disk(config.data_dir)
     except OSError as error:
         raise StorageFailed(f"{config.data_dir} cannot be used: {error.strerror}") from error
+    with exclusively(disk):
+        async with _open_member(config, host, disk) as server:
+            yield server
+
+
+@contextlib.asynccontextmanager
+async def _open_member(config: ServerConfig, host: Host, disk: Disk) -> AsyncIterator[Server]:
+    identity = Identity(
+        zlib.crc32(config.cluster.encode()), config.id, host.rng.getrandbits(62) | 1
+    )
     if config.must_exist:
         require_log(disk)
     config.step_back(True)

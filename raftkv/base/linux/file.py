@@ -17,15 +17,33 @@ import errno
 import fcntl
 import os
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
 from raftkv.base.linux.fsync import Syncer, open_syncer
 
-__all__ = ["OsFile"]
+__all__ = ["OsFile", "lock_directory"]
 
 ZEROS: Final = bytes(256 * 1024)
 QUICK_SECONDS: Final = 0.002
+
+
+def _lock(fd: int, lock: Callable[[int, int], object]) -> None:
+    """Take an exclusive lock. If somebody else has it, close the descriptor and raise OSError."""
+    try:
+        lock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except OSError as error:  # other errors: the file system has no locks
+        if error.errno in (errno.EAGAIN, errno.EACCES):
+            os.close(fd)
+            raise OSError(errno.EBUSY, "a running member uses it; stop that first") from None
+
+
+def lock_directory(path: Path) -> int:
+    """Lock a directory until the returned descriptor is closed. Raises OSError."""
+    fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    _lock(fd, fcntl.flock)
+    return fd
 
 
 class OsFile:
@@ -33,12 +51,7 @@ class OsFile:
 
     def __init__(self, path: Path) -> None:
         self._fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        try:
-            fcntl.lockf(self._fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except OSError as error:  # other errors: the file system has no locks
-            if error.errno in (errno.EAGAIN, errno.EACCES):
-                os.close(self._fd)
-                raise OSError(errno.EBUSY, "a running member uses it; stop that first") from None
+        _lock(self._fd, fcntl.lockf)  # Releases up to 1.1 know only this lock.
         self._size = self._filled = os.fstat(self._fd).st_size
         self._syncer: Syncer | None = None  # created at the first sync
         self._begun_at: float | None = None

@@ -9,7 +9,7 @@ import random
 import socket
 import ssl
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 from weakref import WeakValueDictionary
@@ -17,7 +17,7 @@ from weakref import WeakValueDictionary
 import trio
 
 from raftkv.base.host import Address, Disk, File, Listener, Tls
-from raftkv.base.linux.file import OsFile
+from raftkv.base.linux.file import OsFile, lock_directory
 from raftkv.base.tls import verifying_context
 
 __all__ = ["OsDisk", "OsHost", "TcpListener", "TcpNet", "load_client_tls", "load_tls"]
@@ -91,6 +91,15 @@ class OsDisk:
         self._directory = Path(directory)
         self._directory.mkdir(parents=True, exist_ok=True, mode=0o700)
         self._open: WeakValueDictionary[str, OsFile] = WeakValueDictionary()
+
+    @contextlib.contextmanager
+    def locked(self) -> Iterator[None]:
+        """Keep other members and commands out of the directory. Raises OSError if one is in it."""
+        fd = lock_directory(self._directory)
+        try:
+            yield
+        finally:
+            os.close(fd)
 
     def names(self) -> list[str]:
         return sorted(entry.name for entry in os.scandir(self._directory) if entry.is_file())

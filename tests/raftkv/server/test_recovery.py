@@ -13,7 +13,7 @@ import trio
 
 from raftkv import recovery
 from raftkv.base.linux.host import OsDisk, OsHost
-from raftkv.errors import Compacted, DataLost, InvalidRequest
+from raftkv.errors import Compacted, DataLost, InvalidRequest, StorageFailed
 from raftkv.raft.membership import Configuration, encode
 from raftkv.raft.messages import MEMBERSHIP, NORMAL, Entry, HardState
 from raftkv.recovery import MemberData
@@ -196,3 +196,12 @@ async def test_elections_say_why_they_began(tmp_path, caplog):
         await cluster.stop(second.id)
         await cluster.wait_leader()
         assert f"reason=the connection from leader {second.id} was closed" in caplog.text
+
+
+async def test_a_running_member_is_not_forced_while_it_begins_a_segment(tmp_path):
+    async with open_cluster(tmp_path, 1) as cluster:
+        server = await cluster.wait_leader()
+        disk = OsDisk(server.config.data_dir)
+        await disk.replace(f"{2:016x}.wal", b"not opened yet")
+        with pytest.raises(StorageFailed, match="a running member uses it"):
+            await force(cluster, 1)
