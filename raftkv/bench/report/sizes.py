@@ -35,20 +35,26 @@ class Cost(NamedTuple):
     before: Row
 
     def estimate(self) -> dict[str, Any]:
-        """The ratio with its 95% interval. What the rounds do not suffice for is None."""
+        """The ratio of the two figures, with its 95% interval. What is unknown is None.
+
+        One disturbed round moves the mean of the logarithms further than it moves the figure. So
+        the interval is widened to contain the ratio, and nothing is decided while they disagree.
+        """
         found = {"ratio": None, "interval": None, "decided": False}
         rounds = [row[f"{self.field}_by_round"] for row in (self.row, self.before)]
         if not all(value and value > 0 for values in rounds for value in values):
             return found
+        ratio = self.row[self.field] / self.before[self.field]
         ours, theirs = ([math.log(value) for value in values] for values in rounds)
-        change = fmean(ours) - fmean(theirs)
         if min(len(ours), len(theirs)) < 2:
-            return {**found, "ratio": round(math.exp(change), 3)}
-        error = margin(ours, theirs)
+            return {**found, "ratio": round(ratio, 3)}
+        change, error, shown = fmean(ours) - fmean(theirs), margin(ours, theirs), math.log(ratio)
+        low, high = min(change - error, shown), max(change + error, shown)
+        is_clear = abs(change) > CAUTION * error and change * shown > 0
         return {
-            "ratio": round(math.exp(change), 3),
-            "interval": [round(math.exp(change - error), 3), round(math.exp(change + error), 3)],
-            "decided": abs(change) > CAUTION * error or abs(change) + error < NEGLIGIBLE,
+            "ratio": round(ratio, 3),
+            "interval": [round(math.exp(low), 3), round(math.exp(high), 3)],
+            "decided": is_clear or max(-low, high) < NEGLIGIBLE,
         }
 
 

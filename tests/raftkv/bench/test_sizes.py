@@ -8,6 +8,7 @@ import trio
 
 from raftkv.bench.cells import Cell, LoadOptions
 from raftkv.bench.latency import histogram
+from raftkv.bench.report.sizes import conclusion, summary
 from raftkv.bench.scenarios.grid import Grid, Measurement
 from raftkv.bench.scenarios.quorum import show
 
@@ -59,3 +60,16 @@ async def test_a_lack_of_processors_is_named(autojump_clock, waiting, is_named):
     results, _ = await measured({1: 1, 3: 2}, 0, waiting=waiting, rounds=1, extra_seconds=0)
     assert ("raftkv plan" in show(results)) == is_named
     assert "one round, undecided" in show(results)
+
+
+def test_a_disturbed_round_does_not_turn_a_lower_rate_into_a_gain():
+    def row(members, rates):
+        load = {"store": "raftkv", "clients": 16, "rate": 0, "reads_percent": 0, "value_bytes": 256}
+        latency = {"p50_ms": 2.0, "p50_ms_by_round": [1.9, 2.0, 2.1]}
+        rate = {"per_second": sum(rates) / len(rates), "per_second_by_round": rates}
+        return {"members": members, **load, **latency, **rate}
+
+    text = conclusion(summary([row(3, [1250, 1250, 200]), row(5, [800, 790, 810])]))
+    assert "900/s" in text
+    assert "800/s" in text
+    assert "rate -11% (" in text
