@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import functools
 import hmac
+import logging
 import random
 import secrets
 from collections import deque
@@ -28,6 +29,8 @@ from raftkv.server.tokens import Tokens
 from raftkv.server.versions import Versions
 
 __all__ = ["Accounts"]
+
+log = logging.getLogger(__name__)
 
 QUEUE_MAX: Final = 64
 PASSWORD_BYTES_MAX: Final = 72
@@ -107,10 +110,29 @@ class Accounts:
             propose(_with_hash(request, hashed))
 
         self._versions.require_latest()
+        self._check_password(request)
         if _has_password(request):
             self._queue(caller, request_id, hash_and_propose)
         else:
             propose(request)
+
+    def _check_password(self, request: list[Any]) -> None:
+        """Raise InvalidRequest for a new password that would not protect its account as asked."""
+        if request[0] not in WITH_PASSWORD:
+            return
+        user = self._replica.machine.auth.users.get(request[1])
+        if request[0] == "user_add":
+            is_refused_later = user is not None or not request[1]
+            if is_refused_later or request[3]:
+                return
+        elif user is None:
+            return
+        elif user.no_password:
+            raise InvalidRequest(
+                "etcdserver: this user was added without a password: delete it, and add it again"
+            )
+        if request[2] == "":
+            raise InvalidRequest("etcdserver: the password is empty, so anybody could log in")
 
     def _log_in(self, caller: Caller, request_id: int, request: list[Any]) -> None:
         _, name, password = request
@@ -119,7 +141,7 @@ class Accounts:
 
         def answer() -> None:
             if self._user(name).password_hash != hashed:  # It has changed meanwhile.
-                raise AuthFailed
+                raise _failed_login(name, "the password has just changed")
             caller.reply(request_id, [self._tokens.issue(self._replica.machine.auth, name)])
 
         async def compare_and_answer() -> None:
@@ -127,7 +149,7 @@ class Accounts:
                 if not await trio.to_thread.run_sync(
                     _fits, password, hashed, abandon_on_cancel=True
                 ):
-                    raise AuthFailed
+                    raise _failed_login(name, "wrong password")
                 if len(self._right) >= REMEMBERED_MAX:
                     self._right.clear()
                 self._right.add(fingerprint)
@@ -143,9 +165,17 @@ class Accounts:
         table = self._replica.machine.auth
         if not table.enabled:
             raise AuthNotEnabled
-        if name not in table.users or table.users[name].no_password:
-            raise AuthFailed
+        if name not in table.users:
+            raise _failed_login(name, "no such user")
+        if table.users[name].no_password:
+            raise _failed_login(name, "the user has no password")
         return table.users[name]
+
+
+def _failed_login(name: str, reason: str) -> AuthFailed:
+    """Log the reason, which the client is not told."""
+    log.warning("login failed user=%.100r reason=%s", name, reason)
+    return AuthFailed()
 
 
 def _has_password(request: list[Any]) -> bool:

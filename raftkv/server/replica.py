@@ -32,6 +32,7 @@ from raftkv.errors import (
     ProposalDropped,
     SnapshotDamaged,
 )
+from raftkv.mvcc.auth import CHANGES
 from raftkv.mvcc.commands import Event
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.sizes import has_pairs
@@ -73,8 +74,8 @@ log = logging.getLogger(__name__)
 SYNC_BOUNDS = tuple(0.001 * 2**power for power in range(14))
 TICK_SWEEP_REVISIONS = 2_048
 LEASE_COMMANDS = frozenset({"lease_grant", "lease_revoke", "lease_checkpoint"})
-NOTICED = LEASE_COMMANDS | {CHECK}
-"""Commands whose result is also used by the modules `leases` and `corruption`."""
+NOTICED = LEASE_COMMANDS | {CHECK, *CHANGES}
+"""Commands whose result is also used by the modules `leases`, `corruption` and `reporting`."""
 
 
 class Replica:
@@ -341,6 +342,8 @@ class Replica:
         if noticed and result[0] != "error":
             if write[0] == CHECK:
                 self._comparing.applied(self.applied, write, result)
+            elif write[0] in CHANGES:
+                self._reporter.changed_users(write)
             else:
                 self.leasing.applied(write, now)
         return result

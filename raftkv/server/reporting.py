@@ -1,9 +1,9 @@
-"""Reports a member's part in elections, its first commit as a leader, and its checksums."""
+"""Reports a member's part in elections, its first commit, its checksums, and changes of users."""
 
 from __future__ import annotations
 
 import logging
-from typing import Final
+from typing import Any, Final
 
 from raftkv.base.reports import report
 from raftkv.mvcc.machine import Machine
@@ -17,6 +17,8 @@ log = logging.getLogger("raftkv.server.replica")
 
 CHECKSUM_ENTRIES: Final = 64
 """All members report at the multiples of this index, so that their checksums can be compared."""
+SHOWN_ARGUMENTS: Final = {"auth_enable": 0, "user_add": 1, "user_change_password": 1}
+"""For the commands whose further arguments are secret."""
 
 
 class Reporter:
@@ -51,6 +53,14 @@ class Reporter:
             report(
                 "checksum", applied=entry.index, revision=machine.revision, digest=machine.digest
             )
+
+    def changed_users(self, command: list[Any]) -> None:
+        """Log a change of users or roles, without its hash of a password or its secret."""
+        if command[0] == "auth_disable":
+            log.warning("users are switched off: every client may do everything")
+            return
+        shown = command[: 1 + SHOWN_ARGUMENTS.get(command[0], len(command))]
+        log.info("users changed: %s", " ".join([shown[0], *(f"{a!r:.100}" for a in shown[1:])]))
 
     def _log_election(self) -> None:
         """Log why an election began: once, however often the member asks for votes."""
