@@ -120,6 +120,8 @@ def _open_tls(arguments: argparse.Namespace, certificate: str, key: str) -> Tls:
 
 
 def address_of(text: str, flag: str) -> Address:
+    if "://" in text:
+        raise UsageError(f"{flag}: {text!r} is a URL: give HOST:PORT, and the flags for TLS")
     try:
         return parse_address(text)
     except ValueError as error:

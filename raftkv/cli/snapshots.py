@@ -127,6 +127,8 @@ def _add_restore(snapshot: Any) -> None:
 @contextlib.contextmanager
 def _writing(path: Path) -> Iterator[BinaryIO]:
     """Write a backup atomically, in place of an earlier one at most. Raises UsageError."""
+    from raftkv.cli.directories import sync_directory
+
     try:
         check_replaceable(path, "a backup of raftkv or etcd", _is_backup)
     except ForeignFile as error:
@@ -136,14 +138,22 @@ def _writing(path: Path) -> Iterator[BinaryIO]:
     path = path.resolve()  # A symbolic link stays, and leads to the new backup.
     partial = path.with_name(f".{path.name[-200:]}.{secrets.token_hex(4)}.partial")
     try:
-        with partial.open("xb") as file:
+        with open(partial, "xb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
             yield file
             file.flush()
             os.fsync(file.fileno())
         partial.rename(path)
-        _sync(path.parent)
+        sync_directory(path.parent)
     finally:
         partial.unlink(missing_ok=True)
+
+
+def _share(file: BinaryIO) -> None:
+    """Give a backup the usual permissions, once it is known to have no hashes of passwords."""
+    umask = os.umask(0o077)
+    os.umask(umask)
+    with contextlib.suppress(PermissionError):  # Some file systems have no permissions.
+        os.fchmod(file.fileno(), 0o666 & ~umask)
 
 
 def _is_backup(path: Path) -> bool:
@@ -172,8 +182,8 @@ async def _save(kv: KvClient, arguments: argparse.Namespace) -> int:
             await kv.save_snapshot(write_piece)
         file.flush()
         found = describe(_read(file.name))
-        if found.users:  # It has the hashes of their passwords.
-            os.fchmod(file.fileno(), 0o600)
+        if not found.users:
+            _share(file)
     if arguments.output == "json":
         write_json({"file": str(path), "revision": found.revision, "keys": found.keys})
     else:
@@ -230,8 +240,8 @@ def _export(arguments: argparse.Namespace) -> int:
         return 0
     path = Path(arguments.target)
     with _writing(path) as file:
-        if machine.auth.users:
-            os.fchmod(file.fileno(), 0o600)
+        if not machine.auth.users:
+            _share(file)
         file.write(exported)
     write(f"{path}: revision {machine.revision}, {len(machine.store.index.live)} keys")
     return 0
@@ -269,6 +279,7 @@ def _apply_etcdutl_flags(given: argparse.Namespace) -> None:
 
 
 def _restore(arguments: argparse.Namespace) -> int:
+    from raftkv.cli.directories import filling
     from raftkv.storage.etcd_backup import without_digest
 
     _apply_etcdutl_flags(arguments)
@@ -278,32 +289,13 @@ def _restore(arguments: argparse.Namespace) -> int:
     if peers and arguments.name not in peers:
         raise UsageError(f"--name {arguments.name} is not in --peers ({', '.join(peers)})")
     target = Path(arguments.data_dir).absolute()
-    with contextlib.suppress(FileNotFoundError):
-        if any(target.iterdir()):
-            raise UsageError(f"{target} is not empty: restore needs a new directory")
-    data = _read(arguments.file)
-    if arguments.skip_hash_check:
-        data = without_digest(data)
-    beside = target.with_name(target.name + ".restoring")
-    if os.path.lexists(beside) and not _is_interrupted_restore(beside):
-        raise UsageError(f"{beside} is in the way: move it elsewhere")
-    _delete(beside)  # left over from an interrupted restore
-    try:
-        revision = trio.run(_make, arguments, data, beside, peers)
-        beside.replace(target)
-        _sync(target.parent)
-    finally:
-        _delete(beside)
+    with filling(target) as staging:
+        data = _read(arguments.file)
+        if arguments.skip_hash_check:
+            data = without_digest(data)
+        revision = trio.run(_make, arguments, data, staging, peers)
     write(f"{target}: member {arguments.name}, revision {revision}")
     return 0
-
-
-def _is_interrupted_restore(directory: Path) -> bool:
-    from raftkv.storage.replay import is_own_file
-
-    if directory.is_symlink() or not directory.is_dir():
-        return False
-    return all(is_own_file(name) for name in os.listdir(directory))
 
 
 async def _make(
@@ -330,22 +322,6 @@ async def _make(
         # not help if the same file is restored twice, but the clock outruns all elections.
         term=int(host.now()),
     )
-
-
-def _sync(directory: Path) -> None:
-    fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(fd)
-    finally:
-        os.close(fd)
-
-
-def _delete(directory: Path) -> None:
-    """Delete the files of a failed restore."""
-    if directory.exists():
-        for file in directory.iterdir():
-            file.unlink()
-        directory.rmdir()
 
 
 # --- wal -----------------------------------------------------------------------------------------

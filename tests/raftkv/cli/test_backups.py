@@ -153,3 +153,35 @@ def test_full_disk_ends_the_member_and_loses_nothing(small_disk: Path) -> None:
         assert acknowledged
         assert not set(acknowledged) - set(keys)
         assert raftkv("put", "more", "v", endpoints=member.client).returncode == 0
+
+
+def restore(backup, target):
+    return raftkv("snapshot", "restore", str(backup), "--data-dir", str(target))
+
+
+def test_an_empty_directory_is_filled_in_place_also_behind_a_link(tmp_path, backup):
+    (volume := tmp_path / "volume").mkdir()
+    (volume / "lost+found").mkdir()
+    (tmp_path / "link").symlink_to(volume)
+    before = volume.stat().st_ino
+    assert restore(backup, tmp_path / "link").returncode == 0
+    assert (volume.stat().st_ino, (tmp_path / "link").is_symlink()) == (before, True)
+    with running(member := Member(volume)):
+        assert raftkv("get", "a", endpoints=member.client).stdout == "3\n"
+
+
+@pytest.mark.root
+def test_a_mount_point_is_filled(small_disk, backup):
+    assert restore(backup, small_disk).returncode == 0
+    assert raftkv("wal", "verify", "--data-dir", str(small_disk)).returncode == 0
+
+
+def test_an_interrupted_restore_is_begun_again_but_a_member_without_its_log_is_kept(
+    tmp_path, backup
+):
+    (target := tmp_path / "target").mkdir()
+    (snapshot := target / f"{1:016x}-{1:016x}.snap").write_text("all that is left")
+    assert (restore(backup, target).returncode, snapshot.read_text()) == (2, "all that is left")
+    (target / ".restoring").mkdir()
+    assert restore(backup, target).returncode == 0
+    assert {each.suffix for each in target.iterdir()} == {".snap", ".wal"}
