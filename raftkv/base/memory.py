@@ -3,6 +3,9 @@
 Python looks for old cycles only after many allocations, and glibc returns only the top of its heap.
 So without this, a server that falls idle stays as large as it was at its busiest. Some growth
 remains, since Python returns an arena only when it is completely empty.
+
+A store's data has no cycles, but Python's collector walks through its containers all the same, for
+a fifth of a second with a million keys. `Freezer` takes them out of its sight.
 """
 
 from __future__ import annotations
@@ -15,7 +18,7 @@ from typing import Final
 
 from raftkv.base.starvation import is_starved
 
-__all__ = ["Releaser", "release_memory"]
+__all__ = ["Freezer", "Releaser", "release_memory"]
 
 PERIOD_SECONDS: Final = 25.0
 QUIET_SHARE: Final = 0.1
@@ -23,6 +26,37 @@ QUIET_SHARE: Final = 0.1
 REST_FACTOR: Final = 1_000
 """A release stops the process, for longer the more objects it has. The next one waits this many
 times as long."""
+SLOW_SECONDS: Final = 0.015
+GROWTH: Final = 1.1
+FREEZES_MAX: Final = 4
+"""At one size. A container that the collector had set aside is missed, and needs another."""
+
+
+class Freezer:
+    """For `gc.callbacks`: after a slow collection, exempts all objects from later ones.
+
+    A cycle among them is never freed. So this happens only a few times until the process has grown.
+    """
+
+    def __init__(
+        self,
+        memory_bytes: Callable[[], int],
+        freeze: Callable[[], None] = gc.freeze,
+        used: Callable[[], float] = time.thread_time,
+    ) -> None:
+        self._memory_bytes, self._freeze, self._used = memory_bytes, freeze, used
+        self._began = 0.0
+        self._size = self._freezes = 0
+
+    def __call__(self, phase: str, info: object) -> None:
+        if phase == "start":
+            self._began = self._used()
+        elif self._used() - self._began > SLOW_SECONDS:
+            if (size := self._memory_bytes()) > GROWTH * self._size:
+                self._size, self._freezes = size, 0
+            if self._freezes < FREEZES_MAX:
+                self._freezes += 1
+                self._freeze()
 
 
 class Releaser:

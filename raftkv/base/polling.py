@@ -17,6 +17,7 @@ import attrs
 import outcome
 import trio
 
+from raftkv.base.pipe import PipeEnd
 from raftkv.base.streams import Flusher, plain_socket
 from raftkv.base.tls import TlsStream
 
@@ -88,6 +89,8 @@ class Poller:
 
         Raises exceptions of the stream and of `take`.
         """
+        if isinstance(stream, PipeEnd):
+            return await stream.feed(take)
         if isinstance(stream, TlsStream):
             await stream.do_handshake()
             if stream.fileno() >= 0:

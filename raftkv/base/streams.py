@@ -83,18 +83,20 @@ class Flusher:
     (`Outbox.drain`) are needed only if a socket is full. A write takes some
     microseconds, so with many connections other tasks run in between.
 
-    A task that will send many replies can call `hold`, and then `release` to send them all.
+    A task that will send many replies can call `hold`, and then `release` to send them all, with
+    those that sending causes within this process. Of nested holds, the outermost sends.
     """
 
-    __slots__ = ("_held", "_marked", "_wakeup")
+    __slots__ = ("_held", "_holds", "_marked", "_wakeup")
 
     def __init__(self) -> None:
         self._marked: list[Flushable] = []
-        self._held: list[Flushable] | None = None
+        self._held: list[Flushable] = []
+        self._holds = 0
         self._wakeup = Wakeup()
 
     def mark(self, outbox: Flushable) -> None:
-        if self._held is not None:
+        if self._holds:
             self._held.append(outbox)
             return
         if not self._marked:
@@ -102,12 +104,14 @@ class Flusher:
         self._marked.append(outbox)
 
     def hold(self) -> None:
-        self._held = []
+        self._holds += 1
 
     def release(self) -> None:
-        held, self._held = self._held or (), None
-        for outbox in held:
-            outbox.flush()
+        while self._held and self._holds == 1:
+            held, self._held = self._held, []
+            for outbox in held:
+                outbox.flush()
+        self._holds = max(self._holds - 1, 0)
 
     async def run(self) -> None:
         while True:

@@ -20,7 +20,10 @@ __all__ = [
     "TRUTH",
     "add_etcd_flags",
     "apply_etcd_flags",
+    "is_https",
+    "listed_peer_urls",
     "metrics_addresses",
+    "own_peer_url",
     "peer_address_in",
 ]
 
@@ -63,7 +66,7 @@ def add_etcd_flags(group: argparse._ArgumentGroup) -> None:
         (
             "--advertise-client-urls",
             "URL,...",
-            "where clients and members reach it (the first URL)",
+            "where clients reach it (the first URL)",
         ),
         ("--listen-metrics-urls", "URL,...", "also serve health and metrics here, and no keys"),
         ("--listen-peer-urls", "URL", "as --peer-listen"),
@@ -124,7 +127,7 @@ def metrics_addresses(given: argparse.Namespace) -> list[tuple[Address, bool]]:
     """The addresses of `--listen-metrics-urls`, each with whether it has TLS. Raises UsageError."""
     flag, found = "--listen-metrics-urls", []
     for url in filter(None, given.listen_metrics_urls.split(",")):
-        secure = bool(given.tls_cert) and url.strip().lower().startswith("https:")
+        secure = bool(given.tls_cert) and is_https(url)
         found.append((address_of(_addresses(flag, url, secure)[0], flag), secure))
     if found and not given.etcd_listen:
         raise UsageError(f"{flag} needs etcd's API: give --listen-client-urls or --etcd-listen")
@@ -142,7 +145,7 @@ def apply_etcd_flags(given: argparse.Namespace) -> None:
         advertised = given.advertise_client_urls or given.listen_client_urls
         given.etcd_listen, given.further_etcd_listen = listen[0], listen[1:]
         given.etcd_advertise = _addresses("--advertise-client-urls", advertised, secure)[0]
-        # Members pass requests to the leader at the same port, so no other one must be reachable.
+        # raftkv's own clients are sent to the same port, so no other one must be reachable.
         given.advertise = given.advertise or given.etcd_advertise
         given.client_listen = given.client_listen or "127.0.0.1:0"
     elif given.advertise_client_urls:
@@ -152,17 +155,23 @@ def apply_etcd_flags(given: argparse.Namespace) -> None:
         ("initial_advertise_peer_urls", "peer_advertise"),
     ):
         if urls := getattr(given, flag):
-            setattr(given, own, _one(f"--{flag.replace('_', '-')}", urls, peers_secure))
+            secure = peers_secure and is_https(urls)
+            setattr(given, own, _one(f"--{flag.replace('_', '-')}", urls, secure))
     if given.initial_cluster:
         members = [entry.partition("=") for entry in given.initial_cluster.split(",") if entry]
         given.peers = ",".join(
-            f"{name.strip()}={_one('--initial-cluster', url, peers_secure)}"
+            f"{name.strip()}={_one('--initial-cluster', url, peers_secure and is_https(url))}"
             for name, _, url in members
             # `etcdctl member add` lists the members that have not started yet without names.
             if name or given.initial_cluster_state != "existing"
         )
         if not given.name and any(name.strip() == "default" for name, _, _ in members):
             given.name = "default"
+    if len({is_https(url) for url in _own_peer_urls(given)}) > 1:
+        raise UsageError(
+            f"this member's peer URLs are {' and '.join(_own_peer_urls(given))}: all must be http, "
+            "or all https"
+        )
     if given.heartbeat_interval:
         given.tick = given.heartbeat_interval / 1000
     if given.heartbeat_interval or given.election_timeout:
@@ -173,9 +182,30 @@ def apply_etcd_flags(given: argparse.Namespace) -> None:
             raise UsageError("--election-timeout must be at least five times --heartbeat-interval")
 
 
+def is_https(url: str) -> bool:
+    return url.strip().lower().startswith("https:")
+
+
+def listed_peer_urls(given: argparse.Namespace) -> dict[str, str]:
+    """The URLs of `--initial-cluster`, by name."""
+    members = [entry.partition("=") for entry in given.initial_cluster.split(",") if entry]
+    return {name.strip(): url for name, _, url in members}
+
+
+def _own_peer_urls(given: argparse.Namespace) -> list[str]:
+    """As in etcd, the entry in `--initial-cluster` may be outdated if another flag has the URL."""
+    urls = [given.listen_peer_urls, given.initial_advertise_peer_urls]
+    return list(filter(None, urls if any(urls) else [listed_peer_urls(given).get(given.name)]))
+
+
+def own_peer_url(given: argparse.Namespace) -> str:
+    """A URL whose scheme says how this member listens for peers; empty if the flags have none."""
+    return next(iter(_own_peer_urls(given)), "")
+
+
 def peer_address_in(flag: str, url: str) -> str:
     """`HOST:PORT` of a peer URL with or without TLS. Raises UsageError."""
-    return _one(flag, url, url.strip().lower().startswith("https:"))
+    return _one(flag, url, is_https(url))
 
 
 def _one(flag: str, urls: str, secure: bool) -> str:

@@ -106,8 +106,8 @@ def tls_of(arguments: argparse.Namespace, prefix: str, optional: str = "") -> Tl
 def _open_tls(arguments: argparse.Namespace, certificate: str, key: str) -> Tls:
     """The contexts of a member that asks its clients for no certificates.
 
-    It also connects to the leader as a client, and has no CA of clients for that. So it verifies
-    the leader only if the peers use TLS; otherwise that would protect nothing.
+    It connects as a client to join, and to a leader of release 1.1 or older. It has no CA of
+    clients for that, so it verifies the other only if the peers use TLS.
     """
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     server.load_cert_chain(certificate, key)

@@ -139,15 +139,22 @@ async def ask_as_client(
         raise _unanswered(endpoints, kv.last_problem)
 
 
-async def ask_as_peer(peers: Sequence[Address], tls: Tls | None) -> tuple[str, list[Row]]:
-    """Like `ask_as_client`, at peer addresses. Only the leader knows every new member."""
+async def ask_as_peer(
+    peers: Sequence[Address], tls: Tls | None, plain: Sequence[Address] = ()
+) -> tuple[str, list[Row]]:
+    """Like `ask_as_client`, at peer addresses. Only the leader knows every new member.
+
+    `plain`: those of them that listen without TLS.
+    """
     problem = ""
     with trio.move_on_after(JOIN_SECONDS):
         while True:
             for address in peers:
                 try:
                     with trio.fail_after(ASK_SECONDS):
-                        cluster, member, members = await _ask(address, tls)
+                        cluster, member, members = await _ask(
+                            address, None if address in plain else tls
+                        )
                     rows = [Row(*each) for each in members]
                 except (*GONE, ProtocolError, ValueError, TypeError, trio.TooSlowError) as error:
                     problem = f"{address}: {str(error) or 'no answer in time'}"

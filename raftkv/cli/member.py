@@ -27,11 +27,19 @@ from raftkv.base.duration import seconds_of
 from raftkv.base.host import Address, Tls, parse_address
 from raftkv.base.linux.host import OsDisk, OsHost
 from raftkv.base.linux.timeslice import set_low_priority
+from raftkv.base.memory import Freezer
 from raftkv.base.nursery import open_background
 from raftkv.base.starvation import Meter, stretching
-from raftkv.cli import joining
+from raftkv.cli import joining, peer_tls
 from raftkv.cli.access_flags import signer_of
-from raftkv.cli.etcd_flags import apply_etcd_flags, metrics_addresses
+from raftkv.cli.etcd_flags import (
+    apply_etcd_flags,
+    is_https,
+    listed_peer_urls,
+    metrics_addresses,
+    own_peer_url,
+    peer_address_in,
+)
 from raftkv.cli.flags import (
     address_of,
     hashed_id,
@@ -42,7 +50,7 @@ from raftkv.cli.flags import (
     tls_of,
 )
 from raftkv.cli.output import UsageError
-from raftkv.client import open_client
+from raftkv.client.forwarding import address_of_member, open_forwarder
 from raftkv.client.priority import claim_leadership
 from raftkv.errors import Corrupt, WrongCluster
 from raftkv.server import Server, ServerConfig, open_server
@@ -116,7 +124,7 @@ def _config(
     ids = member_ids(peers or [name])
     own_id = own_id or ids[name]
     names = {ids[each]: each for each in peers if each != name} | ({own_id: name} if peers else {})
-    tls, peer_tls = _contexts(arguments)
+    tls, between_members = _contexts(arguments)
     advertise = arguments.advertise
     peer_advertise = arguments.peer_advertise
     etcd_advertise = arguments.etcd_advertise
@@ -140,7 +148,7 @@ def _config(
             join=bool(arguments.join),
             cluster=arguments.cluster,
             tls=tls,
-            peer_tls=peer_tls,
+            peer_tls=between_members,
             tick_seconds=arguments.tick,
             election_ticks=arguments.election_ticks,
             snapshot_entries=arguments.snapshot_entries,
@@ -161,18 +169,19 @@ def _config(
         )
     except ValueError as error:
         raise UsageError(str(error)) from error
+    config = peer_tls.with_encryption(config, arguments)
     interval = arguments.watch_progress_notify_interval
     return attrs.evolve(config, progress_seconds=max(0.1, interval)) if interval else config
 
 
 def _contexts(arguments: argparse.Namespace) -> tuple[Tls | None, Tls | None]:
     """The TLS for clients, and that between members. Raises UsageError."""
-    peer_tls, tls = tls_of(arguments, "peer_tls"), tls_of(arguments, "tls", optional="ca")
+    own, tls = tls_of(arguments, "peer_tls"), tls_of(arguments, "tls", optional="ca")
     if tls and not arguments.tls_ca and arguments.client_cert_auth == "true":
         raise UsageError("--client-cert-auth needs --trusted-ca-file, the CA of the clients")
     # etcd's flags say by their URLs whether peers use TLS.
-    if peer_tls or not tls or arguments.initial_cluster or _has_peer_url(arguments):
-        return tls, peer_tls
+    if own or not tls or arguments.initial_cluster or _has_peer_url(arguments):
+        return tls, own
     if not arguments.tls_ca and (arguments.peers or arguments.join or arguments.peer_listen):
         raise UsageError(
             "members verify each other: give --peer-tls-ca, --peer-tls-cert and --peer-tls-key, "
@@ -247,6 +256,7 @@ def _refuse_foreign_files(directory: str) -> None:
     """Raise UsageError if a new member would replace a file of the user's that has its name."""
     readers: dict[str, Callable[[], object]] = {
         joining.FILE: lambda: joining.read_joined(directory),
+        peer_tls.FILE: lambda: peer_tls.read_recorded(directory),
         peer_file.FILE: lambda: peer_file.read_incarnations(OsDisk(directory)),
     }
     for name, read in readers.items():
@@ -275,7 +285,9 @@ async def _join(config: ServerConfig, arguments: argparse.Namespace) -> ServerCo
             endpoints, config.tls, *credentials_of(arguments)
         )
     elif others:
-        cluster, rows = await joining.ask_as_peer(others, config.peer_tls)
+        urls = listed_peer_urls(arguments).values()
+        plain = [parse_address(peer_address_in("", url)) for url in urls if not is_https(url)]
+        cluster, rows = await joining.ask_as_peer(others, config.peer_tls, plain)
     else:
         raise UsageError(
             "--initial-cluster-state existing: list the running members in --initial-cluster, or "
@@ -285,6 +297,8 @@ async def _join(config: ServerConfig, arguments: argparse.Namespace) -> ServerCo
     own = joining.find_self(rows, config.name, address)
     joined = joining.Joined(cluster, own.id, config.name, own.peer_address)
     await joining.record(config.data_dir, joined)
+    if is_https(own_peer_url(arguments)) and not config.allow_plain_peers:
+        await peer_tls.record(config.data_dir, True)
     peers = {row.id: parse_address(row.peer_address) for row in rows if row.peer_address}
     return _as_joined(attrs.evolve(config, id=own.id, peers=peers, peer_names={}), joined)
 
@@ -325,6 +339,7 @@ def run(arguments: argparse.Namespace) -> int:
     with contextlib.suppress(ValueError):  # The usual 1,024 are fewer than the clients it accepts.
         resource.setrlimit(resource.RLIMIT_NOFILE, (descriptors, descriptors))
     tune_collector()
+    gc.callbacks.append(Freezer(memory_bytes))
     with stretching(Meter()):
         trio.run(serve, config, retention, further, metrics)
     return 0
@@ -355,6 +370,7 @@ async def serve(
             gc.collect()
             gc.freeze()
             async with trio.open_nursery() as nursery:
+                nursery.start_soon(peer_tls.follow, server)
                 if retention is not None:
                     nursery.start_soon(_compact, server, retention)
                 if config.priority:
@@ -415,11 +431,9 @@ async def _name_contradictions(server: Server) -> None:
 
 
 async def _claim(server: Server, host: OsHost) -> None:
-    config = server.config
-    async with open_client(
-        [server.advertised_address], host.net, tls=config.tls, rng=host.rng
-    ) as kv:
-        await claim_leadership(kv, server.status, config.election_seconds, server.access.own_token)
+    async with open_forwarder(server.forwarding, host.rng) as kv:
+        seconds, token = server.config.election_seconds, server.access.own_token
+        await claim_leadership(kv, server.status, seconds, token, address_of_member)
 
 
 async def _compact(server: Server, retention: Retention) -> None:

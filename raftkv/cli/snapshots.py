@@ -10,6 +10,8 @@ import contextlib
 import os
 import secrets
 import sys
+import tempfile
+from collections import deque
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, BinaryIO
@@ -19,8 +21,8 @@ import trio
 from raftkv.base.host import Address, parse_address
 from raftkv.base.linux.host import OsDisk, OsHost
 from raftkv.base.own_files import ForeignFile, check_replaceable, head_of
-from raftkv.cli import joining
-from raftkv.cli.etcd_flags import peer_address_in
+from raftkv.cli import joining, peer_tls
+from raftkv.cli.etcd_flags import is_https, listed_peer_urls, peer_address_in
 from raftkv.cli.flags import at_least, member_ids, peers_of, refuse_etcd_directory
 from raftkv.cli.output import UsageError, write, write_json
 from raftkv.cli.requests import add_request
@@ -30,6 +32,9 @@ from raftkv.errors import Corrupt
 __all__ = ["add_commands"]
 
 BUMP_REVISION = 1_000_000_000
+PIECE_BYTES = 256 * 1024
+SPOOLED_BYTES = 16 * 1024 * 1024
+"""Beyond this size, a conversion works in temporary files."""
 
 RESTORE = """\
 Make a data directory from a backup, for a new cluster that starts with the backup's keys. FILE may
@@ -232,6 +237,9 @@ def _export(arguments: argparse.Namespace) -> int:
     from raftkv.storage.backup import machine_of
     from raftkv.storage.etcd_backup import to_etcd
 
+    if arguments.file == arguments.target == "-":
+        _export_stream(sys.stdin.buffer, sys.stdout.buffer)
+        return 0
     data = sys.stdin.buffer.read() if arguments.file == "-" else _read(arguments.file)
     machine = machine_of(data)
     exported = to_etcd(machine)
@@ -245,6 +253,36 @@ def _export(arguments: argparse.Namespace) -> int:
         file.write(exported)
     write(f"{path}: revision {machine.revision}, {len(machine.store.index.live)} keys")
     return 0
+
+
+def _export_stream(source: BinaryIO, target: BinaryIO) -> None:
+    """Convert a backup without loading it, since a member runs this beside itself."""
+    from raftkv.mvcc.snapshot import Reader, Verifier
+    from raftkv.storage.etcd_backup import etcd_pieces, from_etcd, is_etcd, to_etcd
+
+    verifier, first = Verifier(), source.read(PIECE_BYTES)
+    if is_etcd(first):
+        target.write(to_etcd(from_etcd(first + source.read())))
+        return
+
+    def verified() -> Iterator[bytes]:
+        piece = first
+        while piece:
+            verifier.add(piece)
+            yield piece
+            piece = source.read(PIECE_BYTES)
+        verifier.finish()
+
+    with (
+        tempfile.SpooledTemporaryFile(SPOOLED_BYTES) as base,
+        tempfile.SpooledTemporaryFile(SPOOLED_BYTES) as pages,
+    ):
+        pieces = verified()
+        try:
+            exported = etcd_pieces(Reader(pieces), base, pages)
+        finally:
+            deque(pieces, maxlen=0)  # If the backup is damaged, that explains any other error.
+        target.writelines(exported)
 
 
 # --- restore -------------------------------------------------------------------------------------
@@ -272,6 +310,8 @@ def _apply_etcdutl_flags(given: argparse.Namespace) -> None:
         listed = peers_of(given.peers).get(given.name)
         if listed and not joining.is_same_address(listed, parse_address(own)):
             raise UsageError(f"--initial-advertise-peer-urls: {given.name} is listed at {listed}")
+    if len({is_https(each) for each in (url, *listed_peer_urls(given).values()) if each}) > 1:
+        raise UsageError("the peer URLs of a restored store must be all http, or all https")
     if not given.data_dir:
         if not (given.initial_cluster or url):
             raise UsageError("--data-dir is required: name a new or empty directory")
@@ -309,6 +349,8 @@ async def _make(
     if peers:
         joined = joining.Joined(arguments.cluster, ids[name], name, str(peers[name]))
         await joining.record(str(directory), joined)
+    if url := arguments.initial_advertise_peer_urls or listed_peer_urls(arguments).get(name):
+        await peer_tls.record(str(directory), is_https(url))
     return await restore_member(
         OsDisk(directory),
         data,

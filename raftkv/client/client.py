@@ -23,7 +23,7 @@ from raftkv.client.session import RETRY_SECONDS
 from raftkv.client.types import KeyValue, RangeResult, TxnResult
 from raftkv.client.users import UserRequests
 from raftkv.client.watch import Watch
-from raftkv.errors import AuthError, RequestTooLarge, Unavailable, from_wire
+from raftkv.errors import AuthError, Compacted, RequestTooLarge, Unavailable, from_wire
 from raftkv.wire.protocol import (
     COUNT_ONLY,
     KEYS_ONLY,
@@ -33,6 +33,7 @@ from raftkv.wire.protocol import (
     PREV_KV,
     PROGRESS,
     SERIALIZABLE,
+    UNCOUNTED,
     is_error,
 )
 
@@ -77,24 +78,37 @@ class KvClient(UserRequests):
         state at that revision (0: the newest). `serializable`: let any member answer, possibly from
         an older state; otherwise the read is linearizable.
 
-        A large range takes several requests. All of them read the same revision, so it must not be
-        compacted meanwhile. Raises EmptyKey, Compacted, FutureRevision.
+        A large range takes several requests. All of them read the same revision; without a
+        `revision`, it begins again if that is compacted meanwhile.
+        Raises EmptyKey, Compacted, FutureRevision.
         """
         options = (
             (KEYS_ONLY if keys_only else 0)
             | (COUNT_ONLY if count_only else 0)
             | (SERIALIZABLE if serializable else 0)
         )
-        request = ("range", key, end, limit, revision, options)
-        found = types.range_result(await self.read(request, near=serializable))
-        kvs, more = found.kvs, found.more
-        while more and not count_only and len(kvs) != limit:
+        while True:
+            request = ("range", key, end, limit, revision, options)
+            found = types.range_result(await self.read(request, near=serializable))
+            if not found.more or count_only:
+                return found
+            try:
+                return await self._rest_of_range(found, end, limit, revision, options)
+            except Compacted:
+                if revision:
+                    raise
+
+    async def _rest_of_range(
+        self, first: RangeResult, end: bytes | None, limit: int, revision: int, options: int
+    ) -> RangeResult:
+        kvs, more = first.kvs, first.more
+        while more and len(kvs) != limit:
             start, left = kvs[-1].key + b"\0", limit and limit - len(kvs)
-            request = ("range", start, end, left, revision or found.revision, options)
-            page = types.range_result(await self.read(request, near=serializable))
+            request = ("range", start, end, left, revision or first.revision, options | UNCOUNTED)
+            page = types.range_result(await self.read(request, near=bool(options & SERIALIZABLE)))
             kvs += page.kvs
             more = page.more
-        return found._replace(more=more)
+        return first._replace(more=more)
 
     async def current_revision(self) -> int:
         """Return the store's revision: at least that of every write that has finished."""
@@ -225,7 +239,10 @@ class KvClient(UserRequests):
     # --- members --------------------------------------------------------------------------------
 
     async def ask_member(self, address: Address, request: tuple[Any, ...]) -> Any:
-        """Make a request of the protocol at one member. Raises KvError, OSError, ConnectionLost."""
+        """Make a request of the protocol at one address, whichever store answers there.
+
+        Raises KvError, OSError, ConnectionLost.
+        """
         result = await self.call(await self._connect(Address(*address)), request)
         if is_error(result):
             raise from_wire(*result[1:])
@@ -369,6 +386,9 @@ async def open_client(
     most once. Only then it raises UnknownOutcome. 0: use no session, and raise it at once.
 
     With `user` and `password`, it logs in whenever the store asks for that.
+
+    It stays with the first store that answers. A member of another one counts as unreachable,
+    unless that was restored from a backup of the first, which no longer has a leader.
     """
     try:
         async with trio.open_nursery() as nursery:

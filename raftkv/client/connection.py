@@ -109,6 +109,7 @@ class Connection:
     """Created by `connect`. `run` must be started and lasts as long as the connection.
 
     `member`: the id of the connected member, 0 until it has answered.
+    `epoch`: the `Recognition.epoch` in which that member was found to be of the client's store.
     """
 
     def __init__(
@@ -116,6 +117,7 @@ class Connection:
     ) -> None:
         self.address = address
         self.member = 0
+        self.epoch: int | None = None
         self.watches: dict[int, PushTarget] = {}
         self.alive = True
         self._stream = stream

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import trio
 
-from raftkv.base.host import parse_address
+from raftkv.base.host import Address, parse_address
 from raftkv.client.client import KvClient
 from raftkv.client.login import FORWARDED_TOKEN
 from raftkv.client.router import UNREACHABLE
@@ -32,8 +32,12 @@ async def claim_leadership(
     own_status: Callable[[], dict[str, Any]],
     round_seconds: float,
     own_token: Callable[[], str | None] = lambda: None,
+    locate: Callable[[int], Address] | None = None,
 ) -> None:
-    """Run until cancelled. A round takes an election timeout."""
+    """Run until cancelled. A round takes an election timeout.
+
+    `locate`: the address of a member for `kv`, if that is not its address for clients.
+    """
     rounds, led = 1, 0
     while True:
         await trio.sleep(round_seconds)
@@ -43,18 +47,24 @@ async def claim_leadership(
             rounds = 1
         with trio.move_on_after((rounds + 2) * round_seconds):
             with contextlib.suppress(KvError, ValueError, *UNREACHABLE):
-                if await _is_due(kv, own_status, rounds * round_seconds):
+                if await _is_due(kv, own_status, rounds * round_seconds, locate):
                     log.info("asking for leadership priority=%d", own_status()["priority"])
                     rounds = min(2 * rounds, ROUNDS_MAX)
                     await kv.move_leader(own_status()["id"])
 
 
-async def _is_due(kv: KvClient, own_status: Callable[[], dict[str, Any]], seconds: float) -> bool:
+async def _is_due(
+    kv: KvClient,
+    own_status: Callable[[], dict[str, Any]],
+    seconds: float,
+    locate: Callable[[int], Address] | None,
+) -> bool:
     """Whether this voter outranks the leader, and has kept up with it for so long."""
     own = own_status()
     if own["role"] != "follower" or not own["leader"] or own["id"] not in own["members"]:
         return False
-    leader = await kv.status(parse_address(own["leader_address"]))
+    address = locate(own["leader"]) if locate else parse_address(own["leader_address"])
+    leader = await kv.status(address)
     if leader.get("priority", 0) >= own["priority"]:
         return False
     await trio.sleep(seconds)

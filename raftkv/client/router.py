@@ -3,7 +3,7 @@
 Owns: at most one connection per member, and what is known about the members: the last known leader,
 and members that were unreachable or could not serve. Requests for the leader go to the last known
 one; a member that does not lead names the leader. Serializable reads stay with the first member
-that answers.
+that answers. A member of another store counts as unreachable (`recognition`).
 
 Requests are repeated only if that is safe: reads, and writes that were certainly not applied
 (refused with a `NotApplied` error, or never sent). A write whose response was lost may have been
@@ -34,6 +34,7 @@ from raftkv.client.connection import (
     Shared,
 )
 from raftkv.client.login import FORWARDED_TOKEN, NEEDS_LOGIN, Login
+from raftkv.client.recognition import NoQuorumYet, Recognition, Restored
 from raftkv.client.session import RETRY_SECONDS, Session, SessionWriter
 from raftkv.errors import (
     KvError,
@@ -105,6 +106,7 @@ class Router:
         self._cancelled_writes = 0
         self.shared: Shared | None = None
         """For a client within a server: the tasks that its further connections use."""
+        self.recognition = Recognition()
         self.last_problem = ""
         """Why the last attempt failed, for messages after a timeout."""
 
@@ -184,8 +186,8 @@ class Router:
         repeated, a task does that until the deadline, after which the error is Timeout.
         `token`: of the user for whom the request is forwarded. The client's own is not used.
         """
-        connection = self._leader and self._connections.get(self._leader)
-        if not (connection and connection.takes_more):
+        connection = self._ready_leader()
+        if connection is None:
             return False
 
         def answered(result: Any) -> None:
@@ -204,9 +206,9 @@ class Router:
         self, request: tuple[Any, ...], done: Done, deadline: float, token: str | None = None
     ) -> bool:
         """Like `write`, in the way of `submit_read`. It also needs an open session."""
-        connection = self._leader and self._connections.get(self._leader)
+        connection = self._ready_leader()
         session = self._writer and self._writer.session
-        if not (connection and connection.takes_more and session):
+        if not (connection and session):
             return False
         numbered = session.number(request)
 
@@ -225,6 +227,13 @@ class Router:
         connection.act_as(token)
         connection.submit(numbered, answered)
         return True
+
+    def _ready_leader(self) -> Connection | None:
+        """The connection to the leader, if a request can be submitted on it."""
+        connection = self._connections.get(self._leader) if self._leader else None
+        if connection and connection.takes_more and connection.epoch == self.recognition.epoch:
+            return connection
+        return None
 
     def _failure(self, connection: Connection, result: Any) -> Exception:
         if isinstance(result, ConnectionLost):
@@ -261,7 +270,7 @@ class Router:
             self.avoid(connection)
             await self.pause()
             return
-        hinted = _leader_hint(error)
+        hinted = self._locate(error) if isinstance(error, NotLeader) else None
         if self._leader == connection.address:
             self._leader = None
         recent = trio.current_time() - AVOID_SECONDS
@@ -274,6 +283,13 @@ class Router:
             return
         self.avoid(connection)  # it knows no leader, or one that was unreachable a moment ago
         await self.pause()
+
+    def _locate(self, hint: NotLeader) -> Address | None:
+        """The address of the leader that a member has named, if it knows one."""
+        try:
+            return parse_address(hint.address)
+        except ValueError:
+            return None
 
     async def pause(self) -> None:
         """Sleep for a short, random time between two attempts."""
@@ -299,29 +315,31 @@ class Router:
         while True:
             leader = self._leader
             if leader is None:
-                connection = await self.near_connection()
+                connection = await self.near_connection(is_binding=True)
                 if self._leader is None:
                     self._leader = connection.address
                 return connection
             try:
-                return await self._connect(leader)
+                return await self._connect_ours(leader, is_binding=True)
             except UNREACHABLE as error:
                 self._problem(leader, error)
                 if self._leader == leader:
                     self._leader = None
 
-    async def near_connection(self) -> Connection:
+    async def near_connection(self, *, is_binding: bool = False) -> Connection:
         """A connection to the first endpoint that answers. Members that failed are tried last, the
         most recent failure at the end.
 
         Failures do not expire. A stopped process still accepts connections, and it takes a while to
         detect that. With two such members, the client would alternate between them.
+
+        `is_binding`: see `Recognition.check`.
         """
         while True:
             avoided = self._avoided
             for address in sorted(self.endpoints, key=lambda at: avoided.get(at, -inf)):
                 try:
-                    return await self._connect(address)
+                    return await self._connect_ours(address, is_binding=is_binding)
                 except UNREACHABLE as error:
                     self._problem(address, error)
             await self.pause()
@@ -329,8 +347,32 @@ class Router:
     def _problem(self, address: Address, error: BaseException) -> None:
         words = getattr(error, "strerror", None) or str(error) or type(error).__name__
         self.last_problem = f"{address}: {words}"
-        self._avoided[address] = self._unreachable[address] = trio.current_time()
+        if not isinstance(error, NoQuorumYet):  # That member may be elected any moment.
+            self._unreachable[address] = trio.current_time()
+        self._avoided[address] = trio.current_time()
         log.debug("address=%s unreachable error=%r", address, error)
+
+    async def _connect_ours(self, address: Address, *, is_binding: bool) -> Connection:
+        """Like `_connect`, and only to a member of this client's store or of its successor."""
+        try:
+            return await self._connect_checked(address, is_binding)
+        except Restored as restored:
+            await self.recognition.follow(restored, self._ask_for_leaders)
+        return await self._connect_checked(address, is_binding)
+
+    async def _connect_checked(self, address: Address, is_binding: bool = False) -> Connection:
+        connection = await self._connect(address)
+        if connection.epoch != self.recognition.epoch:
+            await self.recognition.check(connection, self._login.token(), is_binding=is_binding)
+        return connection
+
+    async def _ask_for_leaders(self) -> list[bool]:
+        """For each member of this client's store that answers, whether it knows a leader."""
+        answers = []
+        for address in dict.fromkeys([*self.endpoints, *self._connections]):
+            with trio.move_on_after(stretched(ASK_SECONDS)), contextlib.suppress(*UNREACHABLE):
+                answers.append(bool(await (await self._connect_checked(address)).call("leader")))
+        return answers
 
     async def _connect(self, address: Address) -> Connection:
         """The connection to a member, opened if necessary. Raises the errors in UNREACHABLE.
@@ -403,7 +445,7 @@ class Router:
             if address == silent.address:
                 continue
             with trio.move_on_after(stretched(ASK_SECONDS)), contextlib.suppress(*UNREACHABLE):
-                other = await self._connect(address)
+                other = await self._connect_checked(address)
                 rows = await other.call("members", False)
                 if is_error(rows):  # It needs a user. Older members know only that request.
                     rows = await other.call("leader")
@@ -422,10 +464,3 @@ def _names_another(rows: Any, silent: Connection) -> bool:
         return False
     leaders = [row for row in rows if row[4]]
     return any(row[0] != silent.member and row[3] != str(silent.address) for row in leaders)
-
-
-def _leader_hint(error: KvError) -> Address | None:
-    if isinstance(error, NotLeader) and error.address:
-        with contextlib.suppress(ValueError):
-            return parse_address(error.address)
-    return None

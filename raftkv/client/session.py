@@ -12,7 +12,14 @@ from typing import Any
 
 import trio
 
-from raftkv.errors import AuthError, KvError, NoSpace, SessionExpired, UnknownOutcome
+from raftkv.errors import (
+    AuthError,
+    KvError,
+    NoSpace,
+    RequestTooLarge,
+    SessionExpired,
+    UnknownOutcome,
+)
 from raftkv.wire.protocol import ONCE, SESSIONS, VERSION
 
 __all__ = ["RETRY_SECONDS", "Session", "SessionWriter"]
@@ -83,7 +90,7 @@ class SessionWriter:
         with trio.move_on_after(self._retry_seconds):
             try:
                 result = await self._repeat(numbered)
-            except (SessionExpired, NoSpace, AuthError) as error:
+            except (SessionExpired, NoSpace, RequestTooLarge, AuthError) as error:
                 # These say nothing of the earlier attempt.
                 raise lost from error
             except KvError:

@@ -79,7 +79,7 @@ class Watch:
         """Create the watch on any member, from the next revision on. If events have already filled
         the buffer when this returns, the watch is cancelled again."""
         while True:
-            connection = await self._client.near_connection()
+            connection = await self._client.near_connection(is_binding=True)
             watch_id = connection.new_watch_id()
             connection.watches[watch_id] = self
             self._connection, self._id = connection, watch_id

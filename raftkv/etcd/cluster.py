@@ -1,7 +1,7 @@
 """The Cluster service: lists and changes the members.
 
-Each member knows its own address for etcd clients (`status`). It is requested when needed and
-cached, so that it is known while that member is down.
+Each member knows its own address for etcd clients, and where it uses TLS (`status`). It is asked
+for each list, and its answer is kept for the time in which it is down.
 
 A new member gets the next free number as its id. It finds that out by its peer address when it
 joins (`raftkv.cli.joining`).
@@ -20,7 +20,8 @@ from raftkv.base.grpc.protocol import GrpcError, Status
 from raftkv.base.grpc.server import Call
 from raftkv.base.grpc.service import Method
 from raftkv.base.host import parse_address
-from raftkv.client.connection import ConnectionLost
+from raftkv.client.forwarding import address_of_member
+from raftkv.client.router import UNREACHABLE
 from raftkv.errors import KvError, MemberExists, MemberNotFound
 from raftkv.etcd.member import Member
 from raftkv.etcd.outcomes import bad_urls, not_learner, peer_url_exists
@@ -31,6 +32,7 @@ log = logging.getLogger(__name__)
 
 ASK_SECONDS: Final = 0.5
 IDS_TRIED: Final = 64
+SCHEMES: Final[dict[bool | None, str]] = {True: "https", False: "http"}
 MemberMessage: Final = MESSAGES["Member"]
 RESPONSES: Final = {
     name: MESSAGES[f"Member{name}Response"]
@@ -59,7 +61,7 @@ class Cluster:
         self._member = member
         self._scheme = scheme
         self._peer_scheme = peer_scheme
-        self._known: dict[str, str] = {}  # client address -> address for etcd clients
+        self._statuses: dict[int, dict[str, Any]] = {}  # by member id
 
     async def members(self, call: Call, request: Any) -> Any:
         rows = await self._member.read(
@@ -67,16 +69,12 @@ class Cluster:
         )
         return await self._response("List", rows)
 
-    def _new_address(self, request: Any) -> str:
+    async def add(self, call: Call, request: Any) -> Any:
+        await self._member.require_root()
         address = _peer_address(list(request.peerURLs))
         if self._peer_scheme == "http" and urlsplit(request.peerURLs[0]).scheme == "https":
             text = "etcdserver: the members of this cluster use no TLS: give an http URL"
             raise GrpcError(Status.INVALID_ARGUMENT, text)
-        return address
-
-    async def add(self, call: Call, request: Any) -> Any:
-        await self._member.require_root()
-        address = self._new_address(request)
         rows = await self._rows()
         if any(row[2] == address for row in rows):
             raise peer_url_exists()
@@ -105,7 +103,8 @@ class Cluster:
         return await self._response("Promote", await self._rows())
 
     async def update(self, call: Call, request: Any) -> Any:
-        address = self._new_address(request)
+        """The URL's scheme takes effect when the member restarts with it, as in etcd."""
+        address = _peer_address(list(request.peerURLs))
         await self._find(request.ID)
         try:
             await self._member.write("member_update", request.ID, address)
@@ -132,39 +131,32 @@ class Cluster:
     async def _response(self, kind: str, rows: list[Any]) -> Any:
         async with trio.open_nursery() as nursery:
             for row in rows:
-                if row[3] and (row[3] not in self._known or row[0] == self._member.local.id):
-                    nursery.start_soon(self._ask, row[3])
-        members = [
-            MemberMessage(
-                ID=id_,
-                name=name,
-                peerURLs=[f"{self._peer_scheme}://{peer_address}"] if peer_address else [],
-                clientURLs=self._client_urls(client_address),
-                isLearner=learns,
-            )
-            for id_, name, peer_address, client_address, _, learns in rows
-        ]
+                if row[3]:
+                    nursery.start_soon(self._ask, row[0])
+        members = [self._describe(row) for row in rows]
         return RESPONSES[kind](header=self._member.header(), members=members)
 
-    def _client_urls(self, client_address: str) -> list[str]:
-        known = self._known.get(client_address)
-        return [f"{self._scheme}://{known}"] if known else []
+    def _describe(self, row: list[Any]) -> Any:
+        id_, name, peer_address, _, _, learns = row
+        status = self._statuses.get(id_, {})
+        # Older members do not tell where they use TLS, and do as this one.
+        scheme = SCHEMES.get(status.get("client_tls"), self._scheme)
+        peer_scheme = SCHEMES.get(status.get("peer_tls"), self._peer_scheme)
+        client_address = status.get("etcd_address")
+        return MemberMessage(
+            ID=id_,
+            name=name,
+            peerURLs=[f"{peer_scheme}://{peer_address}"] if peer_address else [],
+            clientURLs=[f"{scheme}://{client_address}"] if client_address else [],
+            isLearner=learns,
+        )
 
-    async def _ask(self, client_address: str) -> None:
-        """Ask a member for its address for etcd clients."""
+    async def _ask(self, id_: int) -> None:
         with trio.move_on_after(ASK_SECONDS):
             try:
-                status = await self._member.client.status(parse_address(client_address))
-            except (
-                OSError,
-                ValueError,
-                KvError,
-                ConnectionLost,
-                trio.BrokenResourceError,
-            ) as error:
-                log.debug("cannot get the addresses of the member at %s: %s", client_address, error)
-                return
-            self._known[client_address] = status.get("etcd_address", "")
+                self._statuses[id_] = await self._member.client.status(address_of_member(id_))
+            except (*UNREACHABLE, KvError) as error:
+                log.debug("cannot get the addresses of member %d: %s", id_, error)
 
 
 def _peer_address(urls: list[str]) -> str:

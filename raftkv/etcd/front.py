@@ -22,8 +22,8 @@ from raftkv.base.nursery import open_background
 from raftkv.base.polling import Poller
 from raftkv.base.renewal import offer_protocols
 from raftkv.base.streams import GONE, Flusher, secured
-from raftkv.client import open_client
 from raftkv.client.connection import Shared
+from raftkv.client.forwarding import open_forwarder
 from raftkv.etcd.auth import auth_methods
 from raftkv.etcd.cluster import cluster_methods
 from raftkv.etcd.concurrency import concurrency_methods
@@ -33,7 +33,7 @@ from raftkv.etcd.health import health_methods
 from raftkv.etcd.kv import kv_methods
 from raftkv.etcd.lease import lease_methods
 from raftkv.etcd.maintenance import maintenance_methods
-from raftkv.etcd.member import LOCAL, LocalMember, Member, MemberNet
+from raftkv.etcd.member import LocalMember, Member, MemberNet
 from raftkv.etcd.monitoring import Monitoring
 from raftkv.etcd.watch import watch_methods
 
@@ -78,9 +78,8 @@ async def open_front(
         for each in (address, *further_addresses, *(each for each, _ in metrics_addresses)):
             listeners.append(await host.net.listen(each))
         async with (
-            _open_shared() as shared,
-            # Without a user, it never lends the name in this member's certificate to a request.
-            open_client([LOCAL], net, rng=host.rng, user="") as client,
+            _open_shared(local.flusher) as shared,
+            open_forwarder(local.forwarding, host.rng) as client,
             trio.open_nursery() as nursery,
         ):
             client.shared = shared
@@ -114,12 +113,12 @@ async def open_front(
 
 
 @contextlib.asynccontextmanager
-async def _open_shared() -> AsyncIterator[Shared]:
-    flusher = Flusher()
+async def _open_shared(flusher: Flusher) -> AsyncIterator[Shared]:
+    """With the member's flusher, a result is sent to its client in the turn in which it is made.
+    The poller is another one, so that clients do not delay the messages of peers."""
     poller = Poller(flusher)
     async with open_background() as nursery:
         nursery.start_soon(poller.run)
-        nursery.start_soon(flusher.run)
         yield poller, flusher
 
 

@@ -12,13 +12,12 @@ from urllib.parse import quote
 import trio
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import GrpcError, Status
+from raftkv.base.grpc.protocol import GrpcError, Parts, Status
 from raftkv.base.grpc.server import DEADLINE
 from raftkv.base.grpc.service import Handler, Method, timeout_of
 from raftkv.base.http.server import Answer, Later, Request
 from raftkv.errors import KvError
 from raftkv.etcd.gateway_json import HTTP_STATUS, ROUTES, decode, encode
-from raftkv.etcd.kv import Parts
 from raftkv.etcd.outcomes import rpc_error
 
 __all__ = ["Gateway"]
@@ -95,9 +94,10 @@ class Gateway:
         response = await call.run(method.handler, call.requests[0])
         if isinstance(response, GrpcError):
             return _refusal(response)
-        if isinstance(response, Parts):
-            response = MESSAGES["RangeResponse"].FromString(response.SerializeToString())
-        return Answer(200, _json(encode(response)), JSON, call.warnings)
+        body = (
+            await _range_json(response) if isinstance(response, Parts) else _json(encode(response))
+        )
+        return Answer(200, body, JSON, call.warnings)
 
     async def _stream(self, method: Method, call: _Call) -> Answer:
         """Wait for the first message, so that a stream that fails at once has an error's status."""
@@ -125,6 +125,19 @@ class Gateway:
         body = lines()
         await anext(body)
         return Answer(status, body, JSON, call.warnings)
+
+
+async def _range_json(parts: Parts) -> bytes:
+    """The response to a range. Other tasks run between its parts."""
+    decode_part = MESSAGES["RangeResponse"].FromString
+    head, pairs = encode(decode_part(parts.popleft())), []
+    while parts:
+        pairs.append(_json(encode(decode_part(parts.popleft()))["kvs"])[1:-1])
+        await trio.lowlevel.checkpoint()
+    if not pairs:
+        return _json(head)
+    before, after = _json({"header": head.pop("header"), "kvs": [], **head}).split(b"[]")
+    return b"%b[%b]%b" % (before, b",".join(pairs), after)
 
 
 def _refusal(error: GrpcError, status: int = 0) -> Answer:

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-import trio
-
 from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.base.grpc.protocol import GrpcError
 from raftkv.base.grpc.server import Call
 from raftkv.base.grpc.service import Method
 from raftkv.errors import Compacted, KvError, RequestTooLarge
 from raftkv.etcd import translate
+from raftkv.etcd.lists import Lists
 from raftkv.etcd.member import Member
 from raftkv.wire.protocol import COUNT_ONLY, MAX_REQUEST_BYTES
 
@@ -51,22 +50,10 @@ def kv_methods(member: Member) -> dict[str, Method]:
     }
 
 
-class Parts:
-    """A large response, encoded in parts so that other tasks run in between. The encoding of a
-    protobuf message is the concatenation of the encodings of its parts."""
-
-    __slots__ = ("parts",)
-
-    def __init__(self) -> None:
-        self.parts: list[bytes] = []
-
-    def SerializeToString(self) -> bytes:  # the same interface as protobuf messages
-        return b"".join(self.parts)
-
-
 class Kv:
     def __init__(self, member: Member) -> None:
         self._member = member
+        self._lists = Lists(member)
         self._plain_put = translate.put_response((0, None), member.header())
 
     # The frequent requests begin without a task. Invalid ones are left to the handlers below.
@@ -89,10 +76,12 @@ class Kv:
     def start_put(self, call: Call, request: Any) -> bool:
         try:
             command = translate.put_command(request)
-            _check_size(request)
+            size = _checked_size(request)
         except (KvError, GrpcError):
             return False
-        return self._member.submit(call, tuple(command), self._reused_put_response, write=True)
+        return self._member.submit(
+            call, tuple(command), self._reused_put_response, write=True, size=size
+        )
 
     def _reused_put_response(self, result: Any) -> Any:
         """A put's response, valid until the next call. Making one is slower than encoding it."""
@@ -108,7 +97,7 @@ class Kv:
         member = self._member
         try:
             command = translate.txn_command(request)
-            _check_size(request)
+            size = _checked_size(request)
         except (KvError, GrpcError):
             return False
         return member.submit(
@@ -116,22 +105,16 @@ class Kv:
             tuple(command),
             lambda result: translate.txn_response(request, result, member.header(result[0])),
             write=translate.writes(command),
+            size=size,
         )
 
     async def range(self, call: Call, request: Any) -> Any:
-        operation = translate.range_operation(request)
-        result = await self._member.range(operation, request.serializable)
-        response = Parts()
-        for part in translate.range_parts(request, result, self._member.header(result[3])):
-            if response.parts:
-                await trio.lowlevel.checkpoint()
-            response.parts.append(part.SerializeToString())
-        return response
+        return await self._lists.answer(request, is_json=call.connection is None)
 
     async def put(self, call: Call, request: Any) -> Any:
         command = translate.put_command(request)
-        _check_size(request)
-        return self._put_response(await self._member.write(*command))
+        size = _checked_size(request)
+        return self._put_response(await self._member.write(*command, size=size))
 
     async def delete_range(self, call: Call, request: Any) -> Any:
         result = await self._member.write(*translate.delete_command(request))
@@ -139,11 +122,11 @@ class Kv:
 
     async def txn(self, call: Call, request: Any) -> Any:
         command = translate.txn_command(request)
-        _check_size(request)
+        size = _checked_size(request)
         if translate.writes(command):
-            result = await self._member.write(*command)
+            result = await self._member.write(*command, size=size)
         else:
-            result = await self._member.read(*command)
+            result = await self._member.read(*command, size=size)
         return translate.txn_response(request, result, self._member.header(result[0]))
 
     async def compact(self, call: Call, request: Any) -> Any:
@@ -182,6 +165,9 @@ _OPERATION_BYTES: Final = {
 }
 
 
-def _check_size(request: Any) -> None:
-    if request.ByteSize() > MAX_REQUEST_BYTES:
+def _checked_size(request: Any) -> int:
+    """Raises RequestTooLarge."""
+    size: int = request.ByteSize()
+    if size > MAX_REQUEST_BYTES:
         raise RequestTooLarge
+    return size

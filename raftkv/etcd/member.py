@@ -1,8 +1,7 @@
 """Requests to this member and to the leader, for the services of etcd's API.
 
-They are made as a client of the store. Requests that this member can answer use a socket pair
-within the process. Others go to the leader by `raftkv.client`, whose session makes sure that a
-repeated write is applied at most once.
+They are made by a forwarder (`raftkv.client.forwarding`): within the process if this member can
+answer them, and otherwise at the leader's peer port.
 """
 
 from __future__ import annotations
@@ -11,7 +10,7 @@ import contextlib
 import functools
 import hashlib
 import random
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from typing import Any, Final, Protocol, TypeVar
 
 import trio
@@ -22,22 +21,26 @@ from raftkv.base.grpc.server import DEADLINE, Call
 from raftkv.base.grpc.service import Handler
 from raftkv.base.host import Address, Listener, Net, Tls
 from raftkv.base.prometheus import Series
-from raftkv.base.streams import only_error, secured
+from raftkv.base.streams import Flusher, only_error, secured
 from raftkv.client import KvClient
 from raftkv.client.connection import Connection, ConnectionLost
+from raftkv.client.forwarding import LOCAL, Forwarding
 from raftkv.client.login import FORWARDED_TOKEN
-from raftkv.errors import KvError, Timeout, Unavailable, UnknownOutcome
+from raftkv.errors import KvError, Timeout, TooManyRequests, Unavailable, UnknownOutcome
 from raftkv.etcd.outcomes import no_leader, rpc_error, timed_out
-from raftkv.wire.protocol import COUNT_ONLY, KEYS_ONLY, SERIALIZABLE
+from raftkv.wire.protocol import COUNT_ONLY, KEYS_ONLY, SERIALIZABLE, UNCOUNTED
 
 __all__ = ["LOCAL", "LocalMember", "Member", "MemberNet", "Session"]
 
-LOCAL: Final = Address("this member", 0)
 REQUEST_SECONDS: Final = 5.0
 """Time limit of a request in addition to two election timeouts; the same as in etcd."""
 POLL_SECONDS: Final = 0.02
 APPLY_SECONDS: Final = 0.001
 """Interval of checking whether this member has caught up."""
+WAITING_BYTES_MAX: Final = 256 * 1024 * 1024
+"""Of the requests that wait for the leader. Further ones are refused."""
+REQUEST_BYTES: Final = 16 * 1024
+"""Counted for each of them besides its own size, which also limits their number."""
 Header: Final = MESSAGES["ResponseHeader"]
 T = TypeVar("T")
 
@@ -82,6 +85,10 @@ class LocalMember(Protocol):
     def sessions(self) -> Sessions: ...
     @property
     def access(self) -> Access: ...
+    @property
+    def forwarding(self) -> Forwarding: ...
+    @property
+    def flusher(self) -> Flusher: ...
 
     @property
     def auth_enabled(self) -> bool: ...
@@ -97,7 +104,7 @@ class LocalMember(Protocol):
 
 
 class MemberNet:
-    """The client's network: connections to this member stay within the process."""
+    """A network for clients of the store: connections to this member stay within the process."""
 
     def __init__(self, local: LocalMember, net: Net, tls: Tls | None) -> None:
         self._local = local
@@ -136,6 +143,7 @@ class Member:
         self.revision = self._compacted = 0
         """The newest revision that a client of this member has been told of."""
         self.failed_writes = 0
+        self._waiting_bytes = 0
 
     def header(self, revision: int = 0) -> Any:
         """The header of a response. `revision` 0: the response has none."""
@@ -192,15 +200,31 @@ class Member:
 
     # --- requests -------------------------------------------------------------------------------
 
-    async def read(self, *request: Any, near: bool = False) -> Any:
-        """Send a read and return its result. `near`: from this member's own state."""
+    async def read(self, *request: Any, near: bool = False, size: int = 0) -> Any:
+        """Send a read and return its result. `near`: from this member's own state.
+
+        `size`: the bytes of the request, if they can be many.
+        """
         if near:
             await self.caught_up()
-        return await self.in_time(self.client.read(request, near=near))
+            return await self.in_time(self.client.read(request, near=True))
+        with self._waiting(size):
+            return await self.in_time(self.client.read(request))
 
-    async def write(self, *request: Any) -> Any:
+    @contextlib.contextmanager
+    def _waiting(self, size: int) -> Iterator[None]:
+        if self._waiting_bytes >= WAITING_BYTES_MAX:
+            raise TooManyRequests
+        self._waiting_bytes += REQUEST_BYTES + size
         try:
-            result = await self.in_time(self.client.write(request))
+            yield
+        finally:
+            self._waiting_bytes -= REQUEST_BYTES + size
+
+    async def write(self, *request: Any, size: int = 0) -> Any:
+        try:
+            with self._waiting(size):
+                result = await self.in_time(self.client.write(request))
         except (GrpcError, UnknownOutcome):
             self.failed_writes += 1
             raise
@@ -209,11 +233,18 @@ class Member:
         return result
 
     def submit(
-        self, call: Call, request: tuple[Any, ...], convert: Callable[[Any], Any], *, write: bool
+        self,
+        call: Call,
+        request: tuple[Any, ...],
+        convert: Callable[[Any], Any],
+        *,
+        write: bool,
+        size: int = 0,
     ) -> bool:
         """Answer a call without a task, if that is possible now. `convert` makes the response."""
 
         def done(result: Any) -> None:
+            self._waiting_bytes -= REQUEST_BYTES + size
             if not isinstance(result, KvError):
                 call.respond(convert(result).SerializeToString())
                 return
@@ -222,10 +253,15 @@ class Member:
             call.fail(GrpcError(Status.DEADLINE_EXCEEDED, DEADLINE) if late else rpc_error(result))
 
         token = self._token_for(call)
-        if token is None or not self.local.leader:
+        if token is None or not self.local.leader or self._waiting_bytes >= WAITING_BYTES_MAX:
             return False
         submit = self.client.submit_write if write else self.client.submit_read
-        return submit(request, done, min(call.deadline, trio.current_time() + self._seconds), token)
+        if not submit(
+            request, done, min(call.deadline, trio.current_time() + self._seconds), token
+        ):
+            return False
+        self._waiting_bytes += REQUEST_BYTES + size
+        return True
 
     async def require_root(self) -> None:
         """Raise AuthError unless the caller may operate the store."""
@@ -260,6 +296,13 @@ class Member:
 
     async def range(self, operation: Sequence[Any], serializable: bool) -> list[Any]:
         """All pages of a range operation: `[kvs, count, more, revision]`."""
+        pages = [page async for page in self.pages(operation, serializable)]
+        return [[pair for page in pages for pair in page[0]], *pages[-1][1:]]
+
+    async def pages(
+        self, operation: Sequence[Any], serializable: bool
+    ) -> AsyncGenerator[list[Any]]:
+        """Like `range`, page by page. Each has the count and the revision of the first."""
         _, key, end, limit, revision, keys_only, count_only = operation
         options = (
             (KEYS_ONLY if keys_only else 0)
@@ -268,12 +311,12 @@ class Member:
         )
         request = ("range", key, end, limit, revision, options)
         kvs, count, more, at = await self.read(*request, near=serializable)
+        yield [kvs, count, more, at]
         while more and len(kvs) != limit:
-            start, left = kvs[-1][0] + b"\0", limit and limit - len(kvs)
-            request = ("range", start, end, left, revision or at, options)
-            page, _, more, _ = await self.read(*request, near=serializable)
-            kvs += page
-        return [kvs, count, more, at]
+            key, limit = kvs[-1][0] + b"\0", limit and limit - len(kvs)
+            request = ("range", key, end, limit, revision or at, options | UNCOUNTED)
+            kvs, _, more, _ = await self.read(*request, near=serializable)
+            yield [kvs, count, more, at]
 
     async def status(self) -> dict[str, Any]:
         """The status of this member."""

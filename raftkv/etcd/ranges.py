@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from raftkv.errors import InvalidRequest
 
-__all__ = ["arranged", "check_sorting", "needs_all"]
+__all__ = ["Arrangement", "arranged", "check_sorting", "needs_all"]
 
 Pair = Sequence[Any]
 """key, value, create revision, mod revision, version, lease"""
@@ -58,6 +58,41 @@ def arranged(request: Any, pairs: Sequence[Pair]) -> tuple[Sequence[Pair], bool]
     if 0 < request.limit < len(pairs):
         return pairs[: request.limit], True
     return pairs, False
+
+
+class Arrangement:
+    """Like `arranged`, for pairs that come page by page. It holds only those yet to be sorted."""
+
+    def __init__(self, request: Any) -> None:
+        self._request = request
+        self._sorts = request.sort_target != BY_KEY or request.sort_order == DESCEND
+        self._given = 0
+        self.held: Sequence[Pair] = ()
+        self.is_cut = False
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether further pages would change nothing."""
+        return self.is_cut and not self._sorts
+
+    def add(self, page: Sequence[Pair]) -> Sequence[Pair]:
+        """Take the next page. Returns the pairs that can be sent already."""
+        request = self._request
+        if needs_all(request):
+            page = [pair for pair in page if _wanted(request, pair)]
+        if self._sorts:
+            self.held = [*self.held, *page]
+            if 0 < request.limit < len(self.held):
+                self.held, self.is_cut = arranged(request, self.held)
+            return ()
+        if 0 < request.limit < self._given + len(page):
+            page, self.is_cut = page[: request.limit - self._given], True
+        self._given += len(page)
+        return page
+
+    def rest(self) -> Sequence[Pair]:
+        """The pairs that were held back, after the last page."""
+        return arranged(self._request, self.held)[0]
 
 
 def _wanted(request: Any, pair: Pair) -> bool:

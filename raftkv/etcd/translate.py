@@ -18,6 +18,7 @@ __all__ = [
     "delete_command",
     "delete_response",
     "event",
+    "pair_parts",
     "put_command",
     "put_response",
     "range_operation",
@@ -110,9 +111,14 @@ def range_parts(request: Any, result: Sequence[Any], header: Any) -> Iterator[An
     pairs, count, more, _ = result
     pairs, cut = arranged(request, pairs)
     yield RangeResponse(header=header, more=more or cut, count=count)
+    yield from pair_parts(pairs, request.keys_only)
+
+
+def pair_parts(pairs: Sequence[Sequence[Any]], keys_only: bool) -> Iterator[Any]:
+    """Responses to a range that have only pairs."""
     for start in range(0, len(pairs), PART_PAIRS):
         part = RangeResponse()
-        _add_pairs(part, pairs[start : start + PART_PAIRS], request.keys_only)
+        _add_pairs(part, pairs[start : start + PART_PAIRS], keys_only)
         yield part
 
 

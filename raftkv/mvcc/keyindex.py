@@ -5,6 +5,9 @@ in `old`, ordered by revision, until compaction removes them. There are two sort
 existing ones, and deleted ones that still have a history. So a read of the current state never
 encounters a deleted key, and counting the keys in a range takes two binary searches.
 
+A short history is a tuple, which Python's garbage collector does not examine. A million lists would
+stop the member for most of a second at each full collection.
+
 Revisions are assigned and requests checked in `store.py`.
 """
 
@@ -22,6 +25,7 @@ from raftkv.mvcc.commands import FROM_KEY, Kv
 __all__ = ["KeyIndex"]
 
 _mod_revision = itemgetter(3)
+TUPLE_VERSIONS_MAX = 8
 
 
 class KeyIndex:
@@ -31,7 +35,7 @@ class KeyIndex:
 
     def __init__(self) -> None:
         self.live: dict[bytes, Kv] = {}
-        self.old: dict[bytes, list[Kv]] = {}
+        self.old: dict[bytes, list[Kv] | tuple[Kv, ...]] = {}
         self.size = 0
         """Bytes of keys and values, over all versions."""
         self._live_keys: SortedList[bytes] = SortedList()
@@ -43,11 +47,13 @@ class KeyIndex:
         self.live[key] = pair
         self.size += len(key) + len(pair[1])
         if previous is not None:
-            versions = self.old.get(key)
-            if versions is None:
-                self.old[key] = [previous]
-            else:
+            versions = self.old.get(key, ())
+            if isinstance(versions, list):
                 versions.append(previous)
+            elif len(versions) < TUPLE_VERSIONS_MAX:
+                self.old[key] = (*versions, previous)
+            else:
+                self.old[key] = [*versions, previous]
         else:
             self._live_keys.add(key)
             if key in self.old:
@@ -57,7 +63,13 @@ class KeyIndex:
         """Replace a live pair by a tombstone. Returns the deleted pair."""
         key = tombstone[0]
         previous = self.live.pop(key)
-        self.old.setdefault(key, []).extend((previous, tombstone))
+        versions = self.old.get(key, ())
+        if isinstance(versions, list):
+            versions += previous, tombstone
+        elif len(versions) < TUPLE_VERSIONS_MAX:
+            self.old[key] = (*versions, previous, tombstone)
+        else:
+            self.old[key] = [*versions, previous, tombstone]
         self.size += len(key)
         self._live_keys.remove(key)
         self._dead_keys.add(key)
@@ -94,9 +106,11 @@ class KeyIndex:
     def count_live(self, key: bytes, end: bytes | None) -> int:
         if not end:
             return int(key in self.live)
-        keys = self._live_keys
-        last = len(keys) if end == FROM_KEY else keys.bisect_left(end)
-        return max(0, last - keys.bisect_left(key))
+        return _count(self._live_keys, key, end)
+
+    def count_dead(self, key: bytes, end: bytes) -> int:
+        """The number of deleted keys in a range that still have a history."""
+        return _count(self._dead_keys, key, end)
 
     def prune(self, key: bytes, revision: int) -> None:
         """Delete the versions of `key` that reads at `revision` or later cannot see.
@@ -116,19 +130,27 @@ class KeyIndex:
         for version in versions[:keep]:
             self.size -= len(key) + len(version[1])
         if keep < len(versions):
-            del versions[:keep]
+            if isinstance(versions, list):
+                del versions[:keep]
+            else:
+                self.old[key] = versions[keep:]
             return
         del self.old[key]
         if pair is None:
             self._dead_keys.remove(key)
 
     def load(self, pairs: list[Kv]) -> None:
-        """Fill an empty index with the pairs of a snapshot, which are sorted by key."""
-        assert not self.live
+        """Add pairs of a snapshot's base, which are sorted by key and follow all earlier ones."""
         assert not self.old
-        self.live = {pair[0]: pair for pair in pairs}
-        self._live_keys = SortedList(self.live)
-        self.size = sum(len(pair[0]) + len(pair[1]) for pair in pairs)
+        keys = [pair[0] for pair in pairs]
+        self.live.update(zip(keys, pairs, strict=True))
+        self._live_keys.update(keys)
+        self.size += sum(len(pair[0]) + len(pair[1]) for pair in pairs)
+
+
+def _count(keys: SortedList[bytes], key: bytes, end: bytes) -> int:
+    last = len(keys) if end == FROM_KEY else keys.bisect_left(end)
+    return max(0, last - keys.bisect_left(key))
 
 
 def _slice(keys: SortedList[bytes], key: bytes, end: bytes) -> Iterator[bytes]:

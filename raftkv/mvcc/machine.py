@@ -8,11 +8,11 @@ result, the same on every replica. Exceptions mean a broken invariant.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterator
 from typing import Any, Final
 
 from raftkv.errors import EmptyKey, KvError, LeaseExists, ProposalDropped
-from raftkv.mvcc import snapshot
+from raftkv.mvcc import snapshot, steps
 from raftkv.mvcc.auth import CHANGES, AuthTable
 from raftkv.mvcc.commands import (
     AUTHORIZED,
@@ -22,16 +22,19 @@ from raftkv.mvcc.commands import (
     RangeResult,
     check_once,
     is_plain_put,
+    operations_in,
+    unwrapped,
     validate,
 )
 from raftkv.mvcc.leases import Lease, LeaseTable
 from raftkv.mvcc.members import MemberInfo, MemberTable
 from raftkv.mvcc.sessions import SessionTable
 from raftkv.mvcc.sizes import check_answer
+from raftkv.mvcc.steps import Steps, finish
 from raftkv.mvcc.store import Store
 from raftkv.mvcc.txn import Plan, check_kept, check_operations, flattened, planned
 
-__all__ = ["Machine"]
+__all__ = ["IN_STEPS", "Machine"]
 
 
 class Machine:
@@ -111,12 +114,43 @@ class Machine:
             if type(command) in (list, tuple) and command and command[0] == "once":
                 return self._once(command)
             validate(command)
-            result = HANDLERS[command[0]](self, command)
+            if command[0] in IN_STEPS:
+                result = finish(IN_STEPS[command[0]](self, command))
+            else:
+                result = HANDLERS[command[0]](self, command)
         except KvError as error:
             return ["error", error.code, str(error)], []
         events = store.commit()
         if not store.swept:
             store.sweep()
+        return result, events
+
+    def is_long(self, write: Command) -> bool:
+        """Whether a valid write may delete more keys than fit into a step."""
+        if write[0] == "lease_revoke":
+            return write[1] in self.leases and len(self.leases.get(write[1]).keys) > steps.STEP
+        count = 0
+        for operation in operations_in(write) if write[0] == "txn" else [write]:
+            if operation[0] == "delete" and operation[2]:
+                count += self.store.index.count_live(operation[1], operation[2])
+        return count > steps.STEP
+
+    def apply_in_steps(self, command: Command) -> Steps[tuple[list[Any], list[Event]]]:
+        """Like `apply`, for a write that `is_long` and was not applied before.
+
+        Between the steps, only earlier revisions may be read.
+        """
+        write = unwrapped(command)
+        if write is not command:
+            self.sessions.recall(*command[1:4])
+        try:
+            validate(write)
+            result = yield from IN_STEPS[write[0]](self, write)
+        except KvError as error:
+            result = ["error", error.code, str(error)]
+        events = yield from self.store.commit_in_steps()
+        if write is not command:
+            self.sessions.record(command[1], command[2], result)
         return result, events
 
     def _once(self, command: Command) -> tuple[list[Any], list[Event]]:
@@ -153,12 +187,17 @@ class Machine:
                 self.leases.attach(key, lease)
         return before
 
-    def _remove(self, key: bytes, end: bytes | None) -> list[Kv]:
-        deleted = self.store.delete(key, end)
-        for pair in deleted:
-            if pair[5]:
-                self.leases.detach(pair[0], pair[5])
-        return deleted
+    def _remove(self, key: bytes, end: bytes | None) -> Steps[list[Kv]]:
+        deleted: list[Kv] = []
+        while True:
+            part = self.store.delete(key, end, steps.STEP)
+            for pair in part:
+                if pair[5]:
+                    self.leases.detach(pair[0], pair[5])
+            deleted += part
+            if len(part) < steps.STEP:
+                return deleted
+            yield
 
     def _put(self, command: Command) -> list[Any]:
         _, key, value, lease, want_previous = command
@@ -168,24 +207,24 @@ class Machine:
         before = self._write(key, value, lease)
         return [self.store.revision + 1, before if want_previous else None]
 
-    def _delete(self, command: Command) -> list[Any]:
+    def _delete(self, command: Command) -> Steps[list[Any]]:
         _, key, end, want_previous = command
         check_answer(self.store, [command])
-        deleted = self._remove(key, end)
+        deleted = yield from self._remove(key, end)
         revision = self.store.revision + bool(deleted)
         return [revision, len(deleted), deleted if want_previous else []]
 
-    def _txn(self, command: Command) -> list[Any]:
+    def _txn(self, command: Command) -> Steps[list[Any]]:
         plan = planned(self.store, command)
         check_operations(self.store, self.leases, list(flattened(plan)))
         return self._carry_out(plan, self.store.revision)
 
-    def _carry_out(self, plan: Plan, revision: int) -> list[Any]:
+    def _carry_out(self, plan: Plan, revision: int) -> Steps[list[Any]]:
         store = self.store
         results: list[Any] = []
         for operation in plan.operations:
             if isinstance(operation, Plan):
-                result = self._carry_out(operation, revision)
+                result = yield from self._carry_out(operation, revision)
                 revision = result[0]
                 results.append(result)
             elif operation[0] == "put":
@@ -195,7 +234,7 @@ class Machine:
                 results.append([revision, before if want_previous else None])
             elif operation[0] == "delete":
                 _, key, end, want_previous = operation
-                deleted = self._remove(key, end)
+                deleted = yield from self._remove(key, end)
                 if deleted:
                     revision = store.revision + 1
                 results.append([revision, len(deleted), deleted if want_previous else []])
@@ -224,12 +263,14 @@ class Machine:
         self.leases.add(Lease(lease_id, ttl))
         return [self.store.revision, lease_id, ttl]
 
-    def _lease_revoke(self, command: Command) -> list[Any]:
+    def _lease_revoke(self, command: Command) -> Steps[list[Any]]:
         """Revoke a lease and delete its keys in one revision. Without keys, the revision stays."""
         lease = self.leases.get(command[1])
         keys = sorted(lease.keys)
-        for key in keys:
-            self._remove(key, None)
+        for number, key in enumerate(keys, 1):
+            yield from self._remove(key, None)
+            if not number % steps.STEP:
+                yield
         self.leases.remove(lease.id)
         return [self.store.revision + bool(keys)]
 
@@ -305,10 +346,16 @@ class Machine:
     @classmethod
     def restore(cls, data: bytes) -> Machine:
         """Restore the state from a snapshot. Raises SnapshotDamaged."""
-        machine = cls()
-        machine.store, machine.leases, machine.members, machine.sessions = snapshot.unpack(data)
-        if additions := snapshot.additions_of(data):
-            machine.members.version, superseded, auth = additions
+        return finish(cls.loading(snapshot.pieces_of(data)))
+
+    @classmethod
+    def loading(cls, pieces: Iterator[bytes]) -> Steps[Machine]:
+        """Like `restore`, in steps, from the pieces of a snapshot that was verified."""
+        machine, reader = cls(), snapshot.Reader(pieces)
+        tables = yield from snapshot.loading(reader)
+        machine.store, machine.leases, machine.members, machine.sessions = tables
+        if reader.additions:
+            machine.members.version, superseded, auth = reader.additions
             machine.members.superseded = dict(superseded)
             machine.auth = AuthTable.load(auth)
         return machine
@@ -336,13 +383,16 @@ class Machine:
         return snapshot.hash_kv(self.store, revision)
 
 
-HANDLERS: Final[dict[str, Callable[[Machine, Command], list[Any]]]] = {
-    "put": Machine._put,
+IN_STEPS: Final[dict[str, Callable[[Machine, Command], Steps[list[Any]]]]] = {
     "delete": Machine._delete,
     "txn": Machine._txn,
+    "lease_revoke": Machine._lease_revoke,
+}
+"""The handlers of the commands that can delete any number of keys."""
+HANDLERS: Final[dict[str, Callable[[Machine, Command], list[Any]]]] = {
+    "put": Machine._put,
     "compact": Machine._compact,
     "lease_grant": Machine._lease_grant,
-    "lease_revoke": Machine._lease_revoke,
     "lease_checkpoint": Machine._lease_checkpoint,
     "member_add": Machine._member_add,
     "member_info": Machine._member_info,

@@ -18,13 +18,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
+from raftkv.base.identity import generation_of
 from raftkv.errors import MemberExists, MemberNotFound
 
 __all__ = ["MemberInfo", "MemberTable", "generation_of", "next_lineage"]
-
-
-def generation_of(lineage: int) -> int:
-    return lineage >> 32
 
 
 def next_lineage(lineage: int, tag: int) -> int:

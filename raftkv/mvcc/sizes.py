@@ -35,16 +35,20 @@ def fitting(pairs: Sequence[Kv]) -> int:
 def check_answer(store: Store, operations: Sequence[Command]) -> None:
     """Raise RequestTooLarge if the ranges returned by these operations are too large."""
     pairs: list[Kv] = []
+    too_many = ANSWER_BYTES_MAX // PAIR_BYTES + 2
     for operation in operations:
+        if len(pairs) >= too_many:
+            break
         _, key, end, *options = operation
         if not end or operation[0] == "put":
             continue
         if operation[0] == "delete":
             if options[0]:
-                pairs += store.range(key, end).kvs
+                pairs += store.range(key, end, limit=too_many).kvs
             continue
         limit, revision, keys_only, count_only = options
         if not count_only:
+            limit = min(limit or too_many, too_many)
             found = store.range(key, end, limit=limit, revision=revision, keys_only=keys_only)
             pairs += found.kvs
     if len(pairs) > 1 and fitting(pairs) < len(pairs):

@@ -23,22 +23,34 @@ writing a large store does not delay requests.
 
 from __future__ import annotations
 
-import io
 import struct
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterable, Iterator, Sequence
+from itertools import islice
 from typing import Any, Final
 from zlib import crc32
 
 import msgpack
 
 from raftkv.errors import SnapshotDamaged
-from raftkv.mvcc.commands import Kv
+from raftkv.mvcc.commands import FROM_KEY, Event, Kv
 from raftkv.mvcc.leases import Lease, LeaseTable
 from raftkv.mvcc.members import MemberTable
 from raftkv.mvcc.sessions import SessionTable
+from raftkv.mvcc.steps import Steps, finish
 from raftkv.mvcc.store import Store
 
-__all__ = ["MAGIC", "additions_of", "checksum", "hash_kv", "parts", "unpack"]
+__all__ = [
+    "MAGIC",
+    "Reader",
+    "Verifier",
+    "additions_of",
+    "checksum",
+    "hash_kv",
+    "loading",
+    "parts",
+    "pieces_of",
+    "unpack",
+]
 
 MAGIC: Final = b"raftkvS3"
 MAGIC_WITH_SESSIONS: Final = b"raftkvS4"
@@ -46,6 +58,9 @@ MAGIC_WITH_ADDITIONS: Final = b"raftkvS5"
 _CHECKSUM: Final = struct.Struct(">I")
 PIECE: Final = 1000
 """Keys or revisions per piece, which takes about a millisecond."""
+PIECE_BYTES: Final = 1024 * 1024
+"""A piece also ends after so many bytes of values."""
+MAGICS: Final = (MAGIC, MAGIC_WITH_SESSIONS, MAGIC_WITH_ADDITIONS)
 END: Final = b"\x90"
 """An empty array."""
 
@@ -75,7 +90,7 @@ def _pieces(
     sessions: SessionTable | None,
     additions: list[Any] | None,
 ) -> Iterator[bytes]:
-    pack = msgpack.Packer().pack
+    packer = msgpack.Packer()
     with store.hold() as held:
         granted = [[lease.id, lease.ttl, lease.remaining] for lease in leases]
         bounds = [held.revision, held.compact_revision, store.digest]
@@ -84,7 +99,7 @@ def _pieces(
             tables += [sessions.dump() if sessions else [], additions]
         elif sessions:
             tables.append(sessions.dump())
-        yield pack([*bounds, *tables])
+        yield packer.pack([*bounds, *tables])
         # New keys shift the pieces of `base`, so they are regrouped: equal states must give equal
         # bytes. An empty piece still lets other tasks run.
         gathered: list[Kv] = []
@@ -95,13 +110,52 @@ def _pieces(
                 gathered = full
                 yield b""
             else:
-                yield pack(full)
+                yield from _packed(packer, full)
         if gathered:
-            yield pack(gathered)
+            yield from _packed(packer, gathered)
         yield END
         for revisions in held.log(PIECE):
-            yield pack([[pair for _, pair, _ in events] for events in revisions])
+            yield from _packed_revisions(packer, revisions)
         yield END
+
+
+def _packed(packer: msgpack.Packer, pairs: list[Kv]) -> Iterator[bytes]:
+    """An array of pairs, in pieces if it is large."""
+    if sum(len(pair[1]) for pair in pairs) <= PIECE_BYTES:
+        yield packer.pack(pairs)
+    else:
+        yield packer.pack_array_header(len(pairs))
+        yield from _joined(map(packer.pack, pairs))
+
+
+def _packed_revisions(
+    packer: msgpack.Packer, revisions: Sequence[Sequence[Event]]
+) -> Iterator[bytes]:
+    """An array of revisions, in pieces if they have many events or large values."""
+
+    def items() -> Iterator[bytes]:
+        yield packer.pack_array_header(len(revisions))
+        for events in revisions:
+            yield packer.pack_array_header(len(events))
+            for _, pair, _ in events:
+                yield packer.pack(pair)
+
+    if sum(map(len, revisions)) <= 2 * PIECE:
+        arrays = [[pair for _, pair, _ in events] for events in revisions]
+        if sum(len(pair[1]) for pairs in arrays for pair in pairs) <= PIECE_BYTES:
+            return iter([packer.pack(arrays)])
+    return _joined(items())
+
+
+def _joined(items: Iterable[bytes]) -> Iterator[bytes]:
+    """The items, joined into pieces."""
+    gathered, size = [], 0
+    for item in items:
+        gathered.append(item)
+        if (size := size + len(item)) >= PIECE_BYTES or len(gathered) >= PIECE:
+            yield b"".join(gathered)
+            gathered, size = [], 0
+    yield b"".join(gathered)
 
 
 def checksum(
@@ -132,54 +186,115 @@ def hash_kv(store: Store, revision: int = 0) -> Generator[None, None, tuple[int,
         held.revision = revision or held.revision
         crc = 0
         for pairs in held.base(PIECE):
-            for pair in pairs:
-                crc = crc32(pack(pair), crc)
-            yield
-        for revisions in held.log(PIECE):
-            for events in revisions:
-                for _, pair, _ in events:
-                    crc = crc32(pack(pair), crc)
+            for piece in _joined(map(pack, pairs)):
+                crc = crc32(piece, crc)
+                yield
+        events = (each for piece in held.log(PIECE) for events in piece for each in events)
+        for piece in _joined(pack(pair) for _, pair, _ in events):
+            crc = crc32(piece, crc)
             yield
         return held.revision, held.compact_revision, crc
 
 
-def unpack(data: bytes) -> tuple[Store, LeaseTable, MemberTable, SessionTable]:
-    """Decode a snapshot after verifying its checksum. Raises SnapshotDamaged."""
-    known = data.startswith((MAGIC, MAGIC_WITH_SESSIONS, MAGIC_WITH_ADDITIONS))
-    if not known and data.startswith(MAGIC[:-1]):
-        raise SnapshotDamaged("the snapshot has an unknown format: use the version that wrote it")
-    if not known or len(data) < len(MAGIC) + _CHECKSUM.size:
-        raise SnapshotDamaged("this is not a snapshot: it does not begin with " + MAGIC.decode())
-    body = memoryview(data)[len(MAGIC) : -_CHECKSUM.size]
-    if crc32(body) != _CHECKSUM.unpack_from(data, len(data) - _CHECKSUM.size)[0]:
-        raise SnapshotDamaged
-    unpacker = msgpack.Unpacker(use_list=False, max_buffer_size=len(data))
-    unpacker.feed(body)
-    revision, compact_revision, digest, granted, members, *rest = unpacker.unpack()
-    base = _joined(unpacker)
-    log = _joined(unpacker)
-    store = Store.load(revision, compact_revision, digest, base, log)
+class Verifier:
+    """Checks the beginning and the checksum of a snapshot that comes in pieces."""
+
+    def __init__(self) -> None:
+        self._magic = self._tail = b""
+        self._crc = 0
+
+    def add(self, piece: bytes) -> None:
+        missing = len(MAGIC) - len(self._magic)
+        self._magic += piece[:missing]
+        rest = self._tail + piece[missing:]
+        self._crc = crc32(memoryview(rest)[: -_CHECKSUM.size], self._crc)
+        self._tail = rest[-_CHECKSUM.size :]
+
+    def finish(self) -> None:
+        """Raise SnapshotDamaged unless the pieces were a complete snapshot."""
+        if self._magic not in MAGICS and self._magic.startswith(MAGIC[:-1]):
+            raise SnapshotDamaged(
+                "the snapshot has an unknown format: use the version that wrote it"
+            )
+        if self._magic not in MAGICS or len(self._tail) < _CHECKSUM.size:
+            raise SnapshotDamaged(
+                "this is not a snapshot: it does not begin with " + MAGIC.decode()
+            )
+        if self._tail != _CHECKSUM.pack(self._crc):
+            raise SnapshotDamaged
+
+
+def pieces_of(data: bytes) -> Iterator[bytes]:
+    """A whole snapshot for a `Reader`, after verifying it. Raises SnapshotDamaged."""
+    starts, verifier = range(0, len(data), PIECE_BYTES), Verifier()
+    for start in starts:
+        verifier.add(data[start : start + PIECE_BYTES])
+    verifier.finish()
+    return (data[start : start + PIECE_BYTES] for start in starts)
+
+
+class _File:
+    """Pieces as a file, from which msgpack can read."""
+
+    def __init__(self, pieces: Iterator[bytes]) -> None:
+        self._pieces = filter(None, pieces)
+        self._rest = memoryview(b"")
+
+    def read(self, size: int) -> bytes:
+        rest = self._rest or memoryview(next(self._pieces, b""))
+        self._rest = rest[size:]
+        return bytes(rest[:size])
+
+
+class Reader:
+    """Decodes a verified snapshot as it goes. Exhaust `base`, and then `log`.
+
+    `head`: the first object. `additions`: its last item in version 5, otherwise None.
+    """
+
+    def __init__(self, pieces: Iterator[bytes]) -> None:
+        file = _File(pieces)
+        for _ in MAGIC:  # A piece may end anywhere.
+            file.read(1)
+        self._unpacker = msgpack.Unpacker(file, use_list=False, max_buffer_size=0)
+        self.head: tuple[Any, ...] = self._unpacker.unpack()
+        self.additions = self.head[6] if self.head[6:] else None
+
+    def base(self) -> Iterator[Kv]:
+        while count := self._unpacker.read_array_header():
+            yield from islice(self._unpacker, count)
+
+    def log(self) -> Iterator[Iterator[Kv]]:
+        """The pairs of each revision. Exhaust one before asking for the next."""
+        unpacker = self._unpacker
+        while count := unpacker.read_array_header():
+            for _ in range(count):
+                yield islice(unpacker, unpacker.read_array_header())
+
+
+def loading(reader: Reader) -> Steps[tuple[Store, LeaseTable, MemberTable, SessionTable]]:
+    """Decode a snapshot in steps."""
+    revision, compact_revision, digest, granted, members, *rest = reader.head
+    store = yield from Store.loading(
+        revision, compact_revision, digest, reader.base(), reader.log()
+    )
     leases = LeaseTable()
     for lease_id, ttl, remaining in granted:
         leases.add(Lease(lease_id, ttl, remaining))
-    for key, pair in sorted(store.index.live.items()):
-        if pair[5]:
-            leases.attach(key, pair[5])
+    live, keys = store.index.live, store.index.live_keys(b"", FROM_KEY)
+    while granted and (part := list(islice(keys, PIECE))):
+        for key in part:
+            if lease := live[key][5]:
+                leases.attach(key, lease)
+        yield
     return store, leases, MemberTable.load(members), SessionTable.load(rest[0] if rest else ())
+
+
+def unpack(data: bytes) -> tuple[Store, LeaseTable, MemberTable, SessionTable]:
+    """Decode a snapshot after verifying its checksum. Raises SnapshotDamaged."""
+    return finish(loading(Reader(pieces_of(data))))
 
 
 def additions_of(data: bytes) -> Any:
     """The additions in a snapshot that `unpack` has accepted; None if it has none."""
-    if not data.startswith(MAGIC_WITH_ADDITIONS):
-        return None
-    file = io.BytesIO(data)
-    file.seek(len(MAGIC))
-    return msgpack.Unpacker(file, use_list=False, max_buffer_size=len(data)).unpack()[6]
-
-
-def _joined(unpacker: Any) -> list[Any]:
-    """The items of all arrays up to the next empty one."""
-    found: list[Any] = []
-    while array := unpacker.unpack():
-        found += array
-    return found
+    return Reader(iter([data])).additions

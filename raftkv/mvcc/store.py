@@ -22,14 +22,16 @@ from typing import Final
 from zlib import crc32
 
 from raftkv.errors import Compacted, FutureRevision
+from raftkv.mvcc import steps
 from raftkv.mvcc.commands import FROM_KEY, Event, Kv, RangeResult
 from raftkv.mvcc.keyindex import KeyIndex
+from raftkv.mvcc.steps import LargeRevision, Steps, finish
 
 __all__ = ["REVISION_AT_START", "Held", "Store", "in_range"]
 
 REVISION_AT_START: Final = 1
 SWEEP_REVISIONS: Final = 128
-"""Revisions freed per call of `sweep`: about 50 us."""
+"""Revisions, or events of larger ones, that are freed per call of `sweep`: about 50 us."""
 SWEPT: Final[tuple[Event, ...]] = ()
 
 
@@ -42,6 +44,7 @@ class Store:
         "_log_first",
         "_pending",
         "_swept",
+        "_swept_events",
         "compact_revision",
         "digest",
         "index",
@@ -54,9 +57,10 @@ class Store:
         self.index = KeyIndex()
         self.digest = 0
         """Checksum over all events since the first revision; equal on all replicas."""
-        self._log: list[tuple[Event, ...]] = []
+        self._log: list[Sequence[Event]] = []
         self._log_first = REVISION_AT_START + 1
         self._swept = 0
+        self._swept_events = 0  # of a large revision after `_swept`
         self._pending: list[Event] = []
         self._holds = 0
 
@@ -90,12 +94,12 @@ class Store:
         self.digest = crc32(value, crc32(key, self.digest))
         return [event]
 
-    def delete(self, key: bytes, end: bytes | None) -> list[Kv]:
-        """Delete in the next revision. Returns the deleted pairs, ordered by key."""
+    def delete(self, key: bytes, end: bytes | None, limit: int | None = None) -> list[Kv]:
+        """Delete in the next revision, at most `limit` keys. Returns the pairs, ordered by key."""
         revision = self.revision + 1
         index = self.index
         deleted = []
-        for each in list(index.live_keys(key, end)):
+        for each in list(islice(index.live_keys(key, end), limit)):
             tombstone: Kv = (each, b"", 0, revision, 0, 0)
             before = index.delete(tombstone)
             self._pending.append(("delete", tombstone, before))
@@ -105,19 +109,32 @@ class Store:
     def commit(self) -> list[Event]:
         """Make the writes since the last commit one revision. Without writes, do nothing."""
         events = self._pending
-        if not events:
-            return events
+        if len(events) > steps.STEP:
+            return finish(self.commit_in_steps())
+        if events:
+            self._add_revision(tuple(events), _digest(events, self.digest))
+        return events
+
+    def commit_in_steps(self) -> Steps[list[Event]]:
+        """Like `commit`. The revision appears with the last step."""
+        if len(self._pending) <= steps.STEP:
+            return self.commit()
+        events, digest = LargeRevision(), self.digest
+        for start in range(0, len(self._pending), steps.STEP):
+            part = self._pending[start : start + steps.STEP]
+            events += part
+            digest = _digest(part, digest)
+            yield
+        yield from events.find_runs()
+        self._add_revision(events, digest)
+        return events
+
+    def _add_revision(self, events: Sequence[Event], digest: int) -> None:
         self._pending = []
         self.revision += 1
         assert events[0][1][3] == self.revision
-        self._log.append(tuple(events))
-        digest = self.digest
-        for kind, (key, value, _, _, version, lease), _ in events:
-            digest = crc32(value, crc32(key, digest))
-            if lease or kind == "delete":
-                digest = crc32(b"%d,%d" % (version, lease), digest)
+        self._log.append(events)
         self.digest = digest
-        return events
 
     # --- reading --------------------------------------------------------------------------------
 
@@ -191,7 +208,7 @@ class Store:
         """
         index = self.index
         live = index.count_live(key, end)
-        if self.revision - revision > live:
+        if self.changes_since(revision, live) > live:
             keys = index.all_keys(key, end)
             return sum(index.at(each, revision) is not None for each in keys)
         changed: dict[bytes, None] = {}
@@ -207,10 +224,17 @@ class Store:
 
     # --- history --------------------------------------------------------------------------------
 
-    def events(self, start: int, stop: int) -> Sequence[tuple[Event, ...]]:
+    def changes_since(self, revision: int, enough: int) -> int:
+        """The number of events after a readable revision; any number above `enough` if more."""
+        if self.revision - revision > enough:
+            return self.revision - revision
+        return sum(map(len, self.events(revision + 1, self.revision + 1)))
+
+    def events(self, start: int, stop: int) -> Sequence[Sequence[Event]]:
         """The events of the revisions from `start` up to, not including, `stop`.
 
-        Revision 1 and those skipped by `bump` have no events. Raises Compacted.
+        Revision 1 and those skipped by `bump` have no events. If the compacted revision is a
+        LargeRevision, it may still have previous values. Raises Compacted.
         """
         if start < self.compact_revision:
             raise Compacted(compact_revision=self.compact_revision)
@@ -223,30 +247,63 @@ class Store:
             raise Compacted(compact_revision=self.compact_revision)
         if revision > self.revision:
             raise FutureRevision
+        if isinstance(self._at(self.compact_revision), LargeRevision):
+            self._swept = min(self._swept, self.compact_revision - 1)  # It is yet to be emptied.
         self.compact_revision = revision
-        place = revision - self._log_first
-        if place >= 0:
-            self._log[place] = tuple((kind, kv, None) for kind, kv, _ in self._log[place])
+        events = self._at(revision)
+        if events and not isinstance(events, LargeRevision):
+            self._log[revision - self._log_first] = tuple(
+                (kind, kv, None) for kind, kv, _ in events
+            )
+
+    def _at(self, revision: int) -> Sequence[Event]:
+        return self._log[revision - self._log_first] if revision >= self._log_first else SWEPT
 
     def sweep(self, revisions: int = SWEEP_REVISIONS) -> bool:
         """Free memory of some compacted revisions. Returns whether there is more to free."""
         if self._holds:
             return False
         bound = self.compact_revision
-        start = max(self._swept + 1, self._log_first)
-        stop = min(start + revisions, bound + 1)
         log, first, prune = self._log, self._log_first, self.index.prune
-        for revision in range(start, stop):
-            for _, pair, _ in log[revision - first]:
-                prune(pair[0], bound)
+        revision, left = max(self._swept + 1, first), revisions
+        while revision <= bound and left > 0:
+            events = log[revision - first]
+            if isinstance(events, LargeRevision):
+                if not self._sweep_large(events, left, is_kept=revision == bound):
+                    break
+                left = 0
+            else:
+                for _, pair, _ in events:
+                    prune(pair[0], bound)
+                left -= len(events) or 1
             if revision < bound:
                 log[revision - first] = SWEPT
-        self._swept = max(self._swept, stop - 1)
+            revision += 1
+        self._swept = max(self._swept, min(revision - 1, bound))
         gone = min(self._swept, bound - 1) - first + 1
         if gone > 0 and (2 * gone >= len(log) or self._swept >= bound):
             del log[:gone]
             self._log_first += gone
         return self._swept < bound
+
+    def _sweep_large(self, events: LargeRevision, count: int, *, is_kept: bool) -> bool:
+        """Sweep some events of a large revision. Returns whether all are done.
+
+        Those of the compacted revision itself stay, without their previous values.
+        """
+        if is_kept:
+            start = self._swept_events
+            part = events[start : start + count]
+            events[start : start + count] = [(kind, pair, None) for kind, pair, _ in part]
+            is_done = start + count >= len(events)
+            self._swept_events = 0 if is_done else start + count
+        else:
+            part = events[-count:]
+            del events[-count:]
+            is_done, self._swept_events = not events, 0
+        for _, pair, _ in part:
+            self.index.prune(pair[0], self.compact_revision)
+        return is_done
 
     @property
     def swept(self) -> bool:
@@ -265,14 +322,13 @@ class Store:
             self.index.prune(key, self.revision)
         self._log = []
         self._log_first = self.revision + 1
-        self._swept = self.revision
+        self._swept, self._swept_events = self.revision, 0
 
     # --- as a whole -----------------------------------------------------------------------------
 
     @contextmanager
     def hold(self) -> Iterator[Held]:
         """Keep every version that is readable now, despite later writes and compactions."""
-        assert not self._pending
         self._holds += 1
         try:
             yield Held(self)
@@ -289,30 +345,60 @@ class Store:
         log: Sequence[Sequence[Kv]],
     ) -> Store:
         """Restore a store from the base and the log of a `Held`."""
+        return finish(cls.loading(revision, compact_revision, digest, base, log))
+
+    @classmethod
+    def loading(
+        cls,
+        revision: int,
+        compact_revision: int,
+        digest: int,
+        base: Iterable[Kv],
+        log: Iterable[Iterable[Kv]],
+    ) -> Steps[Store]:
+        """Like `load`, in steps. It exhausts `base` before it begins with `log`."""
         store = cls()
-        first = revision - len(log) + 1
-        store.index.load(base)
-        store.compact_revision = compact_revision
-        store.revision = revision
-        store.digest = digest
-        store._log_first = first
-        store._swept = compact_revision
-        for number, pairs in enumerate(log, first):
+        store.revision, store.digest = revision, digest
+        store.compact_revision = store._swept = compact_revision
+        rest = iter(base)
+        while part := list(islice(rest, steps.STEP)):
+            store.index.load(part)
+            yield
+        count = 0
+        for pairs in log:
             events: list[Event] = []
             for pair in pairs:
-                assert pair[3] == number
-                if pair[4]:
-                    if pair[2] == number:
-                        pair = (pair[0], pair[1], number, number, pair[4], pair[5])
-                    before = store.index.live.get(pair[0])
-                    store.index.put(pair, before)
-                    events.append(("put", pair, before))
-                elif number > compact_revision:
-                    events.append(("delete", pair, store.index.delete(pair)))
-                else:
-                    events.append(("delete", pair, None))
-            store._log.append(tuple(events))
+                events.append(store._replay(pair))
+                if not (count := count + 1) % steps.STEP:
+                    yield
+            if len(events) > steps.STEP:
+                store._log.append(large := LargeRevision(events))
+                yield from large.find_runs()
+            else:
+                store._log.append(tuple(events))
+        store._log_first = revision - len(store._log) + 1
+        assert all(pair[3] == revision for _, pair, _ in store._at(revision)[:1])
         return store
+
+    def _replay(self, pair: Kv) -> Event:
+        """Add a pair of a snapshot's log to the index."""
+        key, value, created, revision, version, lease = pair
+        if not version:
+            is_readable = revision > self.compact_revision
+            return "delete", pair, self.index.delete(pair) if is_readable else None
+        if created == revision:  # One number then serves for both.
+            pair = (key, value, revision, revision, version, lease)
+        before = self.index.live.get(key)
+        self.index.put(pair, before)
+        return "put", pair, before
+
+
+def _digest(events: Iterable[Event], digest: int) -> int:
+    for kind, (key, value, _, _, version, lease), _ in events:
+        digest = crc32(value, crc32(key, digest))
+        if lease or kind == "delete":
+            digest = crc32(b"%d,%d" % (version, lease), digest)
+    return digest
 
 
 class Held:
@@ -340,7 +426,7 @@ class Held:
             yield [pair for pair in pairs if pair is not None and pair[3] < bound]
             start = piece[-1] + b"\0"
 
-    def log(self, revisions: int) -> Iterator[Sequence[tuple[Event, ...]]]:
+    def log(self, revisions: int) -> Iterator[Sequence[Sequence[Event]]]:
         """The events, in pieces of `revisions` revisions."""
         store = self._store
         start = max(self.compact_revision, store._log_first)

@@ -20,7 +20,7 @@ from raftkv.mvcc.leases import LeaseTable
 from raftkv.mvcc.sizes import check_answer
 from raftkv.mvcc.store import Store
 
-__all__ = ["Plan", "check_kept", "check_operations", "flattened", "holds", "planned"]
+__all__ = ["Plan", "check_kept", "check_operations", "comparison", "flattened", "holds", "planned"]
 
 FIELDS: Final = {"value": 1, "create": 2, "mod": 3, "version": 4, "lease": 5}
 OPERATORS: Final[dict[str, Callable[[Any, Any], bool]]] = {
@@ -62,17 +62,20 @@ def holds(store: Store, compare: Command) -> bool:
 
     For a missing key, all fields except the value are 0. A comparison of its value is always false.
     """
-    key, end, target, relation, operand = compare
-    field = FIELDS[target]
-    test = OPERATORS[relation]
+    key, end, target, _, _ = compare
+    test, live = comparison(compare), store.index.live
     if not end:
-        pair = store.index.live.get(key)
-        pairs = [] if pair is None else [pair]
-    else:
-        pairs = store.range(key, end).kvs
-    if not pairs:
-        return target != "value" and test(ABSENT[field], operand)
-    return all(test(pair[field], operand) for pair in pairs)
+        return test(live[key]) if key in live else target != "value" and test(ABSENT)
+    if not store.index.count_live(key, end):
+        return target != "value" and test(ABSENT)
+    return all(test(live[each]) for each in store.index.live_keys(key, end))
+
+
+def comparison(compare: Command) -> Callable[[Kv], bool]:
+    """Whether a comparison is true for one pair."""
+    _, _, target, relation, operand = compare
+    field, test = FIELDS[target], OPERATORS[relation]
+    return lambda pair: test(pair[field], operand)
 
 
 def check_kept(store: Store, put: Command) -> None:

@@ -16,7 +16,7 @@ Slow watchers: if the outgoing queue of a watcher is full, the caller uses `fall
 watcher then costs only a cursor, and all of them share one event log. If compaction overtakes the
 cursor, `history` raises Compacted, and the server must end the watch with this error. So a watcher
 gets every event in order, with all events of a revision together, or is told that it has missed
-some.
+some. It is told the same if one revision has too many events for it, since those are never split.
 
 Pure. Only the task that applies the log may use it.
 """
@@ -29,12 +29,16 @@ from typing import Final
 from raftkv.errors import Compacted
 from raftkv.mvcc.commands import Event, is_prefix
 from raftkv.mvcc.machine import Machine
+from raftkv.mvcc.steps import LargeRevision
 from raftkv.mvcc.store import Store, in_range
 
 __all__ = ["HISTORY_REVISIONS", "Watch", "WatchHub"]
 
 HISTORY_REVISIONS: Final = 2000
 """Revisions that one call of `history` examines, which takes about 0.5 ms."""
+HISTORY_EVENTS: Final = 10_000
+"""It also ends before it has examined more events, unless they are of one revision."""
+REVISION_EVENTS_MAX: Final = 50_000
 
 
 class Watch:
@@ -253,14 +257,35 @@ class WatchHub:
         start = watch.next_revision
         stop = min(start + revisions, self.revision + 1)
         found: list[Event] = []
+        examined = 0
         for events in self._store.events(start, stop):
-            for event in events:
-                if watch.wants(event):
-                    found.append(event)
+            if events and examined and examined + len(events) > HISTORY_EVENTS:
+                stop = events[0][1][3]
+                break
+            examined += len(events)
+            if isinstance(events, LargeRevision):
+                found += self._of_large(watch, events)
+            else:
+                found += filter(watch.wants, events)
         watch.next_revision = max(stop, start)
         if watch.next_revision > self.revision:
             self._place(watch)
         return found, watch.synced
+
+    def _of_large(self, watch: Watch, events: LargeRevision) -> list[Event]:
+        """A watcher's events of a large revision. Raises Compacted if they are too many."""
+        revision = events[0][1][3]
+        places = [at for at in events.places(watch.key, watch.end) if watch.wants(events[at[0]])]
+        if sum(map(len, places)) > REVISION_EVENTS_MAX:
+            raise Compacted(
+                f"{Compacted.text}: revision {revision} has more than {REVISION_EVENTS_MAX:,} "
+                "events for this watch, which are not sent; read the range again",
+                compact_revision=revision + 1,
+            )
+        found = [event for at in places for event in events[at.start : at.stop]]
+        if revision == self._store.compact_revision:
+            return [(kind, pair, None) for kind, pair, _ in found]
+        return found
 
     def progress(self, watch_ids: Iterable[int]) -> int | None:
         """The revision up to which all these watchers have been notified.

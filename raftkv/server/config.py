@@ -10,6 +10,7 @@ import attrs
 from raftkv.base.host import Address, Tls
 from raftkv.base.starvation import is_starved, stretched
 from raftkv.raft.config import RaftConfig
+from raftkv.server.encryption import Encryption
 from raftkv.server.tokens import Signer
 
 __all__ = ["ServerConfig"]
@@ -49,6 +50,9 @@ class ServerConfig:
         listening address.
     cluster: a name that keeps members of different clusters apart.
     tls, peer_tls: mutual TLS for clients and between members; None: no TLS.
+    peers_listen_plain: listen for peers without TLS, although `peer_tls` is given.
+    allow_plain_peers: connect without TLS to a peer that does not answer with it. Both are for
+        turning TLS on one member at a time.
     advertise_client_address: where clients reach this member, if not at the listening address.
     snapshot_entries, snapshot_bytes: log entries and log bytes between two snapshots.
     catch_up_entries: entries kept before a snapshot, so that slow followers need no snapshot.
@@ -114,6 +118,8 @@ class ServerConfig:
     learners_max: int = 4
     etcd_gateway: bool = True
     finish_upgrade: bool = False
+    peers_listen_plain: bool = False
+    allow_plain_peers: bool = False
 
     @peers.validator
     def _check_peers(self, attribute: object, value: dict[int, Address]) -> None:
@@ -142,6 +148,13 @@ class ServerConfig:
             heartbeat_ticks=self.heartbeat_ticks,
             hold_commit_news=True,
             campaign_at_start=self.campaign_at_start or len(self.voters) == 1,
+        )
+
+    def encryption(self) -> Encryption:
+        return Encryption(
+            tls=self.peer_tls,
+            listens_plain=self.peers_listen_plain,
+            allows_plain=self.allow_plain_peers,
         )
 
     def stall_seconds(self) -> float:

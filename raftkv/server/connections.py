@@ -38,6 +38,7 @@ from raftkv.mvcc.auth import CHANGES
 from raftkv.mvcc.commands import Event, check_once, is_read_only, validate
 from raftkv.outbox import DirectOutbox, Outbox
 from raftkv.server.access import Access, Caller, Replies
+from raftkv.server.effort import Effort
 from raftkv.server.inbox import Inbox, Proposal, Read
 from raftkv.server.reading import SHAPES, SWAMPED, check_arguments
 from raftkv.wire.framing import FrameReader, ProtocolError, pack
@@ -166,8 +167,16 @@ class DirectSession(Session):
 class Sessions:
     """Accepts client connections and serves them until cancelled."""
 
-    def __init__(self, service: Service, tls: Tls | None, flusher: Flusher, poller: Poller) -> None:
+    def __init__(
+        self,
+        service: Service,
+        tls: Tls | None,
+        flusher: Flusher,
+        poller: Poller,
+        effort: Effort | None = None,
+    ) -> None:
         self._service = service
+        self._effort = effort
         self._tls = tls
         self._flusher = flusher
         self._poller = poller
@@ -239,6 +248,11 @@ class Sessions:
             raise OSError(errno.EMFILE, f"{SESSIONS_MAX} connections are open already")
         self._count += 1
         self._nursery.start_soon(self._serve_one, stream, first)
+
+    async def serve_member(self, stream: trio.abc.Stream) -> None:
+        """Serve the requests that a member forwards, however many clients are connected."""
+        self._count += 1
+        await self._serve_one(stream)
 
     @contextlib.contextmanager
     def direct(self) -> Iterator[DirectSession]:
@@ -332,6 +346,8 @@ class Sessions:
                     validate(write)
                     if refusal is not None:
                         raise refusal
+                    if write[0] == "txn" and self._effort:
+                        self._effort.check_txn(command)
                     if write[0] == "txn" and is_read_only(write):
                         inbox.reads.append(Read(session.caller, request_id, "txn", write))
                         inbox.wake()
@@ -395,7 +411,9 @@ class Sessions:
             self._service.access.check_local_read(session.caller, message[1:])
             if session.backlogged:
                 raise TooManyRequests(SWAMPED)
-            session.reply_packed(request_id, self._service.range_now(message[2:]))
+            read = Read(session, request_id, "range", message[2:])
+            if not (message[5] and self._effort and self._effort.queue_if_long(read)):
+                session.reply_packed(request_id, self._service.range_now(message[2:]))
         else:
             self._read(session, request_id, message)
 

@@ -4,8 +4,8 @@ Owns: four queues, a count of ticks, and one wake-up. Producers append without w
 replica takes everything at once, so it is woken once per batch. (A member that catches up takes
 messages in pieces.)
 
-Back-pressure: while a queue is full, connections are not read (`wait_room`); at most one more chunk
-per connection is accepted. Clients then wait, and peers drop what they cannot send. At most
+Back-pressure: while a queue is full, its connections are not read (`wait_room`); at most one more
+chunk per connection is accepted. Clients then wait, and peers drop what they cannot send. At most
 `TICKS_MAX` ticks are kept, so that a hanging disk does not cause an election as soon as it
 recovers.
 """
@@ -128,6 +128,11 @@ class Inbox:
             or len(self.calls) >= CALLS_MAX
         )
 
+    @property
+    def full_for_peers(self) -> bool:
+        """Like `full`, without the queues of clients, which must not delay heartbeats."""
+        return len(self.messages) >= MESSAGES_MAX
+
     def take_messages(self, *, behind: bool) -> list[Message]:
         """Take messages of other members; only one piece of them if this member is `behind`.
 
@@ -144,8 +149,8 @@ class Inbox:
         """Wait until there is work."""
         await self._wakeup.wait()
 
-    async def wait_room(self) -> None:
-        while self.full:
+    async def wait_room(self, *, for_peers: bool = False) -> None:
+        while self.full_for_peers if for_peers else self.full:
             self._waiting += 1
             try:
                 await self._room.wait()

@@ -9,11 +9,12 @@ Owns: the file `peers` in the member's directory, which is written atomically.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 import trio
 
 from raftkv.base.host import Disk
+from raftkv.base.identity import StoreIdentity
 from raftkv.errors import WrongCluster
 from raftkv.storage.peer_file import read_incarnations, write_incarnations
 
@@ -30,6 +31,11 @@ class Incarnations:
         self._published = published
         self._known = read_incarnations(disk)
         self._writing = trio.Lock()
+
+    @property
+    def known(self) -> Mapping[int, int]:
+        """The recorded incarnations by member id, also those of removed members."""
+        return self._known
 
     def observe(self, peer: int, incarnation: int) -> None:
         """Raise WrongCluster if the peer has another incarnation than recorded."""
@@ -50,3 +56,14 @@ class Incarnations:
             self.observe(peer, incarnation)
             self._known[peer] = incarnation
             await write_incarnations(self._disk, self._known)
+
+    async def learn(self, store: StoreIdentity | None) -> None:
+        """Record what an accepted peer knows besides. So the store stays recognisable for those
+        who knew it, also after all its members were replaced."""
+        if store is None or not store.is_established:
+            return
+        if not store.incarnations.keys() <= self._known.keys():
+            async with self._writing:
+                for id_, incarnation in store.incarnations.items():
+                    self._known.setdefault(id_, self._published(id_) or incarnation)
+                await write_incarnations(self._disk, self._known)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import logging
 from typing import Any
 
@@ -15,24 +14,27 @@ from raftkv.base.prometheus import Series
 from raftkv.base.streams import Flusher
 from raftkv.errors import (
     DataLost,
-    InvalidRequest,
     KvError,
     MemberRemoved,
     Unavailable,
 )
 from raftkv.mvcc.machine import Machine
 from raftkv.raft.config import Restored
-from raftkv.raft.errors import RaftError
 from raftkv.raft.messages import InstallSnapshot, Message, Snapshot
 from raftkv.raft.node import RaftNode
 from raftkv.server.access import Access, Caller, index_to_await
 from raftkv.server.accounts import Accounts
+from raftkv.server.administration import Administration
+from raftkv.server.arrivals import Arrival, Arrivals
 from raftkv.server.backups import Backups
 from raftkv.server.clock import Clock
 from raftkv.server.config import ServerConfig
 from raftkv.server.connections import Session, Sessions
+from raftkv.server.effort import Effort
+from raftkv.server.forwarding import Forwarding
 from raftkv.server.hashes import Hashes
-from raftkv.server.inbox import Inbox, Proposal, Read
+from raftkv.server.identities import Identities
+from raftkv.server.inbox import Inbox
 from raftkv.server.incarnations import Incarnations
 from raftkv.server.integrity import Integrity
 from raftkv.server.peers import Peers, Self
@@ -43,6 +45,7 @@ from raftkv.server.snapshots import Snapshots
 from raftkv.server.status import status
 from raftkv.server.tokens import Tokens
 from raftkv.server.versions import Versions
+from raftkv.storage.ancestors import read_ancestors
 from raftkv.storage.replay import Recovered
 from raftkv.storage.wal import Wal
 from raftkv.wire.protocol import OTHER_LOG, SESSIONS
@@ -53,7 +56,6 @@ log = logging.getLogger(__name__)
 
 SILENCE_ELECTIONS = 3
 """Reconnect to a peer that has been silent for this many election timeouts."""
-HANDOVER_ELECTIONS = 1
 
 
 class Server:
@@ -84,22 +86,27 @@ class Server:
             lineage=self._lineage,
             client_address=lambda: self.advertised_address,
             peer_address=lambda: self.advertised_peer_address,
+            identity=lambda: self.identities.own(),
         )
+        incarnations = Incarnations(disk, self._published_incarnation)
         self.integrity = Integrity(disk)
         self._poller = Poller()
         self.peers = Peers(
             me,
             host,
             config.peer_tls,
-            Incarnations(disk, self._published_incarnation),
+            incarnations,
             self,
             SILENCE_ELECTIONS * config.election_seconds,
             self._poller,
             config.connect_seconds,
+            encryption=config.encryption(),
+            snapshots=Arrivals(disk, self.snapshots, self._deliver),
+            serve_requests=lambda stream: self.sessions.serve_member(stream),
         )
         self.roster = Roster(config, self.peers)
         self.roster.appended(recovered.entries)
-        flusher = Flusher()
+        flusher = self.flusher = Flusher()
         node = RaftNode(config.raft(), restored, config.voters, host.rng)
         self._clock = Clock(config, node, host.rng.random())
         self._progress_at = trio.current_time() + config.progress_seconds
@@ -133,9 +140,17 @@ class Server:
         self._accounts = Accounts(
             self.replica, tokens, self._versions, host.rng, config.bcrypt_cost
         )
+        self._administration = Administration(config, self.replica, self.roster, self._versions)
         self._backups = Backups()
         self._hashes = Hashes()
-        self.sessions = Sessions(self, config.tls, flusher, self._poller)
+        effort = Effort(lambda: self.replica.machine, self._readable, self.replica.long_reads)
+        self.sessions: Sessions = Sessions(self, config.tls, flusher, self._poller, effort)
+        self.identities: Identities = Identities(
+            me, incarnations, self.replica, recovered.hard_state.commit, read_ancestors(disk)
+        )
+        self.forwarding = Forwarding(
+            self.peers, self.sessions, self.identities, self.access, host.net, config.tls
+        )
         self._client_address = config.client_address
         self._peer_address = self._own_peer_address()
 
@@ -223,14 +238,7 @@ class Server:
 
     def open_local(self) -> trio.abc.Stream:
         """A client connection from within this process, without TLS. Raises OSError."""
-        ours, theirs = trio.socket.socketpair()
-        try:
-            self.sessions.attach(trio.SocketStream(theirs))
-        except OSError:
-            ours.close()
-            theirs.close()
-            raise
-        return trio.SocketStream(ours)
+        return self.forwarding.open_local()
 
     def attach(self, stream: trio.abc.Stream, first: bytes) -> None:
         """Take over a client's connection, of which `first` has been read. Raises OSError."""
@@ -241,23 +249,7 @@ class Server:
 
     async def hand_over(self) -> None:
         """Transfer leadership before a planned stop, to avoid an election timeout."""
-        node = self.replica.node
-        if not self.is_leader or len(node.configuration.voters) == 1:
-            return
-        progress = node.status().progress
-        active = [(peer.match, id_) for id_, peer in progress.items() if peer.active]
-        if not active:
-            return
-        successor = max(active)[1]
-        log.info("transferring leadership to=%d", successor)
-        self.inbox.call(lambda: self._transfer(successor))
-        with trio.move_on_after(HANDOVER_ELECTIONS * self.config.election_seconds):
-            while self.replica.is_leader:
-                await trio.sleep(self.config.tick_seconds / 4)
-
-    def _transfer(self, to: int) -> None:
-        with contextlib.suppress(RaftError):
-            self.replica.node.transfer_leadership(to)
+        await self._administration.hand_over()
 
     # --- tasks ----------------------------------------------------------------------------------
 
@@ -283,6 +275,7 @@ class Server:
         nursery.start_soon(self.replica.watches.catch_up)
         nursery.start_soon(self.snapshots.run, self.inbox.wake)
         nursery.start_soon(self._hashes.run)
+        nursery.start_soon(replica.long_reads.run)
         self._accounts.nursery = nursery
         nursery.start_soon(self.integrity.run)
         nursery.start_soon(self._ticker)
@@ -365,12 +358,16 @@ class Server:
             ]
         )
 
+    def _deliver(self, message: InstallSnapshot, arrival: Arrival) -> None:
+        self.replica.expect(message, arrival)
+        self.replica.receive([] if self.integrity.data_lost else [message])
+
     @property
     def has_room(self) -> bool:
-        return not self.inbox.full
+        return not self.inbox.full_for_peers
 
     async def wait_room(self) -> None:
-        await self.inbox.wait_room()
+        await self.inbox.wait_room(for_peers=True)
 
     def unreachable(self, peer: int) -> None:
         self.inbox.call(lambda: self.replica.node.report_unreachable(peer))
@@ -393,7 +390,8 @@ class Server:
     # --- for the sessions (Service) -------------------------------------------------------------
 
     def hello(self) -> list[Any]:
-        return [self.config.cluster, self.config.id, self.config.display_name, SESSIONS]
+        config, identity = self.config, self.identities.own().to_wire()
+        return [config.cluster, config.id, config.display_name, SESSIONS, identity]
 
     def refusal(self) -> KvError | None:
         if self.integrity.data_lost:
@@ -405,14 +403,20 @@ class Server:
     def new_id(self) -> int:
         return self._host.rng.getrandbits(62) | 1
 
-    def range_now(self, arguments: list[Any]) -> list[Any]:
+    def _readable(self) -> Machine:
+        """The state machine, for a read without the leader. Raises Unavailable."""
         self.integrity.require_data()
-        return range_result(self.replica.machine, arguments)
+        if self.replica.applier.is_within_command:
+            raise Unavailable("etcdserver: this member is applying a large deletion")
+        return self.replica.machine
+
+    def range_now(self, arguments: list[Any]) -> list[Any]:
+        return range_result(self._readable(), arguments)
 
     def snapshot_open(self, session: Session) -> list[Any]:
-        self.integrity.require_data()
+        machine = self._readable()
         self.access.check_local_read(session.caller, ["snapshot_open"])
-        return self._backups.open(session.number, self.replica.machine, trio.current_time())
+        return self._backups.open(session.number, machine, trio.current_time())
 
     def snapshot_read(self, session: Session) -> list[Any]:
         return self._backups.read(session.number)
@@ -452,40 +456,10 @@ class Server:
         self._accounts.take(caller, request_id, request)
 
     def change_membership(self, session: Session, request_id: int, command: list[Any]) -> None:
-        proposal = Proposal(session.caller, request_id, command)
-
-        def update() -> None:
-            configuration, table = self.replica.node.configuration, self.replica.machine.members
-            self.roster.check(command, configuration, table, self.listens_for_peers)
-            self._versions.require_latest()
-            self.inbox.propose([proposal])
-
-        def change() -> None:
-            try:
-                self.replica.change_membership(proposal, self.listens_for_peers)
-            except KvError as error:
-                session.fail(request_id, error)
-
-        if command[0] == "member_update":  # Raft knows no addresses, so it is an ordinary command.
-            self.inbox.reads.append(Read(session.caller, request_id, command[0], [update]))
-            self.inbox.wake()
-        else:
-            self.inbox.call(change)
+        self._administration.change_membership(session, request_id, command, self.listens_for_peers)
 
     def move_leader(self, session: Session, request_id: int, to: int) -> None:
-        def transfer() -> None:
-            refusal = self.replica.refusal()
-            if refusal is not None:
-                session.fail(request_id, refusal)
-                return
-            try:
-                self.replica.node.transfer_leadership(to)
-            except RaftError as error:
-                session.fail(request_id, InvalidRequest(f"leadership can't be moved: {error}"))
-            else:
-                session.reply(request_id, [])
-
-        self.inbox.call(transfer)
+        self._administration.move_leader(session, request_id, to)
 
 
 async def _closing(listener: Any, serve: Any) -> None:

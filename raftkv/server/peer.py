@@ -5,12 +5,13 @@ from __future__ import annotations
 import contextlib
 import logging
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Final, NamedTuple
 
 import attrs
 import trio
 
 from raftkv.base.host import Address, parse_address
+from raftkv.base.identity import StoreIdentity
 from raftkv.base.streams import Wakeup
 from raftkv.outbox import Outbox
 from raftkv.wire.framing import FrameReader, encode, flatten
@@ -19,9 +20,22 @@ from raftkv.wire.protocol import (
     STORE_VERSION,
 )
 
-__all__ = ["Peer", "Self", "greeting", "read_greeting"]
+__all__ = [
+    "Greeting",
+    "Offer",
+    "Peer",
+    "Self",
+    "TlsInstead",
+    "greeting",
+    "read_greeting",
+    "receive_greeting",
+]
 
 log = logging.getLogger(__name__)
+
+GREETING_BYTES_MAX: Final = 1024 * 1024
+TLS_RECORDS: Final = (b"\x15\x03", b"\x16\x03")
+"""How an alert and a handshake begin. No greeting is so long that its frame begins like that."""
 
 
 @attrs.frozen(kw_only=True)
@@ -35,10 +49,26 @@ class Self:
     lineage: Callable[[], int]
     client_address: Callable[[], Address]
     peer_address: Callable[[], Address]
+    identity: Callable[[], StoreIdentity] | None = None
+
+    def store(self) -> StoreIdentity:
+        """What this member knows of its store; without `identity`, only of itself."""
+        if self.identity is not None:
+            return self.identity()
+        return StoreIdentity(self.cluster, self.lineage(), {self.id: self.incarnation}, False)
 
     def hello(self, to: int, purpose: str) -> list[Any]:
         head = ["peer", PEER_VERSION, self.cluster, self.lineage(), self.id, to, self.incarnation]
         return [*head, purpose, str(self.client_address()), str(self.peer_address()), self.name]
+
+
+@attrs.define(eq=False)
+class Offer:
+    """A stream that a peer has opened for us to send a hello on. `over`: taken, or withdrawn."""
+
+    stream: trio.abc.Stream
+    over: trio.Event = attrs.field(factory=trio.Event)
+    is_taken: bool = False
 
 
 @attrs.define(eq=False)
@@ -71,6 +101,12 @@ class Peer:
     )
     was_reported: bool = False  # as being somewhere else than at `address`
     alternative: Address | None = None  # where to connect, if not to `address`
+    takes_requests: bool = False  # at its peer port, which releases up to 1.1 do not
+    wants_plain: bool = False  # connect without TLS, if that is allowed
+    has_tls: bool = False  # our last stream of messages to it
+    offer: Offer | None = None
+    serving: list[trio.CancelScope] = attrs.field(factory=list)  # its streams of requests
+    tls_problem: str = ""  # the last one that was logged
 
     def try_next_address(self) -> None:
         """Go on to the next address that is known for it, after a failure to connect."""
@@ -93,23 +129,61 @@ class Peer:
         place = order.index(self.alternative) if self.alternative in known else 0
         self.alternative = order[(place + 1) % len(order)]
 
+    def take_offer(self) -> trio.abc.Stream | None:
+        """The stream that it has offered, if any. The caller must close it."""
+        offer = self.offer
+        if offer is not None:
+            offer.is_taken = True
+        self.replace_offer(None)
+        return offer.stream if offer else None
+
+    def replace_offer(self, offer: Offer | None) -> None:
+        if self.offer is not None:
+            self.offer.over.set()
+        self.offer = offer
+
     def disconnect(self) -> None:
+        """Its streams of requests stay, since it may be waiting for the result of its removal."""
+        self.replace_offer(None)
         for scope in (self.sending, self.receiving):
             if scope is not None:
                 scope.cancel()
 
 
-def greeting(message: list[Any]) -> bytes:
+class Greeting(NamedTuple):
+    """A hello or its answer, with the sender's version and what it knows of its store."""
+
+    message: list[Any]
+    version: int
+    store: StoreIdentity | None
+
+
+class TlsInstead(trio.BrokenResourceError):
+    """The other side has begun or answered with TLS, which this side does not use."""
+
+
+def greeting(message: list[Any], store: StoreIdentity | None = None) -> bytes:
     """The frame of a hello, or of its answer."""
-    return encode([message, ["version", STORE_VERSION]])
+    identity = [["store", store.to_wire()]] if store else []
+    return encode([message, ["version", STORE_VERSION], *identity])
+
+
+async def receive_greeting(stream: trio.abc.Stream, reader: FrameReader | None = None) -> Greeting:
+    """The next message on a stream. Nothing may follow it yet."""
+    reader = reader or FrameReader(GREETING_BYTES_MAX)
+    while data := await stream.receive_some(4096):
+        if not reader.pending and data[:2] in TLS_RECORDS:
+            raise TlsInstead("the other side uses TLS")
+        match flatten(reader.feed(data)):
+            case [message, ["version", int(version)], ["store", store], *_]:
+                return Greeting(message, version, StoreIdentity.from_wire(store))
+            case [message, ["version", int(version)], *_]:
+                return Greeting(message, version, None)
+            case [message, *_]:
+                return Greeting(message, 1, None)
+    raise trio.BrokenResourceError("closed before its first message")
 
 
 async def read_greeting(stream: trio.abc.Stream, reader: FrameReader) -> tuple[list[Any], int]:
-    """The next message on a stream, and its sender's version. Nothing may follow it yet."""
-    while data := await stream.receive_some(4096):
-        match flatten(reader.feed(data)):
-            case [message, ["version", int(version)], *_]:
-                return message, version
-            case [message, *_]:
-                return message, 1
-    raise trio.BrokenResourceError("closed before its first message")
+    """Like `receive_greeting`: only the message, and its sender's version."""
+    return (await receive_greeting(stream, reader))[:2]

@@ -1,4 +1,4 @@
-"""Streams between members: to each peer, one for messages and separate ones for snapshots.
+"""Streams between members: to each peer one for messages, and others for snapshots and requests.
 
 Owns: outgoing messages until they are sent or dropped. Messages are never repeated here, as Raft
 does that itself. Assumes: `PeerHost.receive` accepts everything.
@@ -16,13 +16,19 @@ is full, peers are not read.
 Identity: the first message on a stream names cluster, sender, receiver, and the sender's
 incarnation, a random number created together with its log. A member with a known id but another
 incarnation has lost its log, and with it its votes and acknowledgements, so it is refused (see
-`incarnations`).
+`incarnations`). So is a member of another store (see `admission`).
+
+TLS: while it is turned on one member at a time, a member without certificates cannot connect to one
+that listens with TLS. So that one keeps a stream open on which the other can send its hello.
 """
 
 from __future__ import annotations
 
 import contextlib
+import errno
+import functools
 import logging
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any, Protocol
 
 import trio
@@ -31,32 +37,30 @@ from raftkv.base.host import Address, Host, Listener, Tls, parse_address
 from raftkv.base.polling import Poller
 from raftkv.base.starvation import stretched
 from raftkv.base.streams import GONE, secured
-from raftkv.errors import WrongCluster
-from raftkv.mvcc.members import generation_of
+from raftkv.base.tls import TlsStream
+from raftkv.errors import SnapshotDamaged, WrongCluster
 from raftkv.raft.errors import MessageError
-from raftkv.raft.messages import (
-    InstallSnapshot,
-    Message,
-    Snapshot,
-    from_wire,
-    to_wire,
-)
+from raftkv.raft.messages import InstallSnapshot, Message, Snapshot, from_wire, to_wire
+from raftkv.server.admission import Hello, is_credible, read_hello, refusal_of
+from raftkv.server.dialing import Dialer, log_failure
+from raftkv.server.encryption import Encryption
 from raftkv.server.incarnations import Incarnations
-from raftkv.server.peer import Peer, Self, greeting, read_greeting
+from raftkv.server.peer import Greeting, Offer, Peer, Self, TlsInstead, greeting, receive_greeting
+from raftkv.server.transfers import SnapshotEnds, WholeSnapshots, receive_snapshot, send_snapshot
 from raftkv.wire import protocol
-from raftkv.wire.framing import FrameReader, ProtocolError, encode, flatten, frame_head
-from raftkv.wire.protocol import MAX_FRAME_FROM_MEMBER, OTHER_LINEAGE, OTHER_LOG, PEER_VERSION
+from raftkv.wire.framing import FrameReader, ProtocolError, encode, flatten
+from raftkv.wire.protocol import MAX_FRAME_FROM_MEMBER, OTHER_LOG
 
 __all__ = ["PeerHost", "Peers", "Self"]
 
 log = logging.getLogger(__name__)
 
-SNAPSHOT_CHUNK_BYTES = 256 * 1024
 OUTBOX_MAX = 4_096
 BACKOFF_MIN_SECONDS = 0.02
 BACKOFF_MAX_SECONDS = 1.0
 CONNECT_SECONDS = 5.0
-SNAPSHOT_SECONDS = 300.0
+REQUEST_STREAMS_MAX = 4
+"""Of one peer. It needs one, and a second while it replaces one that has stalled."""
 GUESTS_MAX = 16
 TOO_OLD = (
     "this raftkv is too old for the store, which was upgraded to a newer version. The member was "
@@ -65,6 +69,9 @@ TOO_OLD = (
 """Sent as the reason of a removal, since nothing else makes release 1.0 stop."""
 UNANSWERED = "unanswered"
 """The purpose of a stream of messages that replaces one on which we got no answer."""
+SNAPSHOT, REQUESTS, OFFER = "snapshot", "requests", "offer"
+UNOPENED = (*GONE, ProtocolError, WrongCluster, trio.TooSlowError)
+"""Why a stream to a peer could not be opened, or has ended."""
 
 
 class PeerHost(Protocol):
@@ -96,17 +103,25 @@ class Peers:
         silence_seconds: float,
         poller: Poller,
         connect_seconds: float = CONNECT_SECONDS,
+        *,
+        encryption: Encryption | None = None,
+        snapshots: SnapshotEnds | None = None,
+        serve_requests: Callable[[trio.abc.Stream], Awaitable[None]] = trio.aclose_forcefully,
     ) -> None:
+        """`serve_requests` speaks the protocol of clients on a stream, until that ends."""
         self.me = me
+        self.encryption = encryption or Encryption(tls=tls)
         self._host = host
-        self._tls = tls
+        self._dialer = Dialer(
+            me, host.net, self.encryption, incarnations, connect_seconds, self._refused
+        )
+        self._snapshots = snapshots or WholeSnapshots(owner.newest_snapshot, owner.receive)
+        self._serve_requests = serve_requests
         self._incarnations = incarnations
         self._owner = owner
         self._silence_seconds = silence_seconds
-        self._connect_seconds = connect_seconds
         self._poller = poller
         self._nursery: trio.Nursery | None = None
-        self._version_min = 1
         self.peers: dict[int, Peer] = {}
         self.told_removed: str | None = None
         """Why this member must stop, if a peer has reported its removal."""
@@ -127,7 +142,7 @@ class Peers:
 
     def require_version(self, version: int) -> None:
         """Exchange no more messages with members that do not know this version of the store."""
-        self._version_min = version
+        self._dialer.version_min = version
         for peer in self.peers.values():
             if 0 < peer.version < version:
                 peer.connected = False
@@ -146,8 +161,7 @@ class Peers:
     def _end(self, id_: int) -> None:
         peer = self.peers.pop(id_)
         peer.life.cancel()
-        if peer.receiving is not None:
-            peer.receiving.cancel()
+        peer.disconnect()
 
     # --- outgoing -------------------------------------------------------------------------------
 
@@ -204,25 +218,18 @@ class Peers:
                 peer.sending = scope
                 purpose = UNANSWERED if peer.silent else "messages"
                 try:
-                    async with await self._connect(peer, purpose) as stream:
-                        backoff, peer.silent = BACKOFF_MIN_SECONDS, False
-                        peer.connected, peer.connected_at = True, trio.current_time()
-                        log.info(
-                            "connected to peer=%d address=%s",
-                            peer.id,
-                            peer.alternative or peer.address,
-                        )
+                    async with await self._dialer.open(peer, purpose) as stream:
+                        backoff = BACKOFF_MIN_SECONDS
                         await self._send_all(peer, stream)
-                except (*GONE, ProtocolError, trio.TooSlowError) as error:
-                    log.debug("no stream to peer=%d error=%r", peer.id, error)
                 except WrongCluster as error:
                     log.error("refused by peer=%d reason=%s", peer.id, error)
                     backoff = BACKOFF_MAX_SECONDS
+                except UNOPENED as error:
+                    log_failure(peer, error)
             if peer.connected:
                 log.info("lost peer=%d", peer.id)
                 self._owner.unreachable(peer.id)
-            else:
-                peer.try_next_address()
+            self._dialer.choose_next_way(peer)
             peer.connected, peer.unanswered_since = False, None
             peer.dropped += peer.outbox.clear()
             with trio.move_on_after(backoff * self._host.rng.uniform(0.5, 1.5)):
@@ -230,41 +237,58 @@ class Peers:
             backoff = min(backoff * 2, BACKOFF_MAX_SECONDS)
 
     async def _send_all(self, peer: Peer, stream: trio.abc.Stream) -> None:
+        peer.connected, peer.connected_at, peer.silent = True, trio.current_time(), False
+        peer.has_tls = isinstance(stream, TlsStream)
+        log.info("connected to peer=%d address=%s", peer.id, peer.alternative or peer.address)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_until_closed, stream, nursery.cancel_scope)
+            if self.encryption.listening and not peer.has_tls:
+                log.warning("peer=%d listens without TLS, so its streams have none", peer.id)
+                if peer.takes_requests:
+                    nursery.start_soon(self._keep_offering, peer)
             with contextlib.suppress(*GONE):
                 await peer.outbox.drain(stream)
             nursery.cancel_scope.cancel()
 
-    async def _connect(self, peer: Peer, purpose: str) -> trio.abc.Stream:
-        """Open a stream and exchange hellos with the peer.
-
-        Raises OSError, trio.BrokenResourceError, trio.TooSlowError, WrongCluster, ProtocolError.
-        """
-        with trio.fail_after(stretched(self._connect_seconds)):
-            address = peer.alternative or peer.address
-            plain = await self._host.net.open_stream(address)
-            context = self._tls.client if self._tls else None
-            stream = secured(plain, context, address.host)
+    async def _keep_offering(self, peer: Peer) -> None:
+        """Keep one stream open on which the peer can reach us without certificates."""
+        assert self._nursery is not None
+        while True:
             try:
-                await stream.send_all(greeting(self.me.hello(peer.id, purpose)))
-                answer, version = await read_greeting(stream, FrameReader(65536))
-                if answer[0] == "removed" and len(answer) > 1:
-                    self.told_removed = str(answer[1])
-                    raise WrongCluster(f"{WrongCluster.text}: {answer[1]}")
-                if answer[0] == "refused" and len(answer) > 1:
-                    if len(answer) > 2:
-                        self._owner.refused(peer.id, str(answer[2]), str(answer[1]))
-                    raise WrongCluster(f"{WrongCluster.text}: {answer[1]}")
-                if answer[0] != "ok" or len(answer) != 2 or type(answer[1]) is not int:
-                    raise ProtocolError("a hello is answered with ok or refused")
-                await self._incarnations.check(peer.id, answer[1])
-                peer.version = version
-                if version < self._version_min:
-                    raise WrongCluster("its raftkv is too old for this store: upgrade it")
-            except BaseException:
-                await trio.aclose_forcefully(stream)
-                raise
+                async with contextlib.AsyncExitStack() as stack:
+                    stream = await stack.enter_async_context(await self._dialer.open(peer, OFFER))
+                    await stream.send_all(greeting(["ready"]))
+                    self._nursery.start_soon(
+                        self._serve_one, stream, await receive_greeting(stream)
+                    )
+                    stack.pop_all()
+            except UNOPENED:
+                await trio.sleep(BACKOFF_MAX_SECONDS)
+
+    def _refused(self, peer: Peer, answer: Greeting) -> None:
+        """Act on a refusal, unless it may come from a member of another store."""
+        kind, reason, *cause = answer.message
+        ours = self.me.store()
+        if answer.store is not None:
+            counts = is_credible(peer.id, answer.store, ours)
+        elif kind == "removed":  # An older member does not say who it is.
+            counts = not any(row[4] for row in self._owner.members())
+        else:
+            counts = not ours.is_established
+        if counts and kind == "removed":
+            self.told_removed = str(reason)
+        elif counts and cause:
+            self._owner.refused(peer.id, str(cause[0]), str(reason))
+
+    async def open_requests(self, peer: Peer) -> trio.abc.Stream:
+        """A stream to a peer that `takes_requests`, in the protocol of clients. Raises OSError."""
+        try:
+            stream = await self._dialer.open(peer, REQUESTS)
+        except (ProtocolError, WrongCluster) as error:
+            raise OSError(errno.ECONNREFUSED, str(error)) from error
+        if not peer.takes_requests:
+            await trio.aclose_forcefully(stream)
+            raise OSError(errno.ECONNREFUSED, "it has gone back to an older release")
         return stream
 
     # --- snapshots ------------------------------------------------------------------------------
@@ -282,30 +306,17 @@ class Peers:
     async def _send_snapshot(self, peer: Peer, message: InstallSnapshot) -> None:
         ok = False
         try:
-            snapshot = await self._owner.newest_snapshot()
-            if snapshot is not None:
-                with trio.fail_after(SNAPSHOT_SECONDS):
-                    ok = await self._deliver_snapshot(peer, message, snapshot)
-        except (*GONE, ProtocolError, WrongCluster, trio.TooSlowError) as error:
+            async with self._snapshots.open_for(peer.id) as stored:
+                if stored is not None:
+                    async with await self._dialer.open(peer, SNAPSHOT) as stream:
+                        ok = await send_snapshot(stream, message, stored)
+        except SnapshotDamaged as error:
+            log.error("snapshot can't be sent: %s", error)
+        except UNOPENED as error:
             log.warning("snapshot did not reach peer=%d error=%r", peer.id, error)
         finally:
             peer.snapshot_under_way = False
         self._owner.snapshot_sent(peer.id, ok)
-
-    async def _deliver_snapshot(
-        self, peer: Peer, message: InstallSnapshot, snapshot: Snapshot
-    ) -> bool:
-        meta, data = snapshot
-        log.info("sending a snapshot to peer=%d index=%d bytes=%d", peer.id, meta.index, len(data))
-        head = to_wire(message._replace(snapshot=Snapshot(meta, b"")))
-        async with await self._connect(peer, "snapshot") as stream:
-            await stream.send_all(frame_head(head, len(data)))
-            rest = memoryview(data)
-            while rest:
-                await stream.send_all(rest[:SNAPSHOT_CHUNK_BYTES])
-                rest = rest[SNAPSHOT_CHUNK_BYTES:]
-            answer, _ = await read_greeting(stream, FrameReader(65536))
-        return bool(answer[0] == "received")
 
     # --- incoming -------------------------------------------------------------------------------
 
@@ -319,35 +330,59 @@ class Peers:
                     log.warning("accept failed error=%s", error)
                     await trio.sleep(0.1)
                     continue
-                nursery.start_soon(self._serve_one, stream)
+                nursery.start_soon(self._serve_one, secured(stream, self.encryption.listening))
 
-    async def _serve_one(self, plain: trio.abc.Stream) -> None:
-        stream = secured(plain, self._tls.server if self._tls else None)
+    async def _serve_one(self, stream: trio.abc.Stream, first: Greeting | None = None) -> None:
+        offer = Offer(stream)
         try:
-            reader = FrameReader(MAX_FRAME_FROM_MEMBER)
             with trio.fail_after(CONNECT_SECONDS):
-                hello, version = await read_greeting(stream, reader)
-                if hello == [protocol.WHO_ARE_MEMBERS]:
-                    answer = [self.me.cluster, self.me.id, self._owner.members()]
-                    await stream.send_all(encode([answer]))
-                    return
-                peer, answer = await self._judge(hello, version)
-                await stream.send_all(greeting(answer))
-            if peer is None:
-                log.error("refused a peer: %s", answer[1])
-                return
-            if hello[7] == UNANSWERED:
-                self._replace_stream(peer)
-            if hello[7] == "snapshot":
-                await self._receive_snapshot(peer, stream, reader)
-            else:
-                await self._receive(peer, stream, reader)
+                admitted = await self._admit(stream, first)
+            if admitted is not None:
+                await self._serve_purpose(*admitted, offer)
         except (*GONE, trio.TooSlowError):
             pass
-        except (ProtocolError, MessageError) as error:
+        except (ProtocolError, MessageError, SnapshotDamaged) as error:
             log.warning("closing a peer's stream error=%s", error)
         finally:
-            await trio.aclose_forcefully(stream)
+            if not offer.is_taken:
+                await trio.aclose_forcefully(stream)
+
+    async def _admit(
+        self, stream: trio.abc.Stream, first: Greeting | None
+    ) -> tuple[Peer, str] | None:
+        """Answer the first message. Returns the peer and its purpose, if the stream goes on."""
+        try:
+            first = first or await receive_greeting(stream)
+        except TlsInstead:  # From any answer, the other side learns that this one has no TLS.
+            await stream.send_all(greeting(["refused", "no TLS"]))
+            return None
+        if first.message == [protocol.WHO_ARE_MEMBERS]:
+            await stream.send_all(encode([[self.me.cluster, self.me.id, self._owner.members()]]))
+            return None
+        hello = read_hello(first.message)
+        peer, answer = await self._judge(hello, first)
+        await stream.send_all(greeting(answer, self.me.store()))
+        if peer is None:
+            log.error("refused a peer: %s", answer[1])
+            return None
+        return peer, hello.purpose
+
+    async def _serve_purpose(self, peer: Peer, purpose: str, offer: Offer) -> None:
+        stream = offer.stream
+        if purpose == SNAPSHOT:
+            await receive_snapshot(stream, functools.partial(self._accept_snapshot, peer))
+        elif purpose == REQUESTS:
+            await self._receive_requests(peer, stream)
+        elif purpose == OFFER:
+            with trio.fail_after(CONNECT_SECONDS):
+                await receive_greeting(stream)  # The peer has read our answer, and awaits a hello.
+            peer.replace_offer(offer)
+            peer.called.set()
+            await offer.over.wait()
+        else:
+            if purpose == UNANSWERED:
+                self._replace_stream(peer)
+            await self._receive(peer, stream)
 
     def _replace_stream(self, peer: Peer) -> None:
         """Close our stream to a peer that does not hear us, unless it is too new to be at fault."""
@@ -356,68 +391,60 @@ class Peers:
             log.info("not heard by peer=%d", peer.id)
             peer.sending.cancel()
 
-    async def _judge(self, hello: list[Any], version: int) -> tuple[Peer | None, list[Any]]:
+    async def _judge(self, hello: Hello, first: Greeting) -> tuple[Peer | None, list[Any]]:
         """Check a hello. Returns the peer, or None if it is refused, and the answer.
 
-        An unknown sender is accepted as a guest, unless it is known to be removed: its log may be
-        longer than ours and contain members that we do not know yet (thesis 4.1).
+        An unknown sender of this store is accepted as a guest, unless it is known to be removed:
+        its log may be longer than ours and contain members that we do not know yet (thesis 4.1).
         """
-        shape = (str, int, str, int, int, int, int, str, str, str, str)
-        if tuple(map(type, hello)) != shape or hello[0] != "peer":
-            raise ProtocolError("the first message on a peer's stream is its hello")
-        sender, incarnation = hello[4], hello[6]
-        reason = self._misdirected(hello)
-        if reason:
-            return None, ["refused", reason]
-        theirs, ours = hello[3], self.me.lineage()
-        related = theirs == ours or min(theirs, ours) < 0
-        replaced = generation_of(theirs) < generation_of(ours)
-        if self._owner.is_removed(sender) and (related or replaced):
-            return None, ["removed", f"member {sender} was removed from the cluster"]
-        if not related:
-            reason = (
-                f"lineage {theirs:x}, this is {ours:x}: one of the two was restored from a backup "
-                "or forced a new quorum, and they are not members of the same cluster any more"
-            )
-            return None, ["refused", reason, OTHER_LINEAGE]
-        if version < self._version_min:
+        sender, incarnation = hello.sender, hello.incarnation
+        refusal = refusal_of(
+            hello,
+            first.store,
+            self.me.store(),
+            self.me.id,
+            is_removed=self._owner.is_removed(sender),
+            recorded_address=next((r[2] for r in self._owner.members() if r[0] == sender), ""),
+        )
+        if refusal is not None:
+            return None, refusal
+        if first.version < self._dialer.version_min:
             return None, ["removed", TOO_OLD]
         try:
-            address = parse_address(hello[9])
-            known = self.peers.get(sender)
-            if known is None:
+            address = parse_address(hello.peer_address)
+            if sender in self.peers:
+                await self._incarnations.check(sender, incarnation)
+            else:
                 self._incarnations.observe(sender, incarnation)
                 if sum(peer.guest for peer in self.peers.values()) >= GUESTS_MAX:
                     return None, ["refused", f"member {sender} is not in this cluster"]
-            else:
-                await self._incarnations.check(sender, incarnation)
+            await self._incarnations.learn(first.store)
             peer = self.peers.get(sender)
             if peer is None or (peer.guest and peer.address != address):
                 self._add(Peer(sender, address, guest=True))
                 peer = self.peers[sender]
-            peer.client_address = parse_address(hello[8])
+            peer.client_address = parse_address(hello.client_address)
         except WrongCluster as error:
             return None, ["refused", str(error), OTHER_LOG]
         except ValueError as error:
             return None, ["refused", str(error)]
-        peer.told_address, peer.name, peer.incarnation = hello[9], hello[10], incarnation
-        peer.version = version
+        peer.told_address, peer.name, peer.incarnation = hello.peer_address, hello.name, incarnation
+        peer.version, peer.takes_requests = first.version, first.store is not None
         peer.called.set()
         return peer, ["ok", self.me.incarnation]
 
-    def _misdirected(self, hello: list[Any]) -> str:
-        """Why a hello is not meant for this member of this cluster; empty if it is."""
-        _, version, cluster, _, _, to, *_ = hello
-        me = self.me
-        if version != PEER_VERSION:
-            return f"protocol version {version}, this member speaks {PEER_VERSION}: upgrade all"
-        if cluster != me.cluster:
-            return f"cluster {cluster!r:.80}, this is a member of {me.cluster!r}"
-        if to != me.id:
-            return f"a message for member {to} at the address of member {me.id}"
-        return ""
+    async def _receive_requests(self, peer: Peer, stream: trio.abc.Stream) -> None:
+        if len(peer.serving) >= REQUEST_STREAMS_MAX:
+            peer.serving[-REQUEST_STREAMS_MAX].cancel()
+        with trio.CancelScope() as scope:
+            peer.serving.append(scope)
+            try:
+                await self._serve_requests(stream)
+            finally:
+                peer.serving.remove(scope)
 
-    async def _receive(self, peer: Peer, stream: trio.abc.Stream, reader: FrameReader) -> None:
+    async def _receive(self, peer: Peer, stream: trio.abc.Stream) -> None:
+        reader = FrameReader(MAX_FRAME_FROM_MEMBER)
         if peer.receiving is not None:
             peer.receiving.cancel()  # only the newest stream of a sender is valid
 
@@ -437,23 +464,22 @@ class Peers:
                     if peer.guest and self.peers.get(peer.id) is peer:
                         self._end(peer.id)
 
-    async def _receive_snapshot(
-        self, peer: Peer, stream: trio.abc.Stream, reader: FrameReader
+    async def _accept_snapshot(
+        self, peer: Peer, message: InstallSnapshot, data: AsyncIterator[bytes]
     ) -> None:
-        while data := await stream.receive_some(SNAPSHOT_CHUNK_BYTES):
-            messages = flatten(reader.feed(data))
-            peer.heard_at = trio.current_time()
-            if messages:
-                self._arrived(peer, [from_wire(message) for message in messages])
-                await stream.send_all(encode([["received"]]))
+        self._heard(peer, [message])
+        await self._snapshots.accept(message, data)
 
     def _arrived(self, peer: Peer, messages: list[Message]) -> None:
+        self._heard(peer, messages)
+        self._owner.receive(messages)
+
+    def _heard(self, peer: Peer, messages: list[Message]) -> None:
         me, sender = self.me.id, peer.id
         for message in messages:
             if message.sender != sender or message.to != me:
                 raise ProtocolError(f"member {sender} sent a message of {message.sender}")
         peer.heard_at, peer.unanswered_since = trio.current_time(), None
-        self._owner.receive(messages)
 
 
 async def _until_closed(stream: trio.abc.Stream, scope: trio.CancelScope) -> None:

@@ -12,16 +12,22 @@ import trio
 
 from raftkv.errors import InvalidRequest, KvError, ProposalDropped, TooManyRequests
 from raftkv.mvcc.auth import CHANGES
+from raftkv.mvcc.commands import RangeResult
 from raftkv.mvcc.machine import Machine
+from raftkv.mvcc.scans import is_long, scan
 from raftkv.mvcc.sizes import fitting
+from raftkv.mvcc.steps import Steps
 from raftkv.server.inbox import Read
 from raftkv.server.leases import LeaseManager
-from raftkv.wire.protocol import COUNT_ONLY, KEYS_ONLY, error_result
+from raftkv.server.steps import LongReads
+from raftkv.wire.protocol import COUNT_ONLY, KEYS_ONLY, UNCOUNTED, error_result
 
-__all__ = ["SHAPES", "SWAMPED", "answer_reads", "range_result"]
+__all__ = ["SHAPES", "SWAMPED", "answer_reads", "queue_if_long", "range_result"]
 
 LARGE = frozenset({"range", "txn", "lease_time_to_live"})
 """Operations whose results may be large."""
+PAGE_PAIRS = 10_000
+"""The most pairs in one response to a range, which then takes about 10 ms to make."""
 SWAMPED = "etcdserver: too many bytes wait on this connection to be read; read them, then ask again"
 
 
@@ -34,21 +40,51 @@ def range_result(machine: Machine, arguments: list[Any]) -> list[Any]:
     found = machine.range(
         key,
         end,
-        limit=limit,
+        limit=min(limit or PAGE_PAIRS, PAGE_PAIRS),
         revision=revision,
         keys_only=bool(options & KEYS_ONLY),
         count_only=bool(options & COUNT_ONLY),
     )
-    if end and (room := fitting(found.kvs)) < len(found.kvs):
+    return _truncated(found) if end else list(found)
+
+
+def _truncated(found: RangeResult) -> list[Any]:
+    if (room := fitting(found.kvs)) < len(found.kvs):
         found = found._replace(kvs=found.kvs[:room], more=True)
     return list(found)
 
 
-def answer_reads(reads: list[Read], machine: Machine, leasing: LeaseManager) -> None:
+def queue_if_long(read: Read, machine: Machine, long_reads: LongReads) -> bool:
+    """Leave a range to `long_reads` if it would examine many keys. Raises TooManyRequests."""
+    key, end, _, revision, _ = read.arguments
+    if not is_long(machine.store, key, end, revision):
+        return False
+    long_reads.ask(read.session, read.request_id, _range_in_steps(machine, read.arguments))
+    return True
+
+
+def _range_in_steps(machine: Machine, arguments: list[Any]) -> Steps[list[Any]]:
+    key, end, limit, revision, options = arguments
+    limit = 0 if options & COUNT_ONLY else min(limit or PAGE_PAIRS, PAGE_PAIRS)
+    found = yield from scan(
+        machine.store, key, end, revision, limit, counts=not options & UNCOUNTED
+    )
+    if options & KEYS_ONLY:
+        found = found._replace(kvs=[(pair[0], b"", *pair[2:]) for pair in found.kvs])
+    return _truncated(found._replace(more=found.more and limit > 0))
+
+
+def answer_reads(
+    reads: list[Read], machine: Machine, leasing: LeaseManager, long_reads: LongReads | None = None
+) -> None:
+    """Without `long_reads`, each read is answered at once, however long it takes."""
     for read in reads:
         try:
             if read.op in LARGE and read.session.backlogged:
                 raise TooManyRequests(SWAMPED)
+            is_past_range = read.op == "range" and read.arguments[3]
+            if is_past_range and long_reads and queue_if_long(read, machine, long_reads):
+                continue
             result = READS[read.op](read, machine, leasing)
         except KvError as error:
             result = error_result(error)

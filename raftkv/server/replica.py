@@ -9,7 +9,8 @@ Each turn handles everything that has gathered in the inbox: it passes messages 
 core, turns all proposals into *one* log entry (several if that would be too large), and confirms
 all reads by one ReadIndex round. Then `_carry_out` carries out the effects. While the disk syncs,
 the work for the next turn gathers (group commit). Only `tick` and, on a leader, `receive` run
-during the sync. They do not wait, so no other task sees an intermediate state.
+during the sync. They do not wait, so no other task sees an intermediate state. A long command is
+applied over many turns (`applying`), so heartbeats go on.
 """
 
 from __future__ import annotations
@@ -17,7 +18,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from math import inf
-from typing import Any
 
 import trio
 
@@ -29,17 +29,12 @@ from raftkv.errors import (
     LeaderChanged,
     NoLeader,
     NotLeader,
-    ProposalDropped,
     SnapshotDamaged,
 )
-from raftkv.mvcc.auth import CHANGES
-from raftkv.mvcc.commands import Event
 from raftkv.mvcc.machine import Machine
-from raftkv.mvcc.sizes import has_pairs
 from raftkv.raft import errors as raft_errors
 from raftkv.raft.effects import Effects, Role
 from raftkv.raft.messages import (
-    NORMAL,
     Entry,
     InstallSnapshot,
     Message,
@@ -47,13 +42,15 @@ from raftkv.raft.messages import (
 )
 from raftkv.raft.node import RaftNode
 from raftkv.server.access import Access
+from raftkv.server.applying import Applier
+from raftkv.server.arrivals import Arrival
 from raftkv.server.batching import Batching, CommitNotifier
 from raftkv.server.catch_up import CatchUp
 from raftkv.server.clock import Clock
-from raftkv.server.corruption import CHECK, CorruptionChecker
+from raftkv.server.corruption import CorruptionChecker
 from raftkv.server.inbox import Inbox, Proposal, Read
 from raftkv.server.leases import LeaseManager
-from raftkv.server.member_changes import MemberChanges, apply_special
+from raftkv.server.member_changes import MemberChanges
 from raftkv.server.pending import Pending, fail, refuse_waiting
 from raftkv.server.proposing import Proposer
 from raftkv.server.reading import answer_reads
@@ -61,11 +58,10 @@ from raftkv.server.reporting import Reporter
 from raftkv.server.roster import Roster
 from raftkv.server.session_expiry import SessionExpiry
 from raftkv.server.snapshots import Snapshots
+from raftkv.server.steps import LongReads
 from raftkv.server.tokens import Tokens
 from raftkv.server.watch_streams import WatchStreams
 from raftkv.storage.wal import Wal
-from raftkv.wire.framing import unpack
-from raftkv.wire.protocol import ONCE
 
 __all__ = ["Replica"]
 
@@ -73,9 +69,6 @@ log = logging.getLogger(__name__)
 
 SYNC_BOUNDS = tuple(0.001 * 2**power for power in range(14))
 TICK_SWEEP_REVISIONS = 2_048
-LEASE_COMMANDS = frozenset({"lease_grant", "lease_revoke", "lease_checkpoint"})
-NOTICED = LEASE_COMMANDS | {CHECK, *CHANGES}
-"""Commands whose result is also used by the modules `leases`, `corruption` and `reporting`."""
 
 
 class Replica:
@@ -111,7 +104,17 @@ class Replica:
         self.leasing = LeaseManager(machine, self.inbox, election_seconds)
         self._comparing = CorruptionChecker(self.inbox, check_seconds, node.status().last_index)
         self._session_expiry = SessionExpiry(self.inbox, sweep_seconds)
-        self.applied = node.status().applied
+        self._reporter = Reporter(node)
+        self.applier = Applier(
+            machine,
+            node.status().applied,
+            pending=self.pending,
+            watches=self.watches,
+            leasing=self.leasing,
+            comparing=self._comparing,
+            reporter=self._reporter,
+        )
+        self.long_reads = LongReads("long reads")
         self._wal = wal
         self._snapshots = snapshots
         self._roster = roster
@@ -126,17 +129,25 @@ class Replica:
         self._access = access or Access(lambda: self.machine, Tokens(trio.current_time))
         self._proposer = Proposer(node, self.inbox, self.pending, self._access, quota_bytes)
         self._changes = MemberChanges(node, roster, self.pending, self._access, election_seconds)
-        self._applied_term = 0
-        self._had_users = machine.auth.enabled
-        self._arrived: tuple[SnapshotMeta, Machine] | None = None
+        self._arrivals: list[tuple[SnapshotMeta, Arrival]] = []
         self._read_numbers = 0
         self._role, self._leader = Role.FOLLOWER, 0
-        self._reporter = Reporter(node)
         self._leaderless_since: float | None = trio.current_time()
         self._sync_since: float | None = None
-        self.committed_entries = self.committed_commands = 0
         self.syncs = self.leader_changes = 0
         self.sync_seconds = Series(SYNC_BOUNDS)
+
+    @property
+    def applied(self) -> int:
+        return self.applier.index
+
+    @property
+    def committed_entries(self) -> int:
+        return self.applier.entries
+
+    @property
+    def committed_commands(self) -> int:
+        return self.applier.commands
 
     # --- the actor ------------------------------------------------------------------------------
 
@@ -146,6 +157,9 @@ class Replica:
         while True:
             if self.machine.members.version > self._wal.store_version:
                 await self._wal.raise_store_version(self.machine.members.version)
+            if self.applier.is_busy:
+                self._advance([])
+                await trio.lowlevel.checkpoint()
             self._gather()
             if node.has_effects():
                 begun = trio.current_time()
@@ -155,6 +169,11 @@ class Replica:
                 if node.has_effects():
                     await trio.lowlevel.checkpoint()  # much to apply: let other tasks run
                 continue
+            if self.applier.is_busy:
+                continue
+            while self._arrivals and not self.inbox.messages:  # The core did not need them.
+                if file := self._arrivals.pop()[1].file:
+                    self._snapshots.discard(file)
             if self._snapshots.stored is not None:
                 await self._snapshots.finish(node)
                 continue
@@ -254,14 +273,15 @@ class Replica:
 
     def _advance(self, committed: list[Entry]) -> None:
         """Apply entries, and answer the requests that waited for them."""
+        applier = self.applier
         self._flusher.hold()
-        self._apply(committed)
-        if reads := self.pending.ready_reads(self.applied):
+        applier.advance(committed)
+        if not applier.is_within_command and (reads := self.pending.ready_reads(applier.index)):
             if self.machine.auth.enabled:
                 reads = self._access.permitted_reads(reads)
-            answer_reads(reads, self.machine, self.leasing)
+            answer_reads(reads, self.machine, self.leasing, self.long_reads)
         self._flusher.release()
-        self.node.applied_to(self.applied)
+        self.node.applied_to(applier.index)
 
     async def _sync(self) -> None:
         self._sync_since = trio.current_time()
@@ -294,68 +314,7 @@ class Replica:
         if refusal is not None:
             fail(proposals, refusal)
         else:
-            self._proposer.propose(proposals, self.machine, self._applied_term)
-
-    def _apply(self, entries: list[Entry]) -> None:
-        """Apply committed entries, answer their authors, and notify watches."""
-        if not entries:
-            return
-        news: list[Event] = []
-        now = trio.current_time()
-        for entry in entries:
-            assert entry.index == self.applied + 1
-            self.applied, self._applied_term = entry.index, entry.term
-            batch = self.pending.take(entry.index, entry.term)
-            if entry.kind != NORMAL or not entry.data:
-                apply_special(self.machine, entry, batch)
-            elif batch is not None and not self.machine.auth.admits(batch.proposals[0].command):
-                fail(batch.proposals, ProposalDropped())
-            elif batch is not None:
-                for session, request_id, command in batch.proposals:
-                    result = self._apply_command(command, news, now)
-                    if has_pairs(command, result):
-                        session.reply_packed(request_id, result)
-                    else:
-                        session.reply(request_id, result)
-                self.committed_commands += len(batch.proposals)
-            else:  # proposed by another member, or before a restart
-                commands = unpack(entry.data)
-                if self.machine.auth.admits(commands[0]):
-                    for command in commands:
-                        self._apply_command(command, news, now)
-                    self.committed_commands += len(commands)
-            self._reporter.applied(entry, self.machine)
-        self.committed_entries += len(entries)
-        self._end_unchecked_watches()
-        if news:
-            self.watches.notify(news)
-
-    def _apply_command(self, command: list[Any], news: list[Event], now: float) -> list[Any]:
-        machine = self.machine
-        write = command[4] if command[0] == ONCE else command
-        noticed = write[0] in NOTICED and (
-            write is command or machine.sessions.is_new(command[1], command[2])
-        )
-        result, events = machine.apply(command)
-        if events:
-            news += events
-        if noticed and result[0] != "error":
-            if write[0] == CHECK:
-                self._comparing.applied(self.applied, write, result)
-            elif write[0] in CHANGES:
-                self._reporter.changed_users(write)
-            else:
-                self.leasing.applied(write, now)
-        return result
-
-    def _end_unchecked_watches(self) -> None:
-        """When users are enabled, make clients open their watches again, which checks them.
-
-        Otherwise anybody could watch a member that had not yet heard of the change.
-        """
-        if self.machine.auth.enabled and not self._had_users:
-            self.watches.no_leader()
-        self._had_users = self.machine.auth.enabled
+            self._proposer.propose(proposals, self.machine, self.applier.term)
 
     # --- membership -----------------------------------------------------------------------------
 
@@ -443,7 +402,8 @@ class Replica:
         if since is not None and now - since > 3 * self._election_seconds:
             self.watches.no_leader()
         if self.is_leader:
-            self.leasing.tick(now)
+            if not self.applier.is_busy:  # Renewals wait meanwhile, so no lease may end.
+                self.leasing.tick(now)
             self._comparing.tick(self.machine, now)
             self._session_expiry.tick(self.machine, now)
             self._roster.tick(self.node, self.machine.members, self.inbox)
@@ -458,30 +418,36 @@ class Replica:
     # --- snapshots ------------------------------------------------------------------------------
 
     def prepare(self, message: InstallSnapshot) -> bool:
-        """Check a received snapshot before the core gets it. False: it is damaged."""
+        """Check a snapshot with its data before the core gets it. False: it is damaged."""
         try:
-            self._arrived = (message.snapshot.meta, Machine.restore(message.snapshot.data))
+            self.expect(message, Arrival(Machine.restore(message.snapshot.data)))
         except SnapshotDamaged as error:
             log.error("a snapshot from member=%d is damaged: %s", message.sender, error)
             return False
         return True
 
+    def expect(self, message: InstallSnapshot, arrival: Arrival) -> None:
+        """Keep a loaded snapshot for its message, which must be received next."""
+        self._arrivals.append((message.snapshot.meta, arrival))
+
     async def _install(self, effects: Effects) -> None:
         """Make the leader's snapshot durable, then replace the state machine by it."""
         snapshot = effects.snapshot
         assert snapshot is not None
-        self._wal.append(effects.hard_state, ())
-        await self._snapshots.save(snapshot)
-        self._wal.append(None, effects.entries)
-        if self._arrived is not None and self._arrived[0] == snapshot.meta:
-            machine = self._arrived[1]
+        while self.applier.is_within_command:
+            self.applier.advance([])
+            await trio.lowlevel.checkpoint()
+        metas = [meta for meta, _ in self._arrivals]
+        if snapshot.meta in metas:
+            _, arrival = self._arrivals.pop(metas.index(snapshot.meta))
         else:
-            machine = Machine.restore(snapshot.data)
-        self._arrived = None
-        self.machine = machine
-        self.applied = snapshot.meta.index
-        self.leasing.replace_machine(machine)
-        self._end_unchecked_watches()
-        self.watches.replace_machine(machine)
-        self.pending.covered(self.applied)
-        log.info("installed a snapshot index=%d revision=%d", self.applied, machine.revision)
+            arrival = Arrival(Machine.restore(snapshot.data))
+        self._wal.append(effects.hard_state, ())
+        if arrival.file:
+            await self._snapshots.adopt(arrival.file, snapshot.meta, arrival.size)
+        else:
+            await self._snapshots.save(snapshot)
+        self._wal.append(None, effects.entries)
+        self.machine = arrival.machine
+        self.applier.replace_machine(self.machine, snapshot.meta.index)
+        log.info("installed a snapshot index=%d revision=%d", self.applied, self.machine.revision)

@@ -11,13 +11,17 @@ bounded, however large the store is.
 After a burst of writes, those rules would keep its log in memory for hours. So a snapshot is also
 due when the entries that are older than a minute outweigh the state. They are then deleted: a
 follower that still lacks them is better served by the snapshot.
+
+A member that was sent a snapshot needs the entries after it. They are kept until it has them, or
+until there are so many that another snapshot serves it better.
 """
 
 from __future__ import annotations
 
 import contextlib
+import itertools
 import logging
-from collections.abc import Callable, Generator
+from collections.abc import AsyncIterator, Callable, Generator, Iterator
 
 import trio
 
@@ -41,6 +45,9 @@ SMALL_BYTES = 1024 * 1024
 """Up to this size, a snapshot is always made after `every_entries`."""
 
 STALE_SECONDS = 60.0
+
+BACKLOG_FACTOR = 4
+"""The entries that are kept for a member that catches up may be this many times the snapshot."""
 
 
 class Snapshots:
@@ -70,7 +77,9 @@ class Snapshots:
         """The entries up to this index are to be deleted, even if they are within `keep_behind`."""
         self._mark: tuple[float, int] | None = None
         """A time, and the index that was applied then."""
-        self._job: tuple[SnapshotMeta, list[bytes], Generator[bytes, None, None]] | None = None
+        self._job: tuple[SnapshotMeta, bytes, Generator[bytes, None, None]] | None = None
+        self._sent: dict[int, int] = {}
+        """For each member that is catching up from a snapshot, the index of that."""
         self._wakeup = Wakeup()
 
     @property
@@ -112,7 +121,7 @@ class Snapshots:
             return
         pieces = machine.snapshot_parts()
         self._making = True
-        self._job = (meta, [next(pieces)], pieces)
+        self._job = (meta, next(pieces), pieces)
         self._bytes = 0
         self._wakeup.set()
 
@@ -128,15 +137,23 @@ class Snapshots:
     async def _write(self) -> None:
         """Encode and store a snapshot. Within `run`, variables would keep its bytes alive."""
         assert self._job is not None
-        (meta, done, pieces), self._job = self._job, None
-        with contextlib.closing(pieces):
-            for piece in pieces:
-                done.append(piece)
+        (meta, first, pieces), self._job = self._job, None
+
+        async def data() -> AsyncIterator[bytes]:
+            for piece in itertools.chain([first], pieces):
+                yield piece
                 await trio.lowlevel.checkpoint()
-        data = b"".join(done)
-        done.clear()
-        await self._wal.store_snapshot(Snapshot(meta, data))
-        self.stored = (meta, len(data))
+
+        with contextlib.closing(pieces):
+            self.stored = (meta, await self.store(snapshots.name_of(meta), meta, data()))
+
+    async def store(self, name: str, meta: SnapshotMeta, data: AsyncIterator[bytes]) -> int:
+        """Write the file of a snapshot, and return the size of its data. Raises StorageFailed."""
+        try:
+            async with contextlib.aclosing(data):  # type: ignore[type-var]  # a generator
+                return await snapshots.store(self._disk, name, meta, data)
+        except OSError as error:
+            raise self._wal.snapshot_failed(error) from error
 
     async def finish(self, node: RaftNode) -> None:
         """Record the snapshot that `run` has stored, and delete the log before it."""
@@ -149,10 +166,59 @@ class Snapshots:
         await self._wal.record_snapshot(meta)
         self.newest, self._size = meta, size
         keep = max(0, min(self._keep_behind, meta.index - self._stale_until))
+        size_until = node.log_bytes(meta.index)
+        while keep and size_until - node.log_bytes(meta.index - keep) > self._every_bytes:
+            keep //= 2  # Large entries would take more memory than the state.
+        keep = max(keep, meta.index - self._first_needed(node, meta.index - keep))
         self._stale_until = 0
         node.compact(meta, keep)
         await self._wal.release(max(0, meta.index - keep))
         log.info("snapshot index=%d bytes=%d", meta.index, size)
+
+    def _first_needed(self, node: RaftNode, usual: int) -> int:
+        """The index after which the log must stay for those who catch up from a snapshot."""
+        progress, whole = node.status().progress, node.log_bytes(node.last_index)
+        needed = {
+            id_: max(sent, progress[id_].match)
+            for id_, sent in self._sent.items()
+            if id_ in progress
+        }
+        limit = BACKLOG_FACTOR * max(self._every_bytes, self._size)
+        self._sent = {
+            id_: index
+            for id_, index in needed.items()
+            if index < usual and whole - node.log_bytes(index) <= limit
+        }
+        return min(self._sent.values(), default=usual)
+
+    @contextlib.contextmanager
+    def open_newest(self, receiver: int) -> Iterator[snapshots.Stored | None]:
+        """The newest snapshot, for a member that lags too far. Raises SnapshotDamaged."""
+        if self.newest is None:
+            yield None
+            return
+        self._sent[receiver] = self.newest.index
+        try:
+            with snapshots.open_stored(self._disk, self.newest) as stored:
+                yield stored
+        except BaseException:
+            self._sent.pop(receiver, None)
+            raise
+
+    async def adopt(self, name: str, meta: SnapshotMeta, size: int) -> None:
+        """Make the file of a snapshot from the leader valid. Raises StorageFailed."""
+        try:
+            self._disk.rename(name, snapshots.name_of(meta))
+            await self._disk.sync_directory()
+        except OSError as error:
+            raise self._wal.snapshot_failed(error) from error
+        await self._wal.record_snapshot(meta)
+        self.newest, self._size, self._bytes = meta, size, 0
+
+    def discard(self, name: str) -> None:
+        """Delete the file of a snapshot from the leader that is not needed."""
+        with contextlib.suppress(OSError):  # The next start deletes it as well.
+            self._disk.delete(name)
 
     async def save(self, snapshot: Snapshot) -> None:
         """Make a snapshot from the leader durable."""

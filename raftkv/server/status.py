@@ -46,6 +46,8 @@ def status(server: _Member) -> dict[str, Any]:
         "id": config.id,
         "name": config.display_name,
         "etcd_address": str(config.advertise_etcd_address or config.etcd_address or ""),
+        "client_tls": config.tls is not None,
+        "peer_tls": server.peers.encryption.listening is not None,
         "priority": config.priority,
         "role": raft.role.value,
         "term": raft.term,

@@ -20,11 +20,12 @@ from zlib import crc32
 import attrs
 
 from raftkv.base.host import Disk
-from raftkv.errors import InvalidRequest
+from raftkv.errors import InvalidRequest, StorageFailed
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.members import MemberInfo, MemberTable, next_lineage
 from raftkv.mvcc.sessions import SessionTable
 from raftkv.raft.messages import Snapshot, SnapshotMeta
+from raftkv.storage.ancestors import write_ancestors
 from raftkv.storage.etcd_backup import from_etcd, is_etcd, without_digest
 from raftkv.storage.replay import Identity, is_segment
 from raftkv.storage.wal import begin_log
@@ -113,6 +114,11 @@ async def restore(
         identity.cluster,
         sorted(voters),
     )
+    if ancestors := [each.incarnation for each in machine.members if each.incarnation]:
+        try:
+            await write_ancestors(disk, ancestors)
+        except OSError as error:
+            raise StorageFailed(f"the new directory can't be written: {error}") from error
     machine.members = MemberTable(next_lineage(machine.members.lineage, crc32(seed)))
     if members or machine.auth.is_used:
         machine.members.raise_version(STORE_VERSION)

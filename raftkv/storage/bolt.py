@@ -10,12 +10,12 @@ numbers are little-endian.
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from raftkv.errors import SnapshotDamaged
 
-__all__ = ["is_bolt", "read_bolt", "write_bolt"]
+__all__ = ["is_bolt", "read_bolt", "write_bolt", "write_pages"]
 
 Pair = tuple[bytes, bytes]
 
@@ -47,19 +47,26 @@ def _fnv(data: bytes) -> int:
 
 def write_bolt(buckets: Mapping[bytes, Sequence[Pair]]) -> bytes:
     """A file with these buckets. The pairs of each must be sorted by key."""
-    writer = _Writer()
+    pages: list[bytes] = []
+    head = write_pages(buckets, pages.append)
+    return b"".join([head, *pages])
+
+
+def write_pages(buckets: Mapping[bytes, Iterable[Pair]], write: Callable[[bytes], object]) -> bytes:
+    """Like `write_bolt`, page by page. Returns what precedes the written pages in the file."""
+    writer = _Writer(write)
     roots = []
     for name in sorted(buckets):
         roots.append((name, BUCKET.pack(writer.tree(buckets[name]), 0)))
-    return writer.file(writer.tree(roots, buckets=True))
+    return writer.head(writer.tree(roots, buckets=True))
 
 
 class _Writer:
-    def __init__(self) -> None:
-        self._pages: list[bytes] = []
+    def __init__(self, write: Callable[[bytes], object]) -> None:
+        self._write = write
         self._next = FIRST_DATA_PAGE
 
-    def tree(self, pairs: Sequence[Pair], buckets: bool = False) -> int:
+    def tree(self, pairs: Iterable[Pair], buckets: bool = False) -> int:
         """Write leaf pages, and branch pages up to a single root. Returns the root's page."""
         flag = int(buckets)
         level = [
@@ -91,29 +98,32 @@ class _Writer:
         size = PAGE.size + len(content)
         more = (size - 1) // PAGE_BYTES
         filling = bytes((more + 1) * PAGE_BYTES - size)
-        self._pages.append(PAGE.pack(page, kind, len(heads), more) + content + filling)
+        self._write(PAGE.pack(page, kind, len(heads), more) + content + filling)
         self._next += more + 1
         return page
 
-    def file(self, root: int) -> bytes:
+    def head(self, root: int) -> bytes:
         metas = []
         for number in (0, 1):
             meta = ROOT.pack(MAGIC, VERSION, PAGE_BYTES, 0, root, 0, 2, self._next, number)
             page = PAGE.pack(number, META, 0, 0) + meta + CHECKSUM.pack(_fnv(meta))
             metas.append(page.ljust(PAGE_BYTES, b"\0"))
         free = PAGE.pack(2, FREE, 0, 0).ljust(PAGE_BYTES, b"\0")
-        return b"".join([*metas, free, *self._pages])
+        return b"".join([*metas, free])
 
 
-def _parts(pairs: Sequence[Pair], head: int) -> Iterator[Sequence[Pair]]:
+def _parts(pairs: Iterable[Pair], head: int) -> Iterator[Sequence[Pair]]:
     """Split pairs into pages. There is at least one page, and each has at least one pair."""
-    start, size = 0, PAGE.size
-    for number, (key, value) in enumerate(pairs):
-        size += head + len(key) + len(value)
-        if number > start and (size > PAGE_BYTES or number - start >= ENTRIES_MAX):
-            yield pairs[start:number]
-            start, size = number, PAGE.size + head + len(key) + len(value)
-    yield pairs[start:]
+    part: list[Pair] = []
+    size = PAGE.size
+    for pair in pairs:
+        entry = head + len(pair[0]) + len(pair[1])
+        if part and (size + entry > PAGE_BYTES or len(part) >= ENTRIES_MAX):
+            yield part
+            part, size = [], PAGE.size
+        part.append(pair)
+        size += entry
+    yield part
 
 
 # --- reading ------------------------------------------------------------------------------------

@@ -7,10 +7,12 @@ and roles. The members of the original cluster are not converted.
 
 from __future__ import annotations
 
+import io
 import struct
 from collections.abc import Iterable, Iterator, Mapping
 from hashlib import sha256
-from typing import Final
+from itertools import chain
+from typing import IO, Final
 from zlib import crc32
 
 from raftkv.base.varint import ProtobufError, read_varint, varint
@@ -19,10 +21,11 @@ from raftkv.mvcc.auth import AuthTable, Permission, User
 from raftkv.mvcc.commands import Kv
 from raftkv.mvcc.leases import Lease, LeaseTable
 from raftkv.mvcc.machine import Machine
+from raftkv.mvcc.snapshot import Reader
 from raftkv.mvcc.store import REVISION_AT_START, Store
-from raftkv.storage.bolt import is_bolt, read_bolt, write_bolt
+from raftkv.storage.bolt import is_bolt, read_bolt, write_pages
 
-__all__ = ["from_etcd", "is_etcd", "to_etcd", "without_digest"]
+__all__ = ["etcd_pieces", "from_etcd", "is_etcd", "to_etcd", "without_digest"]
 
 DIGEST_BYTES: Final = 32
 BLOCK: Final = 512
@@ -36,7 +39,8 @@ EMPTY_BUCKETS: Final = (
     b"members",
     b"members_removed",
 )
-PIECE: Final = 10_000
+PLACE: Final = struct.Struct(">QQI")  # revision, offset, size; bytes take half a tuple's memory
+PIECE_BYTES: Final = 256 * 1024
 GAP_MAX: Final = 1_000_000
 
 
@@ -55,41 +59,64 @@ def without_digest(data: bytes) -> bytes:
 
 def to_etcd(machine: Machine) -> bytes:
     """A snapshot for etcd with keys, their history, leases, revisions, users and roles."""
+    return b"".join(etcd_pieces(Reader(machine.snapshot_parts()), io.BytesIO(), io.BytesIO()))
+
+
+def etcd_pieces(backup: Reader, base: IO[bytes], pages: IO[bytes]) -> Iterator[bytes]:
+    """Like `to_etcd`, with little memory: `base` and `pages` are empty files to work in.
+
+    The whole backup is read before this returns.
+    """
+    _, compact_revision, _, granted, *_ = backup.head
     meta = [(b"consistent_index", INTEGER.pack(1))]
-    if machine.compact_revision:
-        compacted = REVISION.pack(machine.compact_revision, b"_", 0)
+    if compact_revision:
+        compacted = REVISION.pack(compact_revision, b"_", 0)
         meta = sorted([*meta, *((name, compacted) for name in COMPACTED)])
-    leases = sorted((INTEGER.pack(each.id), _lease_message(each)) for each in machine.leases)
-    database = write_bolt(
-        {
-            **{name: [] for name in EMPTY_BUCKETS},
-            b"key": list(_rows(machine.store)),
-            b"lease": leases,
-            **_auth_buckets(machine.auth),
-            b"meta": meta,
-        }
-    )
-    return database + sha256(database).digest()
+    leases = sorted((INTEGER.pack(each[0]), _lease_message(Lease(*each))) for each in granted)
+    buckets: dict[bytes, Iterable[tuple[bytes, bytes]]] = {
+        **{name: [] for name in EMPTY_BUCKETS},
+        b"key": chain(_base_rows(backup.base(), base), _log_rows(backup.log())),
+        b"lease": leases,
+        **_auth_buckets(AuthTable.load(backup.additions[2]) if backup.additions else AuthTable()),
+        b"meta": meta,
+    }
+    head = write_pages(buckets, pages.write)
+    pages.seek(0)
+    return _with_digest(chain([head], iter(lambda: pages.read(PIECE_BYTES), b"")))
 
 
-def _rows(store: Store) -> Iterator[tuple[bytes, bytes]]:
-    """All versions, ordered by revision."""
-    with store.hold() as held:
-        base = [pair for piece in held.base(PIECE) for pair in piece]
-        base.sort(key=lambda pair: pair[3])
-        last = number = 0
-        for pair in base:
-            number = number + 1 if pair[3] == last else 0
-            last = pair[3]
-            yield REVISION.pack(last, b"_", number), _pair_message(pair)
-        for piece in held.log(PIECE):
-            for events in piece:
-                for number, (kind, pair, _) in enumerate(events):
-                    revision = REVISION.pack(pair[3], b"_", number)
-                    if kind == "put":
-                        yield revision, _pair_message(pair)
-                    else:
-                        yield revision + TOMBSTONE, _field(1, pair[0])
+def _with_digest(pieces: Iterable[bytes]) -> Iterator[bytes]:
+    digest = sha256()
+    for piece in pieces:
+        digest.update(piece)
+        yield piece
+    yield digest.digest()
+
+
+def _base_rows(pairs: Iterable[Kv], file: IO[bytes]) -> Iterator[tuple[bytes, bytes]]:
+    """The versions from before the compaction. They come by key, and are needed by revision."""
+    places, offset = [], 0
+    for pair in pairs:
+        size = file.write(_pair_message(pair))
+        places.append(PLACE.pack(pair[3], offset, size))
+        offset += size
+    places.sort()
+    last = number = 0
+    for revision, offset, size in map(PLACE.unpack, places):
+        number = number + 1 if revision == last else 0
+        last = revision
+        file.seek(offset)
+        yield REVISION.pack(revision, b"_", number), file.read(size)
+
+
+def _log_rows(revisions: Iterable[Iterable[Kv]]) -> Iterator[tuple[bytes, bytes]]:
+    for pairs in revisions:
+        for number, pair in enumerate(pairs):
+            revision = REVISION.pack(pair[3], b"_", number)
+            if pair[4]:
+                yield revision, _pair_message(pair)
+            else:
+                yield revision + TOMBSTONE, _field(1, pair[0])
 
 
 def _pair_message(pair: Kv) -> bytes:

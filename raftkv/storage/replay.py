@@ -119,7 +119,7 @@ def is_own_file(name: str) -> bool:
     """Whether a member gives this name to a file of its directory, or to one that it is writing."""
     final = name.removesuffix(".tmp")
     is_numbered = re.fullmatch(r"[0-9a-f]{16}\.wal", final) or snapshots.is_snapshot(final)
-    return bool(is_numbered) or final in ("peers", "data-lost", "joined")
+    return bool(is_numbered) or final in ("peers", "data-lost", "joined", "peer-tls", "ancestors")
 
 
 def owner_of(disk: Disk) -> Identity | None:

@@ -4,30 +4,37 @@
 
 A file is written atomically (`Disk.replace`). It is valid only if the log has a record of it.
 Otherwise it is left over from a crash, and is deleted at the next start.
+
+`store` and `open_stored` hold only a piece in memory at a time, unless the disk is a simulated one.
 """
 
 from __future__ import annotations
 
+import contextlib
+import io
 import re
 import struct
-from typing import Final
+from collections import deque
+from collections.abc import AsyncIterable, AsyncIterator, Iterator
+from typing import BinaryIO, Final, NamedTuple
 from zlib import crc32
 
 import msgpack
 import trio
 
 from raftkv.base.host import Disk
+from raftkv.base.linux.host import OsDisk
 from raftkv.errors import SnapshotDamaged
 from raftkv.raft.messages import Snapshot, SnapshotMeta
 
-__all__ = ["is_snapshot", "load", "name_of", "pack", "read"]
+__all__ = ["Stored", "is_snapshot", "load", "name_of", "open_stored", "pack", "read", "store"]
 
 MAGIC: Final = b"raftkvF1"
 _CHECKSUM: Final = struct.Struct("<I")
 HEADER: Final = len(MAGIC) + _CHECKSUM.size
 SUFFIX: Final = ".snap"
-PIECE_BYTES: Final = 1 << 20
-"""The bytes that are checksummed in one step, which takes a millisecond."""
+PIECE_BYTES: Final = 256 * 1024
+"""The bytes that are read or checksummed in one step."""
 
 
 def name_of(meta: SnapshotMeta) -> str:
@@ -46,16 +53,86 @@ async def pack(snapshot: Snapshot) -> bytes:
     return b"".join((MAGIC, _CHECKSUM.pack(checksum), meta, snapshot.data))
 
 
+async def store(disk: Disk, name: str, meta: SnapshotMeta, data: AsyncIterable[bytes]) -> int:
+    """Write a snapshot file atomically. Returns the size of the data. Raises OSError."""
+    head = msgpack.packb(meta)
+    checksum, size = crc32(head), 0
+
+    def header() -> bytes:
+        return MAGIC + _CHECKSUM.pack(checksum)
+
+    async def pieces() -> AsyncIterator[bytes]:
+        nonlocal checksum, size
+        yield header() + head
+        async for piece in data:
+            checksum, size = crc32(piece, checksum), size + len(piece)
+            yield piece
+
+    async with contextlib.aclosing(pieces()) as contents:  # type: ignore[type-var]  # a generator
+        if isinstance(disk, OsDisk):
+            await disk.replace_in_pieces(name, contents, header)
+        else:
+            whole = b"".join([piece async for piece in contents])
+            await disk.replace(name, header() + whole[HEADER:])
+    return size
+
+
+class Stored(NamedTuple):
+    """A snapshot that is being read. If it is damaged, `pieces` raises in place of the last one."""
+
+    meta: SnapshotMeta
+    size: int
+    pieces: Iterator[bytes]
+
+
+@contextlib.contextmanager
+def open_stored(disk: Disk, meta: SnapshotMeta, name: str = "") -> Iterator[Stored]:
+    """Open the snapshot of `meta`. Raises SnapshotDamaged, also if the file is missing."""
+    name = name or name_of(meta)
+    try:
+        file = disk.open_reading(name) if isinstance(disk, OsDisk) else io.BytesIO(disk.read(name))
+    except FileNotFoundError:
+        raise SnapshotDamaged(f"{name} is missing") from None
+    with file:
+        header, head = file.read(HEADER), msgpack.packb(meta)
+        found = file.read(len(head))
+        if not header.startswith(MAGIC) or not found:
+            raise SnapshotDamaged(f"{name} is not a snapshot file of this program")
+        start = file.tell()
+        size = file.seek(0, io.SEEK_END) - start
+        file.seek(start)
+        pieces = _checked(name, file, crc32(found), _CHECKSUM.unpack_from(header, len(MAGIC))[0])
+        if found != head:
+            deque(pieces, maxlen=0)  # Damage is the likelier cause, and is named if it is found.
+            raise SnapshotDamaged(f"the contents of {name} do not match its name")
+        yield Stored(meta, size, pieces)
+
+
+def _checked(name: str, file: BinaryIO, checksum: int, expected: int) -> Iterator[bytes]:
+    piece = file.read(PIECE_BYTES)
+    while following := file.read(PIECE_BYTES):
+        checksum = crc32(piece, checksum)
+        yield piece
+        piece = following
+    if crc32(piece, checksum) != expected:
+        raise SnapshotDamaged(f"{name} is damaged: its checksum does not match its contents")
+    yield piece
+
+
 def read(disk: Disk, meta: SnapshotMeta) -> Snapshot:
     """Read the snapshot of `meta`. Raises SnapshotDamaged, also if the file is missing."""
-    data = _contents(disk, meta)
-    return _unpack(meta, data, crc32(memoryview(data)[HEADER:]))
+    with open_stored(disk, meta) as stored:
+        return Snapshot(meta, b"".join(stored.pieces))
 
 
 async def load(disk: Disk, meta: SnapshotMeta) -> Snapshot:
     """Like `read`, in steps that let other tasks run."""
-    data = _contents(disk, meta)
-    return _unpack(meta, data, await _checksum(memoryview(data)[HEADER:], 0))
+    pieces = []
+    with open_stored(disk, meta) as stored:
+        for piece in stored.pieces:
+            pieces.append(piece)
+            await trio.lowlevel.checkpoint()
+    return Snapshot(meta, b"".join(pieces))
 
 
 async def _checksum(data: memoryview, checksum: int) -> int:
@@ -64,27 +141,3 @@ async def _checksum(data: memoryview, checksum: int) -> int:
         checksum = crc32(data[start : start + PIECE_BYTES], checksum)
         await trio.lowlevel.checkpoint()
     return checksum
-
-
-def _contents(disk: Disk, meta: SnapshotMeta) -> bytes:
-    name = name_of(meta)
-    try:
-        data = disk.read(name)
-    except FileNotFoundError:
-        raise SnapshotDamaged(f"{name} is missing") from None
-    if not data.startswith(MAGIC) or len(data) <= HEADER:
-        raise SnapshotDamaged(f"{name} is not a snapshot file of this program")
-    return data
-
-
-def _unpack(meta: SnapshotMeta, data: bytes, checksum: int) -> Snapshot:
-    name = name_of(meta)
-    if checksum != _CHECKSUM.unpack_from(data, len(MAGIC))[0]:
-        raise SnapshotDamaged(f"{name} is damaged: its checksum does not match its contents")
-    body = memoryview(data)[HEADER:]
-    unpacker = msgpack.Unpacker(use_list=False, max_buffer_size=0)
-    unpacker.feed(body[: 1 << 16])
-    index, term, voters, learners = unpacker.unpack()
-    if SnapshotMeta(index, term, voters, learners) != meta:
-        raise SnapshotDamaged(f"the contents of {name} do not match its name")
-    return Snapshot(meta, bytes(body[unpacker.tell() :]))

@@ -187,7 +187,11 @@ class Wal:
         try:
             await self._disk.replace(snapshots.name_of(snapshot.meta), packed)
         except OSError as error:
-            raise self._failed("a snapshot can't be written", error) from error
+            raise self.snapshot_failed(error) from error
+
+    def snapshot_failed(self, error: OSError) -> StorageFailed:
+        """End the use of the log, since the disk did not take the file of a snapshot."""
+        return self._failed("a snapshot can't be written", error)
 
     async def record_snapshot(self, meta: SnapshotMeta) -> None:
         """Record a stored snapshot in the log, and delete obsolete ones."""

@@ -7,7 +7,7 @@ unique among its requests in flight; any number may be in flight, and replies co
 
 | op | arguments | result |
 |---|---|---|
-| `hello` | version | `[cluster, member id, member name, "sessions"]`; sent first |
+| `hello` | version | `[cluster, member id, member name, "sessions", identity]`; sent first |
 | `put` | key, value, lease, want_prev | `[revision, previous kv or nil]` |
 | `delete` | key, end, want_prev | `[revision, deleted, previous kvs]` |
 | `txn` | compares, success ops, failure ops | `[revision, succeeded, results]` |
@@ -58,7 +58,9 @@ requests the rest, from after the last key and at the same revision.
 
 `once` wraps one of the six writes above it, which is then applied at most once for its serial
 number; a repetition gets the first result. `floor`, at most `serial`, is the lowest number that the
-client may still repeat. Older members lack the last item of `hello`, and both operations.
+client may still repeat. Members without "sessions" in their `hello` lack both operations.
+
+`identity` is that of the store (`raftkv.base.identity`). Releases up to 1.1 send none.
 
 **Member to client**: `[id, result]`, where an error is `["error", code, message, details]`
 (codes: `raftkv.errors`), and pushes, whose id is 0:
@@ -74,13 +76,22 @@ never split over two pushes. If several watches of a connection get the same eve
 their ids may replace the watch id.
 
 **Member to member**: each member opens one stream to every other member and sends its Raft messages
-on it (`raftkv.raft.messages.to_wire`). Snapshots use a separate stream. The first message is
+on it (`raftkv.raft.messages.to_wire`). The first message is
 `["peer", version, cluster, lineage, from id, to id, incarnation, purpose, client address, peer
 address, name]`. The receiver answers with `["ok", incarnation]`, `["refused", reason]` or, to a
 removed member, `["removed", reason]`, and then sends nothing more. The lineage is -1 for a member
-without a log. A refusal may have a cause as its third item: "lineage", or "log" if the receiver
-knows another incarnation of the sender. The frames of the first message and of its answer have a
-second message, `["version", STORE_VERSION]`, which members of version 1 neither send nor read.
+without a log. A refusal may have a cause as its third item: "lineage", "store", or "log" if the
+receiver knows another incarnation of the sender. The frames of the first message and of its answer
+have two more messages: `["version", STORE_VERSION]`, which release 1.0 neither sends nor reads, and
+`["store", identity]`, which is new in release 1.2.
+
+| purpose | what follows |
+|---|---|
+| `messages` | Raft messages |
+| `unanswered` | the same, in place of a stream on which the sender got no answer |
+| `snapshot` | one InstallSnapshot, which is answered with `["received"]` |
+| `requests` | the protocol of clients, for requests that the sender forwards; since 1.2 |
+| `offer` | the receiver, which may lack certificates, sends a hello of its own; since 1.2 |
 """
 
 from __future__ import annotations
@@ -103,6 +114,7 @@ __all__ = [
     "ONCE",
     "OTHER_LINEAGE",
     "OTHER_LOG",
+    "OTHER_STORE",
     "PEER_VERSION",
     "PREV_KV",
     "PROGRESS",
@@ -110,6 +122,7 @@ __all__ = [
     "SERIALIZABLE",
     "SESSIONS",
     "STORE_VERSION",
+    "UNCOUNTED",
     "VERSION",
     "WRITES",
     "error_of",
@@ -139,6 +152,8 @@ WRITES: Final = frozenset({"put", "delete", "txn", "compact", "lease_grant", "le
 KEYS_ONLY: Final = 1
 COUNT_ONLY: Final = 2
 SERIALIZABLE: Final = 4
+UNCOUNTED: Final = 8
+"""For the further pages of a range: `count` may be too low, which saves examining all keys."""
 
 # options of `watch`
 PREV_KV: Final = 1
@@ -156,6 +171,7 @@ WHO_ARE_MEMBERS: Final = "members"
 # causes of a refusal between members
 OTHER_LINEAGE: Final = "lineage"
 OTHER_LOG: Final = "log"
+OTHER_STORE: Final = "store"
 
 # kinds of push
 EVENTS: Final = "events"

@@ -10,16 +10,20 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from typing import Any
 
+import attrs
+
 from netsim.disk import SimFile
+from raftkv.base.identity import StoreIdentity
 from raftkv.client.router import Router
 from raftkv.errors import KvError, LeaderChanged, ProposalDropped, UnknownOutcome
 from raftkv.mvcc.commands import Event
 from raftkv.mvcc.leases import Lessor
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.watchers import WatchHub
+from raftkv.server.identities import Identities
 from raftkv.server.incarnations import Incarnations
 from raftkv.server.pending import Pending
 from raftkv.storage import records
@@ -75,6 +79,10 @@ def _listen_to_anybody(known: Incarnations, peer: int, incarnation: int) -> None
     return
 
 
+def _know_only_itself(identities: Identities) -> StoreIdentity:
+    return attrs.evolve(identities.me, identity=None).store()
+
+
 def _call_it_torn(data: memoryview, offset: int) -> None:
     return
 
@@ -105,11 +113,20 @@ PLANTED: dict[str, Bug] = {
     "a wiped member is listened to": (Incarnations, "observe", _listen_to_anybody),
     "damage is cut off as a torn tail is": (records, "_damage", _call_it_torn),
 }
+BESIDES: dict[str, Bug] = {
+    "a wiped member is listened to": (Identities, "own", _know_only_itself),
+}
+"""A second guard that would hide the bug."""
 
 
 @contextmanager
 def planted(name: str) -> Iterator[None]:
-    owner, attribute, wrong = PLANTED[name]
+    with _replaced(*PLANTED[name]), _replaced(*BESIDES[name]) if name in BESIDES else nullcontext():
+        yield
+
+
+@contextmanager
+def _replaced(owner: Any, attribute: str, wrong: Callable[..., Any]) -> Iterator[None]:
     right = owner.__dict__[attribute]
     setattr(owner, attribute, staticmethod(wrong) if isinstance(right, classmethod) else wrong)
     try:
@@ -140,10 +157,10 @@ FOUND_BY: dict[str, tuple[int, str]] = {
     "fsync is skipped": (1, "WalDamaged"),
     "a watch loses an event": (0, "WatchViolation"),
     "a watch shows events twice": (0, "WatchViolation"),
-    "an unknown outcome is called a refusal": (90, "RevisionViolation"),
+    "an unknown outcome is called a refusal": (16, "RevisionViolation"),
     "renewals of leases are forgotten": (3, "LeaseViolation"),
     "a snapshot comes without its leases": (7, "Disagreement"),
-    "the client repeats writes of unknown outcome": (14, "RevisionViolation"),
+    "the client repeats writes of unknown outcome": (16, "RevisionViolation"),
     "progress is told too early": (0, "WatchViolation"),
     "a wiped member is listened to": (8, "AssertionError"),
     "damage is cut off as a torn tail is": (50, "AssertionError"),

@@ -21,11 +21,16 @@ from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from tests.sim import operating, reshaping, scenario
+from tests.sim import operating, reshaping, scenario, strangers
 
 __all__ = ["STORIES", "Played", "Pool", "play_one"]
 
-STORIES: dict[str, Any] = {"kv": scenario, "reshaping": reshaping, "operating": operating}
+STORIES: dict[str, Any] = {
+    "kv": scenario,
+    "reshaping": reshaping,
+    "operating": operating,
+    "strangers": strangers,
+}
 
 
 class Played(NamedTuple):

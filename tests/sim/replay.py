@@ -13,12 +13,13 @@ import sys
 import traceback
 from typing import Any
 
-from tests.sim import cluster_story, operating, reshaping, scenario
+from tests.sim import cluster_story, operating, reshaping, scenario, strangers
 
 STORIES: dict[str, Any] = {
     "kv": scenario,
     "reshaping": reshaping,
     "operating": operating,
+    "strangers": strangers,
     "cluster": cluster_story,
 }
 

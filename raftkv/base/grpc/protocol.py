@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import struct
 from base64 import b64encode
+from collections import deque
 from collections.abc import Mapping, Sequence
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
@@ -23,9 +24,11 @@ __all__ = [
     "Method",
     "Status",
     "NotSent",
+    "Parts",
     "decode",
     "frame",
     "frame_bytes",
+    "framed",
     "is_one_message",
     "split_messages",
     "metadata_headers",
@@ -112,6 +115,26 @@ def frame(message: Any) -> bytes:
 def frame_bytes(data: bytes) -> bytes:
     """An encoded message with its prefix."""
     return PREFIX.pack(0, len(data)) + data
+
+
+class Parts(deque[bytes]):
+    """A large message, encoded in parts: the encoding of a protobuf message is the concatenation of
+    those of its parts. A server sends them without joining them, and frees each when it is sent."""
+
+    @property
+    def size(self) -> int:
+        return sum(map(len, self))
+
+    def SerializeToString(self) -> bytes:  # the same interface as protobuf messages
+        return b"".join(self)
+
+
+def framed(message: Any) -> Parts:
+    """A message or its `Parts`, with the prefix."""
+    if not isinstance(message, Parts) or len(message) <= 2:
+        return Parts([frame_bytes(message.SerializeToString())])
+    message.appendleft(PREFIX.pack(0, message.size))
+    return message
 
 
 def decode(kind: Any, data: bytes) -> Any:

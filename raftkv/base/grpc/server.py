@@ -30,6 +30,7 @@ from raftkv.base.grpc.protocol import (
     GrpcError,
     Status,
     frame_bytes,
+    framed,
     is_one_message,
     outcome_headers,
     split_messages,
@@ -368,11 +369,10 @@ class GrpcConnection:
         """Run the handler. Raises GrpcError."""
         if call.method.streams:
             await call.method.handler(call)
-        else:
-            data = frame_bytes((await call.method.handler(call, request)).SerializeToString())
-            if call.id in self._calls:
-                call.charge(len(data))
-                await self.send(call, data)
+        elif (parts := framed(await call.method.handler(call, request))) and call.id in self._calls:
+            call.charge(parts.size)
+            while parts:
+                await self.send(call, parts.popleft())
 
     def respond(self, call: Call, message: bytes) -> None:
         if call.id not in self._calls:

@@ -9,9 +9,9 @@ import random
 import socket
 import ssl
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterable, Callable, Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO
 from weakref import WeakValueDictionary
 
 import trio
@@ -23,6 +23,7 @@ from raftkv.base.tls import verifying_context
 __all__ = ["OsDisk", "OsHost", "TcpListener", "TcpNet", "load_client_tls", "load_tls"]
 
 BACKLOG = 1024
+BATCH_BYTES = 4 * 1024 * 1024
 
 
 class TcpListener:
@@ -117,17 +118,53 @@ class OsDisk:
         await trio.to_thread.run_sync(self._replace, name, data)
 
     def _replace(self, name: str, data: bytes) -> None:
-        temporary = self._directory / f"{name}.tmp"
-        fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-        try:
-            rest = memoryview(data)
-            while rest:
-                rest = rest[os.write(fd, rest) :]
-            os.fsync(fd)
-        finally:
-            os.close(fd)
-        temporary.rename(self._directory / name)
+        with self._open_temporary(name) as file:
+            file.write(data)
+            self._finish(file, name)
+
+    def _open_temporary(self, name: str) -> BinaryIO:
+        path = self._directory / f"{name}.tmp"
+        return open(path, "wb", opener=lambda path, flags: os.open(path, flags, 0o600))
+
+    def _finish(self, file: BinaryIO, name: str) -> None:
+        file.flush()
+        os.fsync(file.fileno())
+        (self._directory / f"{name}.tmp").rename(self._directory / name)
         self._sync_directory()
+
+    async def replace_in_pieces(
+        self, name: str, pieces: AsyncIterable[bytes], beginning: Callable[[], bytes]
+    ) -> None:
+        """Like `replace`, for a large file. At the end, `beginning` overwrites the first bytes.
+
+        It syncs as it goes, since one long sync would delay those of a log on the same disk.
+        """
+
+        def write(batch: list[bytes], is_last: bool) -> None:
+            file.writelines(batch)
+            if is_last:
+                file.seek(0)
+                file.write(beginning())
+                self._finish(file, name)
+            else:
+                file.flush()
+                os.fdatasync(file.fileno())
+
+        try:
+            with self._open_temporary(name) as file:
+                batch, size = [], 0
+                async for piece in pieces:
+                    batch.append(piece)
+                    if (size := size + len(piece)) >= BATCH_BYTES:
+                        await trio.to_thread.run_sync(write, batch, False)
+                        batch, size = [], 0
+                await trio.to_thread.run_sync(write, batch, True)
+        finally:
+            self.delete(f"{name}.tmp")
+
+    def open_reading(self, name: str) -> BinaryIO:
+        """Like `read`, for a large file. Raises FileNotFoundError."""
+        return (self._directory / name).open("rb")
 
     def rename(self, old: str, new: str) -> None:
         self._open.pop(old, None)

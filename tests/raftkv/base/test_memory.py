@@ -4,6 +4,7 @@ import gc
 import weakref
 
 from raftkv.base import memory
+from raftkv.base.memory import FREEZES_MAX, Freezer
 
 
 def releases(busy_until=0, release_seconds=0.001):
@@ -44,3 +45,19 @@ def test_old_cycles_are_freed():
     del node
     memory._release()
     assert alive() is None
+
+
+def test_objects_are_frozen_after_slow_collections_but_not_again_and_again():
+    used, size, frozen = [0.0], [100], []
+    freezer = Freezer(lambda: size[0], lambda: frozen.append(size[0]), lambda: used[0])
+
+    def collect(seconds):
+        freezer("start", {})
+        used[0] += seconds
+        freezer("stop", {})
+
+    collect(0.001)
+    assert frozen == []
+    for size[0] in [100] * 9 + [105, 200]:
+        collect(0.1)
+    assert frozen == [100] * FREEZES_MAX + [200]

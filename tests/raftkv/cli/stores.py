@@ -29,7 +29,7 @@ class Store:
     def initial_cluster(self):
         return ",".join(f"{name}={self.scheme}://{at}" for name, at in self.peers.items())
 
-    def start(self, *names, source=ROOT, with_peers=True):
+    def start(self, *names, source=ROOT, with_peers=True, flags=()):
         for name in names or self.names:
             command = [*COMMAND, "serve", "--name", name, "--data-dir", self.directory / name]
             command += ["--listen-client-urls", f"{self.scheme}://{self.clients[name]}"]
@@ -37,7 +37,7 @@ class Store:
                 command += ["--initial-cluster", self.initial_cluster]
             with (self.directory / f"{name}.log").open("ab") as log:
                 self.processes[name] = subprocess.Popen(
-                    [*command, *self.flags],
+                    [*command, *self.flags, *flags],
                     stdout=log,
                     stderr=log,
                     cwd=source,

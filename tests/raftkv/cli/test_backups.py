@@ -184,4 +184,5 @@ def test_an_interrupted_restore_is_begun_again_but_a_member_without_its_log_is_k
     assert (restore(backup, target).returncode, snapshot.read_text()) == (2, "all that is left")
     (target / ".restoring").mkdir()
     assert restore(backup, target).returncode == 0
-    assert {each.suffix for each in target.iterdir()} == {".snap", ".wal"}
+    assert not (target / ".restoring").exists()
+    assert raftkv("wal", "verify", "--data-dir", str(target)).returncode == 0

@@ -1,7 +1,8 @@
-"""A rolling upgrade from release 1.0, whose `raftkv/` is in an archive made by `git archive`."""
+"""Rolling upgrades from releases 1.0 and 1.1, whose `raftkv/` are archives of `git archive`."""
 
 import contextlib
 import itertools
+import json
 import shutil
 import signal
 import tarfile
@@ -14,27 +15,31 @@ import trio
 from raftkv.client import connect
 from tests.raftkv.cli.stores import open_store
 from tests.raftkv.cli.support import PATIENCE, ROOT
-from tests.raftkv.etcd.client import EtcdClient
+from tests.raftkv.etcd.client import EtcdClient, Refused
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.long
 
 
+def unpacked(commit, directory):
+    with tarfile.open(ROOT / f"tests/release/raftkv-of-{commit}.tar.xz") as archive:
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)
+        archive.extractall(directory)
+    return directory
+
+
 @pytest.fixture
 def old(tmp_path):
-    with tarfile.open(ROOT / "tests/release/raftkv-of-e677506a.tar.xz") as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)
-        archive.extractall(tmp_path / "old")
-    return tmp_path / "old"
+    return unpacked("e677506a", tmp_path / "old")
 
 
 @contextlib.contextmanager
-def writing(store):
+def writing(store, **login):
     """Write during the block, and yield the acknowledged keys. No write may fail."""
     keys, ended = [], threading.Event()
 
     async def write():
-        async with connect(store.endpoints) as kv:
+        async with connect(store.endpoints, **login) as kv:
             for key in map("load/{:06}".format, itertools.count()):
                 if ended.is_set():
                     return
@@ -59,7 +64,7 @@ def replace(store, name, source, keys):
     eventually(lambda: len(keys) >= wanted)
     store.start(name, source=source)
     store.wait_healthy()
-    assert ("release" in store.statuses()[name]) == (source == ROOT)
+    assert ("peer_tls" in store.statuses()[name]) == (source == ROOT)
     eventually(
         lambda: (
             name not in store.followers()
@@ -68,7 +73,13 @@ def replace(store, name, source, keys):
     )
     for address in store.clients.values():
         with EtcdClient(address) as client:
-            client.call("KV/Put", key=b"forwarded")
+            if not store.client_flags:
+                client.call("KV/Put", key=b"forwarded")
+                continue
+            token = client.call("Auth/Authenticate", name="ada", password="ada-word").token
+            client.call("KV/Put", [("token", token)], key=b"/app/forwarded")
+            with pytest.raises(Refused, match="permission denied"):
+                client.call("KV/Put", [("token", token)], key=b"forwarded")
 
 
 def test_members_are_replaced_under_load_and_an_old_one_then_stops(tmp_path, old):
@@ -105,3 +116,43 @@ def test_members_are_replaced_under_load_and_an_old_one_then_stops(tmp_path, old
         store.start("m3")
         store.wait_healthy()
         store.must("hash")
+
+
+def test_members_of_1_1_with_users_are_replaced_under_load_and_can_come_back(tmp_path):
+    old = unpacked("107bb467", tmp_path / "old")
+    with open_store(tmp_path, 3, "--snapshot-count", "100", started=False) as store:
+        store.start(source=old)
+        store.wait_healthy()
+        store.protect()
+        order = (("m1", ROOT), ("m2", ROOT), ("m1", old), ("m3", ROOT), ("m1", ROOT))
+        with writing(store, user="root", password="root-word") as keys:
+            for name, source in order:
+                replace(store, name, source, keys)
+        assert store.must("get load/ --prefix --keys-only").split() == keys
+        print(f"{len(keys)} writes, none failed or lost")
+        (pair,) = json.loads(store.must("get /app/forwarded -o json"))["kvs"]
+        assert pair["version"] == 3 * len(order)
+        store.must("hash")
+
+
+@pytest.mark.parametrize("is_stranger_old", [True, False])
+def test_no_request_is_passed_to_another_store_at_an_old_leader_s_address(
+    tmp_path, is_stranger_old
+):
+    """The leader advertises an address at which a member with its id and cluster name answers."""
+    old = unpacked("107bb467", tmp_path / "old")
+    with (
+        open_store(tmp_path / "theirs", 1, started=False) as theirs,
+        open_store(tmp_path / "ours", 2, started=False) as ours,
+    ):
+        theirs.start(source=old if is_stranger_old else ROOT)
+        theirs.wait_healthy()
+        flags = ["--advertise-client-urls", f"http://{theirs.clients['m1']}", "--campaign"]
+        ours.start("m1", source=old, flags=flags)
+        ours.start("m2", flags=["--election-timeout", "5000", "--log-level", "debug"])
+        with EtcdClient(ours.clients["m2"]) as client:
+            eventually(lambda: client.call("Maintenance/Status").leader == 1)
+            with pytest.raises(Refused):
+                client.call("KV/Put", key=b"order")
+        assert "a member of another store answers" in ours.log("m2")
+        assert theirs.must("get order --prefix --keys-only") == ""

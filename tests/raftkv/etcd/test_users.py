@@ -19,7 +19,8 @@ from tests.ports import free_port
 from tests.raftkv.cli.stores import open_store
 from tests.raftkv.cli.support import Member, raftkv
 from tests.raftkv.etcd.client import EtcdClient, Refused, grpc
-from tests.raftkv.server.support import open_cluster
+from tests.raftkv.etcd.support import open_fronts
+from tests.raftkv.server.support import client_of, open_cluster
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.slow
@@ -311,3 +312,27 @@ def test_the_benchmark_logs_in_or_says_why_it_cannot(store, protocol):
         assert (ran.returncode, words in ran.stderr, "127.0.0.1" in ran.stderr) == (1, True, True)
     ran = raftkv(*line.split(), "--rounds", "1", *store.client_flags)
     assert ran.returncode == 0, ran.stderr
+
+
+async def test_a_password_that_would_protect_nothing_is_refused_and_changes_are_logged(
+    tmp_path, caplog
+):
+    caplog.set_level("INFO")
+    async with open_fronts(tmp_path, bcrypt_cost=4) as fronts, client_of(fronts.cluster) as kv:
+        await kv.user_add("root", "secret-word")
+        await kv.user_add("certified", None)
+        await kv.user_grant_role("root", "root")
+        for method, name, password, words in (
+            ("UserChangePassword", "root", "", "the password is empty"),
+            ("UserAdd", "new", "", "the password is empty"),
+            ("UserChangePassword", "certified", "word", "added without a password"),
+        ):
+            with pytest.raises(Refused, match=words):
+                await fronts.call(f"Auth/{method}", name=name, password=password)
+        await kv.auth_enable()
+        with pytest.raises(Refused, match="authentication failed"):
+            await fronts.call("Auth/Authenticate", name="root", password="")
+    assert "users changed: user_grant_role 'root' 'root'" in caplog.text
+    assert "login failed user='root' reason=wrong password" in caplog.text
+    assert "secret-word" not in caplog.text
+    assert "$2a$" not in caplog.text

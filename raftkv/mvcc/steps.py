@@ -1,0 +1,60 @@
+"""Work on many keys as a generator, between whose steps the caller can do other work. Pure."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Generator, Iterator
+from itertools import pairwise
+from typing import TypeAlias, TypeVar
+
+from raftkv.mvcc.commands import FROM_KEY, Event
+
+__all__ = ["STEP", "LargeRevision", "Steps", "finish"]
+
+STEP = 1000
+"""The keys or events of one step, which takes a few milliseconds at most."""
+
+T = TypeVar("T")
+Steps: TypeAlias = Generator[None, None, T]
+
+
+def finish(steps: Steps[T]) -> T:
+    """Take all steps at once."""
+    try:
+        while True:
+            next(steps)
+    except StopIteration as end:
+        result: T = end.value
+        return result
+
+
+class LargeRevision(list[Event]):
+    """The events of a revision that has more than fit into a step.
+
+    Only deletions make so many, in the order of their keys. So they form a few runs of one kind
+    and ascending keys, in which the events of a range are found without examining the others.
+    """
+
+    __slots__ = ("_starts",)
+
+    def find_runs(self) -> Steps[None]:
+        """Call this once, after all events were added."""
+        self._starts = [0]
+        for place, (before, event) in enumerate(pairwise(self), 1):
+            if before[0] != event[0] or before[1][0] > event[1][0]:
+                self._starts.append(place)
+            if not place % STEP:
+                yield
+
+    def places(self, key: bytes, end: bytes | None) -> Iterator[range]:
+        """Where the events of a range are, in order. Those of each result are of one kind."""
+        for start, stop in pairwise([*self._starts, len(self)]):
+            first = bisect_left(self, key, start, stop, key=_key_of)
+            if end != FROM_KEY:
+                stop = bisect_left(self, end or key + b"\0", first, stop, key=_key_of)
+            if first < stop:
+                yield range(first, stop)
+
+
+def _key_of(event: Event) -> bytes:
+    return event[1][0]

@@ -1,0 +1,91 @@
+"""Passes an operator's requests to the replica: changes of the members, and of the leader."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+from typing import Any
+
+import attrs
+import trio
+
+from raftkv.errors import InvalidRequest, KvError
+from raftkv.raft.errors import RaftError
+from raftkv.server.config import ServerConfig
+from raftkv.server.connections import Session
+from raftkv.server.inbox import Proposal, Read
+from raftkv.server.replica import Replica
+from raftkv.server.roster import Roster
+from raftkv.server.versions import Versions
+
+__all__ = ["Administration"]
+
+log = logging.getLogger(__name__)
+
+HANDOVER_ELECTIONS = 1
+
+
+@attrs.frozen
+class Administration:
+    config: ServerConfig
+    replica: Replica
+    roster: Roster
+    versions: Versions
+
+    def change_membership(
+        self, session: Session, request_id: int, command: list[Any], listens_for_peers: bool
+    ) -> None:
+        replica, proposal = self.replica, Proposal(session.caller, request_id, command)
+
+        def update() -> None:
+            configuration, table = replica.node.configuration, replica.machine.members
+            self.roster.check(command, configuration, table, listens_for_peers)
+            self.versions.require_latest()
+            replica.inbox.propose([proposal])
+
+        def change() -> None:
+            try:
+                replica.change_membership(proposal, listens_for_peers)
+            except KvError as error:
+                session.fail(request_id, error)
+
+        if command[0] == "member_update":  # Raft knows no addresses, so it is an ordinary command.
+            replica.inbox.reads.append(Read(session.caller, request_id, command[0], [update]))
+            replica.inbox.wake()
+        else:
+            replica.inbox.call(change)
+
+    def move_leader(self, session: Session, request_id: int, to: int) -> None:
+        def transfer() -> None:
+            refusal = self.replica.refusal()
+            if refusal is not None:
+                session.fail(request_id, refusal)
+                return
+            try:
+                self.replica.node.transfer_leadership(to)
+            except RaftError as error:
+                session.fail(request_id, InvalidRequest(f"leadership can't be moved: {error}"))
+            else:
+                session.reply(request_id, [])
+
+        self.replica.inbox.call(transfer)
+
+    async def hand_over(self) -> None:
+        """Transfer leadership to the member that is furthest ahead, and wait a while for that."""
+        replica, node = self.replica, self.replica.node
+        if not replica.is_leader or len(node.configuration.voters) == 1:
+            return
+        active = [(peer.match, id_) for id_, peer in node.status().progress.items() if peer.active]
+        if not active:
+            return
+        successor = max(active)[1]
+
+        def transfer() -> None:
+            with contextlib.suppress(RaftError):
+                node.transfer_leadership(successor)
+
+        log.info("transferring leadership to=%d", successor)
+        replica.inbox.call(transfer)
+        with trio.move_on_after(HANDOVER_ELECTIONS * self.config.election_seconds):
+            while replica.is_leader:
+                await trio.sleep(self.config.tick_seconds / 4)

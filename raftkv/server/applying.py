@@ -1,0 +1,172 @@
+"""Applies committed entries to the state machine, answers their authors, and notifies watches.
+
+Owns: the index that is applied, and the entries that wait behind a long command. A command that
+deletes many keys is applied in steps, between which the replica goes on with Raft. The state is
+then between two revisions, and no request may see it (`is_within_command`).
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Any
+
+import trio
+
+from raftkv.errors import ProposalDropped
+from raftkv.mvcc.auth import CHANGES
+from raftkv.mvcc.commands import Event
+from raftkv.mvcc.machine import IN_STEPS, Machine
+from raftkv.mvcc.sizes import has_pairs
+from raftkv.mvcc.steps import Steps
+from raftkv.raft.messages import NORMAL, Entry
+from raftkv.server.corruption import CHECK, CorruptionChecker
+from raftkv.server.inbox import Proposal
+from raftkv.server.leases import LeaseManager
+from raftkv.server.member_changes import apply_special
+from raftkv.server.pending import Pending, fail
+from raftkv.server.reporting import Reporter
+from raftkv.server.watch_streams import WatchStreams
+from raftkv.wire.framing import unpack
+from raftkv.wire.protocol import ONCE
+
+__all__ = ["Applier"]
+
+LEASE_COMMANDS = frozenset({"lease_grant", "lease_revoke", "lease_checkpoint"})
+NOTICED = LEASE_COMMANDS | {CHECK, *CHANGES}
+"""Commands whose result is also used by the modules `leases`, `corruption` and `reporting`."""
+SPECIAL = NOTICED | IN_STEPS.keys()
+
+
+class Applier:
+    """Runs in the replica's task. `index`, `term`: of the last entry that is completely applied."""
+
+    def __init__(
+        self,
+        machine: Machine,
+        index: int,
+        *,
+        pending: Pending,
+        watches: WatchStreams,
+        leasing: LeaseManager,
+        comparing: CorruptionChecker,
+        reporter: Reporter,
+    ) -> None:
+        self.machine = machine
+        self.index, self.term = index, 0
+        self.entries = self.commands = 0
+        self._pending = pending
+        self._watches = watches
+        self._leasing = leasing
+        self._comparing = comparing
+        self._reporter = reporter
+        self._had_users = machine.auth.enabled
+        self._waiting: deque[list[Entry]] = deque()
+        self._steps: Steps[None] | None = None
+        self._news: list[Event] = []
+
+    @property
+    def is_within_command(self) -> bool:
+        return self._steps is not None
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether `advance` has more to do."""
+        return self._steps is not None or bool(self._waiting)
+
+    def advance(self, committed: list[Entry]) -> None:
+        """Add entries, and apply the oldest batch of them, or one step of a long command."""
+        if committed:
+            self._waiting.append(committed)
+        if self._steps is None:
+            if not self._waiting:
+                return
+            self._steps = self._apply(self._waiting.popleft())
+        for _ in self._steps:
+            return
+        self._steps = None
+
+    def replace_machine(self, machine: Machine, index: int) -> None:
+        """Go on from a snapshot, which contains all waiting entries."""
+        assert not self.is_within_command
+        self.machine, self.index = machine, index
+        self._waiting.clear()
+        self._leasing.replace_machine(machine)
+        self._end_unchecked_watches()
+        self._watches.replace_machine(machine)
+        self._pending.covered(index)
+
+    def _apply(self, entries: list[Entry]) -> Steps[None]:
+        machine = self.machine
+        for entry in entries:
+            assert entry.index == self.index + 1
+            batch = self._pending.take(entry.index, entry.term)
+            if entry.kind != NORMAL or not entry.data:
+                apply_special(machine, entry, batch)
+            elif batch is None:  # proposed by another member, or before a restart
+                commands = unpack(entry.data)
+                if machine.auth.admits(commands[0]):
+                    yield from self._apply_commands(commands, None, entry.index)
+            elif machine.auth.admits(batch.proposals[0].command):
+                commands = [each[2] for each in batch.proposals]
+                yield from self._apply_commands(commands, batch.proposals, entry.index)
+            else:
+                fail(batch.proposals, ProposalDropped())
+            self.index, self.term = entry.index, entry.term
+            self._reporter.applied(entry, machine)
+        self.entries += len(entries)
+        self._tell_watches()
+
+    def _apply_commands(
+        self, commands: list[Any], proposals: list[Proposal] | None, index: int
+    ) -> Steps[None]:
+        apply = self.machine.apply
+        for place, command in enumerate(commands):
+            if (command[4] if command[0] == ONCE else command)[0] in SPECIAL:
+                result = yield from self._apply_special(command, index)
+            else:
+                result, events = apply(command)
+                self._news += events
+            if proposals is None:
+                continue
+            session, request_id, _ = proposals[place]
+            if has_pairs(command, result):
+                session.reply_packed(request_id, result)
+            else:
+                session.reply(request_id, result)
+        self.commands += len(commands)
+
+    def _apply_special(self, command: list[Any], index: int) -> Steps[list[Any]]:
+        """Apply a command that may be long, or that other parts have to know of."""
+        machine = self.machine
+        write = command[4] if command[0] == ONCE else command
+        is_new = write is command or machine.sessions.is_new(command[1], command[2])
+        if is_new and machine.is_long(write):
+            self._tell_watches()
+            result, _ = yield from machine.apply_in_steps(command)
+            self._watches.replace_machine(machine)  # They read so many events from the history.
+        else:
+            result, events = machine.apply(command)
+            self._news += events
+        if is_new and result[0] != "error":
+            if write[0] == CHECK:
+                self._comparing.applied(index, write, result)
+            elif write[0] in CHANGES:
+                self._reporter.changed_users(write)
+            elif write[0] in LEASE_COMMANDS:
+                self._leasing.applied(write, trio.current_time())
+        return result
+
+    def _tell_watches(self) -> None:
+        self._end_unchecked_watches()
+        if self._news:
+            news, self._news = self._news, []
+            self._watches.notify(news)
+
+    def _end_unchecked_watches(self) -> None:
+        """When users are enabled, make clients open their watches again, which checks them.
+
+        Otherwise anybody could watch a member that had not yet heard of the change.
+        """
+        if self.machine.auth.enabled and not self._had_users:
+            self._watches.no_leader()
+        self._had_users = self.machine.auth.enabled

@@ -1,0 +1,35 @@
+"""Keeps a request that has just arrived from stopping the member by examining too many keys."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import attrs
+
+from raftkv.mvcc.commands import Command, unwrapped
+from raftkv.mvcc.machine import Machine
+from raftkv.mvcc.scans import check_effort
+from raftkv.server.inbox import Read
+from raftkv.server.reading import queue_if_long
+from raftkv.server.steps import LongReads
+
+__all__ = ["Effort"]
+
+
+@attrs.frozen
+class Effort:
+    """`readable`: the state machine for a local read. It raises KvError if there is none."""
+
+    machine: Callable[[], Machine]
+    readable: Callable[[], Machine]
+    long_reads: LongReads
+
+    def check_txn(self, command: Command) -> None:
+        """Raise RequestTooLarge for too large a txn, unless it only asks for its earlier result."""
+        machine, txn = self.machine(), unwrapped(command)
+        if txn is command or machine.sessions.is_new(command[1], command[2]):
+            check_effort(machine.store, txn)
+
+    def queue_if_long(self, read: Read) -> bool:
+        """Answer a serializable range in steps, if it is long. Raises KvError."""
+        return queue_if_long(read, self.readable(), self.long_reads)

@@ -1,0 +1,129 @@
+"""TLS between and in front of members that are real processes."""
+
+import json
+import signal
+import ssl
+
+import pytest
+
+from raftkv.base.host import parse_address
+from tests.certificates import Authority
+from tests.raftkv.cli.stores import open_store
+from tests.raftkv.cli.support import PATIENCE, raftkv, raftkv_process
+from tests.raftkv.etcd.client import EtcdClient, grpc
+from tests.waiting import eventually
+
+
+def peer_flags(ca, certificate, key):
+    return ["--peer-trusted-ca-file", ca, "--peer-cert-file", certificate, "--peer-key-file", key]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("lists_all_as_https", [False, True])
+def test_tls_is_turned_on_one_member_at_a_time(tmp_path, lists_all_as_https):
+    """A member gets its certificates only when it is its turn."""
+    _, certificate, key = files = Authority(tmp_path / "pki").files("member")
+    trust = grpc.ssl_channel_credentials((tmp_path / "pki/ca.pem").read_bytes())
+    secure, written = [], []
+
+    def call(name, method, **fields):
+        with EtcdClient(store.clients[name], trust if name in secure else None) as client:
+            return client.call(method, **fields)
+
+    def id_of(name):
+        return int(name[1:])
+
+    def leader():
+        return f"m{eventually(lambda: call('m3', 'Maintenance/Status').leader)}"
+
+    def write_through_all():
+        for name in store.names:
+            written.append(b"%03d" % len(written))
+            call(name, "KV/Put", key=written[-1])
+
+    with open_store(tmp_path, 3) as store:
+        for name in store.names:
+            url = f"https://{store.peers[name]}"
+            call(name, "Cluster/MemberUpdate", ID=id_of(name), peerURLs=[url])
+            store.stop(name, how=signal.SIGTERM)
+            secure.append(name)
+            listed = ",".join(
+                f"{each}={'https' if lists_all_as_https or each in secure else 'http'}://{at}"
+                for each, at in store.peers.items()
+            )
+            flags = ["--cert-file", certificate, "--key-file", key, *peer_flags(*files)]
+            flags += ["--listen-client-urls", f"https://{store.clients[name]}"]
+            store.start(name, flags=[*flags, "--initial-cluster", listed])
+            write_through_all()
+            if leader() != name:
+                call(leader(), "Maintenance/MoveLeader", targetID=id_of(name))
+            write_through_all()
+            members = call(name, "Cluster/MemberList").members
+            urls = [each.peerURLs[0] for each in members] + [each.clientURLs[0] for each in members]
+            assert [url.startswith("https:") for url in urls] == 2 * [
+                each in secure for each in store.names
+            ]
+        assert [
+            each.key for each in call("m1", "KV/Range", key=b"0", range_end=b"1").kvs
+        ] == written
+        for name in store.names:
+            recorded = tmp_path / name / "peer-tls"
+            eventually(lambda: json.loads(recorded.read_text())["tls"])  # noqa: B023
+
+
+def test_members_forward_whatever_their_client_urls_and_certificates_are(tmp_path):
+    """No member has a certificate that another's client port accepts, nor its true address."""
+    with open_store(tmp_path, 2, started=False) as store:
+        credentials = {}
+        for name in store.names:
+            ca, certificate, key = Authority(tmp_path / f"pki-{name}").files("both")
+            flags = ["--trusted-ca-file", ca, "--cert-file", certificate, "--key-file", key]
+            flags += ["--listen-client-urls", f"https://{store.clients[name]}"]
+            store.start(name, flags=[*flags, "--advertise-client-urls", "https://127.0.0.1:1"])
+            pems = [(tmp_path / each).read_bytes() for each in (ca, key, certificate)]
+            credentials[name] = grpc.ssl_channel_credentials(*pems)
+        for name in store.names:
+            with EtcdClient(store.clients[name], credentials[name]) as client:
+                client.call("KV/Put", key=b"k")
+                assert client.call("KV/Range", key=b"k").kvs[0].version == int(name[1:])
+
+
+def test_a_member_whose_peers_are_all_https_never_connects_without_tls(tmp_path):
+    files = Authority(tmp_path / "pki").files("member")
+    with open_store(tmp_path, 2, started=False) as store:
+        listed = store.initial_cluster.replace("http:", "https:")
+        store.start("m1", flags=[*peer_flags(*files), "--initial-cluster", listed])
+        store.start("m2")
+        eventually(lambda: "no TLS with peer=2: the other side does not" in store.log("m1"))
+        assert store.run("put a 1", timeout=2).returncode == 3
+        assert "connected to peer" not in store.log("m1") + store.log("m2")
+
+
+def test_a_member_that_was_restored_with_https_does_not_start_without_tls(tmp_path):
+    files = Authority(tmp_path / "pki").files("member")
+    with open_store(tmp_path / "old", 1) as store:
+        store.must("put a 1", f"snapshot save {tmp_path / 'backup'}")
+    with open_store(tmp_path, 1, started=False) as store:
+        directory, peer = str(tmp_path / "m1"), store.peers["m1"]
+        words = ["--name", "m1", "--data-dir", directory, "--initial-cluster", f"m1=https://{peer}"]
+        assert raftkv("snapshot", "restore", str(tmp_path / "backup"), *words).returncode == 0
+        refused = raftkv_process("serve", "--data-dir", directory)
+        assert (refused.returncode, "give --peer-cert-file" in refused.stderr) == (2, True)
+        store.start(with_peers=False, flags=peer_flags(*files))
+        assert store.must("get a") == "1\n"
+        assert ssl.get_server_certificate(parse_address(peer), timeout=PATIENCE)
+
+
+@pytest.mark.parametrize(
+    ("line", "words"),
+    [
+        ("serve --data-dir d --peer-listen https://127.0.0.1:1", "is a URL"),
+        ("serve --data-dir d --name a --initial-cluster a=https://127.0.0.1:1", "https needs"),
+        ("snapshot restore b --name a --initial-cluster a=https://a:1,b=http://b:1", "all https"),
+        ("member add m4 https://127.0.0.1:1 --endpoints 127.0.0.1:1", "is a URL"),
+    ],
+)
+def test_encryption_that_would_not_be_in_effect_is_refused(tmp_path, monkeypatch, line, words):
+    monkeypatch.chdir(tmp_path)
+    refused = raftkv(*line.split())
+    assert (refused.returncode, words in refused.stderr) == (2, True), refused.stderr

@@ -1,0 +1,197 @@
+"""Members go on serving while they work on many keys. The limits are small here."""
+
+import base64
+import itertools
+import json
+import random
+import urllib.request
+
+import pytest
+import trio
+
+from raftkv.base.grpc.etcd_messages import MESSAGES
+from raftkv.client import compare, put_op
+from raftkv.errors import Compacted, RequestTooLarge
+from raftkv.etcd import lists, member
+from raftkv.etcd.ranges import Arrangement, arranged
+from raftkv.mvcc import scans, steps, watchers
+from raftkv.mvcc.store import Store
+from raftkv.server import reading
+from tests.raftkv.etcd.client import Refused
+from tests.raftkv.etcd.support import in_thread, open_fronts
+from tests.raftkv.server.support import client_of, open_cluster
+from tests.waiting import until
+
+KEYS = [b"k/%03d" % number for number in range(300)]
+ALL = {"key": b"k/", "range_end": b"k0"}
+
+
+@pytest.fixture(autouse=True)
+def small_limits(monkeypatch):
+    monkeypatch.setattr(steps, "STEP", 3)
+    monkeypatch.setattr(reading, "PAGE_PAIRS", 40)
+
+
+async def fill(kv, lease=0):
+    for start in range(0, len(KEYS), 100):
+        puts = [put_op(key, key[::-1], lease) for key in KEYS[start : start + 100]]
+        revision = (await kv.txn([], puts)).revision
+    return revision
+
+
+async def test_raft_goes_on_within_a_deletion_and_nobody_sees_half_of_it(tmp_path, monkeypatch):
+    may_end, commit_in_steps = trio.Event(), Store.commit_in_steps
+
+    def held_up(store):
+        while len(store._pending) == len(KEYS) and not may_end.is_set():
+            yield
+        return (yield from commit_in_steps(store))
+
+    monkeypatch.setattr(Store, "commit_in_steps", held_up)
+    counts = []
+    async with open_cluster(tmp_path, 3, tick_seconds=0.05) as cluster, client_of(cluster) as kv:
+        await fill(kv)
+        await cluster.wait_applied()
+        lease = await kv.lease_grant(1)
+
+        async def count(serializable):
+            counts.append((await kv.range(b"k/", b"k0", serializable=serializable)).count)
+
+        async def renew():
+            while not counts:
+                await kv.lease_keep_alive(lease)
+                await trio.sleep(0.05)
+
+        replicas = [server.replica for server in cluster.servers.values()]
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(renew)
+            nursery.start_soon(kv.delete, b"k/", b"k0")
+            await until(lambda: all(each.applier.is_within_command for each in replicas))
+            committed = max(each.node.status().commit for each in replicas)
+            nursery.start_soon(count, True)
+            nursery.start_soon(count, False)
+            nursery.start_soon(kv.put, b"meanwhile", b"")
+            await until(lambda: all(each.node.status().commit > committed for each in replicas))
+            await trio.sleep(1.5)  # longer than the lease
+            assert not counts
+            may_end.set()
+        assert counts == [0, 0]
+        assert await kv.leases() == [lease]
+        await cluster.wait_applied()
+        assert len({each.machine.digest for each in replicas}) == 1
+
+
+async def test_watches_and_earlier_revisions_after_a_lease_took_many_keys(tmp_path, monkeypatch):
+    monkeypatch.setattr(watchers, "REVISION_EVENTS_MAX", 100)
+    async with open_cluster(tmp_path, 1) as cluster, client_of(cluster) as kv:
+        lease = await kv.lease_grant(100)
+        before = await fill(kv, lease)
+        async with kv.watch(b"k/1", b"k/2") as some, kv.watch(b"k/", b"k0") as every:
+            await kv.lease_revoke(lease)
+            assert [each.kv.key for each in (await anext(some)).events] == KEYS[100:200]
+            with pytest.raises(Compacted, match="more than 100 events"):
+                await anext(every)
+            await kv.put(b"k/1", b"")
+            assert (await anext(some)).revision == before + 2
+        for serializable in (False, True):
+            found = await kv.range(b"k/", b"k0", revision=before, serializable=serializable)
+            assert ([each.key for each in found.kvs], found.count) == (KEYS, len(KEYS))
+        found = await kv.range(b"k/", b"k0", revision=before, limit=50, keys_only=True)
+        assert (len(found.kvs), found.count, found.more, found.kvs[0].value) == (50, 300, True, b"")
+
+
+async def test_a_transaction_over_too_many_keys_is_refused_without_effect(tmp_path, monkeypatch):
+    monkeypatch.setattr(scans, "TXN_KEYS_MAX", 100)
+    async with open_cluster(tmp_path, 1) as cluster, client_of(cluster) as kv:
+        revision = await fill(kv)
+        with pytest.raises(RequestTooLarge, match="at most 100 keys"):
+            await kv.txn([[b"k/", b"k0", *compare(b"k/", "mod", ">", 0)[2:]]], [put_op(b"a", b"")])
+        assert await kv.current_revision() == revision
+
+
+async def test_a_list_in_pages_is_one_response_or_a_refusal_with_the_limit(tmp_path, monkeypatch):
+    async with open_fronts(tmp_path, 2) as fronts, client_of(fronts.cluster) as kv:
+        await fill(kv)
+        for number in (1, 2):
+            found = await fronts.call("KV/Range", number, **ALL)
+            assert ([each.key for each in found.kvs], found.count) == (KEYS, len(KEYS))
+        body = json.dumps({name: base64.b64encode(key).decode() for name, key in ALL.items()})
+        url = f"http://{fronts.addresses[1]}/v3/kv/range"
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        answer = json.loads(await in_thread(lambda: opener.open(url, body.encode()).read()))
+        assert [base64.b64decode(each["key"]) for each in answer["kvs"]] == KEYS
+        assert list(answer) == ["header", "kvs", "count"]
+
+        monkeypatch.setattr(lists, "SORTED_PAIRS_MAX", 100)
+        found = await fronts.call("KV/Range", **ALL, sort_order=2, limit=50)
+        assert ([each.key for each in found.kvs], found.more) == (KEYS[:-51:-1], True)
+        with pytest.raises(Refused, match="at most 100 keys are sorted"):
+            await fronts.call("KV/Range", **ALL, sort_order=2)
+        monkeypatch.setattr(lists, "LARGE_BYTES", 0)
+        monkeypatch.setattr(lists, "ALL_LARGE_BYTES_MAX", 2000)
+        with pytest.raises(Refused, match="MiB together; read it in pages"):
+            await fronts.call("KV/Range", **ALL)
+        for _ in range(3):  # Neither a refused response nor a sent one counts any longer.
+            assert len((await fronts.call("KV/Range", **ALL, limit=50)).kvs) == 50
+
+
+async def test_a_list_of_the_newest_revision_survives_a_compaction(tmp_path, monkeypatch):
+    range_result, compactions = reading.range_result, iter([True, False, True])
+
+    def compacting(machine, arguments):
+        if not arguments[3] and next(compactions, False):
+            result = range_result(machine, arguments)
+            machine.apply(["put", b"other", b"", 0, False])
+            machine.apply(["compact", machine.revision])
+            return result
+        return range_result(machine, arguments)
+
+    async with open_fronts(tmp_path) as fronts, client_of(fronts.cluster) as kv:
+        await fill(kv)
+        monkeypatch.setattr(reading, "range_result", compacting)
+        assert len((await kv.range(b"k/", b"k0")).kvs) == len(KEYS)
+        assert len((await fronts.call("KV/Range", **ALL)).kvs) == len(KEYS)
+        assert next(compactions, None) is None
+
+
+def test_pages_are_arranged_as_the_whole_range_is():
+    rng = random.Random(1)
+    pairs = [[key, b"%d" % rng.randrange(9), *rng.choices(range(1, 9), k=3), 0] for key in KEYS]
+    for order, target, limit, least in itertools.product(range(3), range(5), (0, 7, 90), (0, 5)):
+        request = MESSAGES["RangeRequest"](
+            sort_order=order, sort_target=target, limit=limit, min_mod_revision=least
+        )
+        arrangement, found = Arrangement(request), []
+        for start in range(0, len(pairs), 30):
+            if not arrangement.is_complete:
+                found += arrangement.add(pairs[start : start + 30])
+        assert ([*found, *arrangement.rest()], arrangement.is_cut) == arranged(request, pairs)
+
+
+async def test_a_follower_refuses_what_it_cannot_pass_on_and_then_serves_again(
+    tmp_path, monkeypatch
+):
+    monkeypatch.setattr(member, "WAITING_BYTES_MAX", 250_000)
+    outcomes = []
+
+    async def put():
+        try:
+            await fronts.call("KV/Put", follower, key=b"k", value=bytes(100_000))
+            outcomes.append("ok")
+        except Refused as error:
+            outcomes.append(error.args[1])
+
+    async with open_fronts(tmp_path, 3) as fronts:
+        leader = await fronts.cluster.wait_leader()
+        follower, withheld = leader.id % 3 + 1, []
+        await put()
+        with monkeypatch.context() as patch:
+            patch.setattr(leader.replica, "_propose", withheld.extend)
+            async with trio.open_nursery() as nursery:
+                for _ in range(5):
+                    nursery.start_soon(put)
+                await until(lambda: len(outcomes) == len(withheld) == 3)
+                patch.undo()
+                leader.inbox.propose(withheld)
+        await put()
+    assert outcomes == ["ok", *2 * ["etcdserver: too many requests"], *4 * ["ok"]]
