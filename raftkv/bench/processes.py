@@ -109,6 +109,21 @@ class Running:
         self.processes[number] = start(self._commands[number], self._log(number))
         self._may_be_dead.discard(number)
 
+    @property
+    def directory(self) -> Path:
+        """Where the members have their data."""
+        return self._directory
+
+    def add(self, endpoint: str, command: list[str]) -> None:
+        """Start one more member."""
+        self.processes.append(start(command, self._log(len(self.processes))))
+        self.endpoints.append(endpoint)
+        self._commands.append(command)
+
+    def log_of(self, number: int) -> str:
+        """The output of a member (from 0)."""
+        return self._log(number).read_text(errors="replace")
+
     def cpu_seconds(self) -> list[float]:
         """User and system time of each member since its start."""
         return [processor_seconds(process.pid) for process in self.processes]

@@ -26,6 +26,9 @@ BENCHMARKS: Final = {
     "catchup": Benchmark(f"{_HERE}.catchup", "latency of writes while a follower catches up"),
     "failover": Benchmark(f"{_HERE}.failover", "time without a leader of the store after a kill"),
     "etcd-api": Benchmark(f"{_HERE}.etcd_api", "the store through etcd's gRPC API, beside etcd"),
+    "large": Benchmark(
+        f"{_HERE}.large", "a store of a million keys at its maintenance, beside etcd"
+    ),
     "promises": Benchmark(f"{_HERE}.targets", "all performance targets of the store, beside etcd"),
 }
 
