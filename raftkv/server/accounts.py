@@ -110,33 +110,28 @@ class Accounts:
             propose(_with_hash(request, hashed))
 
         self._versions.require_latest()
-        self._check_password(request)
+        if request[0] == "user_change_password":
+            self._check_new_password(*request[1:])
         if _has_password(request):
             self._queue(caller, request_id, hash_and_propose)
         else:
             propose(request)
 
-    def _check_password(self, request: list[Any]) -> None:
-        """Raise InvalidRequest for a new password that would not protect its account as asked."""
-        if request[0] not in WITH_PASSWORD:
-            return
-        user = self._replica.machine.auth.users.get(request[1])
-        if request[0] == "user_add":
-            is_refused_later = user is not None or not request[1]
-            if is_refused_later or request[3]:
-                return
-        elif user is None:
-            return
-        elif user.no_password:
+    def _check_new_password(self, name: str, password: str | bytes) -> None:
+        """Raise InvalidRequest for a change that would lock the account, or have no effect."""
+        user = self._replica.machine.auth.users.get(name)
+        if user is not None and user.no_password:
             raise InvalidRequest(
                 "etcdserver: this user was added without a password: delete it, and add it again"
             )
-        if request[2] == "":
-            raise InvalidRequest("etcdserver: the password is empty, so anybody could log in")
+        if user is not None and not password:
+            raise InvalidRequest("etcdserver: the new password is empty; nothing was changed")
 
     def _log_in(self, caller: Caller, request_id: int, request: list[Any]) -> None:
         _, name, password = request
         hashed = self._user(name).password_hash
+        if not password:  # Such an account would be open to all, as after an unset variable.
+            raise _failed_login(name, "the password is empty")
         fingerprint = hmac.digest(self._fingerprint_key, hashed + password.encode(), "sha256")
 
         def answer() -> None:

@@ -323,15 +323,16 @@ async def test_a_password_that_would_protect_nothing_is_refused_and_changes_are_
         await kv.user_add("certified", None)
         await kv.user_grant_role("root", "root")
         for method, name, password, words in (
-            ("UserChangePassword", "root", "", "the password is empty"),
-            ("UserAdd", "new", "", "the password is empty"),
+            ("UserChangePassword", "root", "", "the new password is empty"),
             ("UserChangePassword", "certified", "word", "added without a password"),
         ):
             with pytest.raises(Refused, match=words):
                 await fronts.call(f"Auth/{method}", name=name, password=password)
+        await fronts.call("Auth/UserAdd", name="new", password="")
         await kv.auth_enable()
-        with pytest.raises(Refused, match="authentication failed"):
-            await fronts.call("Auth/Authenticate", name="root", password="")
+        for name, password in (("root", ""), ("new", ""), ("root", "wrong")):
+            with pytest.raises(Refused, match="authentication failed"):
+                await fronts.call("Auth/Authenticate", name=name, password=password)
     assert "users changed: user_grant_role 'root' 'root'" in caplog.text
     assert "login failed user='root' reason=wrong password" in caplog.text
     assert "secret-word" not in caplog.text
