@@ -91,6 +91,10 @@ def _are_strangers(one: Status, other: Status) -> bool:
     ours, theirs = _incarnations(one), _incarnations(other)
     if any(ours[id_] != theirs[id_] for id_ in ours.keys() & theirs.keys()):
         return True
+    # Once both have applied the announcement of any member, they know some log in common.
+    is_published = all(any(row[1] for row in each.get("incarnations", ())) for each in (one, other))
+    if is_published and ours.keys().isdisjoint(theirs):
+        return True
     return set(one["members"]).isdisjoint([*other["members"], *other["learners"]])
 
 

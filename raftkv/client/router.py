@@ -213,11 +213,14 @@ class Router:
         numbered = session.number(request)
 
         def answered(result: Any) -> None:
-            if type(result) is not list or is_error(result):
-                result = self._failure(connection, result)
-                if isinstance(result, LeaderChanged | ConnectionLost):
-                    self._continue(lambda: self._resolve(session, numbered), done, deadline, token)
-                    return
+            if type(result) is list and result[0] != "error":
+                session.end(numbered[2])
+                done(result)
+                return
+            result = self._failure(connection, result)
+            if isinstance(result, LeaderChanged | ConnectionLost):
+                self._continue(lambda: self._resolve(session, numbered), done, deadline, token)
+                return
             session.end(numbered[2])
             if isinstance(result, NotApplied | SessionExpired):
                 self._continue(lambda: self.write(request), done, deadline, token)

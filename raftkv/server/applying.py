@@ -13,6 +13,7 @@ from typing import Any
 import trio
 
 from raftkv.errors import ProposalDropped
+from raftkv.mvcc import steps
 from raftkv.mvcc.auth import CHANGES
 from raftkv.mvcc.commands import Event
 from raftkv.mvcc.machine import IN_STEPS, Machine
@@ -35,6 +36,8 @@ LEASE_COMMANDS = frozenset({"lease_grant", "lease_revoke", "lease_checkpoint"})
 NOTICED = LEASE_COMMANDS | {CHECK, *CHANGES}
 """Commands whose result is also used by the modules `leases`, `corruption` and `reporting`."""
 SPECIAL = NOTICED | IN_STEPS.keys()
+NEWS_STEPS = 5
+"""Short commands are applied together until they have done the work of so many steps."""
 
 
 class Applier:
@@ -140,6 +143,9 @@ class Applier:
         machine = self.machine
         write = command[4] if command[0] == ONCE else command
         is_new = write is command or machine.sessions.is_new(command[1], command[2])
+        if len(self._news) > NEWS_STEPS * steps.STEP:  # An entry can hold a thousand deletions.
+            self._tell_watches()
+            yield
         if is_new and machine.is_long(write):
             self._tell_watches()
             result, _ = yield from machine.apply_in_steps(command)

@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from raftkv.base.host import parse_address
+from raftkv.base.host import Address, parse_address
+from raftkv.cli.survey import Survey
 from tests.certificates import Authority
 from tests.ports import free_port
 from tests.raftkv.cli.stores import open_store
@@ -198,3 +199,15 @@ def test_renewed_certificates_are_used_and_half_of_a_pair_is_not(tmp_path):
 
 def test_a_directory_without_a_log_is_not_called_sound(tmp_path):
     assert_fails(raftkv("wal", "verify", "--data-dir", str(tmp_path)), 1, "there is no log")
+
+
+def test_status_knows_another_store_that_has_the_id_of_a_member_that_never_started():
+    def status(id_, members, incarnations):
+        fields = {"id": id_, "name": f"m{id_}", "leader": id_, "db_size": 0, "quota": 1}
+        rows = {"members": members, "learners": [], "incarnations": incarnations}
+        return {"cluster": "raftkv", "lineage": 0, "incarnation": 10 + id_, **fields, **rows}
+
+    ours = status(1, [1, 2, 3], [[1, 11], [2, 12], [3, 0]])
+    for third, kinds in ((status(3, [3], [[3, 13]]), ["stores"]), (status(3, [1, 2, 3], []), [])):
+        survey = Survey({Address("a", 1): ours, Address("c", 1): third}, has_quorum=True)
+        assert [problem.kind for problem in survey.problems()] == kinds

@@ -17,6 +17,7 @@ from raftkv.etcd.ranges import Arrangement, arranged
 from raftkv.mvcc import scans, steps, watchers
 from raftkv.mvcc.store import Store
 from raftkv.server import reading
+from raftkv.server.applying import NEWS_STEPS, Applier
 from tests.raftkv.etcd.client import Refused
 from tests.raftkv.etcd.support import in_thread, open_fronts
 from tests.raftkv.server.support import client_of, open_cluster
@@ -195,3 +196,24 @@ async def test_a_follower_refuses_what_it_cannot_pass_on_and_then_serves_again(
                 leader.inbox.propose(withheld)
         await put()
     assert outcomes == ["ok", *2 * ["etcdserver: too many requests"], *4 * ["ok"]]
+
+
+async def test_many_short_deletions_in_one_entry_leave_turns_to_raft(tmp_path, monkeypatch):
+    advance, deleted = Applier.advance, []
+
+    def counting(applier, committed):
+        before = len(applier.machine.store.index.live)
+        advance(applier, committed)
+        deleted.append(before - len(applier.machine.store.index.live))
+
+    async with open_cluster(tmp_path, 1) as cluster, client_of(cluster) as kv:
+        await fill(kv)
+        monkeypatch.setattr(Applier, "advance", counting)
+        async with kv.watch(b"k/", b"k0") as watch, trio.open_nursery() as nursery:
+            for first, last in zip(KEYS[::2], KEYS[1::2], strict=True):
+                nursery.start_soon(kv.delete, first, last + b"\0")
+            told = []
+            while len(told) < len(KEYS):
+                told += [each.kv.key for each in (await anext(watch)).events]
+    assert (sorted(told), sum(deleted)) == (KEYS, len(KEYS))
+    assert max(deleted) <= (NEWS_STEPS + 1) * steps.STEP
