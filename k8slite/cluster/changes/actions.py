@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any, Final, TypeVar
@@ -24,7 +24,7 @@ from k8slite.cluster.changes import steps
 from k8slite.cluster.changes.configuring import capacity_of
 from k8slite.cluster.changes.node_plan import DRAINING, node_of, pod_of
 from k8slite.cluster.changes.runner import NotChanged, NotYet
-from k8slite.cluster.changes.view import View, view_of
+from k8slite.cluster.changes.view import Node, View, view_of
 from k8slite.cluster.context import Context
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.messages import Request
@@ -57,6 +57,7 @@ class LiveCluster:
         self._api = api
         self._damage = damage
         self._nodes: dict[str, Obj] = {}
+        self._draining: dict[str, Node] = {}
         self._led_at = math.inf
         self.evicted: list[steps.Pod] = []
         self.forced: dict[str, Any] | None = None
@@ -71,8 +72,12 @@ class LiveCluster:
             return view
         self._nodes = {meta.name(n): n for n in (await _api(partial(self._api.list, NODES))).items}
         found = {name: node_of(node) for name, node in self._nodes.items()}
-        draining = {name for name, node in found.items() if node.draining}
-        pods = map(pod_of, await self._pods_on(draining))
+        # The cloud controller may delete the Node of a stopped machine first, and leaves its pods.
+        # So such a node stays in the view until `_delete_nodes` has finished with it.
+        running = set(map(view.node_name, view.node_numbers()))
+        found = {name: node for name, node in self._draining.items() if name not in running} | found
+        self._draining = {name: node for name, node in found.items() if node.draining}
+        pods = map(pod_of, await self._pods_on(set(self._draining)))
         return attrs.evolve(view, nodes=found, pods=tuple(pod for pod in pods if pod is not None))
 
     async def _pods_on(self, nodes: set[str]) -> list[Obj]:
@@ -196,7 +201,7 @@ class LiveCluster:
             raise NotYet(f"cannot evict {pod}: {causes[0]['message']}") from error
         self.evicted.append(pod)
 
-    async def _delete_nodes(self, names: Iterable[str]) -> None:
+    async def _delete_nodes(self, names: Sequence[str]) -> None:
         """Delete Nodes, their Leases, and their pods, which would otherwise stay a minute."""
 
         async def delete_pod(pod: Obj) -> None:
@@ -206,6 +211,8 @@ class LiveCluster:
         await _for_each(partial(self._api.delete, NODES), names)
         await _for_each(lambda name: self._api.delete(LEASES, name, "kube-node-lease"), names)
         await _for_each(delete_pod, await self._pods_on(set(names)))
+        for name in names:
+            self._draining.pop(name, None)
 
 
 async def _api(request: Callable[[], Awaitable[T]]) -> T:

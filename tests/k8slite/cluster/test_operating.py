@@ -11,8 +11,11 @@ from contextlib import contextmanager
 
 import pytest
 
+from k8slite.cluster.changes import steps
+from k8slite.cluster.changes.actions import open_cluster
+from k8slite.cluster.changes.node_plan import plan_nodes
 from tests.k8slite.cluster.real import cluster
-from tests.waiting import eventually
+from tests.waiting import eventually, until
 
 pytestmark = [pytest.mark.long, pytest.mark.machine]
 
@@ -175,4 +178,18 @@ def test_a_drain_honours_budgets(made):
     assert made.get(f"{pods}/p")["status"]["phase"] == "Running"
     made.must("scale", "--nodes", "1", "--timeout", "2s", "--force")
     assert set(nodes(made)) == {"node-1"}
+    assert not made.get(pods)["items"]
+
+
+async def test_pods_leave_with_a_node_that_the_cloud_controller_deletes_first(made):
+    made.must("scale", "--nodes", "2")
+    pods = "/api/v1/namespaces/default/pods"
+    spec = {"nodeName": "node-2", "containers": [{"name": "c", "image": "busybox"}]}
+    made.get(pods, {"metadata": {"name": "left"}, "spec": spec})
+    async with open_cluster(made.layout, {}) as live:
+        while step := plan_nodes(await live.observe(nodes=True), 1, drain=False):
+            if not isinstance(step, steps.Wait):
+                await live.carry_out(step)
+            if isinstance(step, steps.Resize):
+                await until(lambda: "node-2" not in nodes(made))
     assert not made.get(pods)["items"]
