@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import getpass
 import ipaddress
 import os
@@ -9,7 +10,7 @@ import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
@@ -146,12 +147,13 @@ def _profile() -> str:
 
 def _features(has_containers: bool = True) -> Iterator[Finding]:
     """What only clusters with containers can have."""
-    checks = {
+    no_nftables = functools.cache(_no_nftables)
+    checks: dict[str, tuple[Callable[[], Problem | None], str]] = {
         "container-users": (_no_other_users, "containers can run as any user"),
         "resource-limits": (_no_limits, "cgroups enforce CPU and memory limits"),
         "outbound": (_no_way_out, "pods reach other machines by slirp4netns"),
-        "nftables": (_no_nftables, "the kernel accepts the rules of nft"),
-        "network-policies": (_no_policies, "enforced by nft"),
+        "nftables": (no_nftables, "the kernel accepts the rules of nft"),
+        "network-policies": (lambda: _no_policies(no_nftables()), "enforced by nft"),
         "ipvs": (_no_ipvs, "the kernel accepts a virtual server"),
         "node-faults": (_no_bridge_filter, "br_netfilter can cut links between nodes"),
     }
@@ -230,9 +232,8 @@ def _no_nftables() -> Problem | None:
     return Problem(f"nft fails: {why}", "sudo modprobe -a nf_tables nft_ct") if why else None
 
 
-def _no_policies() -> Problem | None:
-    problem = _no_nftables()
-    return problem and problem._replace(what=f"NetworkPolicies are not enforced: {problem.what}")
+def _no_policies(of_nft: Problem | None) -> Problem | None:
+    return of_nft and of_nft._replace(what=f"NetworkPolicies are not enforced: {of_nft.what}")
 
 
 def _no_ipvs() -> Problem | None:

@@ -143,7 +143,7 @@ def kernel_problem(directory: Path) -> Problem | None:
     if not why:
         return None
     if why.startswith(user_namespace.NO_OVERLAY):
-        return Problem(why, OTHER_DIRECTORY)
+        return Problem(why, f"{OTHER_DIRECTORY}; in a container, on a volume")
     if os.geteuid() == 0:
         return Problem(why, PRIVILEGED)
     if why in (user_namespace.NO_NAMESPACES, user_namespace.NO_PROC):

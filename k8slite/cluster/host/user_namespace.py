@@ -296,7 +296,10 @@ def try_on_node(work: Callable[[], None]) -> str:
 
 
 def why_no_overlay(directory: Path) -> str:
-    """Why root cannot mount the root file systems of containers in the directory; "" if he can."""
+    """Why root cannot mount the root file systems of containers in the directory; "" if it can.
+
+    `missing` includes this check. It is kept for programs that ask it alone.
+    """
     words = _try_in(directory, _try_overlay, 0)
     return "mount namespaces cannot be made here" if words == FORBIDDEN else words
 

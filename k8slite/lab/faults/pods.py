@@ -47,7 +47,7 @@ def needs_cgroups(fault: Fault) -> bool:
 
 
 def needs_x86_64(fault: Fault) -> bool:
-    """Whether this fault changes the machine code of pods."""
+    """Whether this fault changes the machine code of pods. Despite the name, arm64 will do too."""
     return hits_pods(fault) and Need.X86_64 in _needs_of(fault)
 
 

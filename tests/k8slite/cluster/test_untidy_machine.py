@@ -99,6 +99,19 @@ def test_unsuitable_file_systems_are_named(tmp_path):
     checks = {each["check"]: each for each in report["checks"]}
     assert (report["ok"], report["runtime"]) == (True, "process")
     assert "which is on overlayfs" in checks["containers"]["detail"]
+    assert "in a container, on a volume" in checks["containers"]["fix"]
+
+
+@pytest.mark.root
+@pytest.mark.tool("ip")
+def test_overlays_can_be_tried_alone(tmp_path):
+    ask = f"import sys, pathlib, {user_namespace.__name__} as u; "
+    ask += "print([u.why_no_overlay(pathlib.Path(each)) for each in sys.argv[1:]])"
+    script = f"""
+        mkdir l u w o; mount -t overlay o -o lowerdir=l,upperdir=u,workdir=w o
+        {sys.executable} -c '{ask}' l o
+    """
+    assert on_own_machine(tmp_path, script).startswith(f"['', '{user_namespace.NO_OVERLAY} in ")
 
 
 def test_ubuntus_restriction_is_named(tmp_path, monkeypatch):
