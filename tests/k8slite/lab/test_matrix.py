@@ -19,12 +19,34 @@ from k8slite.lab.matrix.cases import TARGETS, TIMINGS, Case, cases
 from k8slite.lab.matrix.run import run_case, run_row
 from netsim.world import run as simulate
 
+ROWS = [(timings, target) for timings in TIMINGS for target in TARGETS]
+
+
+def is_sample(case):
+    """Whether CI runs a case: every fault on the store's leader, and one in each other row."""
+    row = [each for each in cases() if each[:2] == case[:2]]
+    if case.timings == "fast" and (case.target == "raft-leader" or case.fault == "partition-store"):
+        return True
+    return case == row[ROWS.index(case[:2]) % len(row)]
+
+
+def test_the_sample_has_every_fault_and_every_row():
+    sample = [case for case in cases() if is_sample(case)]
+    assert {case.fault for case in sample} == {case.fault for case in cases()}
+    assert {case[:2] for case in sample} == set(ROWS)
+
 
 @pytest.mark.long
-@pytest.mark.parametrize("target", TARGETS)
-@pytest.mark.parametrize("timings", TIMINGS)
-def test_one_fault_is_invisible(timings, target):
-    results = run_row([case for case in cases() if case[:2] == (timings, target)])
+@pytest.mark.parametrize(
+    ("timings", "target", "part"),
+    [
+        *((*row, "sample") for row in ROWS),
+        *(pytest.param(*row, "all", marks=pytest.mark.campaign) for row in ROWS),
+    ],
+)
+def test_one_fault_is_invisible(timings, target, part):
+    row = [case for case in cases() if case[:2] == (timings, target)]
+    results = run_row([case for case in row if part == "all" or is_sample(case)])
     assert {each.case.fault: each.violations for each in results if each.violations} == {}
 
 
