@@ -6,25 +6,27 @@ LANES := exec env $(WITH_VENV) python -m tests.lanes
 COMPILE := .venv/bin/uv pip compile -q --no-header --no-emit-index-url --no-emit-find-links \
 	--no-annotate --generate-hashes --python-version 3.11.0
 
-.PHONY: setup test test-long test-all test-machines test-campaigns quick lint docs site demo soak lock clean
+.PHONY: setup test test-long test-all test-failed test-machines test-campaigns quick lint docs site demo soak lock clean
 
 setup:
 	@.ci/setup
 
-test: setup
+test: lint
 	$(LANES) short
 
 test-long: setup
 	$(LANES) long
 
-test-all: setup
-	$(LANES) all
+test-all: test test-long
+
+test-failed: setup
+	$(LANES) failed
 
 test-machines: setup
 	$(WITH_VENV) python -m pytest -sv tests/machines
 
 test-campaigns: setup
-	$(WITH_VENV) python -m pytest -q -m campaign
+	$(LANES) campaigns
 
 quick: lint
 	$(WITH_VENV) python -m pytest -q -n auto --quick

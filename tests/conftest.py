@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.failures import Failures
 from tests.sharing import ISOLATED, assign_lanes, is_quick, is_simulation, lane_of
 from tests.times import Times
 from tests.unforeseen import nothing_unforeseen
@@ -49,6 +50,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
     parser.addoption("--lane", choices=("main", *ISOLATED), help="only this lane of tests/lanes.py")
     parser.addoption("--times", action="store_true", help="show the times of workers and files")
+    parser.addoption(
+        "--failures", type=Path, metavar="FILE", help="print failures at once, and list them there"
+    )
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -98,8 +102,12 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:
-    if session.config.getoption("--times"):
-        session.config.pluginmanager.register(Times())
+    config = session.config
+    if config.getoption("--times"):
+        config.pluginmanager.register(Times())
+    if (record := config.getoption("--failures")) and not hasattr(config, "workerinput"):
+        is_isolated = config.getoption("--lane") in ISOLATED
+        config.pluginmanager.register(Failures(record, is_isolated=is_isolated))
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -1,9 +1,10 @@
 """Runs a suite in lanes side by side, and prints the time of each.
 
-    python -m tests.lanes short|long|all [OPTIONS OF PYTEST]
+    python -m tests.lanes short|long|campaigns [OPTIONS OF PYTEST]
+    python -m tests.lanes failed    # only what failed in the last run of each suite
 
-The lane `main` shows its output as it comes, and the others when they end. `sharing.py` says which
-test belongs where. Without root, `main` has all tests.
+Each failure is printed at once. Otherwise the lane `main` shows its output as it comes, and the
+others when they end. `sharing.py` says which test belongs where. Without root, `main` has all.
 """
 
 import contextlib
@@ -15,14 +16,17 @@ import tempfile
 import time
 from pathlib import Path
 
+from tests.failures import ISOLATE, recorded
 from tests.sharing import ISOLATED
 
 MARKERS = {
     "short": "not long and not campaign",
     "long": "long and not campaign",
-    "all": "not campaign",
+    "campaigns": "campaign",
 }
-ISOLATE = ".ci/isolated"
+RECORDS = Path(".pytest_cache/failed")
+"""It has a file `SUITE.LANE` with the failed tests of each lane."""
+PYTEST = (sys.executable, "-m", "pytest", "-q")
 
 
 def can_isolate():
@@ -31,17 +35,34 @@ def can_isolate():
 
 def lanes_of(suite, options, *, isolates):
     """The command of each lane."""
-    pytest = [sys.executable, "-m", "pytest", "-q", "--times", "-m", MARKERS[suite], *options]
-    # One more than there are processors, since the worker of the serial tests mostly waits.
-    workers = len(os.sched_getaffinity(0)) + 1
-    lanes = {"main": [*pytest, "-n", str(workers)]}
-    if suite != "short" and isolates:
+
+    def pytest(lane):
+        record = RECORDS / f"{suite}.{lane}"
+        return [*PYTEST, "--times", f"--failures={record}", "-m", MARKERS[suite], *options]
+
+    # The worker of the serial tests mostly waits, so it gets no processor of its own, except for
+    # those of the campaigns, which measure error rates.
+    workers = len(os.sched_getaffinity(0)) + (suite != "campaigns")
+    lanes = {"main": [*pytest("main"), "-n", str(workers)]}
+    if suite == "long" and isolates:
         lanes["main"].append("--lane=main")
         for lane, files in ISOLATED.items():
-            lanes[lane] = [ISOLATE, *pytest, f"--lane={lane}", *files]
-    if suite != "long":
-        lanes["lint"] = ["make", "--no-print-directory", "lint"]
+            lanes[lane] = [ISOLATE, *pytest(lane), f"--lane={lane}", *files]
     return lanes
+
+
+def repeat_failures(records):
+    """Run the recorded tests one at a time, as their lanes would. Returns whether all pass now."""
+    codes = []
+    for record in sorted(records.glob("*")):
+        if tests := recorded(record):
+            command, lane = [*PYTEST, f"--failures={record}", *tests], record.suffix[1:]
+            if lane in ISOLATED:
+                command = [ISOLATE, *command, f"--lane={lane}"]
+            codes.append(subprocess.run(command).returncode)
+    if not codes:
+        print("No test has failed in the last runs.")
+    return not any(codes)
 
 
 def idle_seconds():
@@ -65,7 +86,7 @@ def run(lanes):
     with contextlib.ExitStack() as stack:
         for name, command in lanes.items():
             log = None if name == "main" else stack.enter_context(tempfile.TemporaryFile())
-            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log)
             running[process.pid] = name, process, log
         while running:
             ended = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOWAIT)
@@ -83,6 +104,9 @@ def run(lanes):
 
 
 if __name__ == "__main__":
+    if sys.argv[1:] == ["failed"]:
+        sys.exit(not repeat_failures(RECORDS))
     if len(sys.argv) < 2 or sys.argv[1] not in MARKERS:
         sys.exit(__doc__)
-    sys.exit(0 if run(lanes_of(sys.argv[1], sys.argv[2:], isolates=can_isolate())) else 1)
+    if not run(lanes_of(sys.argv[1], sys.argv[2:], isolates=can_isolate())):
+        sys.exit("To run only the tests that failed: make test-failed")

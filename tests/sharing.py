@@ -45,9 +45,7 @@ Such a test has only a loopback interface, and sees the other lanes' processes.
 """
 
 FIRST: Final = (
-    "tests/machines/",
     "tests/k8slite/lab/explorer/",
-    "tests/k8slite/lab/test_matrix.py",
     "tests/k8slite/lab/clients/",
     "tests/raftkv/bench/",
     "tests/raftkv/etcd/",
@@ -55,8 +53,18 @@ FIRST: Final = (
 )
 """Files that can take minutes. They start first, so that no worker is left alone with one."""
 
-SIMULATIONS: Final = ("tests/sim/", "tests/raftkv/raft/", "tests/k8slite/lab/workloads/model/")
-"""Their long tests only compute. They run last and at a low priority, to fill idle processors."""
+GUESTS: Final = "tests/machines/"
+SIMULATIONS: Final = (
+    GUESTS,
+    "tests/k8slite/lab/test_matrix.py",
+    "tests/sim/",
+    "tests/raftkv/raft/",
+    "tests/k8slite/lab/workloads/model/",
+)
+"""Their long tests have clocks of their own, and so no real deadlines.
+
+They run last, in this order, and at a low priority: they take only the time that the others leave.
+"""
 
 QUICK: Final = (
     "tests/netsim/",
@@ -110,7 +118,7 @@ def _rank(item: pytest.Item) -> tuple[int, int]:
         # The long ones come when the other workers have less to do.
         return 0, item.get_closest_marker("long") is not None
     if is_simulation(item):
-        return 2, 0
+        return 2, next(n for n, each in enumerate(SIMULATIONS) if item.nodeid.startswith(each))
     return 1, next((n for n, each in enumerate(FIRST) if item.nodeid.startswith(each)), len(FIRST))
 
 
@@ -122,5 +130,7 @@ def assign_lanes(items: list[pytest.Item]) -> None:
     for item in items:
         file = item.nodeid.partition("::")[0]
         group = f"{file}-long" if is_simulation(item) else file
+        if file.startswith(GUESTS):
+            group = item.originalname  # each takes minutes, and needs no other
         item.add_marker(pytest.mark.xdist_group(SERIAL if _is_serial(item) else group))
     items.sort(key=_rank)

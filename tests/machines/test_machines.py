@@ -33,7 +33,8 @@ def passes(tmp_path):
     """Runs pytest in a guest, where it must succeed. Returns how many tests were not skipped."""
 
     def run(machine, *words):
-        options = ("-qs", "--color=no", "-p", "no:cacheprovider", "--junitxml=/shared/results.xml")
+        files = ("--junitxml=/shared/results.xml", "--failures=/shared/failed")
+        options = ("-qs", "--color=no", "-p", "no:cacheprovider", *files)
         assert boot(machine, shlex.join(["pytest", *options, *words]), tmp_path) == 0
         counts = ElementTree.parse(tmp_path / "results.xml").find("testsuite").attrib
         return int(counts["tests"]) - int(counts["skipped"])
