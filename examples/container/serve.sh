@@ -7,7 +7,7 @@ stop() {
         wait "$dashboard" || true
     fi
     k8slite stop
-    exit
+    exit 0  # in a trap, a bare exit would give the code of the interrupted wait
 }
 trap stop TERM INT
 
