@@ -24,6 +24,7 @@ from k8slite.lab.injection.processes.pods.mechanism import Part, PodCluster, Pod
 from k8slite.lab.injection.processes.pods.processes import Container, ProcessTable
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import NoTarget
+from k8slite.text_files import read_host_file
 
 __all__ = ["PodStress", "Stressors", "check_memory"]
 
@@ -176,9 +177,13 @@ def _available_bytes() -> int:
 
 def _groups_of(pid: int) -> Iterator[Path]:
     """The cgroups of a process, in each hierarchy that is mounted."""
+    # With cgroups of version 1, a container has only its own part of each hierarchy mounted.
+    mounts = map(str.split, read_host_file("/proc/self/mountinfo").splitlines())
+    parts = {Path(fields[4]): fields[3] for fields in mounts}
     for line in Path(f"/proc/{pid}/cgroup").read_text().splitlines():
         _, controllers, path = line.split(":", 2)
         unified = BASE if cgroups.is_one_tree() else cgroups.HYBRID
         tree = BASE / controllers.removeprefix("name=") if controllers else unified
         if tree.is_dir():
-            yield tree / path.lstrip("/")
+            part = parts.get(tree.resolve(), "/")
+            yield tree / f"{path}/".removeprefix(f"{part}/").lstrip("/")
