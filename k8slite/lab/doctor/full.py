@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import socket
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
@@ -22,6 +23,7 @@ from k8slite.cluster.layout import find
 from k8slite.lab.clusters.processes import open_processes
 from k8slite.lab.doctor.pods import NoEffect, Pods
 from k8slite.lab.doctor.trials import SERVICES, TRIALS, Trial
+from k8slite.lab.injection.processes.pods.connections import connections_of
 
 FAILURES: Final = (NoEffect, Refused, NotRunning, ApiError, CannotStart, CannotEnd, OSError)
 
@@ -33,7 +35,9 @@ def try_everything(report: Report, directory: Path, tell: Callable[[str], None])
     environment of the process. `tell` gets the name of each trial as it begins.
     """
     findings = {each.check: each for each in report.findings}
-    lacking = {each.check for each in report.findings if each.status != "ok"}
+    if why := _why_no_resets():
+        findings["resets"] = Finding("resets", "missing", why)
+    lacking = {each.check for each in findings.values() if each.status != "ok"}
     if not is_machines_root():
         lacking.add("root")
     usual_proxy = "iptables" if report.runtime == "oci" else "userspace"
@@ -51,6 +55,17 @@ def try_everything(report: Report, directory: Path, tell: Callable[[str], None])
             if possible:
                 findings |= {each.check: each for each in _on_cluster(possible, tell)}
     return list(findings.values())
+
+
+def _why_no_resets() -> str:
+    """Why no process can copy a socket; "" if it can. Docker forbids that, but allows tracing."""
+    try:
+        with socket.socket():
+            connections_of([os.getpid()])
+    except OSError as error:
+        needs = "Linux 5.6, and in a container --cap-add SYS_PTRACE"
+        return f"the sockets of pods cannot be reached ({error.strerror}): that needs {needs}"
+    return ""
 
 
 @contextlib.contextmanager

@@ -9,9 +9,11 @@ import sys
 import pytest
 
 from k8slite.cloud import disks
+from k8slite.cluster.host.doctor import Finding, Report
 from k8slite.lab.clusters.processes import ProcessCluster
 from k8slite.lab.doctor import full, pods, tracing, trials
 from k8slite.lab.doctor.faults import examine_faults
+from k8slite.lab.injection.processes.pods import connections
 
 pytestmark = [pytest.mark.slow, pytest.mark.machine]
 FAULTS = ("pause", "partition", "fail_dns", "stress", "skew", "io_error", "prepare_disks")
@@ -24,6 +26,21 @@ def test_mechanisms_that_do_nothing_are_missing(tmp_path, monkeypatch):
     monkeypatch.setattr(disks.Disk, "power_cycle", lambda _: 0)
     assert [each.status for each in examine_faults(tmp_path, "process")] == ["missing"] * 3
     assert list(tmp_path.iterdir()) == [idle]
+
+
+def test_resets_are_not_tried_where_sockets_cannot_be_copied(tmp_path, monkeypatch):
+    def resets():
+        found = full.try_everything(Report("process", []), tmp_path, print)
+        return next(each.status for each in found if each.check == "resets")
+
+    def succeed(possible, _):
+        return [Finding(each.check, "ok", "") for each in possible]
+
+    monkeypatch.setattr(os, "environ", dict(os.environ))
+    monkeypatch.setattr(full, "_on_cluster", succeed)
+    assert resets() == "ok"
+    monkeypatch.setattr(connections, "PIDFD_GETFD", 9999)  # the kernel refuses an unknown call
+    assert resets() == "missing"
 
 
 @pytest.mark.long
