@@ -44,7 +44,9 @@ ISOLATED: Final = {"clusters": CLUSTERS, "laboratory": LABORATORY}
 Such a test has only a loopback interface, and sees the other lanes' processes.
 """
 
+GUESTS: Final = "tests/machines/"
 FIRST: Final = (
+    GUESTS,
     "tests/k8slite/lab/explorer/",
     "tests/k8slite/lab/clients/",
     "tests/raftkv/bench/",
@@ -53,9 +55,7 @@ FIRST: Final = (
 )
 """Files that can take minutes. They start first, so that no worker is left alone with one."""
 
-GUESTS: Final = "tests/machines/"
 SIMULATIONS: Final = (
-    GUESTS,
     "tests/k8slite/lab/test_matrix.py",
     "tests/sim/",
     "tests/raftkv/raft/",
