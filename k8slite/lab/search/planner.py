@@ -137,7 +137,8 @@ class Planner:
 
     def _due(self, new: Sequence[Attempt]) -> Due | None:
         """Which of the later surveys are due, if these attempts have yet to be made."""
-        if new and new[0].rank.depth == 0:
+        # A search that needs all surveys anyway had better not wait for the long one at its end.
+        if new and new[0].rank.depth == 0 and not self.scope.until_covered:
             return None
         if any(Sort.of(each) is Sort.SURVEY for each in self.pending):
             return None  # it may find points that are more urgent

@@ -205,7 +205,16 @@ class PointMap:
         return place.occasion.stage is Stage.FIRST_START or place in self.once
 
     def needs_fresh_start(self, place: Place, treatment: Treatment) -> bool:
-        return self.comes_once(place) or place in self.early or self.misses[place, treatment] > 0
+        return self.comes_once(place) or self._was_missed(place, treatment)
+
+    def _was_missed(self, place: Place, treatment: Treatment) -> bool:
+        return place in self.early or self.misses[place, treatment] > 0
+
+    def effort(self, place: Place, treatment: Treatment) -> tuple[bool, bool, int, float]:
+        """Orders the places of one point: the surest first, then by stage, then the quickest."""
+        stage = place.occasion.stage
+        is_missed, order = self._was_missed(place, treatment), list(Stage).index(stage)
+        return stage is Stage.FIRST_START, is_missed, order, self.places[place]
 
     def cells(self, group: Group) -> Iterator[Cell]:
         for point, places in self.points(group.name).items():

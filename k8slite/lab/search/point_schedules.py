@@ -16,7 +16,7 @@ from k8slite.lab.search.schedule import Schedule
 from k8slite.lab.search.surveys import AFTERMATH_SECONDS, LEAD_SECONDS, usual_role
 
 TRIAL_SECONDS: Final = 30.0
-FAULTS_MIN: Final = 5
+FAULTS_MIN: Final = 8
 """To get so many, a trial may take twice its time. Where restarts are slow, so is another setup."""
 SINGLES_MAX: Final = 6
 RESTART_SECONDS: Final = 1.5
@@ -34,34 +34,47 @@ def aimed_schedule(
 ) -> Schedule:
     """A schedule with the first of these attempts, as many as fit into one trial."""
     faults: list[PlannedFault] = []
-    seconds, doubtful = 0.0, set[Place]()
-    for rank, place, treatment in ranked:
-        is_full = seconds > TRIAL_SECONDS * (2 if len(faults) < FAULTS_MIN else 1)
-        if is_full or rank.repeats > ranked[0].rank.repeats:
-            break
-        # What may have kept two trials from passing must not spoil a third for other faults.
-        is_alone = points.comes_once(place) or points.unclear[place, treatment] > 1
-        if faults and (is_alone or points.needs_fresh_start(place, treatment) or place in doubtful):
-            continue
+    for _, place, treatment in _fitting_one_trial(points, ranked):
         fault = _at(group, points, place, treatment)
         if points.passed[place, treatment]:
             fault = _varied(fault, group, points.is_frequent(place), rng)
         faults.append(attrs.evolve(fault, id=len(faults) + 1, settle=settle))
-        if is_alone:
-            break
-        seconds += seconds_at(points, place)
-        if (
-            place not in points.reached and points.places[place] > WAIT_SECONDS
-        ):  # each fault there might wait in vain
-            doubtful.add(place)
     # With the survey's lead, the first fault meets what the survey has seen.
     return Schedule(LEAD_SECONDS, tuple(faults)).with_tail()
 
 
+def _fitting_one_trial(points: PointMap, ranked: Sequence[Attempt]) -> list[Attempt]:
+    def is_alone(each: Attempt) -> bool:
+        # What may have kept two trials from passing must not spoil a third for other faults.
+        return points.comes_once(each.place) or points.unclear[each.place, each.treatment] > 1
+
+    def must_lead(each: Attempt) -> bool:
+        return is_alone(each) or points.needs_fresh_start(each.place, each.treatment)
+
+    if not ranked or is_alone(ranked[0]):
+        return list(ranked[:1])
+    # Each trial has one first fault, so that goes to an attempt which can have no other position.
+    urgent = [each for each in ranked if each.rank.round == ranked[0].rank.round]
+    chosen = [next((e for e in urgent if must_lead(e) and not is_alone(e)), ranked[0])]
+    # While others of this round wait for a trial of their own, less urgent ones would delay them.
+    has_queue = any(must_lead(each) and each is not chosen[0] for each in urgent)
+    for each in urgent if has_queue else ranked:
+        seconds = sum(seconds_at(points, place) for _, place, _ in chosen)
+        is_full = seconds > TRIAL_SECONDS * (2 if len(chosen) < FAULTS_MIN else 1)
+        if is_full or each.rank.repeats > ranked[0].rank.repeats:
+            break
+        # At a slow place that no fault has reached yet, each might wait in vain.
+        is_doubtful = each.place not in points.reached and points.places[each.place] > WAIT_SECONDS
+        is_taken = is_doubtful and any(each.place == other.place for other in chosen)
+        if not (each is chosen[0] or must_lead(each) or is_taken):
+            chosen.append(each)
+    return chosen
+
+
 def seconds_at(points: PointMap, place: Place) -> float:
-    """How long a fault at a place will probably take."""
+    """How long a fault at a place will probably take. On average, it strikes halfway."""
     aftermath = AFTERMATH_SECONDS.get(place.occasion.stage, 0.0)
-    return RESTART_SECONDS + max(0.0, points.places[place] - aftermath)
+    return RESTART_SECONDS + max(0.0, points.places[place] - aftermath) / 2
 
 
 def single_crashes(group: Group, points: PointMap, settle: float) -> list[Schedule]:

@@ -22,13 +22,18 @@ class Rank(NamedTuple):
     is_first_start: bool
     """No data exists then, and each attempt needs a trial of its own."""
     depth: int
-    """0 for the first crash at a point, and for the likeliest bugs where data is at stake."""
+    """0 for the first crash at a point, and for the likeliest bugs at the points of the load."""
     is_beside_data: bool
     """Whether neither requests nor tasks change its file, as with a file of process ids."""
     is_plain: bool
     """False for a kill before a file is whole or while it is put in place, where most bugs are."""
     lot: float
     """A random number."""
+
+    @property
+    def round(self) -> tuple[int, bool, int]:
+        """The attempts of one round are about equally urgent."""
+        return self.repeats, self.is_first_start, self.depth
 
 
 class Attempt(NamedTuple):
@@ -60,13 +65,12 @@ def attempts(
         point, treatment = cell.point, cell.treatment
         if point in broken or not (places := points.open_places(cell)):
             continue
-        place = min(places, key=lambda each: tries[each, treatment])
-        is_beside_data = not data_files & {point.path, point.to}
+        place = min(places, key=lambda e: (tries[e, treatment], points.effort(e, treatment)))
         rank = Rank(
             repeats=sum(tries[each, treatment] for each in cell.places) + (not cell.is_of(shard)),
             is_first_start=place.occasion.stage is Stage.FIRST_START,
-            depth=_depth(cell, group, is_beside_data),
-            is_beside_data=is_beside_data,
+            depth=_depth(cell, group, place),
+            is_beside_data=not data_files & {point.path, point.to},
             is_plain=not (treatment.kind == "kill" and _is_edge(point)),
             lot=rng.random(),
         )
@@ -80,12 +84,12 @@ def _data_files(group: Group, points: PointMap) -> Iterator[str]:
             yield from filter(None, (point.path, point.to))
 
 
-def _depth(cell: Cell, group: Group, is_beside_data: bool) -> int:
+def _depth(cell: Cell, group: Group, place: Place) -> int:
     call = cell.point.call
     crashes = (each for each in Treatment.fitting(call, group) if each.is_crash)
     if cell.treatment == min(crashes, key=lambda each: each.depths[call], default=None):
         return 0
-    return max(cell.treatment.depths[call], 1 if is_beside_data else 0)
+    return max(cell.treatment.depths[call], 0 if place.occasion.stage is Stage.LOAD else 1)
 
 
 def _is_edge(point: Point) -> bool:
