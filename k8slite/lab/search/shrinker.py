@@ -187,7 +187,10 @@ class Shrinker:
             # The application was only slow, so the short waits have led astray.
             sound = (each for each in failure.attempts if not self._was_too_short(failure, each))
             return Failure(failure.first, failure.first, tuple(sound))
-        if self._is_better(failure, trial):
+        if _is_graver(failure, trial):
+            first = attrs.evolve(trial, use=failure.first.use)
+            failure = Failure(first, trial, failure.attempts, picked_after=len(failure.attempts))
+        elif self._is_better(failure, trial):
             failure = attrs.evolve(failure, best=trial, picked_after=len(failure.attempts))
         return attrs.evolve(failure, is_minimal=self._is_minimal(failure))
 
@@ -295,6 +298,17 @@ class Shrinker:
             share = 1 - len(schedule.faults) / len(best.schedule.faults)
             saved = max(saved, share * best.phases.steps)
         return left > max(usual - saved, 0.0) / 2
+
+
+def _is_graver(failure: Failure, trial: Trial) -> bool:
+    """Whether a run that is no larger violates safety, where the failure was one to recover.
+
+    Damaged files often do either, by chance. Such a run must not count as a pass.
+    """
+    if trial.result is not Result.FAIL or any(each.is_about_recovery for each in trial.kinds):
+        return False
+    is_no_larger = candidates.size_of(trial.schedule) <= candidates.size_of(failure.best.schedule)
+    return is_no_larger and failure.first.kinds[0].is_about_recovery
 
 
 def _slowest_recovery(failure: Failure, *, is_full: bool) -> float:
