@@ -111,7 +111,7 @@ def _merge(arguments: argparse.Namespace) -> int:
     if arguments.output == "json":
         print_json({**result.to_json(), "report": page and str(page)})
     else:
-        print(summary(result) + (f"\nReport: {page}" if page else ""))
+        print(summary(result, page))
     return result.exit_code
 
 

@@ -210,5 +210,5 @@ def _run(arguments: argparse.Namespace) -> int:
     if arguments.output == "json":
         print_json({**result.to_json(), "report": str(page)})
     else:
-        print(f"{summary(result)}\nReport: {page}")
+        print(summary(result, page))
     return code or result.exit_code

@@ -6,6 +6,7 @@ import sys
 import textwrap
 import time
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 from typing import Final
 
 from k8slite.lab.experiments.progress import say, several, show
@@ -49,19 +50,23 @@ class TerminalProgress(Progress):
             self.say(text)
 
 
-def summary(result: SearchResult) -> str:
-    """What was covered and left out, and at the end the result with its headline."""
+def summary(result: SearchResult, page: Path | None = None) -> str:
+    """What was covered and left out, and at the end the result with its headline.
+
+    The path of the report, `page`, comes before that, since logs often show only the last line.
+    """
+    report = [f"Report: {page}"] if page else []
     word, name = colour(result.result.upper(), COLOURS[result.result]), printable(result.name)
     if not result.failing:
         covered = map(printable, _coverage(result)) if result.parts[0].unit == "trial" else ()
-        return "\n".join([*covered, f"{word} {name}: {printable(result.headline)}"])
+        return "\n".join([*covered, *report, f"{word} {name}: {printable(result.headline)}"])
     blocks = []
     for finding in result.findings:
         headline = printable(finding.headline if finding.failure else f"{name}: {finding.headline}")
         if finding.command:
             headline += f":\n    {printable(finding.command)}"
         blocks.append("\n".join([*map(printable, _evidence(finding)), f"{word} {headline}"]))
-    return "\n\n".join(blocks)
+    return "\n\n".join([*report, *blocks])
 
 
 def _coverage(result: SearchResult) -> Iterator[str]:

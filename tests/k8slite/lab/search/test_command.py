@@ -106,7 +106,7 @@ def test_it_finds_a_planted_bug_which_its_file_repeats_until_it_is_fixed(
 def test_finding_nothing_says_what_was_covered_and_left_out(chaos, modelled):
     code, printed = chaos(SEARCH, "--trials 31 --for 10h")
     assert code == 0
-    assert "PASS ours: no failure in 31 trials" in printed
+    assert re.search(r"\nReport: .*report.html\nPASS ours: no failure in 31 trials\n", printed)
     for words in ("partition  leader", "corrupt, lose-disk: --faults", "writeGap of `expect`"):
         assert words in printed
 
