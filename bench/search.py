@@ -1,6 +1,6 @@
 """Searches programs with known bugs, and their sound variants: `python -m bench.search`.
 
-It needs root, redis-server, etcd, ZooKeeper's jars, micromamba, pip's index and a checkout.
+It needs root, a checkout, the programs of `make setup`, ZooKeeper's jars, micromamba, apt and pip.
 """
 
 from __future__ import annotations
@@ -32,7 +32,8 @@ POINTS: Final = Path(__file__).parents[1] / "examples/points"
 INSTALLED_ETCD: Final = {"bin": os.path.dirname(shutil.which("etcd") or "")}
 NO_POWER_LOSS: Final = ("kill", "restart", "pause", "partition", "delay")
 """No version of PySyncObj syncs its journal, so power losses would hide its other bugs."""
-HEADINGS: Final = ("PROGRAM", "FOUND", "FAILED AFTER S", "NAMED AFTER S", "REPEATS", "OTHERS")
+HEADINGS: Final = ("PROGRAM", "FOUND", "FAILED AFTER S", "NAMED AFTER S", "OTHERS", "REPEATS")
+UNPACK: Final = 'cd "${1%/*}"; apt-get download "$2"; dpkg -x "$2"_*.deb "$1"'
 
 
 class Row(NamedTuple):
@@ -41,7 +42,7 @@ class Row(NamedTuple):
     bug: str = ""
     """A regular expression for the sentence of the known bug; "" for a sound variant."""
     package: str = ""
-    """What pip or conda-forge installs for it: `pip:`, `wheel:` or `conda:`, and a requirement."""
+    """What is installed for it: `pip:`, `wheel:`, `conda:` or `deb:`, and a requirement."""
     faults: tuple[str, ...] = ("fair",)
     minutes: float = 10
 
@@ -62,6 +63,8 @@ ROWS: Final = {
     "pysyncobj-0.3.17": Row(
         PYSYNCOBJ, {"compaction": "100"}, "loses writes if .* dump", "pip:pysyncobj==0.3.17"
     ),
+    "nats": Row(example("nats"), {}, r"not recover if .* meta\.", "deb:nats-server", ("kill",)),
+    "postgresql-fsync-off": Row(example("postgresql"), {"fsync": "off"}, "if .* loses power"),
     "pysyncobj-0.3.15": Row(PYSYNCOBJ, {}, "loses writes", "pip:pysyncobj==0.3.15", NO_POWER_LOSS),
     "sentinel": Row("redis-sentinel", {}, "loses writes if"),
     "redis-everysec": Row("redis-power-loss", {"sync": "everysec"}, "loses writes if .* power"),
@@ -95,6 +98,9 @@ def installed(package: str, program: str, place: Path) -> dict[str, str]:
         return {"python": f"{environment_with(requirement, place)}/bin/python"}
     if source == "conda":
         command = ["micromamba", "create", "-qy", "-c", "conda-forge", "-p", str(place)]
+    elif source == "deb":  # unpacked, since its installation would start a service
+        place.parent.mkdir(parents=True, exist_ok=True)
+        command = ["sh", "-ec", UNPACK, "sh", str(place)]
     else:  # only the programs of the wheel are used, so it may be for an old Python
         command = [sys.executable, "-m", "pip", "install", "-q", "--no-deps", f"--target={place}"]
         command += ["--python-version", "3.8", "--platform", "manylinux1_x86_64"]
@@ -175,8 +181,8 @@ def _cells_of_bug(watches: Sequence[Stopwatch]) -> list[str]:
         f"{len(named)} of {len(watches)}",
         ", ".join(f"{each:.0f}" for each in failed),
         ", ".join(f"{each:.0f}" for each in named),
-        f"{sum(failures for failures, _ in rates)} of {sum(runs for _, runs in rates)}",
         str(sum(len(each.search.part.findings) for each in watches) - len(named)),
+        f"{sum(failures for failures, _ in rates)} of {sum(runs for _, runs in rates)}",
     ]
 
 
@@ -201,7 +207,8 @@ def main() -> None:
         place = Path(options.report or scratch).resolve()
         rows = [measure(name, options, place / name) for name in options.only or ROWS]
     if with_bugs := [cells for cells in rows if ROWS[cells[0]].bug]:
-        print(format_table(HEADINGS, with_bugs), end="")
+        shown = slice(None if options.repeats else HEADINGS.index("REPEATS"))
+        print(format_table(HEADINGS[shown], [cells[shown] for cells in with_bugs]), end="")
     if sound := [cells for cells in rows if not ROWS[cells[0]].bug]:
         print(format_table(("PROGRAM", "RESULT", "TRIALS", "FAULTS", "POINTS"), sound), end="")
 

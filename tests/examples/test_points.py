@@ -12,6 +12,12 @@ def test_each_row_of_the_benchmark_has_an_application_under_load(name):
     assert scenario.apps[0].name in [getattr(load, "app", None) for load in scenario.loads]
 
 
+@pytest.mark.parametrize("file", sorted(POINTS.glob("*.yaml")), ids=lambda file: file.stem)
+def test_each_example_can_be_read(file):
+    ((scenario, _),) = read_scenarios(file)
+    assert scenario.apps
+
+
 @pytest.mark.parametrize("task", ["defrag", "upgrade"])
 def test_the_examples_of_maintenance_declare_their_tasks(task):
     ((scenario, _),) = read_scenarios(POINTS / f"etcd-{task}.yaml")

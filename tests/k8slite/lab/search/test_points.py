@@ -3,6 +3,7 @@
 import itertools
 import json
 import math
+import re
 import shutil
 import tarfile
 from pathlib import Path
@@ -10,6 +11,8 @@ from pathlib import Path
 import attrs
 import pytest
 
+from bench.search_coverage import Crashes
+from k8slite.cli.main import main
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.path_patterns import masked, matches
 from k8slite.lab.faults.points import Point, SeenPoint
@@ -150,6 +153,66 @@ def test_a_pass_says_what_it_covers_and_its_command_goes_on(search):
     assert (last.exit_code, last.to_json()["coverage"]["complete"]) == (0, True)
     stages = [fault.stage for e in last.trials for fault in e.schedule.faults if fault.point]
     assert stages[20:] == [Stage.FIRST_START] * 3
+
+
+def test_the_verdict_is_the_last_line_of_a_merged_report(search, capsys):
+    search(trials=1)
+    assert main(["chaos", "report", "out", "--report", "merged"]) == 0
+    *_, report, verdict = capsys.readouterr().out.splitlines()
+    assert report == f"Report: {Path('merged/report.html').absolute()}"
+    assert verdict.startswith("PASS app: no failure in 1 trial; tried 0 of 12 crashes")
+
+
+def unlike_paths(count):
+    """Paths that look neither random nor like those of one family."""
+    return [f"/{'m' * (1 + each // 20)}/{'n' * (1 + each % 20)}/db" for each in range(count)]
+
+
+def aimed_faults(result, stage):
+    faults = (fault for each in result.trials for fault in each.schedule.faults)
+    return [each for each in faults if each.point and each.stage is stage]
+
+
+def test_each_point_of_a_task_gets_a_crash_before_any_gets_more(search, monkeypatch):
+    points = {Point("rename", path, "/d/db"): 1 for path in unlike_paths(16)}
+    monkeypatch.setitem(POINTS, Stage.TASK, points)
+    faults = aimed_faults(search(trials=math.inf, until_covered=True), Stage.TASK)
+    assert {each.point for each in faults[: len(points)]} == set(points)
+
+
+def test_points_that_only_a_fresh_application_passes_get_the_first_faults(search, monkeypatch):
+    early = {Point("create", f"{path}.early"): 1 for path in unlike_paths(3)}
+    others = {Point("create", path): 1 for path in unlike_paths(20)}
+    monkeypatch.setitem(POINTS, Stage.TASK, early | others)
+
+    def miss_late_ones(done):
+        pairs = enumerate(zip(done.schedule.faults, done.seen, strict=True))
+        seen = (attrs.evolve(e, took_effect=not (n and f.point in early)) for n, (f, e) in pairs)
+        return attrs.evolve(done, seen=tuple(seen))
+
+    result = search(until_covered=True, change=miss_late_ones, faults=["kill"], jobs=1)
+    assert result.headline.endswith("tried 56 of 56 crashes and 0 of 0 failed calls at points")
+    missed = set()
+    for each in (each for each in result.trials if each.schedule.faults[0].point):
+        faults = each.schedule.faults
+        assert not missed or faults[0].point in missed
+        assert len(missed) < 2 or not any(fault.moment.is_after for fault in faults)
+        missed.discard(faults[0].point)
+        missed |= {e.point for e in faults[1:] if e.point in early and not e.moment.is_after}
+
+
+def test_the_benchmark_waits_for_a_crash_at_each_point_outside_the_first_start(search):
+    assert not Crashes.of(search(trials=1)).is_complete
+    whole = Crashes.of(search(trials=math.inf, until_covered=True))
+    assert (whole, whole.is_complete) == (Crashes(6, 6, 0, is_surveyed=True), True)
+
+
+def test_a_page_with_300_points_opens_only_the_table_with_the_failure(search, monkeypatch):
+    monkeypatch.setitem(POINTS, Stage.RECOVERY, {Point("create", e): 1 for e in unlike_paths(300)})
+    search(kills_at("rename"))
+    page = Path("out/report.html").read_text()
+    assert re.search(r"recovery: crashed at \d+ of 300 points", page)
+    assert re.findall(r"<details open[^>]*><summary>(\w+):", page) == ["compact"]
 
 
 def test_stages_and_paths_can_be_left_out(search):
