@@ -18,7 +18,7 @@ from k8slite.lab.base.path_patterns import masked, matches
 from k8slite.lab.faults.points import Point, SeenPoint
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.scenario.files import read_scenario
-from k8slite.lab.search import directory, loop
+from k8slite.lab.search import directory, loop, subject
 from k8slite.lab.search.planned import Seen, Stage
 from k8slite.lab.search.run import Progress, plan_search
 from k8slite.lab.search.run_summary import Survey
@@ -245,6 +245,29 @@ def test_a_search_goes_on_if_its_traces_are_refused(search):
     result = search(trials=3, change=refuse)
     assert result.headline == "no failure in 3 trials"
     assert "points of db: no ptrace" in result.left_out
+
+
+def test_a_search_goes_on_without_disks_if_the_machine_refuses_them(search, monkeypatch):
+    workers = []
+
+    def remember(self, schedule, known=(), start=VirtualWorkers.start):
+        workers.append(self)
+        start(self, schedule, known)
+
+    def refuse(done):
+        if workers[-1].disks:
+            return attrs.evolve(
+                done, result=Result.ERROR, lack_of_disks="no loop device", traced=()
+            )
+        return done
+
+    monkeypatch.setattr(VirtualWorkers, "disks", True, raising=False)
+    monkeypatch.setattr(VirtualWorkers, "start", remember)
+    monkeypatch.setattr(subject._Abilities, "_allows", lambda *_: True)
+    result = search(until_covered=True, change=refuse, faults=["kill", "power-loss"])
+    assert result.headline.endswith("tried 14 of 14 crashes and 0 of 0 failed calls at points")
+    assert (result.exit_code, set(result.covered())) == (0, {"kill"})
+    assert "power-loss: no loop device" in result.left_out
 
 
 def test_a_search_that_release_1_1_has_interrupted_continues(search):

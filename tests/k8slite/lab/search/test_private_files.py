@@ -42,6 +42,15 @@ def test_a_copy_that_must_be_whole_is_not_begun(volume):
     assert not copy_of(volume, 2 * MB, True).exists()
 
 
+def test_a_file_that_its_program_may_have_changed_again_is_not_kept(volume):
+    copies = volume.with_name("volumes")
+    is_late = (copies / "crash-1.partial/data/wal/1").exists
+    Copies(copies, 8 * MB).make("crash-1", {"data": volume}, is_late)
+    assert (copies / "crash-1/data/id").read_text() == "7"
+    assert not (copies / "crash-1/data/wal/1").exists()
+    assert "data/wal/1: there was no time" in (copies / "crash-1" / LEFT_OUT).read_text()
+
+
 def test_a_link_is_listed_and_not_followed(volume, tmp_path):
     (tmp_path / "outside").write_text("not the pod's")
     (volume / "link").symlink_to(tmp_path / "outside")

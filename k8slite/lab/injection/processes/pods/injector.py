@@ -12,6 +12,7 @@ import random
 import time
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -169,13 +170,13 @@ class _PodInjector:
         if (copies := Copies.wanted_in(self._cluster.context.layout)) is None:
             return
         sources: dict[str, Path] = {}
+        deadline = time.monotonic() + API_SECONDS
         with trio.move_on_after(API_SECONDS), suppress(NoTarget, OSError, *REQUEST_ERRORS):
             for pod in (pod for pod in self._pods.all() if pod.key in request.pods and pod.node):
                 if volumes := await self._volumes.disks.look_up(pod):
                     sources |= {f"{pod.key}/{e.name}": e.directory for e in volumes.own}
-            await trio.to_thread.run_sync(
-                copies.make, request.name, sources, abandon_on_cancel=True
-            )
+            make = partial(copies.make, request.name, sources, lambda: time.monotonic() > deadline)
+            await trio.to_thread.run_sync(make, abandon_on_cancel=True)
 
     async def _begin_once(self, request: Begin) -> Begun:
         aimed = self._faults.get(request.id) or await self._begin(request)

@@ -9,7 +9,7 @@ import contextlib
 import json
 import os
 import stat
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import IO, Final, NamedTuple
 
@@ -56,8 +56,13 @@ class Copies(NamedTuple):
         self.directory.mkdir(mode=0o700, exist_ok=True)
         (self.directory / LIMITS).write_text(json.dumps([self.bytes_max, self.only_whole]))
 
-    def make(self, name: str, sources: Mapping[str, Path]) -> None:
-        """Copy directories below `name`. The largest files are left out if need be, and listed."""
+    def make(
+        self, name: str, sources: Mapping[str, Path], is_late: Callable[[], bool] = lambda: False
+    ) -> None:
+        """Copy directories below `name`. The largest files are left out if need be, and listed.
+
+        So are all that are not done once it `is_late`, since their programs may run again then.
+        """
         entries, total = [], 0
         for entry in (each for pair in sources.items() for each in _entries(*pair)):
             entries.append(entry)
@@ -71,7 +76,7 @@ class Copies(NamedTuple):
         for entry in sorted(entries):
             if entry.size > room or entry.status.st_size > LENGTH_MAX:
                 notes.append(f"{entry.name}: its {entry.status.st_size:,} bytes exceed the limit\n")
-            elif problem := _copy(entry, draft / entry.name):
+            elif problem := _copy_in_time(entry, draft / entry.name, is_late):
                 notes.append(f"{entry.name}: {problem}\n")
             else:
                 room -= entry.size
@@ -101,6 +106,16 @@ def _data_bytes(path: Path, status: os.stat_result) -> int:
 
 def _opened(path: Path) -> IO[bytes]:
     return open(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb")
+
+
+def _copy_in_time(entry: _Entry, target: Path, is_late: Callable[[], bool]) -> str:
+    if not is_late():
+        problem = _copy(entry, target)
+        if not is_late():
+            return problem
+        if target.is_file():
+            target.unlink()
+    return "there was no time to copy it before its pod went on"
 
 
 def _copy(entry: _Entry, target: Path) -> str:
