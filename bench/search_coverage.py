@@ -37,12 +37,10 @@ class Row(NamedTuple):
     scenario: str
     program: str = ""
     """The program whose directory the scenario needs as its parameter `bin`."""
-    is_whole: bool = False
-    """Whether the search goes on until each point has had each fault."""
 
 
 ROWS: Final = {
-    "redis": Row("redis-rewrite", "redis-server", is_whole=True),
+    "redis": Row("redis-rewrite", "redis-server"),
     "etcd": Row("etcd-defrag", "etcd"),
     "postgresql": Row("postgresql"),
 }
@@ -103,7 +101,7 @@ class Stopwatch(Progress):
             raise KeyboardInterrupt
 
 
-def measure(name: str, seconds: float, report: Path) -> list[str]:
+def measure(name: str, seconds: float, is_whole: bool, report: Path) -> list[str]:
     """The cells of one row of the table."""
     row, parameters = ROWS[name], {}
     if row.program:
@@ -114,11 +112,11 @@ def measure(name: str, seconds: float, report: Path) -> list[str]:
     )
     if search.part.trials:
         sys.exit(f"error: {report} has an earlier search: delete it, or choose another --report")
-    watch = Stopwatch(search, row.is_whole)
+    watch = Stopwatch(search, is_whole)
     try:
         search.run(seconds, 0, inf, watch)
     except KeyboardInterrupt:
-        if row.is_whole or not watch.crashed:
+        if is_whole or not watch.crashed:
             raise
     watch.look()
     result, crashes = search.result, Crashes.of(search.result)
@@ -126,9 +124,9 @@ def measure(name: str, seconds: float, report: Path) -> list[str]:
     crashed = f"{watch.crashed:.0f}" if watch.crashed else f"only at {crashes.crashed}"
     if result.result is Result.FAIL:
         crashed = "it has a finding"
+    cells = [name, str(crashes.known), str(crashes.unreachable), crashed]
     tried = f"{len(result.coverage.tried)} of {len(result.coverage.cells)}"
-    numbers = (str(each) for each in (crashes.known, crashes.unreachable))
-    return [name, *numbers, crashed, tried, f"{watch.seconds:.0f}"]
+    return [*cells, tried, f"{watch.seconds:.0f}"] if is_whole else cells
 
 
 def main() -> None:
@@ -136,12 +134,15 @@ def main() -> None:
     add = parser.add_argument
     add("--only", type=names_among(ROWS), default=list(ROWS), help=",".join(ROWS))
     add("--for", type=time_argument, default=900, dest="seconds", help="at most (default: 15m)")
+    add("--whole", action="store_true", help="go on until each point has had each fault")
     add("--report", type=Path, help="keep the directories of the searches there")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as scratch:
         place = Path(options.report or scratch).resolve()
-        rows = [measure(name, options.seconds, place / name) for name in options.only]
-    print(format_table(HEADINGS, rows), end="")
+        rows = [
+            measure(name, options.seconds, options.whole, place / name) for name in options.only
+        ]
+    print(format_table(HEADINGS[: len(rows[0])], rows), end="")
 
 
 if __name__ == "__main__":

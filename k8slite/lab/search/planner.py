@@ -83,8 +83,10 @@ class Planner:
 
     def first_look(self, rng: random.Random) -> Schedule | None:
         """A run that others build on: a survey, or a task of the user alone."""
+        # A search that needs the long survey anyway had better not wait for it at its end.
+        due = Due.AFTER_LIKELY_FAULTS if self.scope.until_covered else Due.AT_ONCE
         for group in self._groups:
-            if survey := self._survey(group, Due.AT_ONCE):
+            if survey := self._survey(group, due):
                 return survey
             for task in () if self.scope.until_covered else group.tasks:
                 if self._is_new(group, task):
@@ -105,7 +107,8 @@ class Planner:
         random.Random(len(self.done)).shuffle(offers)  # so that applications take turns
         offers.sort(key=turn)
         has_times = any(Sort.of(each) is Sort.TIMES for each in self.pending)
-        if self.pending and not has_times and self.experience.trials < len(LENGTHS):
+        is_early = self.experience.trials < len(LENGTHS) and not self.scope.until_covered
+        if self.pending and not has_times and is_early:
             # The first of these find the plainest bugs, so they always have a worker.
             offers.sort(key=lambda offer: offer.sort is not Sort.TIMES)
         schedules = (offer.make(rng) for offer in offers)
@@ -116,7 +119,8 @@ class Planner:
         others = [each for each in self.pending if each.faults and Sort.of(each) is Sort.TIMES]
         if not self.scope.until_covered or self.experience.trials + len(others) < len(LENGTHS):
             make = partial(generate, space, self.experience, pending=others)
-            yield _Offer(Sort.TIMES, WEIGHTS.random_times, make)
+            factor = WEIGHTS.routine if self.scope.until_covered else 1.0
+            yield _Offer(Sort.TIMES, WEIGHTS.random_times * factor, make)
         for group in self._groups:
             yield from self._offers_at_points(group, rng)
             if (group.tasks or group.routines) and not self.scope.until_covered:
@@ -137,8 +141,7 @@ class Planner:
 
     def _due(self, new: Sequence[Attempt]) -> Due | None:
         """Which of the later surveys are due, if these attempts have yet to be made."""
-        # A search that needs all surveys anyway had better not wait for the long one at its end.
-        if new and new[0].rank.depth == 0 and not self.scope.until_covered:
+        if new and new[0].rank.depth == 0:
             return None
         if any(Sort.of(each) is Sort.SURVEY for each in self.pending):
             return None  # it may find points that are more urgent

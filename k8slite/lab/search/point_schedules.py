@@ -53,15 +53,13 @@ def _fitting_one_trial(points: PointMap, ranked: Sequence[Attempt]) -> list[Atte
 
     if not ranked or is_alone(ranked[0]):
         return list(ranked[:1])
-    # Each trial has one first fault, so that goes to an attempt which can have no other position.
+    # A trial has its result only at its end, so attempts of a later round would delay these.
     urgent = [each for each in ranked if each.rank.round == ranked[0].rank.round]
+    # Each trial has one first fault, so that goes to an attempt which can have no other position.
     chosen = [next((e for e in urgent if must_lead(e) and not is_alone(e)), ranked[0])]
-    # While others of this round wait for a trial of their own, less urgent ones would delay them.
-    has_queue = any(must_lead(each) and each is not chosen[0] for each in urgent)
-    for each in urgent if has_queue else ranked:
+    for each in urgent:
         seconds = sum(seconds_at(points, place) for _, place, _ in chosen)
-        is_full = seconds > TRIAL_SECONDS * (2 if len(chosen) < FAULTS_MIN else 1)
-        if is_full or each.rank.repeats > ranked[0].rank.repeats:
+        if seconds > TRIAL_SECONDS * (2 if len(chosen) < FAULTS_MIN else 1):
             break
         # At a slow place that no fault has reached yet, each might wait in vain.
         is_doubtful = each.place not in points.reached and points.places[each.place] > WAIT_SECONDS

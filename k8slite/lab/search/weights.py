@@ -25,7 +25,8 @@ class Weights(NamedTuple):
     points: float = 6.0
     tasks: float = 2.0
     routine: float = 0.25
-    """The factor for points once all were tried, and for tasks that the user has not declared."""
+    """The factor for points once all were tried, for tasks that the user has not declared, and for
+    random times in a search that is to cover the points."""
 
     # Faults at points
     depths: Mapping[str, Mapping[str, int]] = {
