@@ -2,7 +2,8 @@
 
 Each round starts fresh members of both stores in turn, puts 10,000 keys, and measures puts with
 many clients, linearizable gets, and the puts of a single client at each member. Rows show the
-median of the rounds and their range. The exit code is 1 if a target is missed.
+median of the rounds and their range. Memory hardly varies, so only the first round measures it.
+The exit code is 1 if a target is missed.
 """
 
 from __future__ import annotations
@@ -49,7 +50,8 @@ LOADS: Final = {
 LATENCY: Final = "median put of one client, ms"
 MEMORY: Final = f"MB of a member after {MEMORY_PUTS:,} puts"
 TARGETS: Final = dict.fromkeys(LOADS, Target(least=1.5)) | {
-    LATENCY: Target(most=1.2),
+    "puts/s, 256 clients": Target(least=2.0),
+    LATENCY: Target(most=1.0),
     MEMORY: Target(most=1.5),
 }
 COLUMNS: Final = {
@@ -86,21 +88,28 @@ async def measure(seconds: float, rounds: int, directory: str | None = None) -> 
     """Measure both stores, and return a row for each target. Raises BenchFailed."""
     find_etcd()
     values: dict[tuple[str, str], list[float]] = defaultdict(list)
-    each_store = FILL_SECONDS + (len(LOADS) + MEMBERS) * (seconds + WARM_UP_SECONDS)
-    async with open_progress(2 * rounds * each_store) as progress:
-        for _ in range(rounds):
+    each_round = (len(LOADS) + MEMBERS) * (seconds + WARM_UP_SECONDS)
+    async with open_progress(2 * (FILL_SECONDS + rounds * each_round)) as progress:
+        for number in range(rounds):
             for store in (THEIRS, OURS):
                 async with open_store(store, MEMBERS, parent=directory) as running:
+                    await fill(running, KEYS, LoadOptions().value_bytes)
+                    if number == 0:
+                        values[MEMORY, store].append(await _memory_mb(running, progress))
                     for what, value in (await _one_round(running, seconds, progress)).items():
                         values[what, store].append(value)
     return {"results": [_row(what, values[what, THEIRS], values[what, OURS]) for what in TARGETS]}
 
 
-async def _one_round(running: Running, seconds: float, progress: Progress) -> dict[str, float]:
+async def _memory_mb(running: Running, progress: Progress) -> float:
     with progress.step(f"{running.store}: filling", FILL_SECONDS):
-        for done in range(0, MEMORY_PUTS, KEYS):
+        for done in range(KEYS, MEMORY_PUTS, KEYS):
             await fill(running, min(KEYS, MEMORY_PUTS - done), LoadOptions().value_bytes)
-    found = {MEMORY: max(running.memory_bytes()) / 1e6}
+    return max(running.memory_bytes()) / 1e6
+
+
+async def _one_round(running: Running, seconds: float, progress: Progress) -> dict[str, float]:
+    found: dict[str, float] = {}
     options = LoadOptions(seconds=seconds, keys=KEYS, everywhere=True)
     for what, (op, clients) in LOADS.items():
         with progress.step(f"{running.store}: {what}", seconds + WARM_UP_SECONDS):
