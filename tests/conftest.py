@@ -15,7 +15,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from tests.failures import Failures
-from tests.sharing import ISOLATED, assign_lanes, is_quick, is_simulation, lane_of
+from tests.sharing import LANES, assign_groups, is_quick, lane_of
 from tests.times import Times
 from tests.unforeseen import nothing_unforeseen
 
@@ -48,7 +48,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--quick", action="store_true", help="only tests that are fast and need no process or root"
     )
-    parser.addoption("--lane", choices=("main", *ISOLATED), help="only this lane of tests/lanes.py")
+    parser.addoption(
+        "--lane", action="append", choices=LANES, help="only these lanes of tests/lanes.py"
+    )
     parser.addoption("--times", action="store_true", help="show the times of workers and files")
     parser.addoption(
         "--failures", type=Path, metavar="FILE", help="print failures at once, and list them there"
@@ -106,7 +108,7 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     if config.getoption("--times"):
         config.pluginmanager.register(Times())
     if (record := config.getoption("--failures")) and not hasattr(config, "workerinput"):
-        is_isolated = config.getoption("--lane") in ISOLATED
+        is_isolated = config.getoption("--lane") == ["isolated"]
         config.pluginmanager.register(Failures(record, is_isolated=is_isolated))
 
 
@@ -119,14 +121,14 @@ def pytest_xdist_setupnodes() -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Leave out what `--quick` does not run, and assign the others to lanes."""
+    """Leave out what `--quick` does not run, and distribute the others."""
     if config.getoption("--quick"):
         heavy = {"slow", "root", "tool", "machine", "long"}
         items[:] = [item for item in items if heavy.isdisjoint(m.name for m in item.iter_markers())]
-    if lane := config.getoption("--lane"):
-        items[:] = [item for item in items if lane_of(item) == lane]
+    if lanes := config.getoption("--lane"):
+        items[:] = [item for item in items if lane_of(item) in lanes]
     if hasattr(config, "workerinput"):
-        assign_lanes(items)
+        assign_groups(items)
 
 
 @pytest.hookimpl(wrapper=True)
@@ -149,8 +151,6 @@ def pytest_keyboard_interrupt() -> None:
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    if hasattr(item.config, "workerinput") and is_simulation(item):
-        os.nice(19)  # for good, since only simulations follow
     if item.get_closest_marker("root") and os.geteuid() != 0:
         pytest.skip("needs root")
     for marker in item.iter_markers("tool"):
@@ -160,6 +160,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.fixture(autouse=True)
 def _logging_enabled_again():
-    """Commands such as `dashboard` turn logging off, but this process runs more tests."""
+    """Commands such as `dashboard` and `plan` turn logging off, but more tests follow."""
     yield
     logging.disable(logging.NOTSET)
+    logging.getLogger("raftkv").setLevel(logging.NOTSET)

@@ -4,7 +4,7 @@
     python -m tests.lanes failed    # only what failed in the last run of each suite
 
 Each failure is printed at once. Otherwise the lane `main` shows its output as it comes, and the
-others when they end. `sharing.py` says which test belongs where. Without root, `main` has all.
+others when they end. `sharing.py` says which test belongs where.
 """
 
 import contextlib
@@ -17,7 +17,7 @@ import time
 from pathlib import Path
 
 from tests.failures import ISOLATE, recorded
-from tests.sharing import ISOLATED
+from tests.sharing import ISOLATED, SIMULATIONS
 
 MARKERS = {
     "short": "not long and not campaign",
@@ -27,6 +27,12 @@ MARKERS = {
 RECORDS = Path(".pytest_cache/failed")
 """It has a file `SUITE.LANE` with the failed tests of each lane."""
 PYTEST = (sys.executable, "-m", "pytest", "-q")
+IN_THE_BACKGROUND = (
+    *("setsid", "sh", "-c"),
+    '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec nice -n 19 "$@"',
+    "sh",
+)
+"""Linux shares the processors between sessions first, so a low priority needs a session."""
 
 
 def can_isolate():
@@ -40,15 +46,16 @@ def lanes_of(suite, options, *, isolates):
         record = RECORDS / f"{suite}.{lane}"
         return [*PYTEST, "--times", f"--failures={record}", "-m", MARKERS[suite], *options]
 
-    # The worker of the serial tests mostly waits, so it gets no processor of its own, except for
-    # those of the campaigns, which measure error rates.
-    workers = len(os.sched_getaffinity(0)) + (suite != "campaigns")
-    lanes = {"main": [*pytest("main"), "-n", str(workers)]}
-    if suite == "long" and isolates:
-        lanes["main"].append("--lane=main")
-        for lane, files in ISOLATED.items():
-            lanes[lane] = [ISOLATE, *pytest(lane), f"--lane={lane}", *files]
-    return lanes
+    processors = len(os.sched_getaffinity(0))
+    if suite == "short":  # the worker of the serial tests mostly waits, so it needs no processor
+        return {"main": [*pytest("main"), "-n", str(processors + 1)]}
+    # Only two tests with real deadlines run at once. The simulations get the time that is left.
+    main, isolated = [*pytest("main"), "--lane=main"], [*pytest("isolated"), "--lane=isolated"]
+    simulations = [*pytest("simulations"), "--lane=simulations", "-n", str(processors)]
+    background = {"simulations": [*IN_THE_BACKGROUND, *simulations, *SIMULATIONS]}
+    if isolates:
+        return {"main": main, "isolated": [ISOLATE, *isolated, *ISOLATED]} | background
+    return {"main": [*main, "--lane=isolated"]} | background
 
 
 def repeat_failures(records):
@@ -57,7 +64,7 @@ def repeat_failures(records):
     for record in sorted(records.glob("*")):
         if tests := recorded(record):
             command, lane = [*PYTEST, f"--failures={record}", *tests], record.suffix[1:]
-            if lane in ISOLATED:
+            if lane == "isolated":
                 command = [ISOLATE, *command, f"--lane={lane}"]
             codes.append(subprocess.run(command).returncode)
     if not codes:
@@ -75,14 +82,16 @@ def run(lanes):
     began, running, results = time.monotonic(), {}, {}
     idle_before = idle_seconds()
 
-    def pass_on(number, frame):
+    def stop_lanes(number, frame):
         for pid in running:
             with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, number)
+                # Ctrl-C reaches the lanes of our own session directly.
+                if number != signal.SIGINT or os.getsid(pid) != os.getsid(0):
+                    os.kill(pid, signal.SIGTERM)
 
-    signal.signal(signal.SIGTERM, pass_on)
-    # Ctrl-C reaches the lanes directly, and they need time to remove their clusters.
-    signal.signal(signal.SIGINT, lambda number, frame: None)
+    # This process stays, since the lanes need time to remove their clusters.
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, stop_lanes)
     with contextlib.ExitStack() as stack:
         for name, command in lanes.items():
             log = None if name == "main" else stack.enter_context(tempfile.TemporaryFile())

@@ -11,11 +11,9 @@ from typing import Final
 
 import pytest
 
-__all__ = ["assign_lanes", "is_quick", "is_simulation", "lane_of"]
-
 SERIAL: Final = "machine"
 
-CLUSTERS: Final = (
+ISOLATED: Final = (
     *(
         f"tests/k8slite/cluster/test_{name}.py"
         for name in (
@@ -25,28 +23,38 @@ CLUSTERS: Final = (
         )
     ),
     "tests/examples/test_ml.py",
+    "tests/examples/test_plugin.py",
     "tests/k8slite/cli/test_kind_ingress.py",
     "tests/k8slite/kubelet/test_streaming.py",
-    "tests/k8slite/network/test_policy_kernel.py",
-)  # fmt: skip
-LABORATORY: Final = (
-    "tests/test_lessons.py",
-    "tests/k8slite/lab/search/test_real.py",
-    "tests/k8slite/lab/search/test_real_points.py",
     "tests/k8slite/lab/clients/test_examples.py",
     "tests/k8slite/lab/experiments/test_series.py",
     "tests/k8slite/lab/runner/test_real_leaders.py",
-    "tests/examples/test_plugin.py",
-)
-ISOLATED: Final = {"clusters": CLUSTERS, "laboratory": LABORATORY}
-"""By lane, the files whose long tests run in namespaces of their own, beside the serial tests.
+    "tests/k8slite/lab/search/test_real.py",
+    "tests/k8slite/lab/search/test_real_points.py",
+    "tests/k8slite/network/test_policy_kernel.py",
+    "tests/test_lessons.py",
+)  # fmt: skip
+"""The files whose long tests run in namespaces of their own, beside those of the lane `main`.
 
 Such a test has only a loopback interface, and sees the other lanes' processes.
 """
 
 GUESTS: Final = "tests/machines/"
+SIMULATIONS: Final = (
+    GUESTS,
+    "tests/k8slite/lab/test_matrix.py",
+    "tests/sim/",
+    "tests/raftkv/raft/",
+    "tests/k8slite/lab/workloads/model/",
+)
+"""Their long tests have clocks of their own, and so no real deadlines."""
+
+LANES: Final = {"main": (), "isolated": ISOLATED, "simulations": SIMULATIONS}
+"""The files of each lane. The lane `main` has all other tests."""
+
 FIRST: Final = (
     GUESTS,
+    "tests/k8slite/lab/test_matrix.py",
     "tests/k8slite/lab/explorer/",
     "tests/k8slite/lab/clients/",
     "tests/raftkv/bench/",
@@ -54,17 +62,6 @@ FIRST: Final = (
     "tests/test_",
 )
 """Files that can take minutes. They start first, so that no worker is left alone with one."""
-
-SIMULATIONS: Final = (
-    "tests/k8slite/lab/test_matrix.py",
-    "tests/sim/",
-    "tests/raftkv/raft/",
-    "tests/k8slite/lab/workloads/model/",
-)
-"""Their long tests have clocks of their own, and so no real deadlines.
-
-They run last, in this order, and at a low priority: they take only the time that the others leave.
-"""
 
 QUICK: Final = (
     "tests/netsim/",
@@ -100,37 +97,28 @@ def is_quick(file: str) -> bool:
 
 
 def lane_of(item: pytest.Item) -> str:
-    lanes = (lane for lane, files in ISOLATED.items() if item.nodeid.startswith(files))
+    lanes = (lane for lane, files in LANES.items() if item.nodeid.startswith(files))
     return next(lanes, "main") if item.get_closest_marker("long") else "main"
-
-
-def is_simulation(item: pytest.Item) -> bool:
-    is_long = item.get_closest_marker("long") is not None
-    return is_long and item.nodeid.startswith(SIMULATIONS) and not _is_serial(item)
 
 
 def _is_serial(item: pytest.Item) -> bool:
     return bool(item.get_closest_marker("machine") or item.get_closest_marker("root"))
 
 
-def _rank(item: pytest.Item) -> tuple[int, int]:
+def _rank(item: pytest.Item) -> int:
     if _is_serial(item):
-        # The long ones come when the other workers have less to do.
-        return 0, item.get_closest_marker("long") is not None
-    if is_simulation(item):
-        return 2, next(n for n, each in enumerate(SIMULATIONS) if item.nodeid.startswith(each))
-    return 1, next((n for n, each in enumerate(FIRST) if item.nodeid.startswith(each)), len(FIRST))
+        return -1
+    return next((n for n, each in enumerate(FIRST) if item.nodeid.startswith(each)), len(FIRST))
 
 
-def assign_lanes(items: list[pytest.Item]) -> None:
+def assign_groups(items: list[pytest.Item]) -> None:
     """Give each test its group for `--dist loadgroup`.
 
-    The simulations of a file stay together, since its last test checks what all have reached.
+    The tests of a file stay together, since a file's last test may check what all have reached.
     """
     for item in items:
-        file = item.nodeid.partition("::")[0]
-        group = f"{file}-long" if is_simulation(item) else file
-        if file.startswith(GUESTS):
-            group = item.originalname  # each takes minutes, and needs no other
+        group = item.nodeid.partition("::")[0]
+        if group.startswith(GUESTS):
+            group = item.name  # each takes minutes, and needs no other
         item.add_marker(pytest.mark.xdist_group(SERIAL if _is_serial(item) else group))
     items.sort(key=_rank)

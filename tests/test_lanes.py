@@ -9,7 +9,7 @@ import pytest
 
 from tests.failures import recorded
 from tests.lanes import MARKERS, repeat_failures
-from tests.sharing import ISOLATED
+from tests.sharing import LANES
 
 ROOT = Path(__file__).parents[1]
 pytestmark = pytest.mark.slow
@@ -20,7 +20,7 @@ def python(*words):
 
 
 def collected(*options):
-    files = ("tests/k8slite/cluster/test_killed.py", "tests/test_lessons.py")
+    files = ("tests/k8slite/cluster/test_killed.py", "tests/test_lessons.py", "tests/machines")
     listed = python("-m", "pytest", "--collect-only", "-q", *files, *options).stdout
     return [line for line in listed.splitlines() if "::" in line]
 
@@ -32,10 +32,10 @@ def test_each_test_is_in_exactly_one_suite():
 
 
 def test_each_test_is_in_exactly_one_lane():
-    lanes = [collected(f"--lane={lane}") for lane in ("main", *ISOLATED)]
+    lanes = [collected(f"--lane={lane}") for lane in LANES]
     assert all(lanes)
     assert sorted(test for lane in lanes for test in lane) == sorted(collected())
-    assert [f for files in ISOLATED.values() for f in files if not (ROOT / f).exists()] == []
+    assert [f for files in LANES.values() for f in files if not (ROOT / f).exists()] == []
 
 
 def test_one_failed_lane_fails_the_run_and_shows_its_output():

@@ -150,6 +150,7 @@ def test_first_quorum(terminal):
 @pytest.mark.tool("runc")
 @pytest.mark.tool("curl")
 @pytest.mark.tool("jq")
+@pytest.mark.campaign
 def test_first_search(terminal):
     list(commands_of("first-application.md", terminal.home))  # saves its files
     follow("first-search.md", terminal)

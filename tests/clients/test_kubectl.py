@@ -40,9 +40,10 @@ def kubectls() -> dict[str, str]:
 
 KUBECTLS = kubectls()
 *OLDER, NEWEST = sorted(KUBECTLS) or ["kubectl"]
+BEFORE_A_RELEASE = (pytest.mark.long, pytest.mark.campaign)
 
 
-@pytest.fixture(params=[*(pytest.param(each, marks=pytest.mark.long) for each in OLDER), NEWEST])
+@pytest.fixture(params=[*(pytest.param(each, marks=BEFORE_A_RELEASE) for each in OLDER), NEWEST])
 def shell(request: pytest.FixtureRequest, running: Cluster, tmp_path: Path) -> dict[str, str]:
     """The environment of a shell: one kubectl, and a context with a namespace of its own."""
     if request.param not in KUBECTLS:

@@ -15,7 +15,13 @@ import pytest
 from tests.clients.transcript import matches, parse, run
 from tests.k8slite.cluster.real import Cluster, cluster
 
-pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow, pytest.mark.tool("kubectl")]
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.campaign,
+    pytest.mark.machine,
+    pytest.mark.slow,
+    pytest.mark.tool("kubectl"),
+]
 
 STORIES = Path(__file__).parent / "ml"
 EXAMPLES = Path(__file__).parents[2] / "examples"

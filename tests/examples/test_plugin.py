@@ -66,6 +66,7 @@ def test_as_an_installed_package(tmp_path):
 
 
 @pytest.mark.long
+@pytest.mark.campaign
 def test_as_a_file_with_seeds_shrinking_and_a_second_judgement(tmp_path):
     source = (EXAMPLE / "counter_plugin.py").read_text()
     (tmp_path / "counter_plugin.py").write_text(f"{source}\nopen('ran', 'w').close()\n")

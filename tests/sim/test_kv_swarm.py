@@ -74,7 +74,7 @@ def test_two_processes_play_the_seeds_alike() -> None:
         )
         for hash_seed in ("1", "2")
     ]
-    hashes = [run.communicate(timeout=300)[0].splitlines() for run in runs]
+    hashes = [run.communicate()[0].splitlines() for run in runs]
     assert [run.returncode for run in runs] == [0, 0]
     assert len(set(hashes[0])) == 16
     assert hashes[0] == hashes[1]

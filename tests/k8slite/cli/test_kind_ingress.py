@@ -17,6 +17,7 @@ from tests.ports import free_port
 
 pytestmark = [
     pytest.mark.long,
+    pytest.mark.campaign,
     pytest.mark.machine,
     pytest.mark.slow,
     *(pytest.mark.tool(name) for name in ("traefik", "kubectl", "curl", "busybox", "runc")),

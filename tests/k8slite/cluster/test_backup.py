@@ -187,6 +187,7 @@ def test_damaged_and_hostile_archives_are_refused_before_anything_is_written(
         assert list(tmp_path.iterdir()) == [path]
 
 
+@pytest.mark.campaign
 def test_logs_are_merged_by_time(original):
     lines = original.must("logs", "raftkv", "node-1", "scheduler-leader", "-o", "json")
     records = [json.loads(line) for line in lines.splitlines()]
@@ -207,6 +208,7 @@ def test_an_export_has_no_secrets(original, tmp_path):
     assert "web" in [pod["metadata"]["name"] for pod in pods]
 
 
+@pytest.mark.campaign
 def test_health_follows_faults(original, tmp_path):
     original.must("wait")
     for member in ("raftkv-1", "raftkv-2"):
@@ -223,6 +225,7 @@ def test_health_follows_faults(original, tmp_path):
 
 
 @pytest.mark.tool("kubectl")
+@pytest.mark.campaign
 def test_stop_and_start_keep_logs_and_restart_counts(original):
     original.must("stop")
     original.must("start")

@@ -10,7 +10,7 @@ import pytest
 from tests.k8slite.cluster.real import cluster
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow]
+pytestmark = [pytest.mark.long, pytest.mark.campaign, pytest.mark.machine, pytest.mark.slow]
 
 ZONE = "topology.kubernetes.io/zone"
 

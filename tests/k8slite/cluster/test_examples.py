@@ -17,6 +17,7 @@ from tests.waiting import eventually
 
 pytestmark = [
     pytest.mark.long,
+    pytest.mark.campaign,
     pytest.mark.machine,
     pytest.mark.slow,
     pytest.mark.root,

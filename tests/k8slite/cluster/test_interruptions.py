@@ -30,6 +30,7 @@ def flip(path: Path, offset: int) -> None:
 
 
 @pytest.mark.parametrize("number", range(5))
+@pytest.mark.campaign
 def test_up_may_be_ended_at_any_moment(tmp_path: Path, number: int) -> None:
     rng = random.Random(SEED * 100 + number)
     how = rng.choice((signal.SIGINT, signal.SIGTERM, signal.SIGKILL))
@@ -64,6 +65,7 @@ def test_ctrl_c_stops_and_a_start_goes_on(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("who", ["supervisor", "zygote", "all"])
+@pytest.mark.campaign
 def test_what_is_killed_while_it_starts_leaves_nothing(tmp_path: Path, who: str) -> None:
     with cluster(tmp_path / "home", f"killed-{who}") as made:
         with made.popen("up", *SMALL, "--detach") as up:

@@ -212,6 +212,7 @@ def test_without_space_a_large_image_is_refused(bare):
     works(bare.kubectl("create", "configmap", "afterwards"))
 
 
+@pytest.mark.campaign
 def test_without_busybox_the_demo_refuses_containers_and_else_does_without(monkeypatch, capsys):
     monkeypatch.setattr(story, "find_busybox", lambda: None)
     assert story._plan(["--runtime", "auto", "--proxy", "auto"]).spec.runtime == "process"
@@ -220,6 +221,7 @@ def test_without_busybox_the_demo_refuses_containers_and_else_does_without(monke
         story._plan(["--runtime", "oci"])
 
 
+@pytest.mark.campaign
 def test_without_br_netfilter_only_cutting_off_nodes_is_refused():
     with open_machine("root", f"hide slirp4netns{NO_BRIDGE_FILTER}", ()) as machine:
         assert "slirp4netns is not installed" in machine.started
@@ -239,6 +241,7 @@ def test_without_br_netfilter_only_cutting_off_nodes_is_refused():
     ],
     ids=["oci-runtime", "iptables", "containers", "broken-runtime"],
 )
+@pytest.mark.campaign
 def test_without_containers_pods_are_processes(name, script, prefix, part):
     with open_machine(name, script, prefix) as machine:
         assert part in machine.started

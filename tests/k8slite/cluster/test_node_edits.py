@@ -202,6 +202,7 @@ def test_two_nodes_with_one_name_are_read_as_one(tmp_path):
 
 @pytest.mark.machine
 @pytest.mark.long
+@pytest.mark.campaign
 def test_a_cluster_with_twins_starts_and_follows_edits(tmp_path):
     file = tmp_path / "cluster.json"
 

@@ -136,6 +136,7 @@ def test_the_whole_life_cycle_under_writes(made):
     assert set(nodes(made)) == {"node-1"}
 
 
+@pytest.mark.campaign
 def test_killed_operations_are_completed_or_undone(made):
     with writes(made, "killed"):
         up = ("scale", "--control-planes", "3")
@@ -181,6 +182,7 @@ def test_a_drain_honours_budgets(made):
     assert not made.get(pods)["items"]
 
 
+@pytest.mark.campaign
 async def test_pods_leave_with_a_node_that_the_cloud_controller_deletes_first(made):
     made.must("scale", "--nodes", "2")
     pods = "/api/v1/namespaces/default/pods"

@@ -36,6 +36,7 @@ def test_a_port_leads_to_a_family_that_its_service_has(families, wanted):
 @pytest.mark.root
 @pytest.mark.tool("runc")
 @pytest.mark.skipif(not socket.has_ipv6, reason="needs IPv6")
+@pytest.mark.campaign
 def test_servers_with_only_ipv6_are_reached(tmp_path):
     of_node, of_service, of_host = (free_port() for _ in range(3))
     (tmp_path / "c.yaml").write_text(f"""\

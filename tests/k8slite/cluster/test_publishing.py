@@ -14,7 +14,7 @@ from tests.k8slite.cluster.real import cluster
 from tests.ports import free_port
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow]
+pytestmark = [pytest.mark.long, pytest.mark.campaign, pytest.mark.machine, pytest.mark.slow]
 
 ECHO = """
 import os, socket, sys, threading

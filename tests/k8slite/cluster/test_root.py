@@ -80,6 +80,7 @@ def test_one_of_the_same_name_in_another_home_is_another(whole: Cluster, tmp_pat
     assert whole.get("/api/v1/nodes/node-1")
 
 
+@pytest.mark.campaign
 def test_up_that_is_killed_in_the_middle_leaves_nothing(tmp_path: Path) -> None:
     with cluster(tmp_path / "home", "cut") as made:
         with made.popen("up", *OCI) as up:

@@ -44,6 +44,7 @@ def test_each_control_plane_is_shown_on_its_node_until_it_is_removed(tmp_path):
 @pytest.mark.long
 @pytest.mark.machine
 @pytest.mark.slow
+@pytest.mark.campaign
 def test_the_pods_show_state_restarts_and_logs_of_the_real_processes(tmp_path):
     def state(name):
         status = made.get(f"{PODS}/{name}-system-control-plane")["status"]

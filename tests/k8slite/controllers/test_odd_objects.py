@@ -19,7 +19,7 @@ from k8slite.api.meta import Obj
 from tests.k8slite.api import replay
 from tests.k8slite.controllers.world import open_cluster
 
-pytestmark = [pytest.mark.long, pytest.mark.slow]
+pytestmark = [pytest.mark.long, pytest.mark.campaign, pytest.mark.slow]
 
 EVERY_KIND = Path(__file__).with_name("every.yaml")
 SPACE = "odd"

@@ -137,6 +137,7 @@ def run_in(image, root, *command):
 
 @pytest.mark.slow
 @pytest.mark.long
+@pytest.mark.campaign
 def test_a_python_image_follows_its_script_and_its_environment(builds, tmp_path):
     venv.create(tmp_path / "env", symlinks=True)
     (site,) = (tmp_path / "env").glob("lib/*/site-packages")
@@ -162,6 +163,7 @@ def test_a_python_image_follows_its_script_and_its_environment(builds, tmp_path)
 @pytest.mark.slow
 @pytest.mark.long
 @pytest.mark.tool("java")
+@pytest.mark.campaign
 def test_java_comes_with_its_runtime(builds, tmp_path):
     image = builds(Recipe(programs=("java",)))
     # Without /proc, the launcher finds its libraries only by these two paths.

@@ -9,7 +9,7 @@ import pytest
 from tests.k8slite.kubelet.image_cases.cases import known_cases, random_case
 from tests.k8slite.kubelet.image_cases.compare import compare
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.campaign]
 
 SEEDS = (*range(17), 103, 130, 140, 207)
 """The last four have found differences."""

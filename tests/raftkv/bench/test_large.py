@@ -9,6 +9,7 @@ from tests.raftkv.cli.support import raftkv
 
 pytestmark = [
     pytest.mark.long,
+    pytest.mark.campaign,
     pytest.mark.skipif(not (shutil.which("etcd") and shutil.which("etcdctl")), reason="needs etcd"),
 ]
 

@@ -17,7 +17,7 @@ from raftkv.bench.scenarios import targets
 from raftkv.bench.scenarios.check_perf import throughput
 from raftkv.bench.scenarios.quorum import Grid
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.campaign]
 
 TINY = targets.Effort(seconds=0.3, rounds=1, kills=1, keys=200, watchers=20, idle=0.0)
 

@@ -55,6 +55,7 @@ def test_only_serializable_reads_of_etcd_are_stale():
 
 
 @real("redis-server")
+@pytest.mark.campaign
 def test_sentinel_loses_what_an_isolated_primary_took():
     assert re.search(CUT_OFF, failure_in(verdict_of("redis-sentinel"), "set"))
 
@@ -66,6 +67,7 @@ def test_redis_survives_a_power_loss_only_if_it_syncs_each_write():
 
 
 @real("patroni")
+@pytest.mark.campaign
 def test_patroni_keeps_all_commits_only_in_strict_synchronous_mode():
     postgresql_programs()
     failure = failure_that_is_cured("postgresql-patroni", "replication=sync", "set")
@@ -73,6 +75,7 @@ def test_patroni_keeps_all_commits_only_in_strict_synchronous_mode():
 
 
 @real("pg_config")
+@pytest.mark.campaign
 def test_repeatable_read_of_postgresql_is_snapshot_isolation_and_no_more():
     postgresql_programs()
     cure = "isolation=snapshot-isolation"
@@ -80,6 +83,7 @@ def test_repeatable_read_of_postgresql_is_snapshot_isolation_and_no_more():
 
 
 @real("mariadbd")
+@pytest.mark.campaign
 def test_mariadb_loses_updates_unless_it_checks_its_snapshots():
     assert "lost update" in failure_that_is_cured("mariadb-isolation", "snapshots=on", "append")
 

@@ -71,6 +71,7 @@ def on_real_clusters(test):
 
 
 @on_real_clusters
+@pytest.mark.campaign
 def test_variants_share_a_cluster_but_no_data_until_one_changes_it(compare, tmp_path):
     runs, seen = compare("--vary", "mode=a,label,c")
     assert "error" not in [run["result"] for run in runs], runs
@@ -82,6 +83,7 @@ def test_variants_share_a_cluster_but_no_data_until_one_changes_it(compare, tmp_
 
 
 @on_real_clusters
+@pytest.mark.campaign
 def test_the_users_cluster_keeps_what_it_had_and_no_variant_inherits_its_claim(compare):
     def claim(name):
         spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Mi"}}}

@@ -48,6 +48,7 @@ def test_a_mistake_is_found(explorations, name):
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", PLANTED)
+@pytest.mark.campaign
 def test_a_corrected_twin_passes(explorations, name):
     explorations[name, False].result().check()
 

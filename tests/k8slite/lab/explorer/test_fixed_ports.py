@@ -73,12 +73,14 @@ def test_the_example_passes_with_its_own_rights(explored):
     }
 
 
+@pytest.mark.campaign
 def test_a_second_replica_takes_over_the_webhooks_of_a_frozen_leader(explored):
     found, _ = explored["leader"].result()
     found.check()
     assert {each.result for each in found.outcomes} == {"pass"}
 
 
+@pytest.mark.campaign
 def test_a_fixed_port_is_noticed(explored):
     found, said = explored["port"].result()
     found.check()
@@ -86,6 +88,7 @@ def test_a_fixed_port_is_noticed(explored):
     assert "one plan runs at a time" not in said
 
 
+@pytest.mark.campaign
 def test_without_namespaces_plans_take_turns(monkeypatch):
     monkeypatch.setattr(campaign, "why_no_namespaces", lambda: "they are forbidden")
     found, said = with_fixed_port()
@@ -93,6 +96,7 @@ def test_without_namespaces_plans_take_turns(monkeypatch):
     assert "needs a fixed port, and they are forbidden, so one plan runs at a time" in said
 
 
+@pytest.mark.campaign
 def test_an_operator_that_does_not_serve_its_webhooks_is_told_so(monkeypatch):
     monkeypatch.setattr(learning, "WEBHOOK_SECONDS", 1.0)
     found, _ = example(run="python -c 'import manager; manager.serve = int; manager.main()'")

@@ -11,7 +11,13 @@ from k8slite.experiments import search_scenario
 from tests.k8slite.cluster.real import cluster
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow, pytest.mark.root]
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.campaign,
+    pytest.mark.machine,
+    pytest.mark.slow,
+    pytest.mark.root,
+]
 
 SHARDS = Path(__file__).parents[4] / "examples/shards"
 

@@ -18,6 +18,7 @@ def test_one_seed_gets_the_right_verdict(case):
 
 @pytest.mark.long
 @every_case
+@pytest.mark.campaign
 def test_more_seeds_get_the_right_verdict(case):
     outcomes = {seed: run(case, seed) for seed in range(1, 6)}
     assert {seed: text for seed, each in outcomes.items() if (text := mistake(case, each))} == {}
