@@ -184,6 +184,10 @@ class CallTracer:
         return tid in self._held
 
     @property
+    def holds_any(self) -> bool:
+        return bool(self._held)
+
+    @property
     def is_changing_calls(self) -> bool:
         """Whether a call is under way whose end the tracer must not miss."""
         return any(each.disk or each.original for each in self._running.values())

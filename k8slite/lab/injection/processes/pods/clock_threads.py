@@ -32,6 +32,7 @@ BIRTHS: Final = (EVENT_FORK, EVENT_VFORK, EVENT_CLONE)
 TRACESYSGOOD, CALL_TRAP = 1, signal.SIGTRAP | 0x80
 OPTIONS: Final = TRACESYSGOOD | sum(1 << event for event in (*BIRTHS, EVENT_EXEC))
 WAIT_FLAGS: Final = os.WEXITED | os.WSTOPPED | os.WNOHANG | os.WNOWAIT | 0x40000000  # __WALL
+CONSUMING_FLAGS: Final = WAIT_FLAGS & ~(os.WNOWAIT | os.WEXITED)
 
 REGISTERS: Final = (
     "r15", "r14", "r13", "r12", "rbp", "rbx", "r11", "r10", "r9", "r8", "rax", "rcx", "rdx", "rsi",
@@ -153,8 +154,10 @@ def next_stop(tid: int = 0) -> Stop | None:
 
 def consume(stop: Stop) -> None:
     """Keep `next_stop` from returning a stop without a signal again. The thread stays stopped."""
-    with contextlib.suppress(ChildProcessError):
-        os.waitid(os.P_PID, stop.tid, WAIT_FLAGS & ~(os.WNOWAIT | os.WEXITED))
+    try:  # noqa: SIM105 (a context manager is too slow here)
+        os.waitid(os.P_PID, stop.tid, CONSUMING_FLAGS)
+    except ChildProcessError:
+        pass
 
 
 def born_at(stop: Stop) -> int:
@@ -187,6 +190,11 @@ def resume(stop: Stop, until_call: bool = False) -> None:
             # the faulty instruction forever.
             is_crash = stop.signal in CRASHES and not _catches(stop.tid, stop.signal)
             ptrace(DETACH if is_crash else go_on, stop.tid, stop.signal)
+
+
+def resume_from_call(tid: int, until_call: bool) -> None:
+    """Like `resume` at a system call, but quicker. That fails only if the thread was killed."""
+    _ptrace(SYSCALL if until_call else CONT, tid, 0, 0)
 
 
 def _catches(tid: int, number: int) -> bool:

@@ -30,6 +30,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import json
+import math
 import os
 import select
 import signal
@@ -53,6 +54,9 @@ RENEW_SECONDS: Final = 0.5
 ROUNDS_MAX: Final = 5
 STOPS_MAX: Final = 500
 """How many stops are handled in a row, so that requests and renewals get their turn."""
+BURST_SECONDS: Final = 0.005
+"""For how long the tracer waits only for threads, before it looks for requests again."""
+STOP_SIGNALS: Final = (int(signal.SIGCHLD),)
 ERROR_NANOSECONDS_MAX: Final = 200_000
 """The largest error of a measured skew. With more, the thread was preempted between readings."""
 PROGRAMS_MAX: Final = 10
@@ -130,8 +134,10 @@ class Tracer:
 
     def run_timers(self) -> float:
         """End the delays and waits whose time is over. Returns the seconds until the next."""
+        if not (self._calls.holds_any or self._waits.has_deadlines):
+            return math.inf
         for tid in self._calls.release():
-            threads.resume(threads.Stop(tid, signal=threads.CALL_TRAP), until_call=True)
+            threads.resume_from_call(tid, until_call=True)
         return max(0.0, min(self._waits.end_overdue(), self._calls.seconds_to_release()))
 
     def settle(self) -> None:
@@ -143,17 +149,35 @@ class Tracer:
                     done.add(pid)
                 self.resume_all()
 
+    def follow(self) -> float:
+        """Handle stops as they come, for a moment. Returns for how long nothing more is due.
+
+        A program stops twice for each call, and a signal handler would double the cost of that.
+        """
+        deadline = time.monotonic() + BURST_SECONDS
+        signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
+        try:
+            while True:
+                has_more = self.resume_all()
+                due, left = self.run_timers(), deadline - time.monotonic()
+                if left <= 0:
+                    return 0.0 if has_more else due
+                if not has_more:
+                    signal.sigtimedwait(STOP_SIGNALS, min(due, left))
+        finally:
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
+
     def resume_all(self) -> bool:
         """Handle the stops of threads. Returns whether there may be more."""
-        at_calls: list[threads.Stop] = []
+        at_calls: list[int] = []
         for _ in range(STOPS_MAX):
             if (stop := threads.next_stop()) is None:
                 break
-            if stop.is_at_call:
+            if stop.signal == threads.CALL_TRAP:
                 # The kernel always names the same thread first, so a busy one would starve the
                 # others if it were resumed at once.
                 threads.consume(stop)
-                at_calls.append(stop)
+                at_calls.append(stop.tid)
             elif stop.is_exit:
                 self._on_exit(stop)
             elif stop.event == threads.EVENT_EXEC:
@@ -163,20 +187,30 @@ class Tracer:
                 if stop.event in threads.BIRTHS:
                     self._on_birth(stop)
                 self._resume(stop)
-        for each in at_calls:
-            self._resume(each)
+        for tid in at_calls:
+            self._resume_at_call(tid)
         return stop is not None
 
     def _resume(self, stop: threads.Stop) -> None:
         """Let a thread go on, unless a rule holds it at its call."""
-        tid, origin = stop.tid, self._watched_origin(stop.tid)
-        with contextlib.suppress(OSError):
-            if stop.is_at_call:
-                self._on_call(tid, origin)
-            elif stop.is_interruption or not stop.event:
+        tid = stop.tid
+        if stop.is_at_call:
+            self._resume_at_call(tid)
+            return
+        if stop.is_interruption or not stop.event:
+            with contextlib.suppress(OSError):
                 self._waits.stopped(tid)
         if not self._calls.holds(tid):
-            threads.resume(stop, origin is not None or self._waits.follows(tid))
+            threads.resume(stop, self._watched_origin(tid) is not None or self._waits.follows(tid))
+
+    def _resume_at_call(self, tid: int) -> None:
+        origin = self._watched_origin(tid)
+        try:  # noqa: SIM105 (a context manager is too slow here)
+            self._on_call(tid, origin)
+        except OSError:
+            pass
+        if not self._calls.holds(tid):
+            threads.resume_from_call(tid, origin is not None or self._waits.follows(tid))
 
     def _watched_origin(self, tid: int) -> Origin | None:
         """The origin of a thread whose calls are to be followed; None for any other."""
@@ -374,8 +408,7 @@ def serve(listener: socket.socket, events: int | None = None) -> None:
         signal.signal(number, lambda *_: None)
     try:
         while True:
-            seconds = 0.0 if tracer.resume_all() else RENEW_SECONDS
-            seconds = min(seconds, tracer.run_timers())
+            seconds = min(tracer.follow(), RENEW_SECONDS)
             ready = select.select([0, signals, listener.fileno()], [], [], seconds)[0]
             if signals in ready and signal.SIGTERM in os.read(signals, 1 << 16):
                 return

@@ -50,6 +50,10 @@ class InterruptedWaits:
         """For each thread whose wait was repeated, when that must end."""
         self._calls_left: dict[int, int] = {}
 
+    @property
+    def has_deadlines(self) -> bool:
+        return bool(self._deadlines)
+
     def follows(self, tid: int) -> bool:
         """Whether the thread must stop at its next call."""
         return tid in self._calls_left
