@@ -16,7 +16,12 @@ from typing import Final
 __all__ = ["record", "with_results"]
 
 VERSION: Final = 1
-BLOCK: Final = re.compile(r"(<!-- result: ([\w-]+) -->\n).*?(<!-- end -->)", re.DOTALL)
+BLOCK: Final = re.compile(
+    r"(<!-- result: ([\w-]+)(?: without (?P<rows>[^\n]+))? -->\n).*?(?P<end><!-- end -->)",
+    re.DOTALL,
+)
+TARGET_COLUMN: Final = re.compile(r" {2,}(?:TARGET|MET)\b")
+TARGET_LINE: Final = re.compile(r": (?:met|missed); load ")
 
 
 def record(file: Path, command: Sequence[str]) -> None:
@@ -48,12 +53,28 @@ def _machine() -> str:
 
 
 def with_results(page: str, directory: Path) -> str:
-    """The page with the recorded result between each `<!-- result: NAME -->` and `<!-- end -->`."""
+    """The page with the recorded result between each `<!-- result: NAME -->` and `<!-- end -->`.
+
+    `<!-- result: NAME without EXPRESSION -->` leaves out the rows in which that is found.
+    """
 
     def block(found: re.Match[str]) -> str:
         result = json.loads((directory / f"{found[2]}.json").read_text())
-        lines = ["```text", f"$ {result['command']}", *result["output"], "```"]
+        output = _without_targets(result["output"])
+        if found["rows"]:
+            output = [line for line in output if not re.search(found["rows"], line)]
+        lines = ["```text", f"$ {result['command']}", *output, "```"]
         lines.append(f"<sub>{result['machine']}; load {result['load_before']} before.</sub>\n")
-        return found[1] + "\n".join(lines) + found[3]
+        return found[1] + "\n".join(lines) + found["end"]
 
     return BLOCK.sub(block, page)
+
+
+def _without_targets(output: Sequence[str]) -> list[str]:
+    """The measurements alone. The columns of targets are aligned to the right."""
+    lines, columns = [], list[re.Match[str]]()
+    for line in (each for each in output if not TARGET_LINE.search(each)):
+        columns = columns or list(TARGET_COLUMN.finditer(line))
+        cut = {at for column in columns for at in range(*column.span())}
+        lines.append("".join(each for at, each in enumerate(line) if at not in cut).rstrip())
+    return lines
