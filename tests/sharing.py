@@ -39,9 +39,7 @@ ISOLATED: Final = (
 Such a test has only a loopback interface, and sees the other lanes' processes.
 """
 
-GUESTS: Final = "tests/machines/"
 SIMULATIONS: Final = (
-    GUESTS,
     "tests/k8slite/lab/test_matrix.py",
     "tests/sim/",
     "tests/raftkv/raft/",
@@ -53,7 +51,6 @@ LANES: Final = {"main": (), "isolated": ISOLATED, "simulations": SIMULATIONS}
 """The files of each lane. The lane `main` has all other tests."""
 
 FIRST: Final = (
-    GUESTS,
     "tests/k8slite/lab/test_matrix.py",
     "tests/k8slite/lab/explorer/",
     "tests/k8slite/lab/clients/",
@@ -117,8 +114,6 @@ def assign_groups(items: list[pytest.Item]) -> None:
     The tests of a file stay together, since a file's last test may check what all have reached.
     """
     for item in items:
-        group = item.nodeid.partition("::")[0]
-        if group.startswith(GUESTS):
-            group = item.name  # each takes minutes, and needs no other
-        item.add_marker(pytest.mark.xdist_group(SERIAL if _is_serial(item) else group))
+        file = item.nodeid.partition("::")[0]
+        item.add_marker(pytest.mark.xdist_group(SERIAL if _is_serial(item) else file))
     items.sort(key=_rank)

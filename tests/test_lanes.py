@@ -20,7 +20,11 @@ def python(*words):
 
 
 def collected(*options):
-    files = ("tests/k8slite/cluster/test_killed.py", "tests/test_lessons.py", "tests/machines")
+    files = (
+        "tests/k8slite/cluster/test_killed.py",
+        "tests/test_lessons.py",
+        "tests/sim/test_reshaping.py",
+    )
     listed = python("-m", "pytest", "--collect-only", "-q", *files, *options).stdout
     return [line for line in listed.splitlines() if "::" in line]
 

@@ -1,6 +1,5 @@
 """The wheel on machines as distributions ship them. `make test-machines` runs all."""
 
-import os
 import platform
 import shlex
 from xml.etree import ElementTree
@@ -12,8 +11,7 @@ from tests.machines.image import build_image
 
 pytestmark = [
     pytest.mark.long,
-    # Not the marker `root`: a guest changes nothing outside of itself, so it needs no serial lane.
-    pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
+    pytest.mark.root,
     pytest.mark.skipif(platform.machine() != "x86_64", reason="builds its guests on x86-64"),
     pytest.mark.tool("mmdebstrap"),
     pytest.mark.tool("qemu-system-x86_64"),
