@@ -4,6 +4,7 @@ import json
 import re
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
@@ -11,6 +12,7 @@ from k8slite.lab.scenario.files import read_scenario
 from raftkv.base.python import module_command
 from tests.k8slite.lab.clients.servers import postgresql_programs
 
+MARIADB = Path(__file__).parents[4] / "examples/points/mariadb.yaml"
 CUT_OFF = r"lost [\d,]+ of [\d,]+ acknowledged writes[^;]*; \w+-\d took .*while it was cut off"
 
 
@@ -86,6 +88,15 @@ def test_repeatable_read_of_postgresql_is_snapshot_isolation_and_no_more():
 @pytest.mark.campaign
 def test_mariadb_loses_updates_unless_it_checks_its_snapshots():
     assert "lost update" in failure_that_is_cured("mariadb-isolation", "snapshots=on", "append")
+
+
+@real("mariadbd")
+def test_the_shipped_mariadb_survives_a_crash_right_after_its_first_start(tmp_path):
+    spec = {"extends": str(MARIADB), "steps": [{"wait": "1s"}, {"kill": {"target": "app:mariadb"}}]}
+    scenario = {"apiVersion": "k8slite.io/v1", "kind": "Scenario", "metadata": {"name": "crash"}}
+    (tmp_path / "crash.yaml").write_text(json.dumps(scenario | {"spec": spec}))
+    verdict = verdict_of(str(tmp_path / "crash.yaml"))
+    assert verdict["result"] == "pass", verdict["reason"]
 
 
 @pytest.mark.parametrize(

@@ -14,13 +14,22 @@ spec:
         - name: mariadb
           image: mariadb:local
           imagePullPolicy: Never
-          command: [mariadbd, --no-defaults, --user=root, --datadir=/data, --socket=/tmp/socket]
+          command: [sh, -ec]
           args:
-            - --skip-grant-tables
-            - --skip-name-resolve
-            - --innodb-buffer-pool-size=32M
-            - --innodb-log-file-size=8M
-            - --innodb-snapshot-isolation=$(params.snapshots)
+            - |
+              set -- --no-defaults --user=root --innodb-buffer-pool-size=32M --innodb-log-file-size=8M
+              [ -e /data/ibdata1 ] && ln -sfn . /data/mariadb  # a volume of k8slite 1.1
+              # A server that creates its own files cannot recover from a crash until its first checkpoint.
+              if [ ! -d /data/mariadb ]; then
+                rm -rf /data/new
+                mkdir /data/new
+                mariadbd "$@" --datadir=/data/new --bootstrap </dev/null
+                sync -f /data/new  # the files must be on the disk before they get their name
+                mv /data/new /data/mariadb
+              fi
+              sync /data
+              exec mariadbd "$@" --datadir=/data/mariadb --socket=/tmp/socket --skip-grant-tables \
+                --skip-name-resolve --innodb-snapshot-isolation=$(params.snapshots)
           readinessProbe: {tcpSocket: {port: 3306}, periodSeconds: 1}
           volumeMounts: [{name: data, mountPath: /data}]
   volumeClaimTemplates:
