@@ -216,7 +216,8 @@ class Shrinker:
         return run.is_suspect and run.schedule.short_wait < _slowest_recovery(failure, is_full=True)
 
     def _wait_for(self, failure: Failure) -> float:
-        if not (self.short_wait and any(kind.is_about_recovery for kind in failure.first.kinds)):
+        """Runs for a loss of data get it too, since the same faults may keep a program down."""
+        if not self.short_wait:
             return 0.0
         return max(self.short_wait, 1.5 * _slowest_recovery(failure, is_full=False))
 
@@ -312,11 +313,14 @@ def _is_graver(failure: Failure, trial: Trial) -> bool:
 
 
 def _slowest_recovery(failure: Failure, *, is_full: bool) -> float:
-    """The longest recovery among the attempts that passed, or among those without a short wait."""
-    passed = [each for each in failure.attempts if each.result is Result.PASS]
+    """The longest recovery among the runs that had one, or among those without a short wait."""
+    ended = (
+        e for e in (failure.first, *failure.attempts) if e.result in (Result.PASS, Result.FAIL)
+    )
+    recovered = [each for each in ended if not any(k.is_about_recovery for k in each.kinds)]
     if is_full:
-        passed = [each for each in passed if not each.schedule.short_wait]
-    return max((each.recovery_seconds for each in passed), default=0.0)
+        recovered = [each for each in recovered if not each.schedule.short_wait]
+    return max((each.recovery_seconds for each in recovered), default=0.0)
 
 
 def _untried_guesses(

@@ -1,5 +1,6 @@
 """The search names the true cause of model services, and says only what its runs have shown."""
 
+import itertools
 import random
 
 import attrs
@@ -100,3 +101,25 @@ def test_short_waits_guide_the_shrinking_and_only_a_whole_one_proves(slow_second
     assert [each.kind for each in failure.proven().best.schedule.faults] == ["pause", "kill"]
     assert sum(each.result is Result.FAIL for each in failure.attempts) == 1
     assert finding_words("db", failure, False).endswith("(4 with a shorter recoveryTimeout)")
+
+
+def test_a_loss_is_shrunk_although_its_fault_as_often_keeps_the_program_down():
+    """A kill damages the log in one of two ways, by turns. Each recovery takes 20 s."""
+    is_down = itertools.cycle([False, True])
+
+    def run(schedule):
+        is_damaged = "kill" in [each.kind for each in schedule.faults]
+        if 0 < schedule.short_wait < 20 or (is_damaged and next(is_down)):
+            down = trial(schedule, True, kind=Kind(NOT_RECOVERED))
+            return attrs.evolve(down, result=Result.INCONCLUSIVE) if schedule.short_wait else down
+        return attrs.evolve(trial(schedule, is_damaged), recovery_seconds=20)
+
+    kinds = enumerate(["delay", "pause", "kill", "delay"], 1)
+    first = run(Schedule(1, tuple(fault(*each, "leader") for each in kinds)))
+    failure, shrinker = Failure(first, first), Shrinker(1e6, short_wait=6)
+    while schedule := shrinker.next(failure, [], 1):
+        assert schedule.short_wait
+        failure = shrinker.after(failure, run(schedule))
+    assert finding_words("db", failure, False).startswith(
+        "db loses writes if the leader is killed."
+    )
