@@ -74,10 +74,12 @@ def why_unusable(scheduler: str = SCHEDULER, enter: Enter = nullcontext) -> str:
     """What the kernel lacks, found by trying in a temporary namespace; "" if nothing."""
     if not shutil.which("nft"):
         return "nft is not installed"
-    if not BALANCER.exists() and shutil.which("modprobe"):
-        subprocess.run(["modprobe", "-q", "ip_vs"], check=False)
+    if not BALANCER.exists():
+        _load_module("ip_vs")
     if not BALANCER.exists():
         return "the kernel has no IPVS (module ip_vs)"
+    if not os.path.exists("/sys/module/dummy"):
+        _load_module("dummy", "numdummies=0")  # by default, it gives the machine an interface
     probe = VirtualServer("TCP", "127.0.0.1", 1)
     trials: tuple[tuple[Callable[[Kernel], object], str], ...] = (
         (Kernel.prepare, "dummy interfaces (module dummy)"),
@@ -93,6 +95,11 @@ def why_unusable(scheduler: str = SCHEDULER, enter: Enter = nullcontext) -> str:
         except WriteFailed:
             return f"the kernel has no {what}"
     return ""
+
+
+def _load_module(*name_and_options: str) -> None:
+    if shutil.which("modprobe"):
+        subprocess.run(["modprobe", "-q", *name_and_options], check=False)
 
 
 @attrs.define
