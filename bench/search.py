@@ -126,8 +126,10 @@ class Stopwatch(Progress):
 
     @property
     def finding(self) -> Finding | None:
+        """The simplest finding that has the words of the bug."""
         findings = self.search.result.findings if self.bug else ()
-        return next((each for each in findings if re.search(self.bug, each.headline)), None)
+        fitting = (each for each in findings if re.search(self.bug, each.headline))
+        return min(fitting, key=lambda each: len(each.headline), default=None)
 
     def say(self, text: str) -> None:
         print(f"{time.monotonic() - self.began:4.0f}s {text}", file=sys.stderr)

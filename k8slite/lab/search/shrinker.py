@@ -31,6 +31,8 @@ MISS_CHANCE: Final = 0.05
 TRIES_MAX: Final = 12
 UNCLEAR_MAX: Final = 3
 """A schedule is given up when so many of its runs have shown nothing."""
+LATER_SECONDS: Final = 1.5
+"""A guess that has shown nothing is repeated so much later, since the state of files may decide."""
 REFINING_FAILURES: Final = 2
 AIMING_FAILURES: Final = 4
 """How often in a row a simpler schedule, or one with other targets, must fail to be preferred."""
@@ -336,8 +338,8 @@ def _untried_guesses(
         runs[key(run.schedule)].append(run)
     for each in candidates.guesses(failure.best, at_points):
         tally = failure.tally(runs[key(each)])
-        if key(each) not in running and tally.begun == tally.unclear < 2:
-            yield each
+        if key(each) not in running and tally.begun == tally.unclear < UNCLEAR_MAX:
+            yield attrs.evolve(each, lead=each.lead + tally.unclear * LATER_SECONDS)
 
 
 def _open_controls(

@@ -1,6 +1,5 @@
 """The search names the true cause of model services, and says only what its runs have shown."""
 
-import itertools
 import random
 
 import attrs
@@ -103,13 +102,13 @@ def test_short_waits_guide_the_shrinking_and_only_a_whole_one_proves(slow_second
     assert finding_words("db", failure, False).endswith("(4 with a shorter recoveryTimeout)")
 
 
-def test_a_loss_is_shrunk_although_its_fault_as_often_keeps_the_program_down():
-    """A kill damages the log in one of two ways, by turns. Each recovery takes 20 s."""
-    is_down = itertools.cycle([False, True])
+def test_a_loss_is_shrunk_although_its_fault_can_also_keep_the_program_down():
+    """A kill damages the log, and fatally so in the first seconds. Each recovery takes 20 s."""
 
     def run(schedule):
         is_damaged = "kill" in [each.kind for each in schedule.faults]
-        if 0 < schedule.short_wait < 20 or (is_damaged and next(is_down)):
+        is_early = is_damaged and schedule.faults[0].kind == "kill" and schedule.lead < 3
+        if 0 < schedule.short_wait < 20 or is_early:
             down = trial(schedule, True, kind=Kind(NOT_RECOVERED))
             return attrs.evolve(down, result=Result.INCONCLUSIVE) if schedule.short_wait else down
         return attrs.evolve(trial(schedule, is_damaged), recovery_seconds=20)
