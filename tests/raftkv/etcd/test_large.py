@@ -15,6 +15,7 @@ from raftkv.errors import Compacted, RequestTooLarge
 from raftkv.etcd import lists, member
 from raftkv.etcd.ranges import Arrangement, arranged
 from raftkv.mvcc import scans, steps, watchers
+from raftkv.mvcc.commands import unwrapped
 from raftkv.mvcc.store import Store
 from raftkv.server import reading
 from raftkv.server.applying import NEWS_STEPS, Applier
@@ -182,12 +183,21 @@ async def test_a_follower_refuses_what_it_cannot_pass_on_and_then_serves_again(
         except Refused as error:
             outcomes.append(error.args[1])
 
+    def withhold_puts(proposals):
+        """Members that have just started propose commands of their own."""
+        puts = [each for each in proposals if unwrapped(each.command)[0] == "put"]
+        withheld.extend(puts)
+        if others := [each for each in proposals if each not in puts]:
+            propose(others)
+
     async with open_fronts(tmp_path, 3) as fronts:
+        for number in (1, 2, 3):  # The first calls are slow, and can cause an election.
+            await fronts.call("KV/Put", number, key=b"k")
         leader = await fronts.cluster.wait_leader()
-        follower, withheld = leader.id % 3 + 1, []
+        follower, withheld, propose = leader.id % 3 + 1, [], leader.replica._propose
         await put()
         with monkeypatch.context() as patch:
-            patch.setattr(leader.replica, "_propose", withheld.extend)
+            patch.setattr(leader.replica, "_propose", withhold_puts)
             async with trio.open_nursery() as nursery:
                 for _ in range(5):
                     nursery.start_soon(put)
