@@ -218,10 +218,13 @@ class Shrinker:
         return run.is_suspect and run.schedule.short_wait < _slowest_recovery(failure, is_full=True)
 
     def _wait_for(self, failure: Failure) -> float:
-        """Runs for a loss of data get it too, since the same faults may keep a program down."""
+        """For how long the runs that guide the shrinking wait for a recovery; 0 for no limit."""
         if not self.short_wait:
             return 0.0
-        return max(self.short_wait, 1.5 * _slowest_recovery(failure, is_full=False))
+        seconds = max(self.short_wait, 1.5 * _slowest_recovery(failure, is_full=False))
+        # Faults that lose data rarely keep a program down, so waiting longer costs little there.
+        is_outage = any(kind.is_about_recovery for kind in failure.first.kinds)
+        return seconds if is_outage else 3 * seconds
 
     # What to run
 
@@ -316,10 +319,12 @@ def _is_graver(failure: Failure, trial: Trial) -> bool:
 
 def _slowest_recovery(failure: Failure, *, is_full: bool) -> float:
     """The longest recovery among the runs that had one, or among those without a short wait."""
-    ended = (
-        e for e in (failure.first, *failure.attempts) if e.result in (Result.PASS, Result.FAIL)
-    )
-    recovered = [each for each in ended if not any(k.is_about_recovery for k in each.kinds)]
+    recovered = [
+        run
+        for run in (failure.first, *failure.attempts)
+        if run.result in (Result.PASS, Result.FAIL)
+        if not any(kind.is_about_recovery for kind in run.kinds)
+    ]
     if is_full:
         recovered = [each for each in recovered if not each.schedule.short_wait]
     return max((each.recovery_seconds for each in recovered), default=0.0)
