@@ -29,10 +29,14 @@ def run(bug, *steps, **more):
 
 
 def test_the_search_finds_the_point_and_its_file_passes_after_the_fix(tmp_path):
-    flags = {"faults": ["kill"], "seed": 1, "jobs": 2, "shrink_seconds": 0, "report": tmp_path}
-    found = search_scenario(SERVICE, parameters={"bug": "deletes-first"}, **flags)
-    assert found.headline.startswith("db loses writes"), found
-    faults = found.to_json()["failure"]["faults"]
+    flags = {"faults": ["kill"], "jobs": 2, "shrink_seconds": 0}
+    for seed in (1, 2, 3):  # A kill at a random time can meet the gap first, which ends a search.
+        more = {"seed": seed, "report": tmp_path / str(seed)}
+        found = search_scenario(SERVICE, parameters={"bug": "deletes-first"}, **flags, **more)
+        assert found.headline.startswith("db loses writes"), found
+        faults = found.to_json()["failure"]["faults"]
+        if any(each.point for each in found.findings[0].failure.best.schedule.faults):
+            break
     assert any("before rename /data/log.new" in e or "after delete" in e for e in faults)
     volumes, logs = map(Path, found.findings[0].private_files)
     left = [{each.name for each in copy.iterdir()} for copy in volumes.glob("*/default/db-0/data")]
