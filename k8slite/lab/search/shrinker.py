@@ -32,7 +32,7 @@ TRIES_MAX: Final = 12
 UNCLEAR_MAX: Final = 3
 """A schedule is given up when so many of its runs have shown nothing."""
 LATER_SECONDS: Final = 1.5
-"""A guess that has shown nothing is repeated so much later, since the state of files may decide."""
+"""How much later a guess without a result is repeated, so that it meets other file contents."""
 REFINING_FAILURES: Final = 2
 AIMING_FAILURES: Final = 4
 """How often in a row a simpler schedule, or one with other targets, must fail to be preferred."""
@@ -218,7 +218,7 @@ class Shrinker:
         return run.is_suspect and run.schedule.short_wait < _slowest_recovery(failure, is_full=True)
 
     def _wait_for(self, failure: Failure) -> float:
-        """For how long the runs that guide the shrinking wait for a recovery; 0 for no limit."""
+        """For how long the runs that guide the shrinking wait for a recovery; 0: the whole time."""
         if not self.short_wait:
             return 0.0
         seconds = max(self.short_wait, 1.5 * _slowest_recovery(failure, is_full=False))
