@@ -237,6 +237,10 @@ def _add_second_family(
         rtnl.add_address(UPLINK, f"{address}/{subnet.prefixlen}")
         rtnl.set_route("::/0", gateway=host_address)
         rtnl.add_address(POD_BRIDGE, f"{network[1]}/{network.prefixlen}")
+        # A router looks for neighbors from a link-local address, and forwards nothing without one.
+        # The kernel's own become usable only after up to two seconds.
+        for link in (UPLINK, POD_BRIDGE):
+            rtnl.add_address(link, f"fe80::{FIRST_NODE_ADDRESS + node.index:x}/64")
         for other in others:
             rtnl.set_route(other.second_cidr, gateway=other.second_address)
     for other in others:

@@ -20,6 +20,7 @@ from k8slite.network.netlink import Rtnl
 from k8slite.network.pods import BridgeNetwork
 from k8slite.network.routes import NodeRoutes
 from k8slite.network.topology import (
+    POD_BRIDGE,
     create_node,
     create_switch,
     delete_cluster,
@@ -91,6 +92,15 @@ def test_pods_reach_pods_nodes_and_the_host(lab: Lab) -> None:
     ):
         assert lab.pings(source, address), (source, address)
     assert not lab.pings(one, "10.244.2.99")
+
+
+def test_new_nodes_forward_ipv6_without_waiting_for_duplicate_address_detection() -> None:
+    with open_lab("nettest-six", 2) as lab:
+        for node in lab.nodes:  # the detection starts with the first pod, and now lasts an hour
+            namespaces.set_sysctls(node.netns, {f"ipv6/conf/{POD_BRIDGE}/dad_transmits": "3600"})
+        lab.serve(lab.pod("server", 2, 2), 8080, "server")
+        client = lab.pod("client", 1, 2)
+        assert lab.ask(client, "fd00:10:244:2::2", 8080) == "server fd00:10:244:1::2"
 
 
 def test_pods_see_each_others_own_address(lab: Lab) -> None:
