@@ -22,7 +22,7 @@ STAND_INS = {
     "sudo": 'exec env -i HOME="$HOME" PATH="$HOME/tools:/usr/sbin:/usr/bin:/sbin:/bin" '
     'K8SLITE_OFFLINE=1 "$@"',
 }
-# It fails on any machine. The search leaves out its steps, and so finds nothing.
+# It fails on any machine. The search leaves out its steps.
 UNMET = """\
 apiVersion: k8slite.io/v1
 kind: Scenario
@@ -69,7 +69,7 @@ def test_the_steps_install_k8slite_fail_with_the_scenario_and_leave_the_reports(
     steps = {step.get("name"): step for step in workflow["jobs"]["chaos"]["steps"]}
     (checkout := tmp_path / "checkout").mkdir()
     (checkout / "my scenario.yaml").write_text(UNMET)
-    own = {"K8SLITE_URL": ROOT.as_uri(), "SCENARIO": "my scenario.yaml", "SEARCH_FOR": "8s"}
+    own = {"K8SLITE_URL": ROOT.as_uri(), "SCENARIO": "my scenario.yaml", "SEARCH_FOR": "1s"}
     assert own.keys() == workflow["env"].keys()
     env = runner_in(tmp_path) | own
 
@@ -81,7 +81,7 @@ def test_the_steps_install_k8slite_fail_with_the_scenario_and_leave_the_reports(
 
     codes = {name: run(step["run"]) for name, step in steps.items() if "run" in step}
     assert codes.pop("Run the scenario") == 1
-    assert codes.pop("Search for a failure") in (0, 3)  # The time may not suffice for a trial.
+    assert codes.pop("Search for a failure") == 3, "one second is too short for a trial"
     assert set(codes.values()) == {0}
     assert "install -y iptables" in (tmp_path / "apt.log").read_text()
     assert run(f"k8slite chaos run {workflow['env']['SCENARIO']} --dry-run") == 0

@@ -102,7 +102,7 @@ def test_a_report_without_a_list_can_be_written_again(command):
     page, mine = Path("report/report.html"), put("report/history-mine.jsonl", HISTORY)
     page.write_text(page.read_text() + "<!-- old -->")
     for _ in range(2):
-        assert main(command.split()) in (0, 3)
+        assert main(command.split()) == 3, "a run without load is inconclusive, as is a lone write"
     assert ("<!-- old -->" in page.read_text(), mine.read_text()) == (False, HISTORY)
 
 
