@@ -22,12 +22,14 @@ ISOLATED: Final = (
             "publishing", "root", "services", "system_pods", "workloads",
         )
     ),
+    "tests/differential/test_recorded.py",
     "tests/examples/test_ml.py",
     "tests/examples/test_plugin.py",
     "tests/k8slite/cli/test_kind_ingress.py",
     "tests/k8slite/kubelet/test_streaming.py",
     "tests/k8slite/lab/clients/test_examples.py",
     "tests/k8slite/lab/experiments/test_series.py",
+    "tests/k8slite/lab/explorer/test_exploring.py",
     "tests/k8slite/lab/runner/test_real_leaders.py",
     "tests/k8slite/lab/search/test_real.py",
     "tests/k8slite/lab/search/test_real_points.py",
@@ -40,6 +42,7 @@ Such a test has only a loopback interface, and sees the other lanes' processes.
 """
 
 SIMULATIONS: Final = (
+    "tests/hostile/test_objects.py",
     "tests/k8slite/lab/test_matrix.py",
     "tests/sim/",
     "tests/raftkv/raft/",
