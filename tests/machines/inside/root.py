@@ -1,5 +1,7 @@
 """Everything works for root."""
 
+import pytest
+
 from tests.machines.inside.shell import lacks_in, sh
 
 TRACES = """
@@ -20,6 +22,7 @@ def test_every_trial_succeeds_and_leaves_nothing():
     assert sh(TRACES).splitlines() == before.splitlines()
 
 
+@pytest.mark.tool("systemd-run")
 def test_doctor_finds_limits_below_a_cgroup_with_processes():
     container = "systemd-run --quiet --scope -p Delegate=yes unshare --cgroup --mount"
     script = "umount /sys/fs/cgroup; mount -t cgroup2 none /sys/fs/cgroup; k8slite doctor -o json"
