@@ -4,9 +4,12 @@ PACKAGES := raftkv netsim k8slite bench
 WITH_VENV := PATH="$(CURDIR)/.venv/bin:$$PATH:/usr/sbin:/sbin"
 LANES := exec env $(WITH_VENV) python -m tests.lanes
 COMPILE := .venv/bin/uv pip compile -q --no-header --no-emit-index-url --no-emit-find-links \
-	--no-annotate --generate-hashes --python-version 3.11.0
+	--universal --extra kubectl --no-annotate --generate-hashes --python-version 3.11.0
 
-.PHONY: setup test test-long test-all test-failed test-machines test-campaigns quick lint docs site demo soak lock clean
+# The set-up does not precompile the libraries, so Python must be allowed to cache their bytecode.
+unexport PYTHONDONTWRITEBYTECODE
+
+.PHONY: setup test-environments test test-long test-all test-failed test-machines test-campaigns quick lint docs site demo soak lock clean
 
 setup:
 	@.ci/setup
@@ -14,7 +17,9 @@ setup:
 test: lint
 	$(LANES) short
 
-test-long: setup
+test-long:
+	@.ci/setup long
+	@.ci/lint-js
 	$(LANES) long
 
 test-all: test test-long
@@ -22,10 +27,15 @@ test-all: test test-long
 test-failed: setup
 	$(LANES) failed
 
-test-machines: setup
+test-environments: setup
+	.venv/bin/python -m tests.environments
+
+test-machines:
+	@.ci/setup campaigns
 	$(WITH_VENV) python -m pytest -sv tests/machines
 
-test-campaigns: setup
+test-campaigns:
+	@.ci/setup campaigns
 	$(LANES) campaigns
 
 quick: lint
@@ -42,7 +52,6 @@ lint: setup
 	.venv/bin/ruff format --check $(PACKAGES) tests
 	.venv/bin/mypy
 	.venv/bin/lint-imports --no-cache --no-logo
-	@.ci/lint-js
 
 demo:
 	@.ci/setup demo
