@@ -12,6 +12,8 @@ from xml.etree import ElementTree
 import pytest
 import yaml
 
+from k8slite.lab.search.results import LOGS, VOLUMES
+
 ROOT = Path(__file__).parents[1]
 WORKFLOW = ROOT / "examples/github-actions/chaos.yaml"
 WORKFLOWS = [path for path in ROOT.glob("examples/**/*.yaml") if "runs-on:" in path.read_text()]
@@ -40,6 +42,16 @@ def test_the_workflows_pass_actionlint():
     assert WORKFLOW in WORKFLOWS
     ran = subprocess.run(["actionlint", *WORKFLOWS], capture_output=True, text=True, timeout=120)
     assert ran.returncode == 0, ran.stdout + ran.stderr
+
+
+@pytest.mark.parametrize("path", WORKFLOWS, ids=lambda path: path.parent.name)
+def test_pod_logs_and_volumes_are_not_uploaded(path):
+    jobs = yaml.safe_load(path.read_text())["jobs"].values()
+    uploads = [s for job in jobs for s in job["steps"] if "upload-artifact" in s.get("uses", "")]
+    assert uploads
+    for step in uploads:
+        top, *excluded = step["with"]["path"].split()
+        assert excluded == [f"!{top}/**/{name}/**" for name in (LOGS, VOLUMES)]
 
 
 def runner_in(home: Path) -> dict[str, str]:
@@ -88,7 +100,7 @@ def test_the_steps_install_k8slite_fail_with_the_scenario_and_leave_the_reports(
 
     kept, shown = steps["Keep the reports"], steps["Show the checks in the job's summary"]
     assert kept["if"] == "always()"
-    pages = (checkout / kept["with"]["path"]).glob("*/report.html")
+    pages = (checkout / kept["with"]["path"].split()[0]).glob("*/report.html")
     assert {page.parent.name for page in pages} == {"scenario", "search"}
     junit = {f.parent.name: ElementTree.parse(f) for f in checkout.glob(shown["with"]["paths"])}
     assert junit["scenario"].find(".//failure") is not None

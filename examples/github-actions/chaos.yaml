@@ -29,9 +29,9 @@ jobs:
         command -v runc || sudo apt-get install -y runc
     - name: Install k8slite
       run: python -m pip install "k8slite[kubectl,clients] @ $K8SLITE_URL"
-    # As root, since Ubuntu restricts the user namespaces in which others would get containers.
+    # This runs as root, because Ubuntu restricts the user namespaces that rootless containers need.
     # With --simulate, neither sudo nor the packages are needed. Any verdict but a pass fails the
-    # step. Runners are shared machines, so leave room in a scenario's limits on time.
+    # step. Runners are shared machines, so leave room in a scenario's time limits.
     - name: Run the scenario
       id: scenario
       run: sudo env "PATH=$PATH" k8slite chaos run "$SCENARIO" --report reports/scenario
@@ -45,11 +45,19 @@ jobs:
     - name: Hand the reports to the runner's user
       if: always()
       run: if [ -d reports ]; then sudo chown -R "$(id -u):$(id -g)" reports; fi
-    # Each has a report.html. `k8slite chaos run search/failure.yaml` repeats a finding.
+    # Each directory has a report.html, and `k8slite chaos run search/failure.yaml` reproduces a
+    # finding. Anyone who can read the repository can download artifacts, so pod logs and volumes
+    # are left out. Reports still quote recent log lines: remove this step if those are private.
     - name: Keep the reports
       if: always()
       uses: actions/upload-artifact@v6
-      with: {name: chaos-reports, path: reports, include-hidden-files: true}
+      with:
+        name: chaos-reports
+        include-hidden-files: true
+        path: |
+          reports
+          !reports/**/logs/**
+          !reports/**/volumes/**
     - name: Show the checks in the job's summary
       if: always() && hashFiles('reports/*/junit.xml') != ''
       uses: test-summary/action@v2

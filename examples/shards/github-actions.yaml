@@ -8,7 +8,7 @@ env:
   K8SLITE_URL: git+https://github.com/OWNER/k8slite@v1.2.0
 jobs:
   shard:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 60
     strategy:
       fail-fast: false
@@ -29,11 +29,17 @@ jobs:
       run: if [ -d out ]; then sudo chown -R "$(id -u):$(id -g)" out; fi
     - uses: actions/upload-artifact@v6
       if: always()
-      with: {name: "shard-${{ matrix.shard }}", path: out, include-hidden-files: true}
+      with:   # pod logs and volumes can contain secrets, so they are left out
+        name: shard-${{ matrix.shard }}
+        include-hidden-files: true
+        path: |
+          out
+          !out/**/logs/**
+          !out/**/volumes/**
   verdict:
     needs: shard
     if: always()
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     steps:
     - uses: actions/checkout@v5
     - uses: actions/setup-python@v6
@@ -44,4 +50,10 @@ jobs:
     - run: k8slite chaos report out
     - uses: actions/upload-artifact@v6
       if: always()
-      with: {name: report, path: out, include-hidden-files: true}
+      with:
+        name: report
+        include-hidden-files: true
+        path: |
+          out
+          !out/**/logs/**
+          !out/**/volumes/**
