@@ -5,7 +5,6 @@ from __future__ import annotations
 import gc
 import logging
 import os
-import shutil
 import signal
 import sys
 from collections.abc import Callable, Iterator
@@ -14,6 +13,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests import needs
 from tests.failures import Failures
 from tests.sharing import LANES, assign_groups, is_quick, lane_of
 from tests.times import Times
@@ -122,6 +122,9 @@ def pytest_xdist_setupnodes() -> None:
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Leave out what `--quick` does not run, and distribute the others."""
+    for item in items:
+        if any(each.args[0] in needs.LONG_SUITE_TOOLS for each in item.iter_markers("tool")):
+            item.add_marker(pytest.mark.long)
     if config.getoption("--quick"):
         heavy = {"slow", "root", "tool", "machine", "long"}
         items[:] = [item for item in items if heavy.isdisjoint(m.name for m in item.iter_markers())]
@@ -151,11 +154,18 @@ def pytest_keyboard_interrupt() -> None:
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    if item.get_closest_marker("root") and os.geteuid() != 0:
-        pytest.skip("needs root")
+    if item.get_closest_marker("root"):
+        needs.require_privileges()
     for marker in item.iter_markers("tool"):
-        if shutil.which(marker.args[0]) is None:
-            pytest.skip(f"needs {marker.args[0]} on PATH")
+        needs.require_tool(*marker.args, **marker.kwargs)
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_terminal_summary(terminalreporter) -> None:
+    skipped = terminalreporter.stats.get("skipped", ())
+    if reasons := [report.longrepr[2].removeprefix("Skipped: ") for report in skipped]:
+        terminalreporter.section("skipped tests, and how to enable them")
+        terminalreporter.line("\n".join(needs.summarize_skips(reasons)))
 
 
 @pytest.fixture(autouse=True)

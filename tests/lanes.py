@@ -44,7 +44,7 @@ def lanes_of(suite, options, *, isolates):
 
     def pytest(lane):
         record = RECORDS / f"{suite}.{lane}"
-        return [*PYTEST, "--times", f"--failures={record}", "-m", MARKERS[suite], *options]
+        return [*PYTEST, "-rfE", "--times", f"--failures={record}", "-m", MARKERS[suite], *options]
 
     processors = len(os.sched_getaffinity(0))
     if suite == "short":  # the worker of the serial tests mostly waits, so it needs no processor

@@ -17,6 +17,7 @@ import attrs
 import trio
 
 from raftkv.base.host import Address
+from tests.needs import is_privileged
 from tests.raftkv.server.support import free_addresses
 
 __all__ = ["Fallen", "Process", "RealMembers", "open_members"]
@@ -129,7 +130,7 @@ async def open_members(
     ids = range(1, count + 1)
     addresses = free_addresses(2 * count)
     peers = ",".join(f"m{id_}={addresses[id_ - 1]}" for id_ in ids)
-    small_disks = os.geteuid() == 0
+    small_disks = is_privileged()
     processes = {}
     for id_ in ids:
         client, data = addresses[count + id_ - 1], directory / f"m{id_}"

@@ -9,6 +9,7 @@ import pytest
 
 from tests.clients.transcript import check
 from tests.k8slite.cluster.real import Cluster
+from tests.needs import missing_tool
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.machine, pytest.mark.slow, pytest.mark.tool("helm")]
@@ -20,7 +21,7 @@ OF_CHART = f"{DEFINITIONS}?fieldSelector=metadata.name=shelves.helm.example.org"
 
 def test_the_life_of_a_release(running: Cluster, tmp_path: Path) -> None:
     if subprocess.check_output(["helm", "version", "--short"]).startswith(b"v3."):
-        pytest.skip("needs Helm 4")
+        missing_tool("Helm 4")
     shell = {
         "HOME": str(tmp_path),
         "KUBECONFIG": str(running.layout.kubeconfig),

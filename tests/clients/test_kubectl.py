@@ -17,6 +17,7 @@ import yaml
 
 from tests.clients.transcript import check, parse
 from tests.k8slite.cluster.real import Cluster
+from tests.needs import missing_tool
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.machine, pytest.mark.slow]
@@ -47,7 +48,7 @@ BEFORE_A_RELEASE = (pytest.mark.long, pytest.mark.campaign)
 def shell(request: pytest.FixtureRequest, running: Cluster, tmp_path: Path) -> dict[str, str]:
     """The environment of a shell: one kubectl, and a context with a namespace of its own."""
     if request.param not in KUBECTLS:
-        pytest.skip("needs kubectl on PATH")
+        missing_tool("kubectl")
     namespace = f"t-{uuid.uuid4().hex[:8]}"
     running.get("/api/v1/namespaces", {"metadata": {"name": namespace}})
     accounts = f"/api/v1/namespaces/{namespace}/serviceaccounts"

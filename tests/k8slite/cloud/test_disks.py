@@ -6,10 +6,14 @@ import threading
 import pytest
 
 from k8slite.cloud import disks
+from tests.needs import is_privileged
 
 pytestmark = [
     pytest.mark.machine,
-    pytest.mark.skipif(os.geteuid() or bool(disks.missing()), reason="needs root and loop devices"),
+    pytest.mark.root,
+    pytest.mark.skipif(
+        is_privileged() and bool(disks.missing()), reason="needs FUSE and loop devices"
+    ),
 ]
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -99,7 +98,7 @@ def test_it_comes_back_and_leaves_nothing(made: Cluster) -> None:
 
 
 @pytest.mark.tool("runc")
-@pytest.mark.skipif(shutil.which("bridge", path=PLUGINS) is None, reason="no CNI plugins")
+@pytest.mark.tool("bridge", path=PLUGINS)
 @pytest.mark.campaign
 def test_plugins_connect_pods(tmp_path: Path) -> None:
     """This includes pods on one node, where a bridge would bypass the rules of Services."""

@@ -11,6 +11,7 @@ import pytest
 
 from k8slite.lab.faults.vocabulary import parse_step
 from tests.k8slite.cluster.test_pod_faults import PODS, open_lab
+from tests.needs import require_privileges
 from tests.waiting import eventually
 
 pytestmark = [
@@ -30,8 +31,8 @@ CLOCK = (
 @pytest.fixture(scope="module", params=["root oci", "user oci", "user process"])
 def lab(request):
     user, runtime = request.param.split()
-    if user == "root" and os.geteuid():
-        pytest.skip("needs root")
+    if user == "root":
+        require_privileges()
     if runtime == "process" and is_ptrace_restricted():
         pytest.skip("needs kernel.yama.ptrace_scope=0")
     with open_lab("--runtime", runtime, "--nodes", "1", "--fast", as_root=user == "root") as made:

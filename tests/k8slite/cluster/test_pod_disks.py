@@ -17,13 +17,17 @@ from k8slite.cloud import disks
 from k8slite.cluster import control, lock
 from k8slite.lab.faults.vocabulary import parse_step
 from tests.k8slite.cluster.test_pod_faults import PODS, open_lab
+from tests.needs import is_privileged
 from tests.waiting import eventually
 
 pytestmark = [
     pytest.mark.long,
     pytest.mark.machine,
     pytest.mark.slow,
-    pytest.mark.skipif(os.geteuid() or bool(disks.missing()), reason="needs root and loop devices"),
+    pytest.mark.root,
+    pytest.mark.skipif(
+        is_privileged() and bool(disks.missing()), reason="needs FUSE and loop devices"
+    ),
 ]
 
 CLAIMS = "/api/v1/namespaces/default/persistentvolumeclaims"

@@ -20,6 +20,7 @@ from k8slite.cluster import control
 from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.injection.processes.remote import RemoteFaults
 from tests.k8slite.cluster.real import cluster
+from tests.needs import require_privileges
 from tests.ordinary import as_user, make_home
 from tests.ports import free_port
 from tests.waiting import eventually
@@ -143,8 +144,8 @@ def open_lab(*flags, as_root=False):
 @pytest.fixture(scope="module")
 def shared(request):
     user, *flags = request.param.split()
-    if user == "root" and os.geteuid():
-        pytest.skip("needs root")
+    if user == "root":
+        require_privileges()
     with open_lab(*flags, as_root=user == "root") as made:
         made.deploy()
         yield made

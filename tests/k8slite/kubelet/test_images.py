@@ -31,6 +31,7 @@ from tests.k8slite.kubelet.archives import (
     tar_files,
     write_files,
 )
+from tests.needs import can_chown
 
 root_only = pytest.mark.root
 
@@ -104,7 +105,7 @@ def test_oci_layouts_are_loaded(
     assert image.names == ("example.com/app:1",)
     assert image.size_bytes == 5
     assert store.resolve(f"example.com/app@{image.digest}") == image
-    if os.geteuid() == 0:
+    if can_chown():
         assert (image.layers[0] / "etc/hello").read_bytes() == b"world"
         assert stat.S_IMODE((image.layers[0] / "etc/hello").stat().st_mode) == 0o640
 
@@ -263,7 +264,7 @@ def test_an_absolute_name_stays_inside(store: ImageStore, tmp_path: Path) -> Non
     path = docker_archive(tmp_path / "a.tar", [tar(member("/k8slite-evil", b"x"))], "app")
     (image,) = store.load(path)
     assert not Path("/k8slite-evil").exists()
-    if os.geteuid() == 0:
+    if can_chown():
         assert (image.layers[0] / "k8slite-evil").exists()
 
 

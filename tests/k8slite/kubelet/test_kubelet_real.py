@@ -341,9 +341,9 @@ async def test_the_process_runtime_says_what_it_cannot_do(root: Path) -> None:
         }
 
 
+@pytest.mark.root
+@pytest.mark.tool("runc")
 async def test_a_lost_sandbox_is_made_anew(root: Path) -> None:
-    if os.geteuid() != 0:
-        pytest.skip("needs root")
     async with open_real("oci", root) as node:
         one = container("c", "sleep", "1000")
         node.api.add(PODS, pod(containers=[one], terminationGracePeriodSeconds=0))

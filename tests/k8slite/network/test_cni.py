@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import socket
 import sys
 from collections.abc import Iterator
@@ -23,7 +22,7 @@ from k8slite.network.netlink import Rtnl
 BINARIES = f"{BIN_DIRECTORIES}:{sys.prefix}/lib/cni"
 REAL = [
     pytest.mark.root,
-    pytest.mark.skipif(shutil.which("bridge", path=BINARIES) is None, reason="no CNI plugins"),
+    pytest.mark.tool("bridge", path=BINARIES),
 ]
 POD_CIDR = "10.244.1.0/24"
 CONF = {

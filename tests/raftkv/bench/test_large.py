@@ -1,7 +1,6 @@
 """The benchmark of a large store runs on a small one, with etcd beside it, and cleans up."""
 
 import json
-import shutil
 
 import pytest
 
@@ -10,7 +9,8 @@ from tests.raftkv.cli.support import raftkv
 pytestmark = [
     pytest.mark.long,
     pytest.mark.campaign,
-    pytest.mark.skipif(not (shutil.which("etcd") and shutil.which("etcdctl")), reason="needs etcd"),
+    pytest.mark.tool("etcd"),
+    pytest.mark.tool("etcdctl"),
 ]
 
 

@@ -2,15 +2,14 @@
 
 import contextlib
 import os
-import shutil
 import signal
 import subprocess
 import tempfile
 from pathlib import Path
 
 import attrs
-import pytest
 
+from tests.needs import require_tool
 from tests.ports import free_port
 
 NOBODY = 65534
@@ -48,13 +47,9 @@ def start_of(pid):
     return 0, pid
 
 
-def program(name):
-    return shutil.which(name) or pytest.skip(f"needs {name} on PATH")
-
-
 def postgresql_programs():
-    directory = subprocess.check_output([program("pg_config"), "--bindir"], text=True).strip()
-    program(f"{directory}/postgres")
+    directory = subprocess.check_output([require_tool("pg_config"), "--bindir"], text=True).strip()
+    require_tool(f"{directory}/postgres")
     return directory
 
 
@@ -71,7 +66,7 @@ def started(command, **options):
 
 @contextlib.contextmanager
 def redis(directory, port, *flags):
-    command = [program("redis-server"), "--bind", "127.0.0.1", "--port", port, "--save", ""]
+    command = [require_tool("redis-server"), "--bind", "127.0.0.1", "--port", port, "--save", ""]
     with started([*command, "--requirepass", "a secret", *flags], cwd=directory) as process:
         yield Server(process, {"CLIENT_PORT": port, "CLIENT_PASSWORD": "a secret"})
 
@@ -82,7 +77,7 @@ def sentinel(directory, port):
     Path(directory, "sentinel.conf").write_text(
         f"bind 127.0.0.1\nport {own}\nsentinel monitor shop 127.0.0.1 {port} 1\n"
     )
-    command = [program("redis-server"), "sentinel.conf", "--sentinel"]
+    command = [require_tool("redis-server"), "sentinel.conf", "--sentinel"]
     with redis(directory, port) as server, started(command, cwd=directory):
         yield attrs.evolve(server, env=server.env | {"CLIENT_PORT": own, "CLIENT_MASTER": "shop"})
 
@@ -93,7 +88,7 @@ def etcd(directory, port):
     flags = [f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
     flags += [f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"]
     flags += [f"--initial-cluster=default={peer}", "--election-timeout=500"]
-    with started([program("etcd"), *flags], cwd=directory) as process:
+    with started([require_tool("etcd"), *flags], cwd=directory) as process:
         yield Server(process, {"CLIENT_PORT": port})
 
 
@@ -112,7 +107,7 @@ def postgresql(directory, port):
 
 @contextlib.contextmanager
 def mariadb(directory, port):
-    command = [program("mariadbd"), "--no-defaults", f"--datadir={directory}", "--user=root"]
+    command = [require_tool("mariadbd"), "--no-defaults", f"--datadir={directory}", "--user=root"]
     command += ["--skip-grant-tables", "--bind-address=127.0.0.1", f"--port={port}"]
     command += ["--socket=socket", "--innodb-log-file-size=4M", "--innodb-buffer-pool-size=16M"]
     with started(command) as process:

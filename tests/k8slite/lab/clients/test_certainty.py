@@ -72,7 +72,7 @@ def postgresql():
 @pytest.mark.parametrize(
     ("name", "step", "commit"),
     [
-        ("redis", b"RPUSH", b"EXEC"),
+        pytest.param("redis", b"RPUSH", b"EXEC", marks=pytest.mark.long),
         pytest.param("postgresql", b"INSERT", b"COMMIT", marks=pytest.mark.long),
         pytest.param("mariadb", b"INSERT", b"\x03COMMIT", marks=pytest.mark.long),
     ],
@@ -96,6 +96,7 @@ def test_redis_has_written_whatever_its_wait_answers():
             assert [ask("add", 7)["type"], ask("read")] == ["info", ok([7])]
 
 
+@pytest.mark.tool("redis-server")
 def test_redis_serves_a_user_with_few_rights(tmp_path):
     rules = ["--user", "shop", "on", ">word", "~*", "+@all", "-@dangerous", "-rpush"]
     with servers.redis(tmp_path, str(free_port()), *rules) as server:

@@ -22,7 +22,7 @@ from tests.waiting import eventually
 
 pytestmark = pytest.mark.slow
 NAMES = [
-    pytest.param(name, marks=[pytest.mark.long] if name != "redis" else [])
+    pytest.param(name, marks=pytest.mark.long)
     for name in READY_MADE
     if name != "mysql"  # another name of the client mariadb
 ]
@@ -149,6 +149,7 @@ def test_without_a_connection_a_write_has_certainly_failed(name):
         assert ask("release")["type"] == "info"
 
 
+@pytest.mark.tool("redis-server")
 def test_redis_refuses_a_write_or_leaves_it_unconfirmed(tmp_path):
     with servers.redis(tmp_path, str(free_port()), "--min-replicas-to-write", "1") as server:
         with client("redis", "set", server.env) as ask:

@@ -1,6 +1,5 @@
 """The clients of an application on a real cluster, as root and as an ordinary user."""
 
-import os
 import re
 import shutil
 
@@ -10,6 +9,7 @@ import yaml
 from k8slite.lab.checkers import judge
 from k8slite.lab.journal import Call, ClientStarted, Step, read_journal
 from tests.k8slite.cluster.real import cluster
+from tests.needs import require_privileges
 from tests.ordinary import as_user, make_home
 
 pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow]
@@ -87,8 +87,8 @@ spec:
 @pytest.mark.tool("busybox")
 @pytest.mark.parametrize("user", ["root", "ordinary"])
 def test_clients_are_on_the_side_of_their_pod_and_follow_it(user):
-    if user == "root" and os.geteuid():
-        pytest.skip("needs root")
+    if user == "root":
+        require_privileges()
     home = make_home(0) if user == "root" else make_home()
     (home / "s.yaml").write_text(yaml.safe_dump(SCENARIO))
     (home / "s.yaml").chmod(0o644)

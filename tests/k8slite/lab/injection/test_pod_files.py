@@ -49,7 +49,7 @@ def test_a_name_that_is_swapped_after_the_listing_is_not_followed(volume, way):
 
 
 @pytest.mark.machine
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.root
 @pytest.mark.parametrize("name", ["sub", "sub/log"])
 def test_a_bind_mount_is_not_entered(volume, name):
     files = files_in(volume)
