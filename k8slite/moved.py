@@ -540,6 +540,7 @@ NAMES: Final[dict[str, dict[str, str]]] = {
         "WINDOW": "k8slite.lab.checkers.windows:WINDOW",
         "Window": "k8slite.lab.checkers.windows:Window",
     },
+    "k8slite.api.caches": {"Recent": "FifoCache"},
     "k8slite.api.defaults.control_plane": {
         "CPU_UTILIZATION": "k8slite.api.defaults.autoscaling:CPU_UTILIZATION",
         "METRICS_OF_V2": "k8slite.api.defaults.autoscaling:METRICS_OF_V2",
@@ -634,7 +635,10 @@ NAMES: Final[dict[str, dict[str, str]]] = {
         "Step": "WorkloadStep",
         "Subject": "OperatorSpec",
     },
-    "k8slite.lab.injection.processes.active": {"Cluster": "SupervisorView"},
+    "k8slite.lab.injection.processes.active": {
+        "Cluster": "SupervisorView",
+        "SupervisorView.kept": "children",
+    },
     "k8slite.lab.injection.processes.addresses": {
         "Fault": "k8slite.lab.injection.entries:FaultEntry",
         "Link": "k8slite.lab.faults.effects:LinkState",
@@ -645,6 +649,7 @@ NAMES: Final[dict[str, dict[str, str]]] = {
     "k8slite.lab.injection.processes.injector": {"Breaker": "FaultInjector"},
     "k8slite.cluster.host.capabilities": {"CannotHave": "UnsupportedOption"},
     "k8slite.cluster.processes.supervised": {"Kept": "SupervisedProcess"},
+    "k8slite.cluster.supervision.supervisor": {"Supervisor.kept": "children"},
     "k8slite.controllers.nodes.node_health": {"Heard": "LastHeartbeat"},
     "k8slite.controllers.storage.one_node_volumes": {"OneNodeVolumes.let_go": "release"},
     "k8slite.kubelet.eviction.manager": {"EvictionManager.look": "check"},
@@ -657,7 +662,11 @@ NAMES: Final[dict[str, dict[str, str]]] = {
         "Load": "k8slite.lab.workloads.workload:Workload",
         "NAME": "k8slite.grammar.fields:NAME",
     },
-    "k8slite.network.egress": {"why_no_way_out": "egress_unavailable_reason"},
+    "k8slite.network.egress": {
+        "close_way_out": "close_egress",
+        "open_way_out": "open_egress",
+        "why_no_way_out": "egress_unavailable_reason",
+    },
     "k8slite.network.netns_thread": {"Abroad": "NetnsThread"},
     "k8slite.network.policy.enforcer": {"PolicyWriter.look": "check"},
     "k8slite.proxy.modes.iptables.writer": {"IptablesWriter.look": "check"},

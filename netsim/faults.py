@@ -135,7 +135,7 @@ class Faults(NetworkFaults):
 
     def _disks(self, host: HostLike) -> list[SimDisk]:
         (name,) = self._group(host)
-        return self.hosts[name].platters()
+        return self.hosts[name].sim_disks()
 
     @contextlib.contextmanager
     def sync_errors(self, host: HostLike) -> Iterator[None]:

@@ -83,7 +83,7 @@ class SimHost:
         life = CURRENT_LIFE.get()
         if life is None or life.machine is not self._machine:
             life = self.life
-        return self.platter(directory).opened_by(life)
+        return self.sim_disk(directory).opened_by(life)
 
     def now(self) -> float:
         """The host's wall clock in seconds since 1970, with its offset and drift."""
@@ -103,7 +103,7 @@ class SimHost:
         """The current incarnation of its process, or the last one."""
         return self._machine.life
 
-    def platter(self, directory: str) -> SimDisk:
+    def sim_disk(self, directory: str) -> SimDisk:
         """The `SimDisk` of a directory, which outlives crashes, for injecting faults."""
         disk = self._disks.get(directory)
         if disk is None:
@@ -112,9 +112,11 @@ class SimHost:
             )
         return disk
 
-    def platters(self) -> list[SimDisk]:
+    def sim_disks(self) -> list[SimDisk]:
         """All directories used so far, oldest first."""
         return list(self._disks.values())
+
+    platter, platters = sim_disk, sim_disks  # their released names
 
     def neighbour(self, name: str) -> SimHost:
         """Another host of the same world, by name. Raises KeyError."""

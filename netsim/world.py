@@ -140,7 +140,7 @@ class World(Faults):
                 stream.end_with_process()
         if power and machine.powered:
             machine.powered = False
-            for disk in host.platters():
+            for disk in host.sim_disks():
                 disk.lose_power()
 
     async def restart(self, host: str | SimHost, *, programs: bool = True) -> None:

@@ -12,7 +12,7 @@ from weakref import WeakValueDictionary
 
 import orjson
 
-__all__ = ["Memo", "Recent", "forget_results", "json_to_keep", "memoised"]
+__all__ = ["Memo", "FifoCache", "forget_results", "json_to_keep", "memoised"]
 
 VALUE_BYTES_MAX = 16 * 1024
 KEY_LENGTH_MAX = 512
@@ -21,7 +21,7 @@ K = TypeVar("K", bound=Hashable)
 T = TypeVar("T")
 
 
-_all: WeakValueDictionary[int, Memo[Any, Any] | Recent[Any]] = WeakValueDictionary()
+_all: WeakValueDictionary[int, Memo[Any, Any] | FifoCache[Any]] = WeakValueDictionary()
 
 
 def json_to_keep(value: Any) -> bytes:
@@ -60,7 +60,7 @@ def memoised(function: Callable[[K], T]) -> Callable[[K], T]:
     return Results(4096).__getitem__
 
 
-class Recent(Generic[T]):
+class FifoCache(Generic[T]):
     """Results by the JSON of their argument. If the cache is full, the oldest one is dropped."""
 
     def __init__(self, size: int) -> None:

@@ -82,7 +82,7 @@ def watchdog(limits: Usage = LIMITS) -> Iterator[None]:
         first = begun.setdefault(trio.lowlevel.current_task(), now)
         token.run_sync_soon(begun.clear, idempotent=True)
         if now.processor_seconds - first.processor_seconds > limits.processor_seconds:
-            raise TooCostly(f"{limits.processor_seconds:g} s of processor time")
+            raise TooCostly(f"{limits.processor_seconds:g} s of CPU time")
         if now.resident_bytes - first.resident_bytes > limits.resident_bytes:
             raise TooCostly(f"{limits.resident_bytes >> 20} MiB of memory")
 

@@ -60,7 +60,7 @@ def run(arguments: argparse.Namespace) -> int:
         columns = [f"{name.upper()} MS" for name in next(iter(rows.values()))]
         cells = [[name, *(f"{ms:.0f}" for ms in row.values())] for name, row in rows.items()]
         print(format_table([title, *columns], cells))
-    print(f"medians of {len(runs)} runs; {os.cpu_count()} processors, load {load:.1f}")
+    print(f"medians of {len(runs)} runs; {os.cpu_count()} CPUs, load {load:.1f}")
     return 0
 
 

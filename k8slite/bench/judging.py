@@ -2,7 +2,7 @@
 
 The journal is made up. All its operations are reads and writes with a watch, which cost most to
 judge, and the store's leader is killed every 20 seconds. The targets are for a million operations.
-The work has one thread, so on an idle machine it takes as long as its processor time.
+The work has one thread, so on an idle machine it takes as long as its CPU time.
 
 With `--histories`, it measures `k8slite chaos check` on a set and on registers instead, and
 compares EDN with JSON. With `--transactions`, it measures that command on a model of a database.
@@ -84,7 +84,7 @@ def run(arguments: argparse.Namespace) -> int:
         print(json.dumps({**result, "load": os.getloadavg()[0]}, indent=2))
     else:
         print(format_table([name.upper() for name in result], [list(result.values())]), end="")
-        targets = f"under {SECONDS_MAX:.0f} s of processor time and {MEGABYTES_MAX:.0f} MB"
+        targets = f"under {SECONDS_MAX:.0f} s of CPU time and {MEGABYTES_MAX:.0f} MB"
         print(f"{targets}: {'met' if held else 'missed'}; load {os.getloadavg()[0]:.1f}")
     return 0 if held and result["verdict"] == "pass" else 1
 
@@ -110,7 +110,7 @@ def _histories(operations: int, output: str) -> int:
         held &= result["cpu seconds"] < limit
     limits = ", ".join(f"{name} {limit:.0f} s" for name, limit in HISTORY_SECONDS_MAX.items())
     limits += f", EDN {EDN_RATIO_MAX:.0f} times JSON"
-    return _show(rows, f"processor time of {limits}, and {MEGABYTES_MAX:.0f} MB", output, held=held)
+    return _show(rows, f"CPU time of {limits}, and {MEGABYTES_MAX:.0f} MB", output, held=held)
 
 
 def _transactions(operations: int, files: list[str], output: str) -> int:
@@ -131,7 +131,7 @@ def _transactions(operations: int, files: list[str], output: str) -> int:
     for file in files:
         result = _measure("check", *flags, file)
         held &= add(Path(file).name, None, result, 1.0) and result["verdict"] in ("pass", "fail")
-    limits = f"{TRANSACTIONS_SECONDS_MAX:.0f} s of processor time"
+    limits = f"{TRANSACTIONS_SECONDS_MAX:.0f} s of CPU time"
     limits += f" and {TRANSACTIONS_MEGABYTES_MAX:.0f} MB"
     return _show(rows, f"{limits}, and {GROWTH_MAX:.0f} times that for N", output, held=held)
 

@@ -1,4 +1,4 @@
-"""Time until a cluster is ready, and its memory, processor time and wake-ups when idle.
+"""Time until a cluster is ready, and its memory, CPU time and wake-ups when idle.
 
 Each run starts a fresh cluster with `k8slite up --detach` and deletes it. `up` waits until every
 node is Ready and the service account `default` exists. Memory is the sum of the proportional set
@@ -60,7 +60,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=time_argument,
         default=MEASURE_SECONDS,
         metavar="SECONDS",
-        help="then measure processor time and wake-ups for so long (default: 10s)",
+        help="then measure CPU time and wake-ups for so long (default: 10s)",
     )
     add("--fast", action="store_true", help="start the clusters with --fast")
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
@@ -107,7 +107,7 @@ def run_startup(
 ) -> dict[str, Any]:
     """Results of each run, in seconds and bytes. Raises BenchFailed.
 
-    Without `measure`, there are no figures of processor time and wake-ups.
+    Without `measure`, there are no figures of CPU time and wake-ups.
     """
     with temporary_home(NAME) as home:
         environment = {**os.environ, "K8SLITE_HOME": str(home)}

@@ -11,14 +11,13 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
+from raftkv.base.linux.syscalls import FALLOC_FL_KEEP_SIZE, libc
+
 FS_IOC_FIEMAP: Final = 0xC020660B
 FIEMAP: Final = struct.Struct("=QQIII4x")
 FIEMAP_EXTENT: Final = struct.Struct("=QQQ32x")
 EXTENTS_PER_CALL: Final = 256
 FILE_BYTES_MAX: Final = 1 << 62
-FALLOC_FL_KEEP_SIZE: Final = 1
-
-_libc = ctypes.CDLL(None)
 
 
 class Extent(NamedTuple):
@@ -68,7 +67,7 @@ def allocated_ranges(path: str) -> list[range]:
     try:
         for logical, physical, length in extents_of(fd):
             if not physical:
-                _libc.fallocate(fd, FALLOC_FL_KEEP_SIZE, *map(ctypes.c_long, (logical, length)))
+                libc.fallocate(fd, FALLOC_FL_KEEP_SIZE, *map(ctypes.c_long, (logical, length)))
         return [range(start, start + length) for _, start, length in extents_of(fd) if start]
     finally:
         os.close(fd)

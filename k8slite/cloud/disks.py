@@ -11,7 +11,6 @@ and raises OSError.
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import errno
 import fcntl
 import hashlib
@@ -35,10 +34,20 @@ from k8slite.cloud.disk_server import (
     FAULTS,
     IS_HEALED,
     IS_OFF,
-    MNT_DETACH,
     OFF,
     READABLE,
     SETTINGS,
+)
+from raftkv.base.linux.syscalls import (
+    FSCONFIG_CMD_CREATE,
+    FSCONFIG_SET_STRING,
+    MNT_DETACH,
+    SYS_FSCONFIG,
+    SYS_FSMOUNT,
+    SYS_FSOPEN,
+    UMOUNT_NOFOLLOW,
+    checked,
+    libc,
 )
 
 __all__ = [
@@ -70,10 +79,6 @@ UNMOUNT_SECONDS: Final = 5.0
 OFF_SECONDS: Final = 30.0
 
 LOOP_MAJOR, LOOP_CONFIGURE, LOOP_CTL_GET_FREE, LO_FLAGS_AUTOCLEAR = 7, 0x4C0A, 0x4C82, 4
-FSOPEN, FSCONFIG, FSMOUNT, FSCONFIG_SET_STRING, FSCONFIG_CMD_CREATE = 430, 431, 432, 1, 6
-UMOUNT_NOFOLLOW: Final = 8
-
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 def missing() -> str:
@@ -275,7 +280,7 @@ class Disk:
             os.fstat(served)  # older kernels do not ask FUSE for the size, and would take it for 0
             device = f"/proc/self/fd/{opened(_open_loop(served))}"
             source, target = os.fsencode(os.readlink(device)), os.fsencode(place)
-            _checked(_libc.mount(source, target, b"ext4", 0, MOUNT_OPTIONS), f"mount {place}")
+            checked(libc.mount(source, target, b"ext4", 0, MOUNT_OPTIONS), f"mount {place}")
 
 
 def make_home(home: Path) -> None:
@@ -351,7 +356,7 @@ def _is_loop_mount(path: Path) -> bool:
 def _unmount(path: Path) -> None:
     """Unmount a disk, if there is one. Raises OSError for a mount that is none."""
     while _is_loop_mount(path):
-        _checked(_libc.umount2(os.fsencode(path), MNT_DETACH | UMOUNT_NOFOLLOW), f"unmount {path}")
+        checked(libc.umount2(os.fsencode(path), MNT_DETACH | UMOUNT_NOFOLLOW), f"unmount {path}")
     if os.path.ismount(path):
         raise OSError(f"{path} is mounted, and not by k8slite: unmount it first")
 
@@ -377,15 +382,15 @@ def _serve(image: int, control: int, undo: int) -> int:
     """Start the server of an image, and open the file that it serves. That file has no path."""
     with contextlib.ExitStack() as mounts:
         with open("/dev/fuse", "r+b", buffering=0) as fuse:
-            context = _checked(_libc.syscall(FSOPEN, b"fuse", 1), "use FUSE")
+            context = checked(libc.syscall(SYS_FSOPEN, b"fuse", 1), "use FUSE")
             mounts.callback(os.close, context)
             options = {"fd": fuse.fileno(), "rootmode": 100600, "user_id": 0, "group_id": 0}
             for name, value in options.items():
                 words = name.encode(), str(value).encode()
-                _checked(_libc.syscall(FSCONFIG, context, FSCONFIG_SET_STRING, *words, 0), name)
-            created = _libc.syscall(FSCONFIG, context, FSCONFIG_CMD_CREATE, None, None, 0)
-            _checked(created, "use FUSE")
-            mount = _checked(_libc.syscall(FSMOUNT, context, 1, 0), "use FUSE")
+                checked(libc.syscall(SYS_FSCONFIG, context, FSCONFIG_SET_STRING, *words, 0), name)
+            created = libc.syscall(SYS_FSCONFIG, context, FSCONFIG_CMD_CREATE, None, None, 0)
+            checked(created, "use FUSE")
+            mount = checked(libc.syscall(SYS_FSMOUNT, context, 1, 0), "use FUSE")
             mounts.callback(os.close, mount)
             os.set_blocking(fuse.fileno(), False)
             fds = (fuse.fileno(), image, control, undo)
@@ -425,12 +430,6 @@ def _opened(directory: Path) -> Iterator[int]:
         yield fd
     finally:
         os.close(fd)
-
-
-def _checked(result: int, what: str) -> int:
-    if result < 0:
-        raise OSError(ctypes.get_errno(), f"cannot {what}: {os.strerror(ctypes.get_errno())}")
-    return result
 
 
 def _run(*command: str | Path, fds: tuple[int, ...] = ()) -> None:

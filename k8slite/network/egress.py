@@ -21,7 +21,7 @@ from typing import Final
 from k8slite.network import namespaces
 from k8slite.network.netns_thread import NetnsThread
 
-__all__ = ["close_way_out", "open_way_out", "egress_unavailable_reason"]
+__all__ = ["close_egress", "open_egress", "egress_unavailable_reason"]
 
 PROGRAM: Final = "slirp4netns"
 TUNNELS: Final = Path("/dev/net/tun")
@@ -40,11 +40,11 @@ def egress_unavailable_reason() -> str:
     return ""
 
 
-def open_way_out(namespace: str, inner: Sequence[str], outside: NetnsThread | None = None) -> None:
+def open_egress(namespace: str, inner: Sequence[str], outside: NetnsThread | None = None) -> None:
     """Connect the network namespace to that of `outside`, by default ours. Packets to the IPv4
     ranges `inner` never leave.
 
-    The process is not supervised: it ends by `close_way_out`, or with its PID namespace. Raises
+    The process is not supervised: it ends by `close_egress`, or with its PID namespace. Raises
     OSError.
     """
     start = outside.popen if outside else subprocess.Popen
@@ -93,8 +93,8 @@ def open_way_out(namespace: str, inner: Sequence[str], outside: NetnsThread | No
         raise OSError(f"iptables-restore: {done.stderr.strip()}")
 
 
-def close_way_out(namespace: str) -> None:
-    """End the process that `open_way_out` started for the namespace, if there is one."""
+def close_egress(namespace: str) -> None:
+    """End the process that `open_egress` started for the namespace, if there is one."""
     first, last = f"{PROGRAM}\0".encode(), f"\0{namespace}\0{LINK}\0".encode()
     for pid in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(OSError):  # it has ended

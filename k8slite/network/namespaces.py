@@ -11,13 +11,22 @@ await within it, or other tasks would run in the wrong namespace.
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import fcntl
 import os
 import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
+
+from raftkv.base.linux.syscalls import (
+    CLONE_NEWNET,
+    MNT_DETACH,
+    MS_BIND,
+    MS_REC,
+    MS_SHARED,
+    checked,
+    libc,
+)
 
 __all__ = [
     "NAMESPACES",
@@ -34,28 +43,8 @@ __all__ = [
 ]
 
 NAMESPACES: Final = Path("/run/netns")
-CLONE_NEWNET: Final = 0x40000000
-MS_BIND: Final = 0x1000
-MS_REC: Final = 0x4000
-MS_SHARED: Final = 0x100000
-MNT_DETACH: Final = 2
 
-_libc = ctypes.CDLL(None, use_errno=True)
-_libc.mount.argtypes = (
-    ctypes.c_char_p,
-    ctypes.c_char_p,
-    ctypes.c_char_p,
-    ctypes.c_ulong,
-    ctypes.c_void_p,
-)
-_libc.umount2.argtypes = (ctypes.c_char_p, ctypes.c_int)
 OWN: Final = "/proc/thread-self/ns/net"
-
-
-def _checked(result: int, what: str) -> None:
-    if result:
-        code = ctypes.get_errno()
-        raise OSError(code, f"{os.strerror(code)}: can't {what}")
 
 
 def path_of(name: str) -> str:
@@ -78,7 +67,7 @@ def inside(namespace: str | None) -> Iterator[None]:
         try:
             yield
         finally:
-            failed = _libc.setns(home, CLONE_NEWNET)
+            failed = libc.setns(home, CLONE_NEWNET)
             assert not failed, "the way back from a network namespace is lost"
     finally:
         os.close(home)
@@ -92,7 +81,7 @@ def create(name: str) -> str:
         try:
             return keep_own(name)
         finally:
-            failed = _libc.setns(home, CLONE_NEWNET)
+            failed = libc.setns(home, CLONE_NEWNET)
             assert not failed, "the way back from a network namespace is lost"
     finally:
         os.close(home)
@@ -102,14 +91,14 @@ def enter(namespace: str) -> None:
     """Move the calling thread to the namespace permanently. Raises OSError."""
     fd = os.open(namespace, os.O_RDONLY | os.O_CLOEXEC)
     try:
-        _checked(_libc.setns(fd, CLONE_NEWNET), f"enter {namespace}")
+        checked(libc.setns(fd, CLONE_NEWNET), f"enter {namespace}")
     finally:
         os.close(fd)
 
 
 def leave() -> None:
     """Move the calling thread to a new, empty namespace permanently. Raises OSError."""
-    _checked(_libc.unshare(CLONE_NEWNET), "make a network namespace")
+    checked(libc.unshare(CLONE_NEWNET), "create a network namespace")
 
 
 def keep_own(name: str) -> str:
@@ -119,8 +108,8 @@ def keep_own(name: str) -> str:
     path = path_of(name)
     os.close(os.open(path, os.O_RDONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o444))
     try:
-        mounted = _libc.mount(OWN.encode(), path.encode(), b"none", MS_BIND, None)
-        _checked(mounted, f"keep the network namespace {name}")
+        mounted = libc.mount(OWN.encode(), path.encode(), b"none", MS_BIND, None)
+        checked(mounted, f"keep the network namespace {name}")
     except OSError:
         os.unlink(path)
         raise
@@ -136,9 +125,9 @@ def _share_directory() -> None:
     directory = os.open(NAMESPACES, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         fcntl.flock(directory, fcntl.LOCK_EX)  # `ip netns` uses the same lock
-        if _libc.mount(b"", where, b"none", MS_SHARED | MS_REC, None):
-            _libc.mount(where, where, b"none", MS_BIND | MS_REC, None)
-            _libc.mount(b"", where, b"none", MS_SHARED | MS_REC, None)
+        if libc.mount(b"", where, b"none", MS_SHARED | MS_REC, None):
+            libc.mount(where, where, b"none", MS_BIND | MS_REC, None)
+            libc.mount(b"", where, b"none", MS_SHARED | MS_REC, None)
     finally:
         os.close(directory)
 
@@ -146,7 +135,7 @@ def _share_directory() -> None:
 def delete(name: str) -> None:
     """Remove the name, which need not exist. The namespace ends with its last process."""
     path = path_of(name)
-    _libc.umount2(path.encode(), MNT_DETACH)
+    libc.umount2(path.encode(), MNT_DETACH)
     with contextlib.suppress(FileNotFoundError):
         os.unlink(path)
 

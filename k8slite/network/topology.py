@@ -30,7 +30,7 @@ from k8slite.network.addresses import (
     namespace_name,
     second_subnet,
 )
-from k8slite.network.egress import close_way_out, open_way_out
+from k8slite.network.egress import close_egress, open_egress
 from k8slite.network.netlink import Rtnl
 
 __all__ = [
@@ -152,11 +152,11 @@ def create_switch(cluster: str, subnet: str | None = None) -> Switch:
 
 
 def connect_switch(switch: Switch, inner: Sequence[str]) -> Switch:
-    """Make the switch the nodes' router to other machines; `inner` as for `open_way_out`. Call it
+    """Make the switch the nodes' router to other machines; `inner` as for `open_egress`. Call it
     before creating nodes. Raises OSError.
     """
     network = ipaddress.IPv4Network(switch.subnet)
-    open_way_out(switch.netns, inner)
+    open_egress(switch.netns, inner)
     with Rtnl(switch.netns) as rtnl:
         rtnl.add_address(SWITCH_BRIDGE, f"{network[2]}/{network.prefixlen}")
     return attrs.evolve(switch, gateway=str(network[2]))
@@ -358,7 +358,7 @@ def delete_cluster(cluster: str) -> None:
     for name in namespaces.names():
         if name.startswith(prefix):
             if namespaces.path_of(name) == switch:
-                close_way_out(switch)
+                close_egress(switch)
                 _unplug(switch)
             namespaces.delete(name)
 

@@ -197,7 +197,7 @@ def test_a_misdirected_write_lands_on_another_sector() -> None:
         host = world.host("a")
         file = host.disk("data").open_append("log")
         file.append(b"".join(bytes([number]) * 512 for number in range(4)))
-        assert host.platter("data").misdirect("log")
+        assert host.sim_disk("data").misdirect("log")
         return host.disk("data").read("log")
 
     for seed in range(10):
@@ -215,8 +215,8 @@ def test_a_hung_disk_answers_when_it_comes_back() -> None:
             with world.hung_disk(host):
                 nursery.start_soon(file.sync)
                 await trio.sleep(100)
-                assert host.platter("data").syncs == 0
-        assert host.platter("data").syncs == 1
+                assert host.sim_disk("data").syncs == 0
+        assert host.sim_disk("data").syncs == 1
 
     run(1, scenario)
 
@@ -236,7 +236,7 @@ def test_a_bit_flips_at_rest() -> None:
     async def scenario(world: World) -> None:
         host = world.host("a")
         await host.disk("data").replace("f", bytes(10))
-        bit = host.platter("data").flip_bit("f")
+        bit = host.sim_disk("data").flip_bit("f")
         content = host.disk("data").read("f")
         assert content[bit // 8] == 1 << bit % 8
         assert sum(content) == content[bit // 8]

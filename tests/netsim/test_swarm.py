@@ -49,7 +49,7 @@ def test_nothing_is_left_of_a_fault_that_is_over(kind: str) -> None:
             host = world.hosts[name]
             assert host.alive
             assert not host.paused
-            for disk in host.platters():
+            for disk in host.sim_disks():
                 assert (disk.sync_fails, disk.hung) == (0, None)
                 assert disk.slowdown == pytest.approx(0.0)
                 assert disk.limits == []

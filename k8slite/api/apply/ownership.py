@@ -22,7 +22,7 @@ from k8slite.api.apply.fields import (
     to_fields_v1,
 )
 from k8slite.api.apply.shapes import Shape, shape_of
-from k8slite.api.caches import Recent
+from k8slite.api.caches import FifoCache
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.api.schema import type_of
@@ -105,7 +105,7 @@ def read_owners(o: Obj) -> Owners:
     return found
 
 
-_paths_of_fields: Recent[frozenset[Path]] = Recent(256)
+_paths_of_fields: FifoCache[frozenset[Path]] = FifoCache(256)
 
 
 def write_owners(o: Obj, owners: Owners) -> None:
@@ -212,7 +212,7 @@ def _merge_oldest(owners: Owners) -> None:
             excess -= 1
 
 
-_fields_of_objects: Recent[bytes] = Recent(256)
+_fields_of_objects: FifoCache[bytes] = FifoCache(256)
 
 
 def _fields_of_new(shape: Shape, kind: Kind, new: Obj, subresource: str) -> Obj:

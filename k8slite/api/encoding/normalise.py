@@ -14,7 +14,7 @@ from typing import Any
 
 import orjson
 
-from k8slite.api.caches import Recent, memoised
+from k8slite.api.caches import FifoCache, memoised
 from k8slite.api.meta import Obj, format_micro_time, format_time, parse_time
 from k8slite.api.schema import Field, Type
 from k8slite.api.values import quantity
@@ -61,7 +61,7 @@ def normalise(type_: Type, value: Obj, unknown: list[str] | None = None) -> Obj:
     return _struct(type_, value, "", unknown)
 
 
-_specs: Recent[tuple[bytes, tuple[str, ...]]] = Recent(256)
+_specs: FifoCache[tuple[bytes, tuple[str, ...]]] = FifoCache(256)
 """JSON of a spec and its type -> the normalised spec (empty if equal), and unknown fields."""
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from k8slite.api.caches import Recent
+from k8slite.api.caches import FifoCache
 from k8slite.api.encoding.internal_types import internal
 from k8slite.api.meta import Obj
 from k8slite.api.status import quote
@@ -56,7 +56,7 @@ _PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
 _NO_SELECTOR = "a null labelSelector results in matching no pod"
 
 
-_nothing_wrong: Recent[bool] = Recent(256)
+_nothing_wrong: FifoCache[bool] = FifoCache(256)
 
 
 def pod_warnings(pod: Obj, root: str) -> list[str]:

@@ -31,6 +31,7 @@ from k8slite.cluster.nodes import machines
 from k8slite.cluster.spec import ETCD_FILES, ClusterSpec, InvalidSpec, Place
 from raftkv import recovery
 from raftkv.base.linux.host import OsDisk
+from raftkv.base.linux.syscalls import libc
 from raftkv.errors import KvError
 from raftkv.server.seed import backup_of
 
@@ -168,7 +169,7 @@ def _sync_file_system(directory: Path) -> None:
     """Sync one file system. A sync of all would disturb the faults of other clusters' disks."""
     fd = os.open(directory, os.O_RDONLY)
     try:
-        if ctypes.CDLL(None, use_errno=True).syncfs(fd):
+        if libc.syncfs(fd):
             raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), str(directory))
     finally:
         os.close(fd)

@@ -39,7 +39,7 @@ def _etcd(context: Context, job: ClaimEtcd) -> None:
 def _network(context: Context, job: MakeNetwork) -> Network:
     from k8slite.network import namespaces, topology
     from k8slite.network.addresses import namespace_name
-    from k8slite.network.egress import egress_unavailable_reason, open_way_out
+    from k8slite.network.egress import egress_unavailable_reason, open_egress
     from k8slite.network.firewall import check_host_is_reached
     from k8slite.network.netlink import Rtnl
     from k8slite.network.netns_thread import HERE, NetnsThread
@@ -62,7 +62,7 @@ def _network(context: Context, job: MakeNetwork) -> Network:
     inner = [cidr for cidr in (*pods.split(","), *services) if ":" not in cidr]
     try:
         if outside is not None:
-            open_way_out(machine, inner, outside)
+            open_egress(machine, inner, outside)
         elif not egress_unavailable_reason():
             switch = topology.connect_switch(switch, inner)
     except OSError as error:  # the cluster works without it

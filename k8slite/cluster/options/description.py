@@ -73,7 +73,7 @@ PATHS: Final = {
 
 def options_from(data: Any) -> dict[str, Any]:
     """The options that a document gives, with its `name` if it has one. Raises Invalid."""
-    header = f"a cluster's description starts with `apiVersion: {API_VERSION}` and `kind: {KIND}`"
+    header = f"a cluster config file starts with `apiVersion: {API_VERSION}` and `kind: {KIND}`"
     if not isinstance(data, Mapping) or not {"apiVersion", "kind"} <= data.keys():
         raise Invalid(header)
     for key, wanted in (("kind", KIND), ("apiVersion", API_VERSION)):

@@ -28,8 +28,7 @@ def add_flags(up: argparse.ArgumentParser) -> None:
     up.add_argument(
         "--config",
         metavar="FILE",
-        help="the cluster's description, or a configuration of kind; - for standard input. Flags "
-        "override it",
+        help="a k8slite or kind cluster config file, or - for standard input. Flags override it",
     )
     up.add_argument("--dir", type=Path, help=DIRECTORY_HELP)
     groups: dict[str, Any] = {"": up}

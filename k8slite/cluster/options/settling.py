@@ -76,7 +76,7 @@ def settled(spec: ClusterSpec, before: ClusterSpec | None = None) -> ClusterSpec
         raise InvalidSpec(f"--publish {port}: with --runtime fake no pod listens on any port")
     if len(json.dumps(spec.to_json())) > SPEC_BYTES_MAX:
         raise InvalidSpec(
-            f"the description needs more than {SPEC_BYTES_MAX >> 10} KiB: list fewer nodes, labels "
+            f"the cluster config exceeds {SPEC_BYTES_MAX >> 10} KiB: list fewer nodes, labels "
             "or ports"
         )
     return spec

@@ -34,6 +34,8 @@ import sys
 from collections.abc import Callable
 from typing import Any, Final
 
+from raftkv.base.linux.syscalls import PR_SET_NAME, PR_SET_PDEATHSIG, libc
+
 __all__ = ["CREDENTIALS", "IN_USER_NAMESPACE", "ON_MACHINE", "PACKET_BYTES", "main"]
 
 PACKET_BYTES: Final = 1 << 16
@@ -46,9 +48,6 @@ DESCRIPTORS_MAX: Final = 8
 HOLE_BYTES: Final = (4096, 512, 128, 24)
 HOLES_MAX: Final = 2000
 """The most holes to fill, since with another allocator preloaded the heap never grows."""
-PR_SET_PDEATHSIG: Final = 1
-PR_SET_NAME: Final = 15
-_libc = ctypes.CDLL(None, use_errno=True)
 
 Load = Callable[[str], None]
 """Imports the modules of a role."""
@@ -124,10 +123,10 @@ class Zygote:
             return pid
         code = 1
         try:
-            _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+            libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
             if os.getppid() != parent:
                 os._exit(1)
-            _libc.prctl(PR_SET_NAME, request["name"].encode(), 0, 0, 0)
+            libc.prctl(PR_SET_NAME, request["name"].encode(), 0, 0, 0)
             signal.set_wakeup_fd(-1)
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
             self._socket.close()
@@ -163,15 +162,15 @@ def _fill_heap_holes() -> None:
 
     A child would put its blocks there, and each would make it copy a page that is otherwise shared.
     """
-    if not hasattr(_libc, "malloc_trim"):
+    if not hasattr(libc, "malloc_trim"):
         return
-    _libc.sbrk.restype = ctypes.c_void_p
+    libc.sbrk.restype = ctypes.c_void_p
     for size in HOLE_BYTES:
-        _libc.malloc_trim(0)
-        end = _libc.sbrk(0)
+        libc.malloc_trim(0)
+        end = libc.sbrk(0)
         for _ in range(HOLES_MAX):
-            _libc.malloc(size)
-            if _libc.sbrk(0) != end:
+            libc.malloc(size)
+            if libc.sbrk(0) != end:
                 break
 
 
@@ -188,7 +187,7 @@ def main(fd: int, where: str, roles: list[str], load: Load, run: Run) -> None:
             sys.exit(f"cannot create a user namespace: {error}")
     for number in (signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
-    _libc.prctl(PR_SET_NAME, b"k8slite-zygote", 0, 0, 0)
+    libc.prctl(PR_SET_NAME, b"k8slite-zygote", 0, 0, 0)
     try:
         Zygote(socket.socket(fileno=fd), roles, load, run).run()
     except (BrokenPipeError, ConnectionResetError):

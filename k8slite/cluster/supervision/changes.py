@@ -92,10 +92,13 @@ class Requests:
             case SetNodes(numbers):
                 await self._resize(self._supervisor.spec.with_nodes(numbers))
             case Restart(name) | ReplaceMember(name):
-                kept, replace = self._supervisor.kept.get(name), isinstance(request, ReplaceMember)
-                if kept is None or (replace and kept.component.role != "raftkv"):
+                child, replace = (
+                    self._supervisor.children.get(name),
+                    isinstance(request, ReplaceMember),
+                )
+                if child is None or (replace and child.component.role != "raftkv"):
                     raise ValueError(f"{request.op}: there is no {name!r}")
-                await (self._replace(kept) if replace else self._restart(kept))
+                await (self._replace(child) if replace else self._restart(child))
         return None
 
     async def _observe(self) -> Observation:
@@ -105,7 +108,9 @@ class Requests:
         return Observation(supervisor.spec.to_json(), rows, tuple(record.ids), record.forcing)
 
     def _of(self, *roles: str) -> list[SupervisedProcess]:
-        return [kept for kept in self._supervisor.kept.values() if kept.component.role in roles]
+        return [
+            child for child in self._supervisor.children.values() if child.component.role in roles
+        ]
 
     # --- restart and repair ---------------------------------------------------------------------
 
@@ -115,50 +120,50 @@ class Requests:
     ) -> AsyncIterator[None]:
         """Keep these components stopped during the block. Afterwards they start at once."""
         with ExitStack() as held:
-            for kept in group:
-                held.enter_context(kept.held_dead())
+            for child in group:
+                held.enter_context(child.held_dead())
             async with trio.open_nursery() as nursery:
-                for kept in group:
-                    nursery.start_soon(kept.end, graceful)
+                for child in group:
+                    nursery.start_soon(child.end, graceful)
             try:
                 yield
             finally:
-                for kept in group:
-                    kept.start_afresh()
+                for child in group:
+                    child.start_afresh()
 
-    async def _restart(self, kept: SupervisedProcess) -> None:
-        if kept.component.node in self._supervisor.deleted:
-            node = kept.component.node
+    async def _restart(self, child: SupervisedProcess) -> None:
+        if child.component.node in self._supervisor.deleted:
+            node = child.component.node
             raise ValueError(f"the machine is deleted: k8slite cloud restore {node}")
-        role = kept.component.role
-        led = role in ELECTED_ROLES and (await kept.status()).get("leading")
-        async with self._stopped([kept], graceful=True):
+        role = child.component.role
+        led = role in ELECTED_ROLES and (await child.status()).get("leading")
+        async with self._stopped([child], graceful=True):
             if led:  # it would take the Lease back before the others look at it again
                 await self._wait_for_leader([other for other in self._of(role) if other.ready])
 
     async def _wait_for_leader(self, candidates: Sequence[SupervisedProcess]) -> None:
         lease_seconds = self._supervisor.timings.election[0]
         with trio.move_on_after(2 * lease_seconds):
-            while awake := [kept for kept in candidates if kept.ready and not kept.paused]:
-                if any([(await kept.status()).get("leading") for kept in awake]):
+            while awake := [child for child in candidates if child.ready and not child.paused]:
+                if any([(await child.status()).get("leading") for child in awake]):
                     return
                 await trio.sleep(LOOK_AGAIN_SECONDS)
 
-    async def _replace(self, kept: SupervisedProcess) -> None:
+    async def _replace(self, child: SupervisedProcess) -> None:
         layout, spec = self._supervisor.layout, self._supervisor.spec
-        async with self._stopped([kept], graceful=False):
-            members.renew(layout, members.load(layout, spec), [kept.component.number])
-            await self._supervisor.faults.heal([kept.name])  # it stands for a new machine
+        async with self._stopped([child], graceful=False):
+            members.renew(layout, members.load(layout, spec), [child.component.number])
+            await self._supervisor.faults.heal([child.name])  # it stands for a new machine
 
     async def _force_quorum(self) -> Json:
         """Force a new quorum, and restart components whose caches may hold lost writes."""
         supervisor, store = self._supervisor, self._of("raftkv")
         others = [k for k in self._of(*CONTROL_ROLES, "kubelet", "fleet") if k not in store]
-        running = [kept for kept in others if kept.alive and not kept.paused]
-        stale = [kept for kept in others if kept.paused and kept.component.role == "apiserver"]
+        running = [child for child in others if child.alive and not child.paused]
+        stale = [child for child in others if child.paused and child.component.role == "apiserver"]
         async with self._stopped([*store, *running, *stale], graceful=False):
             report = await supervisor.job(ForceQuorum())
-            await supervisor.faults.heal([kept.name for kept in store])
+            await supervisor.faults.heal([child.name for child in store])
         return report
 
     # --- a changed description ------------------------------------------------------------------
@@ -171,10 +176,10 @@ class Requests:
         supervisor.spec = new
         machines.write(supervisor.layout, new, supervisor.place, supervisor.deleted)
         numbers = kubelets_to_restart(old, new)
-        for kept in self._of("kubelet", "fleet"):
-            is_outdated = numbers if new.has_fleet else kept.component.number in numbers
-            if is_outdated and kept.alive and not kept.paused:
-                await self._restart(kept)
+        for child in self._of("kubelet", "fleet"):
+            is_outdated = numbers if new.has_fleet else child.component.number in numbers
+            if is_outdated and child.alive and not child.paused:
+                await self._restart(child)
 
     # --- scale ----------------------------------------------------------------------------------
 
@@ -192,13 +197,15 @@ class Requests:
         supervisor.spec = new
         wanted = components(new)
         names = {component.name for component in wanted}
-        await self._retire([kept for name, kept in supervisor.kept.items() if name not in names])
+        await self._retire(
+            [child for name, child in supervisor.children.items() if name not in names]
+        )
         supervisor.deleted &= set(machines.node_names(new))
         machines.write(layout, new, place, supervisor.deleted)
         added = [
             SupervisedProcess(component)
             for component in wanted
-            if component.name not in supervisor.kept
+            if component.name not in supervisor.children
         ]
         outdated = self._outdated(old, new)
         if new.bridged:
@@ -206,8 +213,8 @@ class Requests:
         supervisor.add(added)
         await supervisor.faults.renew()
         await remove_surplus(supervisor)
-        for kept in outdated:
-            await self._restart(kept)
+        for child in outdated:
+            await self._restart(child)
 
     async def _prepare(self, old: ClusterSpec, new: ClusterSpec) -> dict[str, str]:
         """Create what new members and nodes need. Returns the namespaces of the nodes."""
@@ -229,7 +236,7 @@ class Requests:
         supervisor = self._supervisor
         async with self._stopped(leaving, graceful=True):
             supervisor.remove(leaving)
-        if gone := _hosts(leaving) - _hosts(supervisor.kept.values()):
+        if gone := _hosts(leaving) - _hosts(supervisor.children.values()):
             await supervisor.faults.heal(gone)
 
     def _outdated(self, old: ClusterSpec, new: ClusterSpec) -> list[SupervisedProcess]:
@@ -238,8 +245,8 @@ class Requests:
         before, after = (timings_of(spec.fast, spec.control_planes) for spec in (old, new))
         if before.election != after.election:
             roles += ELECTED_ROLES
-        return [kept for kept in self._of(*roles) if kept.alive and not kept.paused]
+        return [child for child in self._of(*roles) if child.alive and not child.paused]
 
 
 def _hosts(group: Iterable[SupervisedProcess]) -> set[str]:
-    return {kept.component.node or kept.name for kept in group}
+    return {child.component.node or child.name for child in group}

@@ -10,13 +10,12 @@ components need, since it runs all the time and its memory counts.
 
 from __future__ import annotations
 
-import ctypes
 import logging
 import os
 import signal
 import socket
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from k8slite.cluster.identity.certificates import begin_certificates
 from k8slite.cluster.layout import Layout, NoSuchCluster
@@ -24,20 +23,20 @@ from k8slite.cluster.lock import Lock
 from k8slite.cluster.processes.launch import Progress, start_zygote
 from k8slite.cluster.processes.logs import open_log
 from k8slite.cluster.supervision.reporter import Reporter
+from raftkv.base.linux.syscalls import PR_SET_NAME, libc
 
 if TYPE_CHECKING:
     from k8slite.cluster.supervision.operations import Extension
 
 __all__ = ["main"]
 
-PR_SET_NAME: Final = 15
 
 log = logging.getLogger(__name__)
 
 
 def main(arguments: list[str], extension: Extension) -> int:
     """Run the supervisor. Returns the exit code."""
-    ctypes.CDLL(None).prctl(PR_SET_NAME, b"k8slite", 0, 0, 0)
+    libc.prctl(PR_SET_NAME, b"k8slite", 0, 0, 0)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     layout = Layout(Path(arguments[0]))
     up, lock, api, block = map(int, arguments[1:])

@@ -62,7 +62,10 @@ def live(
             listener = control.listen(layout.socket)
             nursery.start_soon(control.serve, listener, handler_of(supervisor, stop, extension))
             nursery.start_soon(
-                balance_apiservers, lambda: supervisor.kept.values(), place.port, supervisor.timings
+                balance_apiservers,
+                lambda: supervisor.children.values(),
+                place.port,
+                supervisor.timings,
             )
             nursery.start_soon(_stop_at_signal, stop)
             nursery.start_soon(_stop_when_gone, reporter, stop)
@@ -93,7 +96,7 @@ class Start:
         self._reporter = reporter
         self._scope = trio.CancelScope()
         self._patience = trio.CancelScope()
-        self._waiting = Waiting(supervisor.layout, supervisor.kept.values())
+        self._waiting = Waiting(supervisor.layout, supervisor.children.values())
 
     def cancel(self) -> None:
         self._scope.cancel()

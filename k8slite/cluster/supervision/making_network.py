@@ -28,7 +28,7 @@ class _Supervisor(Protocol):
 
     spec: ClusterSpec
     place: Place
-    kept: dict[str, SupervisedProcess]
+    children: dict[str, SupervisedProcess]
     switch: dict[str, str]
     machine: str
 
@@ -51,19 +51,19 @@ async def make_network(supervisor: _Supervisor) -> None:
             listening = _last_socket(ours)
         supervisor.share(listening, made.machine)
     supervisor.switch = made.switch
-    place_in_network(supervisor, supervisor.kept.values(), made.netns)
+    place_in_network(supervisor, supervisor.children.values(), made.netns)
 
 
 def place_in_network(
     supervisor: _Supervisor, components: Iterable[SupervisedProcess], netns: Mapping[str, str]
 ) -> None:
     """Tell components which namespaces they use. `netns`: those of their nodes."""
-    for kept in components:
-        kept.netns = netns.get(kept.component.node, "")
-        if supervisor.spec.user_namespace and kept.component.node:
-            kept.abroad = HERE
-        elif kept.component.role in INSIDE_TOO:
-            kept.abroad = supervisor.machine
+    for child in components:
+        child.netns = netns.get(child.component.node, "")
+        if supervisor.spec.user_namespace and child.component.node:
+            child.abroad = HERE
+        elif child.component.role in INSIDE_TOO:
+            child.abroad = supervisor.machine
 
 
 def _last_socket(channel: socket.socket) -> socket.socket:

@@ -33,7 +33,7 @@ async def observe(supervisor: Supervisor, *, memory: bool = False) -> dict[str, 
 
     Measuring memory is the expensive part. Without `memory`, all sizes are 0.
     """
-    probes = await _probe(list(supervisor.kept.values()), supervisor.faults.listed())
+    probes = await _probe(list(supervisor.children.values()), supervisor.faults.listed())
     rows = await rows_of(supervisor)
     for name, row in rows.items():
         if row["role"] == "apiserver":
@@ -59,24 +59,24 @@ async def observe(supervisor: Supervisor, *, memory: bool = False) -> dict[str, 
 
 async def rows_of(supervisor: Supervisor) -> dict[str, dict[str, Any]]:
     """The state of each component, by name."""
-    rows = {name: _row(kept, {}) for name, kept in supervisor.kept.items()}
+    rows = {name: _row(child, {}) for name, child in supervisor.children.items()}
 
-    async def add(kept: SupervisedProcess) -> None:
-        rows[kept.name] = row = _row(kept, await kept.status())
-        if kept.component.role == "raftkv" and kept.became_ready.is_set():
-            row["has_data"] = _has_files(supervisor.layout.data(kept.name))
+    async def add(child: SupervisedProcess) -> None:
+        rows[child.name] = row = _row(child, await child.status())
+        if child.component.role == "raftkv" and child.became_ready.is_set():
+            row["has_data"] = _has_files(supervisor.layout.data(child.name))
 
     async with trio.open_nursery() as nursery:
-        for kept in supervisor.kept.values():
-            nursery.start_soon(add, kept)
+        for child in supervisor.children.values():
+            nursery.start_soon(add, child)
     return rows
 
 
 async def _probe(
-    kept: list[SupervisedProcess], faults: list[dict[str, Any]]
+    child: list[SupervisedProcess], faults: list[dict[str, Any]]
 ) -> dict[str, dict[str, Any]]:
     """The results of the API servers' probes, by name. Those that take too long are missing."""
-    members = {each.name: _row(each, {}) for each in kept if each.component.role == "raftkv"}
+    members = {each.name: _row(each, {}) for each in child if each.component.role == "raftkv"}
     found: dict[str, dict[str, Any]] = {}
     is_hopeless = members and not quorum_is_possible(members, faults)
 
@@ -89,7 +89,7 @@ async def _probe(
     seconds = HOPELESS_SECONDS if is_hopeless else PROBE_SECONDS
     with trio.move_on_after(stretched(seconds)) as patience:
         async with trio.open_nursery() as nursery:
-            for each in kept:
+            for each in child:
                 if each.component.role == "apiserver" and each.state == "running" and each.process:
                     nursery.start_soon(ask, each.name, each.process)
     return found
@@ -102,20 +102,20 @@ def _has_files(directory: Path) -> bool:
         return False
 
 
-def _row(kept: SupervisedProcess, status: dict[str, Any]) -> dict[str, Any]:
+def _row(child: SupervisedProcess, status: dict[str, Any]) -> dict[str, Any]:
     now = trio.current_time()
-    pid = kept.process.pid if kept.process is not None else 0
-    starts_in = kept.starts_in(now)
+    pid = child.process.pid if child.process is not None else 0
+    starts_in = child.starts_in(now)
     return {
-        "role": kept.component.role,
-        "node": kept.component.node,
-        "state": kept.state,
+        "role": child.component.role,
+        "node": child.component.node,
+        "state": child.state,
         "pid": pid,
-        "restarts": kept.restarts,
-        "last_code": kept.last_code,
-        "last_exit": "" if kept.last_code is None else how_ended(kept.last_code),
-        "last_words": kept.last_words,
-        "seconds": now - kept.started_at if pid else 0.0,
+        "restarts": child.restarts,
+        "last_code": child.last_code,
+        "last_exit": "" if child.last_code is None else how_ended(child.last_code),
+        "last_words": child.last_words,
+        "seconds": now - child.started_at if pid else 0.0,
         "starts_in_seconds": None if starts_in == math.inf else starts_in,
         "status": status,
     }

@@ -8,14 +8,13 @@ trace the process; without them, clients wait for their own timeouts.
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import logging
 import os
 import socket
 import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 import attrs
 import trio
@@ -24,13 +23,11 @@ from k8slite.cluster.balancer import balance
 from k8slite.cluster.processes.protocol import SetRotation
 from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.timings import Timings
+from raftkv.base.linux.syscalls import SYS_PIDFD_GETFD, syscall
 
 __all__ = ["balance_apiservers"]
 
 log = logging.getLogger(__name__)
-
-SYS_PIDFD_GETFD: Final = 438
-"""The number of the system call, which is the same on all common architectures."""
 
 
 async def balance_apiservers(
@@ -39,17 +36,17 @@ async def balance_apiservers(
     """Run until cancelled. `port`: the one that the API servers share."""
     known: dict[SupervisedProcess, _Server] = {}
 
-    def has_other(kept: SupervisedProcess) -> bool:
-        return any(each.answers for other, each in known.items() if other is not kept)
+    def has_other(child: SupervisedProcess) -> bool:
+        return any(each.answers for other, each in known.items() if other is not child)
 
     def backends() -> dict[str, _Server]:
         nonlocal known
         known = {
-            kept: known.get(kept) or _Server(kept, port, timings, has_other)
-            for kept in components()
-            if kept.component.role == "apiserver"
+            child: known.get(child) or _Server(child, port, timings, has_other)
+            for child in components()
+            if child.component.role == "apiserver"
         }
-        return {kept.name: server for kept, server in known.items()}
+        return {child.name: server for child, server in known.items()}
 
     await balance(backends, timings, time.time)
 
@@ -58,7 +55,7 @@ async def balance_apiservers(
 class _Server:
     """The process of an API server as a `balancer.Backend`."""
 
-    kept: SupervisedProcess
+    child: SupervisedProcess
     port: int
     timings: Timings
     has_other: Callable[[SupervisedProcess], bool]
@@ -67,27 +64,27 @@ class _Server:
     drained: bool = False
 
     async def status(self) -> dict[str, Any]:
-        process = self.kept.process
+        process = self.child.process
         if process is None or not _is_stopped(process.pid):
             self.stopped_seconds, self.drained = 0.0, False
-            status = await self.kept.status()
+            status = await self.child.status()
             self.answers = bool(status)
             return status
         self.answers = False
         self.stopped_seconds += self.timings.store_check
         due = self.stopped_seconds >= self.timings.withdrawal and not self.drained
-        if due and self.has_other(self.kept):
+        if due and self.has_other(self.child):
             self.drained = True
             try:
                 await trio.to_thread.run_sync(_end_connections, process.pid, self.port)
-                log.warning("%s is paused: its users' connections are closed", self.kept.name)
+                log.warning("%s is paused: its users' connections are closed", self.child.name)
             except OSError as error:
-                log.warning("cannot close the connections of %s: %s", self.kept.name, error)
+                log.warning("cannot close the connections of %s: %s", self.child.name, error)
         return {}
 
     async def set_rotation(self, in_rotation: bool) -> None:
-        if self.kept.process is not None:
-            await self.kept.process.tell(SetRotation(in_rotation))
+        if self.child.process is not None:
+            await self.child.process.tell(SetRotation(in_rotation))
 
 
 def _is_stopped(pid: int) -> bool:
@@ -99,15 +96,12 @@ def _is_stopped(pid: int) -> bool:
 
 def _end_connections(pid: int, port: int) -> None:
     """Shut down the connections that a process has accepted on a port. Raises OSError."""
-    libc = ctypes.CDLL(None, use_errno=True)
     process = os.pidfd_open(pid)
     try:
         for path in Path(f"/proc/{pid}/fd").iterdir():
             if not path.is_socket():
                 continue
-            copy = libc.syscall(SYS_PIDFD_GETFD, process, int(path.name), 0)
-            if copy < 0:
-                raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+            copy = syscall(SYS_PIDFD_GETFD, process, int(path.name), 0)
             with socket.socket(fileno=copy) as sock, contextlib.suppress(OSError):
                 if sock.family == socket.AF_INET and sock.getsockname()[1] == port:
                     sock.getpeername()  # fails for the listening socket, which others use

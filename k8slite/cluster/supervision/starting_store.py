@@ -32,11 +32,11 @@ def prepare_members(supervisor: Supervisor) -> None:
 
 async def watch_for_loss(supervisor: Supervisor) -> None:
     """Raise StartFailed once the store has lost its majority. Only a reported loss is checked."""
-    store = [kept for kept in supervisor.kept.values() if kept.component.role == "raftkv"]
+    store = [child for child in supervisor.children.values() if child.component.role == "raftkv"]
     reported: list[str] = []
     while store:
         await trio.sleep(LOOK_AGAIN_SECONDS)
-        lost = [kept.name for kept in store if await _is_lost(kept)]
+        lost = [child.name for child in store if await _is_lost(child)]
         if lost and lost != reported:
             reported = lost
             found = await supervisor.job(SurveyStore())
@@ -44,5 +44,5 @@ async def watch_for_loss(supervisor: Supervisor) -> None:
                 raise StartFailed(found.outage)
 
 
-async def _is_lost(kept: SupervisedProcess) -> bool:
-    return needs_repair(kept.last_words) or bool((await kept.status()).get("data_lost"))
+async def _is_lost(child: SupervisedProcess) -> bool:
+    return needs_repair(child.last_words) or bool((await child.status()).get("data_lost"))

@@ -96,12 +96,12 @@ class Supervisor:
         self.spec = spec
         self.place = place
         self.timings = timings_of(spec.fast)
-        self.kept = {c.name: SupervisedProcess(c) for c in components(spec)}
+        self.children = {c.name: SupervisedProcess(c) for c in components(spec)}
         self.deleted = machines.deleted(layout)
-        for kept in self.kept.values():
-            if kept.component.node in self.deleted:
-                kept.set_dead_until(math.inf)
-                kept.settled.set()  # the start does not wait for it
+        for child in self.children.values():
+            if child.component.node in self.deleted:
+                child.set_dead_until(math.inf)
+                child.settled.set()  # the start does not wait for it
         self.switch: dict[str, str] = {}
         """The nodes' switch, if they have one: the fields of `topology.Switch`."""
         self.started_at = time.time()
@@ -235,38 +235,40 @@ class Supervisor:
 
     def add(self, added: Sequence[SupervisedProcess]) -> None:
         """Start components that the spec has gained, and keep them running."""
-        known = {**self.kept, **{kept.name: kept for kept in added}}
-        self.kept = {c.name: known[c.name] for c in components(self.spec)}
-        for kept in added:
-            self.nursery.start_soon(self._keep, kept, name=kept.name)
+        known = {**self.children, **{child.name: child for child in added}}
+        self.children = {c.name: known[c.name] for c in components(self.spec)}
+        for child in added:
+            self.nursery.start_soon(self._keep, child, name=child.name)
 
     def remove(self, removed: Sequence[SupervisedProcess]) -> None:
-        """Forget components that have ended. `kept` is replaced, as tasks may iterate over it."""
-        self.kept = {name: kept for name, kept in self.kept.items() if kept not in removed}
+        """Forget ended components. `children` is replaced, as tasks may iterate over it."""
+        self.children = {
+            name: child for name, child in self.children.items() if child not in removed
+        }
 
     def start(self, *roles: str) -> None:
         """Start the components of these roles and keep them running."""
-        for kept in self._of(*roles):
-            self.nursery.start_soon(self._keep, kept, name=kept.name)
+        for child in self._of(*roles):
+            self.nursery.start_soon(self._keep, child, name=child.name)
 
     def _of(self, *roles: str) -> list[SupervisedProcess]:
-        return [kept for kept in self.kept.values() if kept.component.role in roles]
+        return [child for child in self.children.values() if child.component.role in roles]
 
     async def wait_settled(self, *roles: str) -> None:
         """Wait until each component of these roles was ready once or was given up."""
-        for kept in self._of(*roles):
-            await kept.settled.wait()
+        for child in self._of(*roles):
+            await child.settled.wait()
 
     async def wait_first(self, role: str) -> None:
         """Wait until one component of the role was ready."""
         async with trio.open_nursery() as nursery:
 
-            async def wait(kept: SupervisedProcess) -> None:
-                await kept.became_ready.wait()
+            async def wait(child: SupervisedProcess) -> None:
+                await child.became_ready.wait()
                 nursery.cancel_scope.cancel()
 
-            for kept in self._of(role):
-                nursery.start_soon(wait, kept)
+            for child in self._of(role):
+                nursery.start_soon(wait, child)
 
     async def wait_failed(self) -> None:
         """Wait until too many components were given up, and then raise StartFailed."""
@@ -282,7 +284,7 @@ class Supervisor:
         on, dead components are always restarted.
         """
         self._starting = False
-        return [self.why(kept) for kept in self.kept.values() if kept.given_up]
+        return [self.why(child) for child in self.children.values() if child.given_up]
 
     @property
     def zygote_pid(self) -> int:
@@ -290,18 +292,18 @@ class Supervisor:
 
     # --- restarts -------------------------------------------------------------------------------
 
-    async def _keep(self, kept: SupervisedProcess) -> None:
+    async def _keep(self, child: SupervisedProcess) -> None:
         while not self.stopping.is_set():
-            await kept.wait_start()
+            await child.wait_start()
             await self._network.wait()
-            if self.stopping.is_set() or self.kept.get(kept.name) is not kept:
+            if self.stopping.is_set() or self.children.get(child.name) is not child:
                 return
-            if kept.has_to_be_dead:
+            if child.has_to_be_dead:
                 continue  # killed by chaos while waiting for the network
-            await self._live(kept)
-            if kept.restarts >= GIVE_UP_DEATHS and self._starting and not self.stopping.is_set():
-                kept.give_up()
-                if (missing := too_few(list(self.kept.values()))) is not None:
+            await self._live(child)
+            if child.restarts >= GIVE_UP_DEATHS and self._starting and not self.stopping.is_set():
+                child.give_up()
+                if (missing := too_few(list(self.children.values()))) is not None:
                     self._fail(self.why(missing))
 
     def why(self, kept: SupervisedProcess) -> str:
@@ -312,41 +314,41 @@ class Supervisor:
             return f"{kept.name} does not start: {cause_of(words)} (run `k8slite repair`)"
         return f"{kept.name} does not start: {words} (see {path})"
 
-    async def _live(self, kept: SupervisedProcess) -> None:
+    async def _live(self, child: SupervisedProcess) -> None:
         """Run its process until it ends."""
-        kept.begins()
-        path = self.layout.log(kept.name)
+        child.begins()
+        path = self.layout.log(child.name)
         log_from = end_of(path)
-        shared = kept.component.role == "apiserver"
+        shared = child.component.role == "apiserver"
         listeners = [sock.fileno() for sock in self._listeners] if shared else []
-        request = request_of(kept, self.spec, self.place, self.layout)
-        process = kept.process = await self._spawn(request, listeners)
-        log.info("started component=%s pid=%d", kept.name, process.pid)
-        if kept.has_to_be_dead or self.stopping.is_set():
+        request = request_of(child, self.spec, self.place, self.layout)
+        process = child.process = await self._spawn(request, listeners)
+        log.info("started component=%s pid=%d", child.name, process.pid)
+        if child.has_to_be_dead or self.stopping.is_set():
             _signal(process.pid, signal.SIGKILL)  # requested while it was being forked
-        elif kept.settings is not None and kept.settings != request.settings:
-            await process.tell(kept.settings)
+        elif child.settings is not None and child.settings != request.settings:
+            await process.tell(child.settings)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._follow, kept, process)
+            nursery.start_soon(self._follow, child, process)
             await process.ended.wait()
             nursery.cancel_scope.cancel()
         await process.aclose()
         words = last_error(path, log_from) if process.code and process.code > 0 else ""
-        kept.ended(process.code, words)
+        child.ended(process.code, words)
         if not self.stopping.is_set():
             log.warning(
                 "ended component=%s pid=%d code=%s words=%s",
-                kept.name,
+                child.name,
                 process.pid,
                 process.code,
                 words,
             )
 
-    async def _follow(self, kept: SupervisedProcess, process: Spawned) -> None:
+    async def _follow(self, child: SupervisedProcess, process: Spawned) -> None:
         if await process.next_line() is not None:
-            if kept.component.role == "raftkv":
-                self._record_start(kept)
-            kept.is_ready()
+            if child.component.role == "raftkv":
+                self._record_start(child)
+            child.is_ready()
             await process.listen()
 
     def _record_start(self, member: SupervisedProcess) -> None:
@@ -359,10 +361,10 @@ class Supervisor:
         """Shut down the components of these roles; kill them after a timeout."""
         self.stopping.set()
         ending = [(k, k.process) for k in self._of(*roles) if k.process is not None]
-        for kept, process in ending:
-            if kept.paused:
+        for child, process in ending:
+            if child.paused:
                 _signal(process.pid, signal.SIGKILL)
-            elif not kept.ready:
+            elif not child.ready:
                 _signal(process.pid, signal.SIGTERM)  # not yet reading its channel
             await process.aclose()
         with trio.move_on_after(END_SECONDS):

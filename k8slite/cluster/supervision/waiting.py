@@ -23,7 +23,7 @@ class Waiting:
     def __init__(self, layout: Layout, components: Collection[SupervisedProcess]) -> None:
         self._layout = layout
         self._components = components
-        names = ("supervisor", *(kept.name for kept in components))
+        names = ("supervisor", *(child.name for child in components))
         self._since = {name: end_of(layout.log(name)) for name in names}
 
     def reasons(self) -> list[str]:

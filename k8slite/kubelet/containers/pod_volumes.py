@@ -31,7 +31,7 @@ from k8slite.kubelet.problem import StartProblem
 from k8slite.kubelet.runtime.interface import ConfigFailure, Device, Mount, RuntimeFailure
 from k8slite.kubelet.volumes.csi_source import Source
 from k8slite.kubelet.volumes.objects import TokenCache, fetch, fetch_claims
-from k8slite.kubelet.volumes.volume_files import give_to_group, realise, share
+from k8slite.kubelet.volumes.volume_files import give_to_group, set_up_volume, share
 from k8slite.kubelet.volumes.volumes import (
     BlockDevice,
     Content,
@@ -110,10 +110,10 @@ class PodVolumes:
         )
         self._images = {n: c for n, c in contents.items() if isinstance(c, ImageRoot)}
         if self._context.on_disk:
-            await self._realise(pod, contents)
+            await self._set_up_volumes(pod, contents)
         self.made_at = self._context.host.now()
 
-    async def _realise(self, pod: Obj, contents: Mapping[str, Content]) -> None:
+    async def _set_up_volumes(self, pod: Obj, contents: Mapping[str, Content]) -> None:
         directory = self._context.paths.volumes(pod["metadata"]["uid"])
         group = (pod["spec"].get("securityContext") or {}).get("fsGroup")
         shared = propagated(pod)
@@ -136,7 +136,7 @@ class PodVolumes:
                     continue
                 first = name not in self._paths
                 path = self._paths[name] = await trio.to_thread.run_sync(
-                    lambda n, c: realise(directory, n, c, group=group), name, content
+                    lambda n, c: set_up_volume(directory, n, c, group=group), name, content
                 )
                 if isinstance(content, EmptyDirectory) and name in shared and os.geteuid() == 0:
                     await trio.to_thread.run_sync(share, path)
@@ -297,7 +297,9 @@ class PodVolumes:
         if len(containers(pod)) + len(init_containers(pod)) == 1:
             return ""
         directory = self._context.paths.volumes(pod["metadata"]["uid"])
-        path = realise(directory, ".shm", EmptyDirectory(True, MEMORY_BYTES))  # no volume has it
+        path = set_up_volume(
+            directory, ".shm", EmptyDirectory(True, MEMORY_BYTES)
+        )  # no volume has it
         path.chmod(0o1777)
         return str(path)
 

@@ -21,19 +21,17 @@ from k8slite.api.meta import Obj
 from k8slite.kubelet.ids import change_owner, own_ids
 from k8slite.kubelet.runtime.interface import ConfigFailure
 from k8slite.kubelet.volumes.volumes import Content, EmptyDirectory, Files, HostPath
+from raftkv.base.linux.syscalls import MNT_DETACH, MS_BIND, MS_SHARED, libc
 
 PLUGINS: dict[type[Content], str] = {
     Files: "projected",
     EmptyDirectory: "empty-dir",
 }
-MNT_DETACH = 2
 OF_GROUP = 0o2770
-MS_BIND = 1 << 12
-MS_SHARED = 1 << 20
 _ESCAPED = re.compile(rb"\\([0-3][0-7]{2})")
 
 
-def realise(
+def set_up_volume(
     directory: Path,
     name: str,
     content: Files | EmptyDirectory | HostPath,
@@ -99,7 +97,6 @@ def _host_path(content: HostPath) -> Path:
 
 def _mount_tmpfs(path: Path, size_bytes: int, mode: int, group: int | None) -> None:
     """If root may not mount, as in most containers, the files stay on disk like any user's."""
-    libc = ctypes.CDLL(None, use_errno=True)
     options = f"mode={mode:o},gid={group or 0}" + (f",size={size_bytes}" if size_bytes else "")
     failed = libc.mount(b"tmpfs", os.fsencode(path), b"tmpfs", 0, options.encode())
     if failed and ctypes.get_errno() not in (errno.EPERM, errno.EACCES):
@@ -110,7 +107,7 @@ def share(path: Path) -> None:
     """Make the directory a shared mount, so that containers with mount propagation see mounts below
     it. It gets its own mount, as the host's may be private. Raises OSError.
     """
-    libc, name = ctypes.CDLL(None, use_errno=True), os.fsencode(path)
+    name = os.fsencode(path)
     own = path in mount_points(Path("/proc/self/mountinfo").read_bytes())
     if (not own and libc.mount(name, name, None, MS_BIND, None)) or libc.mount(
         None, name, None, MS_SHARED, None
@@ -139,7 +136,7 @@ def give_to_group(top: Path, pod: Obj) -> None:
 
 
 def unmount(path: Path) -> None:
-    ctypes.CDLL(None, use_errno=True).umount2(os.fsencode(path), MNT_DETACH)
+    libc.umount2(os.fsencode(path), MNT_DETACH)
 
 
 def write_files(

@@ -20,7 +20,6 @@ from typing import Final
 import attrs
 
 from k8slite.grammar.fields import Invalid
-from k8slite.kubelet.runtime.shim import kernel
 from k8slite.lab.experiments.experiment import ending_signals, problem_of
 from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal.verdict import Result
@@ -29,6 +28,7 @@ from k8slite.lab.world import WorldError
 from k8slite.lab.worlds.processes.clusters import NoDisks
 from k8slite.lab.worlds.processes.series import Series
 from k8slite.lab.worlds.simulation.workers import cores
+from raftkv.base.linux.syscalls import PR_SET_PDEATHSIG, libc
 
 __all__ = ["Workers"]
 
@@ -210,7 +210,7 @@ class Workers:
         os.setsid()  # Ctrl-C must arrive only once, as a second one would abort the cleanup
         signal.signal(signal.SIGINT, signal.default_int_handler)
         signal.signal(signal.SIGPIPE, signal.SIG_IGN)
-        kernel.libc.prctl(kernel.PR_SET_PDEATHSIG, signal.SIGINT, 0, 0, 0)
+        libc.prctl(PR_SET_PDEATHSIG, signal.SIGINT, 0, 0, 0)
         _parent.set(None if self.is_simulated else parent)
         for inherited in self._processes:
             inherited.close()

@@ -9,7 +9,7 @@ import orjson
 import pytest
 
 from k8slite.api.apply import track_update
-from k8slite.api.caches import VALUE_BYTES_MAX, Recent
+from k8slite.api.caches import VALUE_BYTES_MAX, FifoCache
 from k8slite.api.encoding.normalise import BadValue, WrongType, normalise
 from k8slite.api.encoding.normalise import _struct as walk
 from k8slite.api.kinds import KIND
@@ -54,7 +54,7 @@ def test_owners_of_one_template_share_nothing() -> None:
 
 
 def test_the_oldest_goes_and_large_values_are_not_kept() -> None:
-    recent: Recent[int] = Recent(2)
+    recent: FifoCache[int] = FifoCache(2)
     keys = [recent.key({"n": n}) for n in range(3)]
     for n, key in enumerate(keys):
         recent.keep(key, n)

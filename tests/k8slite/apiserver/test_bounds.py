@@ -31,7 +31,7 @@ LONG = "a" * 1_000_000
 
 @pytest.mark.parametrize(
     ("limits", "words"),
-    [(Usage(0.1, 1 << 40), "0.1 s of processor time"), (Usage(inf, 8 << 20), "8 MiB of memory")],
+    [(Usage(0.1, 1 << 40), "0.1 s of CPU time"), (Usage(inf, 8 << 20), "8 MiB of memory")],
 )
 async def test_the_watchdog_ends_only_the_costly_request(
     limits: Usage, words: str, monkeypatch: pytest.MonkeyPatch

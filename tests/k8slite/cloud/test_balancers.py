@@ -57,7 +57,7 @@ def test_where_nobody_would_answer_there_is_no_address() -> None:
     assert [*place(balanced("a", ipFamilies=["IPv6", "IPv4"]))] == ["a"]
 
 
-def test_who_asks_gets_that_or_nothing() -> None:
+def test_a_service_that_requests_an_address_gets_that_address_or_none() -> None:
     assert place(balanced("a", asked="127.66.240.5")) == {"a": "127.66.240.5"}
     assert place(balanced("a", asked="127.66.240.7")) == {}, "the last one is no address"
     assert place(balanced("a", asked="nonsense")) == {}
@@ -67,7 +67,7 @@ def test_who_asks_gets_that_or_nothing() -> None:
     assert place(moved) == {"a": "127.66.240.5"}
 
 
-def test_what_is_not_ours() -> None:
+def test_foreign_deleted_and_cluster_ip_services_get_no_address() -> None:
     other = balanced("a", loadBalancerClass="example.org/x")
     leaving = balanced("b")
     leaving["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
@@ -75,7 +75,7 @@ def test_what_is_not_ours() -> None:
     assert planned(other, None) == (None, None)
 
 
-def test_what_is_written() -> None:
+def test_finalizer_and_ingress_are_set_and_then_removed_on_deletion() -> None:
     marked, shown = planned(balanced("a"), "127.66.240.1")
     assert marked is not None
     assert marked["metadata"]["finalizers"] == [FINALIZER]

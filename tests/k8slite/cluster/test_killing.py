@@ -130,7 +130,7 @@ async def test_what_is_resumed_while_its_node_is_cleaned_waits(
         async with trio.open_nursery() as nursery:
             nursery.start_soon(kill, made, 1000)
             await trio.sleep(1)
-            assert made.resume(made.kept["kubelet-1"]) == 0
+            assert made.resume(made.children["kubelet-1"]) == 0
         await trio.sleep(5)
         assert machine.told[2:] == [*JOB, "kubelet-1 starts"]
 
@@ -140,7 +140,7 @@ async def test_what_is_being_forked_is_killed_before_its_node_is_cleaned(
 ) -> None:
     async with node(tmp_path, monkeypatch, cleaning=2) as (made, machine):
         await kill(made, 4)
-        await trio.sleep_until(made.kept["kubelet-1"].dead_until or 0)
+        await trio.sleep_until(made.children["kubelet-1"].dead_until or 0)
         await trio.sleep(FORKING / 2)
         machine.told.clear()
         await kill(made, 1000)
@@ -156,7 +156,7 @@ async def test_a_kill_that_takes_too_long_is_told_and_the_node_comes_back(
             await kill(made)
         await trio.sleep(5)
         assert "node-pods ends" in machine.told  # clean-up ends before the start
-        assert made.kept["kubelet-1"].state == "running"
+        assert made.children["kubelet-1"].state == "running"
 
         monkeypatch.setitem(DYING, "kubelet-1", math.inf)
         with pytest.raises(Refused, match=r"^kubelet-1 did not end within 30 s of SIGKILL"):
@@ -168,9 +168,9 @@ async def test_a_kill_ends_when_something_else_starts_its_components(
 ) -> None:
     async with node(tmp_path, monkeypatch, cleaning=2) as (made, _):
         fault = await made.faults.begin(make_fault("kill", target="node-1", seconds="inf"))
-        made.kept["kubelet-1"].start_afresh()  # as `k8slite restart` does
+        made.children["kubelet-1"].start_afresh()  # as `k8slite restart` does
         await trio.sleep(1)
         assert list(fault.held) == ["proxy-1"]
-        made.kept["proxy-1"].start_afresh()
+        made.children["proxy-1"].start_afresh()
         with trio.fail_after(1):
             await fault.ended.wait()

@@ -178,7 +178,7 @@ def test_published_ports_need_no_optional_part(bare):
     assert eventually(lambda: bare.run(sys.executable, "-c", ask)[0] == 0)
 
 
-def test_without_a_way_out_other_machines_are_unreachable_at_once(bare):
+def test_without_egress_other_machines_are_unreachable_at_once(bare):
     assert "pods cannot reach other machines (slirp4netns is not installed)" in bare.started
     works(bare.create(pod("asker")))
     works(bare.kubectl("wait", "--for=condition=Ready", "pod/asker", "--timeout=90s"))

@@ -330,7 +330,7 @@ async def test_the_process_runtime_says_what_it_cannot_do(root: Path) -> None:
                 "volumes are linked below $K8SLITE_ROOT, not mounted: /s",
                 "privileges and capabilities are not given",
                 "readOnlyRootFilesystem is ignored: the root is the machine's",
-                "limits of processors and memory are not kept",
+                "CPU and memory limits are not enforced",
                 "groups are ignored: processes have those of the kubelet",
                 "seccomp profiles are not applied",
             )

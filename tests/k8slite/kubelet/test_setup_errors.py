@@ -27,7 +27,7 @@ STEPS = {
     # Where the error is raised; the reason of the event, and the reason for waiting.
     "listing": (FakeRuntime, "list_containers", "FailedSync", "SyncError"),
     "volume contents": (pod_volumes, "content_of", "FailedMount", "ContainerCreating"),
-    "volume files": (pod_volumes, "realise", "FailedMount", "ContainerCreating"),
+    "volume files": (pod_volumes, "set_up_volume", "FailedMount", "ContainerCreating"),
     "claims": (NoClaims, "prepare", "FailedPrepareDynamicResources", "ContainerCreating"),
     "hostname": (sandbox, "kernel_hostname", *SANDBOX),
     "sandbox": (FakeRuntime, "run_pod_sandbox", *SANDBOX),

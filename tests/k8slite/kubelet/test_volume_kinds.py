@@ -14,7 +14,7 @@ from k8slite.api.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
 from k8slite.api.meta import Obj
 from k8slite.kubelet.images.merge import merge_layers
 from k8slite.kubelet.images.store import ImageStore
-from k8slite.kubelet.volumes.volume_files import give_to_group, realise, unmount
+from k8slite.kubelet.volumes.volume_files import give_to_group, set_up_volume, unmount
 from k8slite.kubelet.volumes.volumes import EmptyDirectory
 from tests.k8slite.kubelet.archives import directory, docker_archive, link, member, tar
 from tests.k8slite.kubelet.test_kubelet_real import log_of, open_real, root
@@ -134,7 +134,7 @@ def test_files_become_the_groups(tmp_path: Path) -> None:
 @pytest.mark.root
 @pytest.mark.parametrize(("memory", "mode"), [(False, 0o2777), (True, 0o3777)])
 def test_an_empty_directory_is_open_to_all(tmp_path: Path, memory: bool, mode: int) -> None:
-    path = realise(tmp_path, "v", EmptyDirectory(memory, 1 << 20), group=123)
+    path = set_up_volume(tmp_path, "v", EmptyDirectory(memory, 1 << 20), group=123)
     found = path.stat()
     if memory:
         unmount(path)

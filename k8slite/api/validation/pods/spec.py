@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from k8slite.api.caches import Recent
+from k8slite.api.caches import FifoCache
 from k8slite.api.helpers.quota import container_total
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
@@ -145,7 +145,7 @@ def validate_pod_template(template: Obj, path: str, errors: Errors) -> None:
         errors.append(forbidden_field(f"{path}.spec.ephemeralContainers", detail))
 
 
-_accepted: Recent[bool] = Recent(256)
+_accepted: FifoCache[bool] = FifoCache(256)
 
 
 def validate_pod_spec(spec: Obj, path: str, errors: Errors) -> None:

@@ -21,7 +21,7 @@ from k8slite.kubelet.runtime.local.execute import Exec
 
 __all__ = ["NO_LIMITS", "Backend", "SandboxView"]
 
-NO_LIMITS: Final = "limits of processors and memory are not kept"
+NO_LIMITS: Final = "CPU and memory limits are not enforced"
 
 
 class Backend(Protocol):

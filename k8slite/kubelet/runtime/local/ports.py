@@ -2,24 +2,19 @@
 
 from __future__ import annotations
 
-import ctypes
 import os
 import socket
 
 import trio
 
 from k8slite.streaming.bytes import why
+from raftkv.base.linux.syscalls import CLONE_NEWNET, checked, libc
 
 __all__ = ["connect", "connect_inside", "socket_inside"]
 
-CLONE_NEWNET = 0x40000000
-_libc = ctypes.CDLL(None, use_errno=True)
-
 
 def _enter(namespace: int) -> None:
-    if _libc.setns(namespace, CLONE_NEWNET) != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, f"cannot enter the pod's network namespace: {os.strerror(number)}")
+    checked(libc.setns(namespace, CLONE_NEWNET), "enter the pod's network namespace")
 
 
 def socket_inside(netns: str, family: socket.AddressFamily) -> socket.socket:

@@ -1,6 +1,4 @@
-"""System calls without a Python function, and small files, for all parts of the shim. Standard
-library only.
-"""
+"""Mount and file helpers that all parts of the shim share. Standard library only."""
 
 from __future__ import annotations
 
@@ -9,25 +7,15 @@ import json
 import os
 from typing import Any
 
-PR_SET_PDEATHSIG = 1
-PR_SET_NAME = 15
-PR_SET_CHILD_SUBREAPER = 36
-CLONE_NEWNS = 0x00020000
-CLONE_NEWUTS = 0x04000000
-CLONE_NEWIPC = 0x08000000
-CLONE_NEWUSER = 0x10000000
-CLONE_NEWPID = 0x20000000
-CLONE_NEWNET = 0x40000000
-MS_RDONLY = 1
-MS_REC = 0x4000
-MS_PRIVATE = 1 << 18
-MS_SLAVE = 1 << 19
-MNT_DETACH = 2
-OPEN_TREE, OPEN_TREE_CLONE = 428, 1
-MOVE_MOUNT, MOVE_MOUNT_F_EMPTY_PATH = 429, 4
-AT_FDCWD, AT_RECURSIVE = -100, 0x8000
-
-libc = ctypes.CDLL(None, use_errno=True)
+from raftkv.base.linux.syscalls import (
+    AT_FDCWD,
+    AT_RECURSIVE,
+    MOVE_MOUNT_F_EMPTY_PATH,
+    OPEN_TREE_CLONE,
+    SYS_MOVE_MOUNT,
+    SYS_OPEN_TREE,
+    libc,
+)
 
 
 class Failure(Exception):
@@ -63,13 +51,13 @@ def mount(source: str, target: str, kind: str, flags: int, options: str) -> None
 def copy_mount(path: str) -> int:
     """A copy of the mount as a file descriptor. It stays in the peer group of a shared mount."""
     flags = OPEN_TREE_CLONE | AT_RECURSIVE | os.O_CLOEXEC
-    fd = int(libc.syscall(OPEN_TREE, AT_FDCWD, path.encode(), flags))
+    fd = int(libc.syscall(SYS_OPEN_TREE, AT_FDCWD, path.encode(), flags))
     check(min(fd, 0), f"copy the mount of {path}")
     return fd
 
 
 def attach_mount(fd: int, path: str) -> None:
     """Attach a mount from `copy_mount`, and close its file descriptor."""
-    moved = libc.syscall(MOVE_MOUNT, fd, b"", AT_FDCWD, path.encode(), MOVE_MOUNT_F_EMPTY_PATH)
+    moved = libc.syscall(SYS_MOVE_MOUNT, fd, b"", AT_FDCWD, path.encode(), MOVE_MOUNT_F_EMPTY_PATH)
     check(moved, f"mount on {path}")
     os.close(fd)

@@ -14,7 +14,9 @@ import socket
 import struct
 from typing import Any, NoReturn
 
-from k8slite.kubelet.runtime.shim.kernel import (
+from k8slite.kubelet.runtime.shim.kernel import Failure, check, mount, start_time, write_json
+from k8slite.kubelet.runtime.shim.users import as_root_there, enter_user_namespace
+from raftkv.base.linux.syscalls import (
     CLONE_NEWIPC,
     CLONE_NEWNET,
     CLONE_NEWNS,
@@ -26,14 +28,8 @@ from k8slite.kubelet.runtime.shim.kernel import (
     MS_REC,
     PR_SET_NAME,
     PR_SET_PDEATHSIG,
-    Failure,
-    check,
     libc,
-    mount,
-    start_time,
-    write_json,
 )
-from k8slite.kubelet.runtime.shim.users import as_root_there, enter_user_namespace
 
 SIOCGIFFLAGS, SIOCSIFFLAGS, IFF_UP = 0x8913, 0x8914, 0x1
 NOBODY = 65535

@@ -37,17 +37,10 @@ if __name__ == "__main__":  # executed by path and isolated; the package is five
 
 from k8slite.kubelet.runtime.shim.attach import Attachments
 from k8slite.kubelet.runtime.shim.kernel import (
-    CLONE_NEWNS,
-    MNT_DETACH,
-    MS_REC,
-    MS_SLAVE,
-    PR_SET_CHILD_SUBREAPER,
-    PR_SET_PDEATHSIG,
     Failure,
     attach_mount,
     check,
     copy_mount,
-    libc,
     mount,
     start_time,
     write_json,
@@ -57,6 +50,15 @@ from k8slite.kubelet.runtime.shim.sandbox import hold_namespaces
 from k8slite.kubelet.runtime.shim.streams import Streams, console_path, read_output
 from k8slite.kubelet.runtime.shim.tracing import tracer_hook
 from k8slite.kubelet.runtime.shim.users import show_mapped
+from raftkv.base.linux.syscalls import (
+    CLONE_NEWNS,
+    MNT_DETACH,
+    MS_REC,
+    MS_SLAVE,
+    PR_SET_CHILD_SUBREAPER,
+    PR_SET_PDEATHSIG,
+    libc,
+)
 
 DRAIN_SECONDS = 2.0
 ANNOUNCE_SECONDS = 1.0

@@ -12,17 +12,14 @@ import struct
 from collections.abc import Callable
 from typing import Any
 
-from k8slite.kubelet.runtime.shim.kernel import (
+from k8slite.kubelet.runtime.shim.kernel import Failure, attach_mount, check, copy_mount, mount
+from raftkv.base.linux.syscalls import (
+    AT_EMPTY_PATH,
     CLONE_NEWUSER,
-    Failure,
-    attach_mount,
-    check,
-    copy_mount,
+    MOUNT_ATTR_IDMAP,
+    SYS_MOUNT_SETATTR,
     libc,
-    mount,
 )
-
-MOUNT_SETATTR, MOUNT_ATTR_IDMAP, AT_EMPTY_PATH = 442, 0x00100000, 0x1000
 
 
 def enter_user_namespace(first: int, count: int) -> None:
@@ -101,7 +98,9 @@ def _copy_mapped(path: str, users: int) -> int:
     """
     fd = copy_mount(path)
     wanted = struct.pack("QQQQ", MOUNT_ATTR_IDMAP, 0, 0, users)
-    done = libc.syscall(MOUNT_SETATTR, fd, b"", AT_EMPTY_PATH, wanted, ctypes.c_size_t(len(wanted)))
+    done = libc.syscall(
+        SYS_MOUNT_SETATTR, fd, b"", AT_EMPTY_PATH, wanted, ctypes.c_size_t(len(wanted))
+    )
     if not path.startswith("/dev/"):  # devices may remain unmapped
         check(done, f"hostUsers: map the ids of {path}, whose file system may not know how")
     return fd

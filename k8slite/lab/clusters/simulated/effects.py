@@ -222,7 +222,7 @@ class Effects:
         if not processes:
             name = resolved.hit.names[0]
             raise NoTarget(f"{name} has no disk in a simulation: use a store member")
-        disks = [disk for process in processes for disk in process.host.platters()]
+        disks = [disk for process in processes for disk in process.host.sim_disks()]
 
         def count() -> int:
             return sum(disk.refused if state.full else disk.held_up for disk in disks)
@@ -248,7 +248,7 @@ class Effects:
         erased, words = 0, resolved.fault.evidence
         for process in processes:
             process.kill()
-            for disk in process.host.platters():
+            for disk in process.host.sim_disks():
                 erased += disk.used
                 disk.wipe()
 

@@ -31,6 +31,7 @@ from k8slite.lab.injection.processes import addresses
 from k8slite.lab.injection.processes.addresses import Pattern
 from k8slite.lab.injection.processes.shaping import Shaper, relay, splice
 from raftkv.base.host import Address
+from raftkv.base.linux.syscalls import libc
 
 __all__ = ["abort", "UNKNOWN_PEER", "FaultyNet", "can_filter", "program"]
 
@@ -252,7 +253,7 @@ def abort(sock: socket.socket) -> bool:
     Linux does this for a `connect` to the family AF_UNSPEC, which Python cannot express.
     """
     nowhere = ctypes.create_string_buffer(16)
-    return bool(ctypes.CDLL(None).connect(sock.fileno(), nowhere, len(nowhere)) == 0)
+    return bool(libc.connect(sock.fileno(), nowhere, len(nowhere)) == 0)
 
 
 def _set_filter(sock: socket.socket | trio.socket.SocketType, code: bytes) -> None:

@@ -52,7 +52,9 @@ class FaultInjector(ServedInjector[SupervisedProcess]):
         if needs_disks(fault) or (hits_pods(resolved.fault) and fault.effect != effects.Scripted()):
             await self.pods.prepare()  # takes seconds the first time, which are not the fault's
         active = self._add(fault, resolved, cluster.timings.chaos_dead)
-        active.held = {n: cluster.kept[n] for n in resolved.hit.components if n in cluster.kept}
+        active.held = {
+            n: cluster.children[n] for n in resolved.hit.components if n in cluster.children
+        }
         active.note(*targets.limits_of(resolved, cluster.spec))
         return active
 
@@ -97,8 +99,8 @@ class FaultInjector(ServedInjector[SupervisedProcess]):
 
     async def heal(self, hosts: Collection[str]) -> None:
         """End the faults of hosts that are replaced or removed."""
-        kept = self._cluster.kept
-        named = [Process(n, "", kept[n].component.node if n in kept else "") for n in hosts]
+        children = self._cluster.children
+        named = [Process(n, "", children[n].component.node if n in children else "") for n in hosts]
         held = [p for a in self._active.values() for p in a.hit.processes if p.host in hosts]
         hit = Hit((*named, *held))
         await self.release(self.touching(hit), hit.components)

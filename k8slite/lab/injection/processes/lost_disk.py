@@ -48,11 +48,11 @@ class LostDisks(Mechanism):
         async with self._turn:
             await self._check_majority(victims)
             try:
-                ids = {kept: self._id_of(kept) for kept in victims}
-                for kept, member_id in ids.items():
-                    self._lost.setdefault(active.id, {})[kept] = member_id
-                    await self._erase(kept)
-                    active.observed.append(f"{kept.name} (id {member_id}) has lost its data")
+                ids = {child: self._id_of(child) for child in victims}
+                for child, member_id in ids.items():
+                    self._lost.setdefault(active.id, {})[child] = member_id
+                    await self._erase(child)
+                    active.observed.append(f"{child.name} (id {member_id}) has lost its data")
             except (OSError, ValueError) as error:
                 raise control.Refused(f"cannot erase data in {layout.root}: {error}") from error
 
@@ -66,22 +66,22 @@ class LostDisks(Mechanism):
         counters = {active.fault.evidence.counter: len(active.observed)}
         return Evidence(bool(active.observed), "; ".join(active.observed), counters)
 
-    def _id_of(self, kept: SupervisedProcess) -> int:
-        return members.load(self._cluster.layout, self._cluster.spec).id_of(kept.component.number)
+    def _id_of(self, child: SupervisedProcess) -> int:
+        return members.load(self._cluster.layout, self._cluster.spec).id_of(child.component.number)
 
     async def _check_majority(self, victims: Sequence[SupervisedProcess]) -> None:
         """Refuse a loss that only a backup could mend."""
         cluster = self._cluster
-        store = [kept for kept in cluster.kept.values() if kept.component.role == "raftkv"]
-        statuses = [await kept.status() for kept in store]
+        store = [child for child in cluster.children.values() if child.component.role == "raftkv"]
+        statuses = [await child.status() for child in store]
         newest = max(statuses, key=lambda status: status.get("raft_applied", -1))
         voters = {members.number_of(id_): id_ for id_ in newest.get("members", ())}
         intact = [
-            kept
-            for kept in store
-            if kept not in victims
-            and voters.get(kept.component.number) == self._id_of(kept)
-            and any(cluster.layout.data(kept.name).glob("*.wal"))
+            child
+            for child in store
+            if child not in victims
+            and voters.get(child.component.number) == self._id_of(child)
+            and any(cluster.layout.data(child.name).glob("*.wal"))
         ]
         if len(intact) <= len(store) // 2:
             raise control.Refused(
@@ -89,40 +89,40 @@ class LostDisks(Mechanism):
                 "their data, and it takes a majority to replace the others"
             )
 
-    async def _erase(self, kept: SupervisedProcess) -> None:
-        with kept.held_dead():
-            self._cluster.kill(kept, math.inf)
-            await kept.wait_ended()
-            members.set_aside(self._cluster.layout, kept.component.number)
+    async def _erase(self, child: SupervisedProcess) -> None:
+        with child.held_dead():
+            self._cluster.kill(child, math.inf)
+            await child.wait_ended()
+            members.set_aside(self._cluster.layout, child.component.number)
 
     async def _replace_all(self, lost: dict[SupervisedProcess, int], done: trio.Event) -> None:
         cluster = self._cluster
         try:
-            for kept, member_id in lost.items():
-                await self._remove(kept, member_id)
-            for kept, member_id in lost.items():
-                with kept.held_dead():
-                    if self._is_still(kept, member_id):
-                        await kept.end(graceful=False)  # in case it was started without its data
+            for child, member_id in lost.items():
+                await self._remove(child, member_id)
+            for child, member_id in lost.items():
+                with child.held_dead():
+                    if self._is_still(child, member_id):
+                        await child.end(graceful=False)  # in case it was started without its data
                         record = members.load(cluster.layout, cluster.spec)
-                        members.renew(cluster.layout, record, [kept.component.number])
-                        kept.start_afresh()
+                        members.renew(cluster.layout, record, [child.component.number])
+                        child.start_afresh()
         except (OSError, ValueError) as error:
             log.error("cannot replace a member; run `k8slite repair`: %s", error)
         done.set()
 
-    def _is_still(self, kept: SupervisedProcess, member_id: int) -> bool:
+    def _is_still(self, child: SupervisedProcess, member_id: int) -> bool:
         """Whether the member was neither repaired nor scaled away in the meantime."""
-        return self._cluster.kept.get(kept.name) is kept and self._id_of(kept) == member_id
+        return self._cluster.children.get(child.name) is child and self._id_of(child) == member_id
 
-    async def _remove(self, kept: SupervisedProcess, member_id: int) -> None:
+    async def _remove(self, child: SupervisedProcess, member_id: int) -> None:
         from raftkv.client import open_client
 
         context = admin_context(self._cluster)
         host, tls = context.host, context.tls("store-ca", "store-client")
         endpoints = self._cluster.place.raft_clients()
         async with open_client(endpoints, host.net, tls=tls, rng=host.rng) as store:
-            while self._is_still(kept, member_id):
+            while self._is_still(child, member_id):
                 with trio.move_on_after(ATTEMPT_SECONDS), suppress(KvError):
                     with suppress(MemberNotFound):
                         await store.member_remove(member_id)

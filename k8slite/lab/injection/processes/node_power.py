@@ -26,15 +26,15 @@ class NodePower(Mechanism):
 
     async def begin(self, active: Active) -> None:
         nodes = parse_target(list(active.hit.nodes))
-        running = [kept for kept in active.held.values() if kept.alive and not kept.paused]
-        for kept in running:  # a machine without power reports no dead containers
-            self._cluster.pause(kept)
+        running = [child for child in active.held.values() if child.alive and not child.paused]
+        for child in running:  # a machine without power reports no dead containers
+            self._cluster.pause(child)
         try:
             fault = active.resolved.fault.retargeted(lambda _: nodes)
             begun = await self._pods.begin(active.id, fault, active.seed)
         except control.Refused:
-            for kept in running:
-                self._cluster.resume(kept)
+            for child in running:
+                self._cluster.resume(child)
             raise
         active.note(*begun.notes)
         self._of_pods[active.id] = Evidence()

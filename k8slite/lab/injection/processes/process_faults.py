@@ -53,8 +53,8 @@ class ProcessFaults(Mechanism):
 
     async def begin(self, active: Active) -> None:
         held = active.held
-        active.done = [summary_of(kept) for kept in held.values()]
-        processes = {name: kept.process for name, kept in held.items() if kept.process}
+        active.done = [summary_of(child) for child in held.values()]
+        processes = {name: child.process for name, child in held.items() if child.process}
         self._active.append(active)
         if isinstance(active.fault.effect, Paused):
             await self._pause(active, processes)
@@ -71,19 +71,19 @@ class ProcessFaults(Mechanism):
     async def _follow(self, active: Active) -> None:
         """Release the components that others start during a fault, and reconnect their nodes."""
 
-        async def follow(kept: SupervisedProcess) -> None:
+        async def follow(child: SupervisedProcess) -> None:
             while True:
-                changed = kept.changed
+                changed = child.changed
                 self.forget_undone()
-                if kept.name not in active.held:
+                if child.name not in active.held:
                     break
                 await changed.wait()
             if active.held:  # otherwise the fault ends
                 self._nursery.start_soon(self._try_to_settle)
 
         async with trio.open_nursery() as nursery:
-            for kept in active.held.values():
-                nursery.start_soon(follow, kept)
+            for child in active.held.values():
+                nursery.start_soon(follow, child)
             await active.ended.wait()
             nursery.cancel_scope.cancel()
 
@@ -107,11 +107,11 @@ class ProcessFaults(Mechanism):
     async def release(self, active: Active, components: Collection[SupervisedProcess]) -> None:
         """Undo a fault for components that it no longer holds, unless another fault does."""
         if isinstance(active.fault.effect, Paused):
-            for kept in components:
-                if kept.paused and not self._holding(kept, Paused):
-                    self._cluster.resume(kept)
+            for child in components:
+                if child.paused and not self._holding(child, Paused):
+                    self._cluster.resume(child)
         else:
-            self._set_dead_times([kept for kept in components if kept.dead_until is not None])
+            self._set_dead_times([child for child in components if child.dead_until is not None])
         await self.settle()
 
     def reschedule(self, active: Active) -> None:
@@ -125,8 +125,8 @@ class ProcessFaults(Mechanism):
             is_pause = isinstance(active.fault.effect, Paused)
             undone = [
                 name
-                for name, kept in active.held.items()
-                if not (kept.paused if is_pause else kept.has_to_be_dead)
+                for name, child in active.held.items()
+                if not (child.paused if is_pause else child.has_to_be_dead)
             ]
             if undone:
                 active.release(undone)
@@ -155,33 +155,33 @@ class ProcessFaults(Mechanism):
 
     # --- the three faults -----------------------------------------------------------------------
 
-    def _holding(self, kept: SupervisedProcess, effect: type) -> list[Active]:
+    def _holding(self, child: SupervisedProcess, effect: type) -> list[Active]:
         return [
-            a for a in self._active if isinstance(a.fault.effect, effect) and kept.name in a.held
+            a for a in self._active if isinstance(a.fault.effect, effect) and child.name in a.held
         ]
 
-    def _dead_until(self, kept: SupervisedProcess) -> float:
-        if kept.component.node in self._cluster.deleted or self._holding(kept, ShutDown):
+    def _dead_until(self, child: SupervisedProcess) -> float:
+        if child.component.node in self._cluster.deleted or self._holding(child, ShutDown):
             return math.inf
-        return max((a.until for a in self._holding(kept, Killed)), default=trio.current_time())
+        return max((a.until for a in self._holding(child, Killed)), default=trio.current_time())
 
     def _set_dead_times(self, components: Collection[SupervisedProcess]) -> None:
-        for kept in components:
-            kept.set_dead_until(self._dead_until(kept))
+        for child in components:
+            child.set_dead_until(self._dead_until(child))
 
     async def _kill(self, components: list[SupervisedProcess], nodes: Collection[str]) -> None:
         with ExitStack() as held, trio.move_on_after(DONE_SECONDS):
             # After a restart, a machine has no processes from before. So no kubelet may start while
             # containers are still being killed.
-            for kept in components:
-                held.enter_context(kept.held_dead())
-                self._cluster.kill(kept, self._dead_until(kept) - trio.current_time())
-            for kept in components:
-                await kept.wait_ended()  # the kernel may need some time
+            for child in components:
+                held.enter_context(child.held_dead())
+                self._cluster.kill(child, self._dead_until(child) - trio.current_time())
+            for child in components:
+                await child.wait_ended()  # the kernel may need some time
             for node in nodes:
                 await self._signal_pods(node, "kill")
             return
-        if running := [kept.name for kept in components if kept.alive]:
+        if running := [child.name for child in components if child.alive]:
             raise control.Refused(
                 f"{' and '.join(running)} did not end within {DONE_SECONDS:g} s of SIGKILL, "
                 "perhaps because of a slow disk; restarts wait for that"
@@ -190,8 +190,8 @@ class ProcessFaults(Mechanism):
 
     async def _pause(self, active: Active, processes: dict[str, Spawned]) -> None:
         nodes = active.hit.nodes
-        for kept in active.held.values():
-            self._cluster.pause(kept)
+        for child in active.held.values():
+            self._cluster.pause(child)
         with trio.move_on_after(DONE_SECONDS) as patience:
             for node in nodes:
                 self._paused_nodes.add(node)
@@ -210,9 +210,9 @@ class ProcessFaults(Mechanism):
         leaders = [each for each in active.hit.processes if each.leading]
         with ExitStack() as held:
             async with trio.open_nursery() as nursery:
-                for kept in components:
-                    held.enter_context(kept.held_dead())
-                    nursery.start_soon(kept.end, True)
+                for child in components:
+                    held.enter_context(child.held_dead())
+                    nursery.start_soon(child.end, True)
             _observe_ends(active, processes)
             # A former leader would take its Lease back before the others look at it again.
             for leader in leaders:

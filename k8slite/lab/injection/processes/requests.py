@@ -49,19 +49,19 @@ class Requests(Handlers):
     async def _resume(self, request: r.Resume) -> r.Resumed:
         cluster, target = self._cluster, parse_target(request.target)
         hit, concerned = await self._concerned(target)
-        components = [cluster.kept[name] for name in dict.fromkeys(hit.components)]
-        if components and all(kept.component.node in cluster.deleted for kept in components):
+        components = [cluster.children[name] for name in dict.fromkeys(hit.components)]
+        if components and all(child.component.node in cluster.deleted for child in components):
             node = components[0].component.node
             raise control.Refused(f"the machine is deleted: k8slite cloud restore {node}")
-        components = [kept for kept in components if kept.component.node not in cluster.deleted]
+        components = [child for child in components if child.component.node not in cluster.deleted]
         if isinstance(target, Role):
-            components = [kept for kept in components if kept.state in ("paused", "killed")]
+            components = [child for child in components if child.state in ("paused", "killed")]
             if not components:
                 raise control.Refused(f"nothing to resume: no {target.role} is paused or killed")
         answer = await self._let_run(hit, concerned, tuple(map(summary_of, components)))
-        for kept in components:
-            if kept.state == "crashed":
-                cluster.resume(kept)
+        for child in components:
+            if child.state == "crashed":
+                cluster.resume(child)
         return answer
 
     async def _machine(self, request: r.DeleteMachine | r.RestoreMachine) -> Json:
@@ -78,15 +78,17 @@ class Requests(Handlers):
             raise control.Refused(f"machine {node} is {'already' if away else 'not'} deleted")
         cluster.deleted ^= {node}
         machines.write(cluster.layout, cluster.spec, cluster.place, cluster.deleted)
-        components = [kept for kept in cluster.kept.values() if kept.component.node == node]
-        done = [summary_of(kept) for kept in components]
+        components = [child for child in cluster.children.values() if child.component.node == node]
+        done = [summary_of(child) for child in components]
         if away:
             await injector.processes.delete_machine(node, components)
             held = [a for a in injector.active() if isinstance(a.fault.effect, ProcessEffect)]
-            await injector.release([a for a in held if a.held], [kept.name for kept in components])
+            await injector.release(
+                [a for a in held if a.held], [child.name for child in components]
+            )
         else:
-            for kept in components:
-                cluster.resume(kept)
+            for child in components:
+                cluster.resume(child)
             await injector.processes.settle()
         log.warning("%s node=%s", request.op, node)
         return {"done": done, "faults": self._listed()}

@@ -112,27 +112,27 @@ class Settings(Mechanism):
             # What is counted while the settings change may be the work of old or new faults.
             self._applied = list(dict.fromkeys([*self._applied, *wanted]))
             async with trio.open_nursery() as nursery:
-                for kept in cluster.kept.values():
-                    nursery.start_soon(self._tell, kept, self._message_for(kept, active))
+                for child in cluster.children.values():
+                    nursery.start_soon(self._tell, child, self._message_for(child, active))
             self._applied = wanted
 
-    async def _tell(self, kept: SupervisedProcess, told: SetFaults) -> None:
-        before = kept.settings if isinstance(kept.settings, SetFaults) else SetFaults()
+    async def _tell(self, child: SupervisedProcess, told: SetFaults) -> None:
+        before = child.settings if isinstance(child.settings, SetFaults) else SetFaults()
         if told == before:
             return
-        if before.disk_full and not told.disk_full and kept.state == "crashed":
-            kept.set_dead_until(None)  # without waiting for its restart delay
-        await kept.configure(told)
-        await self._count_at(kept)
+        if before.disk_full and not told.disk_full and child.state == "crashed":
+            child.set_dead_until(None)  # without waiting for its restart delay
+        await child.configure(told)
+        await self._count_at(child)
 
     def _silence_as_fault(self) -> dict[int, Resolved]:
         ends = [((node,), OTHERS) for node in sorted(self._silent)]
         flows = tuple(flow for a, b in ends for flow in (Flow(a, b), Flow(b, a)))
         return {0: Resolved(Partition(), flows=flows)}
 
-    def _message_for(self, kept: SupervisedProcess, active: list[Resolved]) -> SetFaults:
+    def _message_for(self, child: SupervisedProcess, active: list[Resolved]) -> SetFaults:
         """The settings that the active faults give a process."""
-        host = _host_of(kept)
+        host = _host_of(child)
         links = links_of(host, active, self._cluster.spec) if active else {}
         disk = disk_state(active, host)
         return SetFaults(
@@ -140,7 +140,7 @@ class Settings(Mechanism):
             disk_full=disk.full,
             sync_delay=disk.delay,
             syncs_hang=disk.hangs,
-            clock_offset=clock_offset(active, kept.name),
+            clock_offset=clock_offset(active, child.name),
         )
 
     async def _run_switch(self, rules: str | None) -> None:
@@ -159,14 +159,14 @@ class Settings(Mechanism):
     async def _reset(self, active: Active) -> None:
         resolved, hosts = active.resolved, hosts_of(self._cluster.spec)
 
-        async def reset(kept: SupervisedProcess) -> None:
-            peers = [peer for peer in hosts if resolved.carries(_host_of(kept), peer)]
-            count = await kept.ask(ResetConnections(tuple(peers)))
+        async def reset(child: SupervisedProcess) -> None:
+            peers = [peer for peer in hosts if resolved.carries(_host_of(child), peer)]
+            count = await child.ask(ResetConnections(tuple(peers)))
             active.counters[active.fault.evidence.counter] += count or 0
 
         async with trio.open_nursery() as nursery:
-            for kept in active.held.values():
-                nursery.start_soon(reset, kept)
+            for child in active.held.values():
+                nursery.start_soon(reset, child)
 
     async def _keep_resetting(self, active: Active, every: float) -> None:
         while True:
@@ -187,36 +187,38 @@ class Settings(Mechanism):
     async def _count(self) -> None:
         """Credit the active faults with what the processes have counted since the last time."""
         async with trio.open_nursery() as nursery:
-            for kept in self._cluster.kept.values():
-                if kept.settings not in (None, SetFaults()):
-                    nursery.start_soon(self._count_at, kept)
+            for child in self._cluster.children.values():
+                if child.settings not in (None, SetFaults()):
+                    nursery.start_soon(self._count_at, child)
 
-    async def _count_at(self, kept: SupervisedProcess) -> None:
-        process = kept.process
-        answer = await kept.ask(ReadCounters())
-        last_pid, last = self._counts.get(kept.name, (0, Counter[str]()))
+    async def _count_at(self, child: SupervisedProcess) -> None:
+        process = child.process
+        answer = await child.ask(ReadCounters())
+        last_pid, last = self._counts.get(child.name, (0, Counter[str]()))
         pid = process.pid if process and answer else last_pid
         last = last if last_pid == pid else Counter[str]()
         counts = Counter[str](answer.counters if answer else {}) | last
-        self._counts[kept.name], new = (pid, counts), counts - last
+        self._counts[child.name], new = (pid, counts), counts - last
         for active in self._applied:
             name, effect = active.fault.evidence.counter, active.fault.effect
-            active.counters[name] += sum(new[key] for key in self._keys(active, kept)) if new else 0
-            if kept.name not in active.held:
+            active.counters[name] += (
+                sum(new[key] for key in self._keys(active, child)) if new else 0
+            )
+            if child.name not in active.held:
                 continue
             if isinstance(effect, ClockOffset) and answer and answer.clock_offset:
-                _observe_once(active, name, kept.name)
+                _observe_once(active, name, child.name)
                 active.counters["clock readings"] += new["clock"]
             # A store member exits at its first failed write, and takes its counters with it.
-            has_exited = kept.process is None and kept.ended_at >= active.began
+            has_exited = child.process is None and child.ended_at >= active.began
             is_full = isinstance(effect, DiskState) and effect.full
-            if is_full and has_exited and NO_SPACE in kept.last_words:
-                _observe_once(active, name, f"{kept.name} {kept.restarts}")
+            if is_full and has_exited and NO_SPACE in child.last_words:
+                _observe_once(active, name, f"{child.name} {child.restarts}")
 
-    def _keys(self, active: Active, kept: SupervisedProcess) -> Iterator[str]:
+    def _keys(self, active: Active, child: SupervisedProcess) -> Iterator[str]:
         """The counters of a process that a fault can have raised."""
-        effect, resolved, host = active.fault.effect, active.resolved, _host_of(kept)
-        if isinstance(effect, DiskState) and kept.name in active.held:
+        effect, resolved, host = active.fault.effect, active.resolved, _host_of(child)
+        if isinstance(effect, DiskState) and child.name in active.held:
             yield "full" if effect.full else "syncs"
         peers = hosts_of(self._cluster.spec) if resolved.flows else []
         senders = [peer for peer in peers if resolved.carries(peer, host)]
@@ -236,8 +238,8 @@ def _observe_once(active: Active, counter: str, event: str) -> None:
         active.counters[counter] += 1
 
 
-def _host_of(kept: SupervisedProcess) -> str:
-    return kept.component.node or kept.name
+def _host_of(child: SupervisedProcess) -> str:
+    return child.component.node or child.name
 
 
 def _link_message(out: LinkState, back: LinkState) -> dict[str, Any]:

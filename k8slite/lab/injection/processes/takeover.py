@@ -26,14 +26,14 @@ async def wait_for_successor(
 
     Returns None if none does in time, and at once if too few are running.
     """
-    is_store, former_kept = former.role == "raftkv", cluster.kept.get(former.name)
+    is_store, former_child = former.role == "raftkv", cluster.children.get(former.name)
     patience = STORE_SECONDS if is_store else 2 * cluster.timings.election[0]
     with trio.move_on_after(stretched(patience)):
         while True:
-            candidates = [k for k in cluster.kept.values() if k.component.role == former.role]
+            candidates = [k for k in cluster.children.values() if k.component.role == former.role]
             for process in await observe_processes(cluster, candidates):
                 is_new = process.name != former.name or (
-                    former_kept and former_kept.started_at >= since
+                    former_child and former_child.started_at >= since
                 )
                 if process.leading and is_new and (process.term > former.term or not is_store):
                     return process
@@ -46,8 +46,8 @@ async def wait_for_successor(
 def _why_nobody(cluster: SupervisorView, role: str) -> str:
     """Why no component of a role can become its leader; "" if one may."""
     for needed in dict.fromkeys((role, "raftkv", "apiserver") if role != "raftkv" else (role,)):
-        there = [kept for kept in cluster.kept.values() if kept.component.role == needed]
-        awake = sum(kept.alive and not kept.paused for kept in there)
+        there = [child for child in cluster.children.values() if child.component.role == needed]
+        awake = sum(child.alive and not child.paused for child in there)
         if needed == "raftkv" and there and awake <= len(there) // 2:
             return f"the store has no quorum with {awake} of its {len(there)} members running"
         if there and not awake:

@@ -128,7 +128,7 @@ async def _patiently(
     deadline = trio.current_time() + PATIENCE_SECONDS
     while True:
         try:
-            snapshot = Snapshot(await observe_processes(cluster, cluster.kept.values()))
+            snapshot = Snapshot(await observe_processes(cluster, cluster.children.values()))
             if any(isinstance(each, listed) for each in targets):
                 snapshot = await _with_leases(cluster, snapshot, targets)
             return decide(snapshot)
@@ -142,26 +142,26 @@ async def observe_processes(
     cluster: SupervisorView, components: Iterable[SupervisedProcess]
 ) -> tuple[Process, ...]:
     """Describe components for a snapshot. Those that can lead are asked whether they do."""
-    statuses: dict[SupervisedProcess, dict[str, Any]] = {kept: {} for kept in components}
+    statuses: dict[SupervisedProcess, dict[str, Any]] = {child: {} for child in components}
 
-    async def ask(kept: SupervisedProcess) -> None:
-        statuses[kept] = await kept.status()
+    async def ask(child: SupervisedProcess) -> None:
+        statuses[child] = await child.status()
 
     async with trio.open_nursery() as nursery:
-        for kept in statuses:
-            if kept.component.role in LEADERS.values():
-                nursery.start_soon(ask, kept)
+        for child in statuses:
+            if child.component.role in LEADERS.values():
+                nursery.start_soon(ask, child)
     return tuple(
         Process(
-            name=kept.name,
-            role=kept.component.role,
-            node=kept.component.node,
-            zone="" if kept.name == "fleet-1" else zone_of(cluster.spec, kept.component.number),
-            running=kept.state == "running",
+            name=child.name,
+            role=child.component.role,
+            node=child.component.node,
+            zone="" if child.name == "fleet-1" else zone_of(cluster.spec, child.component.number),
+            running=child.state == "running",
             leading=bool(status.get("leading") or status.get("role") == "leader"),
             term=status.get("term") or status.get("transitions") or 0,
         )
-        for kept, status in statuses.items()
+        for child, status in statuses.items()
     )
 
 

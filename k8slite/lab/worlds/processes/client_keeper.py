@@ -20,20 +20,31 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
-from k8slite.kubelet.runtime.shim import kernel
-from k8slite.kubelet.runtime.shim.kernel import Failure, check, libc, mount
+from k8slite.kubelet.runtime.shim.kernel import Failure, check, mount
+from raftkv.base.linux.syscalls import (
+    CLONE_NEWCGROUP,
+    CLONE_NEWIPC,
+    CLONE_NEWNS,
+    CLONE_NEWPID,
+    MNT_DETACH,
+    MS_BIND,
+    MS_RDONLY,
+    MS_REC,
+    MS_REMOUNT,
+    MS_SLAVE,
+    PR_CAPBSET_DROP,
+    PR_CAPBSET_READ,
+    PR_SET_CHILD_SUBREAPER,
+    PR_SET_NO_NEW_PRIVS,
+    PR_SET_PDEATHSIG,
+    libc,
+)
 
 __all__ = ["VARIABLE"]
 
 VARIABLE: Final = "K8SLITE_CLIENT"
 """The variable with the JSON that says what to run. Other users could read a command line."""
 CANNOT_RUN: Final = 126
-MS_REMOUNT: Final = 0x20
-MS_BIND: Final = 0x1000
-CLONE_NEWCGROUP: Final = 0x02000000
-PR_CAPBSET_READ: Final = 23
-PR_CAPBSET_DROP: Final = 24
-PR_SET_NO_NEW_PRIVS: Final = 38
 CAPABILITY_VERSION: Final = 0x20080522
 KEYCTL: Final = {"x86_64": 250, "aarch64": 219}
 """The number of the system call, for which libc has no function."""
@@ -54,8 +65,8 @@ def _enter_pod(pid: int) -> None:
     names = ("user", "net", "uts") if os.geteuid() else ("net", "uts")
     for descriptor in [os.open(f"/proc/{pid}/ns/{name}", os.O_RDONLY) for name in names]:
         check(libc.setns(descriptor, 0), "enter the pod's namespaces")
-    check(libc.unshare(kernel.CLONE_NEWNS), "make a mount namespace")
-    mount("none", "/", "", kernel.MS_REC | kernel.MS_SLAVE, "")
+    check(libc.unshare(CLONE_NEWNS), "make a mount namespace")
+    mount("none", "/", "", MS_REC | MS_SLAVE, "")
 
 
 def _use_dns_of_pod(etc: Path) -> None:
@@ -63,7 +74,7 @@ def _use_dns_of_pod(etc: Path) -> None:
         mount(str(etc / name), f"/etc/{name}", "", MS_BIND, "")
     # The machine's nscd, systemd-resolved and mDNS would answer in place of the cluster's server.
     if Path("/var/run/nscd").is_dir():
-        mount("none", "/var/run/nscd", "tmpfs", kernel.MS_RDONLY, "")
+        mount("none", "/var/run/nscd", "tmpfs", MS_RDONLY, "")
     switch = Path("/etc/nsswitch.conf")
     rules = switch.read_bytes() if switch.exists() else b""
     if not re.search(rb"(?m)^hosts:\s*files\s+dns\s*$", rules) and rules:
@@ -77,11 +88,11 @@ def _use_dns_of_pod(etc: Path) -> None:
 
 def _enter_image(wanted: dict[str, Any], etc: Path) -> None:
     """Continue as the first process of a container, confined at least as that of a pod is."""
-    check(libc.unshare(kernel.CLONE_NEWPID | kernel.CLONE_NEWIPC), "make the namespaces")
+    check(libc.unshare(CLONE_NEWPID | CLONE_NEWIPC), "make the namespaces")
     if child := os.fork():
         os._exit(_exit_code(os.waitpid(child, 0)[1]))
-    libc.prctl(kernel.PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
-    check(libc.unshare(kernel.CLONE_NEWNS | CLONE_NEWCGROUP), "make the namespaces")
+    libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    check(libc.unshare(CLONE_NEWNS | CLONE_NEWCGROUP), "make the namespaces")
     if keyctl := KEYCTL.get(os.uname().machine):
         libc.syscall(keyctl, KEYCTL_JOIN_SESSION_KEYRING, None)  # the user's own may hold secrets
     Path("/proc/self/oom_score_adj").write_text(OOM_SCORE_ADJ)
@@ -92,7 +103,7 @@ def _enter_image(wanted: dict[str, Any], etc: Path) -> None:
     # Unlike chroot, this takes the machine's mounts out of the namespace.
     os.chdir(root)
     check(libc.pivot_root(b".", b"."), "change to the image's root")
-    check(libc.umount2(b".", kernel.MNT_DETACH), "unmount the machine's root")
+    check(libc.umount2(b".", MNT_DETACH), "unmount the machine's root")
     os.chdir("/")
     _keep_capabilities(KEPT_CAPABILITIES)
     for name in ("/tmp", "/dev/shm"):
@@ -101,7 +112,7 @@ def _enter_image(wanted: dict[str, Any], etc: Path) -> None:
             os.chmod(name, 0o1777)
     os.makedirs(wanted["directory"], exist_ok=True)
     _become_user(*wanted["user"])
-    libc.prctl(kernel.PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)  # a change of user clears it
+    libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)  # a change of user clears it
 
 
 def _mount_image(layers: Sequence[str], etc: Path, options: str) -> Path:
@@ -127,14 +138,14 @@ def _mount_dev(dev: Path) -> None:
         mount(f"/dev/{name}", str(dev / name), "", MS_BIND, "")
         # These are the machine's own nodes. Read-only, they work, but chmod and chown fail.
         locked = os.statvfs(dev / name).f_flag & (os.ST_NOSUID | os.ST_NOEXEC)
-        mount("none", str(dev / name), "", MS_BIND | MS_REMOUNT | kernel.MS_RDONLY | locked, "")
+        mount("none", str(dev / name), "", MS_BIND | MS_REMOUNT | MS_RDONLY | locked, "")
     for name, target in (("fd", ""), ("stdin", "0"), ("stdout", "1"), ("stderr", "2")):
         (dev / name).symlink_to(f"/proc/self/fd/{target}")
 
 
 def _mount_proc(root: Path, masked: Sequence[str]) -> None:
     """Mount a read-only /proc, in which the `masked` paths are empty."""
-    flags = kernel.MS_RDONLY | os.ST_NOSUID | os.ST_NODEV | os.ST_NOEXEC
+    flags = MS_RDONLY | os.ST_NOSUID | os.ST_NODEV | os.ST_NOEXEC
     mount("proc", f"{root}/proc", "proc", flags, "")
     for path in (Path(f"{root}{each}") for each in masked if each.startswith("/proc/")):
         if path.is_dir():
@@ -182,7 +193,7 @@ def _become_client(wanted: dict[str, Any]) -> NoReturn:
         os.setsid()  # so that `kill 0` in a script spares the keeper
         if wanted["pid"]:
             _enter_pod(wanted["pid"])
-        libc.prctl(kernel.PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+        libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
         if wanted["layers"]:
             _enter_image(wanted, etc)
             os.environ.clear()
@@ -241,7 +252,7 @@ def _kill_descendants() -> None:
 
 def _main() -> int:
     wanted = json.loads(os.environ.pop(VARIABLE))
-    libc.prctl(kernel.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    libc.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     client = os.fork() or _become_client(wanted)
     os.closerange(0, 2)
     try:

@@ -7,7 +7,6 @@ process with threads cannot join. So a child process makes the sockets and passe
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import os
 import socket
 import subprocess
@@ -15,6 +14,7 @@ import sys
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from raftkv.base.linux.syscalls import checked, libc
 from raftkv.base.python import module_command
 
 __all__ = ["NodeSockets", "open_node_sockets"]
@@ -64,20 +64,14 @@ def open_node_sockets(pids: Sequence[int]) -> Iterator[NodeSockets]:
             child.wait()
 
 
-def _enter(libc: ctypes.CDLL, namespace: int) -> None:
-    if libc.setns(namespace, 0):
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
-
-
 def _serve(channel: socket.socket, pids: Sequence[str]) -> None:
-    libc = ctypes.CDLL(None, use_errno=True)
     networks = [os.open(f"/proc/{pid}/ns/net", os.O_RDONLY) for pid in pids]
     users = f"/proc/{pids[0]}/ns/user"
     if not os.path.samefile(users, "/proc/self/ns/user"):
-        _enter(libc, os.open(users, os.O_RDONLY))
+        checked(libc.setns(os.open(users, os.O_RDONLY), 0))
     while request := channel.recv(2):
         node, family = request
-        _enter(libc, networks[node])
+        checked(libc.setns(networks[node], 0))
         with contextlib.ExitStack() as stack:
             made = [stack.enter_context(socket.socket(family)) for _ in range(BATCH)]
             socket.send_fds(channel, [b"."], [each.fileno() for each in made])

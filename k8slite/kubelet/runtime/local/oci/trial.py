@@ -13,7 +13,7 @@ from k8slite.kubelet.runtime.interface import ContainerConfig, Identity
 from k8slite.kubelet.runtime.local.oci import cgroups
 from k8slite.kubelet.runtime.local.oci.bundle import make_bundle
 from k8slite.kubelet.runtime.local.oci.rootless import adapt
-from k8slite.kubelet.runtime.shim.kernel import MNT_DETACH, libc
+from raftkv.base.linux.syscalls import MNT_DETACH, libc
 
 PATIENCE_SECONDS: Final = 30.0
 

@@ -61,15 +61,15 @@ def open_namespaces(
     From inside, what listens on the machine's loopback now can be reached, except at `own_ports`.
     Other machines can be reached if slirp4netns is installed. `directory` is for files.
     """
-    has_way_out = not egress_unavailable_reason()
-    if has_way_out:
+    has_egress = not egress_unavailable_reason()
+    if has_egress:
         text = read_host_file(RESOLV_CONF)
         text, count = re.subn(r"(?m)^nameserver\s+(127\.|::1).*", f"nameserver {RESOLVER}", text)
         if count:
             (directory / "resolv.conf").write_text(text)
             mounts = {**mounts, RESOLV_CONF: directory / "resolv.conf"}
     with _hold(mounts, own_ports) as namespaces:
-        with _way_out(namespaces.pid) if has_way_out else contextlib.nullcontext():
+        with _egress(namespaces.pid) if has_egress else contextlib.nullcontext():
             yield namespaces
 
 
@@ -93,7 +93,7 @@ def _hold(mounts: Mapping[str, Path], own_ports: Collection[int]) -> Iterator[Na
 
 
 @contextlib.contextmanager
-def _way_out(pid: int) -> Iterator[None]:
+def _egress(pid: int) -> Iterator[None]:
     """Run slirp4netns during the block, so that the namespace reaches other machines."""
     user = f"/proc/{pid}/ns/user"
     options = [] if os.path.samefile(user, "/proc/self/ns/user") else [f"--userns-path={user}"]

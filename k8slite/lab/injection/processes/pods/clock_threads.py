@@ -23,6 +23,7 @@ from k8slite.lab.injection.processes.pods.vdso import (
     Vdso,
     layout,
 )
+from raftkv.base.linux.syscalls import checked, libc
 
 # From linux/ptrace.h.
 CONT, GETREGS, SETREGS, DETACH, SYSCALL = 7, 12, 13, 17, 24
@@ -50,9 +51,6 @@ CRASHES: Final = (signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE, s
 STOP_SECONDS: Final = 1.0
 POLL_SECONDS: Final = 0.0002
 STEPS_MAX: Final = 50
-
-_ptrace = ctypes.CDLL(None, use_errno=True).ptrace
-_ptrace.argtypes = (ctypes.c_int, ctypes.c_int, ctypes.c_void_p, ctypes.c_void_p)
 
 
 class Stop(NamedTuple):
@@ -86,8 +84,7 @@ class Position(NamedTuple):
 
 
 def ptrace(request: int, tid: int, data: object = 0, address: int = 0) -> None:
-    if _ptrace(request, tid, address, data) < 0:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    checked(libc.ptrace(request, tid, address, data))
 
 
 def status_of(tid: int) -> dict[str, str]:
@@ -194,7 +191,7 @@ def resume(stop: Stop, until_call: bool = False) -> None:
 
 def resume_from_call(tid: int, until_call: bool) -> None:
     """Like `resume` at a system call, but quicker. That fails only if the thread was killed."""
-    _ptrace(SYSCALL if until_call else CONT, tid, 0, 0)
+    libc.ptrace(SYSCALL if until_call else CONT, tid, 0, 0)
 
 
 def _catches(tid: int, number: int) -> bool:

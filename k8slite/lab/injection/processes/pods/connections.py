@@ -7,7 +7,6 @@ namespace, and needs no option of the kernel.
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import errno
 import ipaddress
 import os
@@ -16,15 +15,12 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final, NamedTuple
 
 from k8slite.lab.injection.processes.faulty_net import abort
+from raftkv.base.linux.syscalls import SYS_PIDFD_GETFD, SYS_PIDFD_OPEN, syscall
 
 __all__ = ["Connection", "Endpoint", "connections_of", "reset"]
 
-PIDFD_OPEN: Final = 434
-PIDFD_GETFD: Final = 438
 GONE: Final = (errno.ESRCH, errno.ENOENT, errno.EBADF, errno.ENOTSOCK, errno.ENOTCONN, errno.EINVAL)
 """The errors for a process that has ended, or a descriptor that is no longer a connection."""
-
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 class Endpoint(NamedTuple):
@@ -84,18 +80,11 @@ def _unless_gone() -> Iterator[None]:
 @contextlib.contextmanager
 def _copy_of(pid: int, fd: int) -> Iterator[socket.socket]:
     with contextlib.ExitStack() as stack:
-        stack.callback(os.close, process := _call(PIDFD_OPEN, pid, 0))
-        stack.callback(os.close, copy := _call(PIDFD_GETFD, process, fd, 0))
+        stack.callback(os.close, process := syscall(SYS_PIDFD_OPEN, pid, 0))
+        stack.callback(os.close, copy := syscall(SYS_PIDFD_GETFD, process, fd, 0))
         sock = socket.socket(fileno=copy)
         stack.callback(sock.detach)
         yield sock
-
-
-def _call(number: int, *arguments: int) -> int:
-    result: int = _libc.syscall(number, *arguments)
-    if result < 0:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
-    return result
 
 
 def _ends_of(sock: socket.socket) -> tuple[Endpoint, Endpoint] | None:

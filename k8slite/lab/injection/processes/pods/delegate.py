@@ -152,7 +152,7 @@ class PodFaults:
         except NoTarget as error:
             raise control.Refused(str(error)) from error
         except (trio.TooSlowError, *REQUEST_ERRORS) as error:
-            words = f"this fault of pods needs the API: {str(error) or 'it does not answer'}"
+            words = f"this pod fault needs the API server: {str(error) or 'it does not answer'}"
             raise control.Refused(words) from error
 
     def _start(self) -> None:

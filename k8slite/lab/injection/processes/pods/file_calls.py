@@ -13,14 +13,12 @@ from typing import Final, NamedTuple
 
 from k8slite.lab.injection.processes.pods.system_calls import Entry, read_text, read_words
 from k8slite.lab.injection.processes.pods.traced_files import (
-    AT_FDCWD,
     File,
     by_descriptor,
     by_mapping,
     by_path,
 )
-
-AT_REMOVEDIR, RENAME_NOREPLACE, MS_SYNC = 0x200, 1, 4
+from raftkv.base.linux.syscalls import AT_FDCWD, AT_REMOVEDIR, MS_SYNC, RENAME_NOREPLACE
 
 KINDS: Final = {
     **dict.fromkeys(["create", "mknod", "mkdir", "link", "symlink"], "create"),

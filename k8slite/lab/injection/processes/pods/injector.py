@@ -200,7 +200,7 @@ class _PodInjector:
             if had_begun and isinstance(error, OSError):
                 raise control.Refused(f"{INJECTOR_TROUBLE}has failed: {error}") from error
             is_api = not isinstance(error, NoTarget | OSError)
-            words = f"this fault of pods needs the API: {str(error) or 'it does not answer'}"
+            words = f"this pod fault needs the API server: {str(error) or 'it does not answer'}"
             raise control.Refused(words if is_api else str(error)) from error
         return aimed
 
@@ -350,7 +350,7 @@ class _PodInjector:
         try:
             await self._reconcile()
         except OSError as error:
-            log.error("faults of pods: %s", error)
+            log.error("pod faults: %s", error)
 
     async def _reconcile(self) -> None:
         """Make all mechanisms match the present faults and pods. Raises OSError."""

@@ -20,9 +20,9 @@ from typing import Final, NamedTuple
 from k8slite.lab.injection.processes.pods import clock_threads as threads
 from k8slite.lab.injection.processes.pods import system_calls
 from k8slite.lab.injection.processes.pods.system_calls import Entry
+from raftkv.base.linux.syscalls import SYS_PIDFD_GETFD, libc
 
 ERESTARTNOHAND: Final = 514
-PIDFD_GETFD: Final = 438
 FOLLOWED_CALLS: Final = 500
 """For how many calls a thread is followed after an interruption, to see when its waits begin."""
 
@@ -124,9 +124,9 @@ def _timeout(tid: int, entry: Entry) -> float:
 
 def _socket_timeout(tid: int, fd: int, option: int) -> float:
     """A timeout of another process's socket. Raises OSError for any other kind of file."""
-    libc, value = ctypes.CDLL(None), ctypes.create_string_buffer(16)
+    value = ctypes.create_string_buffer(16)
     process = os.pidfd_open(int(threads.status_of(tid)["Tgid"]))
-    copy = libc.syscall(PIDFD_GETFD, process, fd, 0)
+    copy = libc.syscall(SYS_PIDFD_GETFD, process, fd, 0)
     os.close(process)
     size = ctypes.c_int(len(value))
     has_failed = libc.getsockopt(copy, socket.SOL_SOCKET, option, value, ctypes.byref(size))

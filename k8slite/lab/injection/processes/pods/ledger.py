@@ -89,4 +89,4 @@ class Ledger:
         try:
             write_json(self._file, to_json({"faults": faults, "stopped": [*self.stopped.items()]}))
         except OSError as error:  # healing must also work on a full disk
-            log.error("cannot save the faults of pods: %s", error)
+            log.error("cannot save the pod faults: %s", error)

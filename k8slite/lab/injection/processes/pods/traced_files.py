@@ -16,7 +16,8 @@ from collections.abc import Iterator, Mapping
 from itertools import islice
 from typing import Final, NamedTuple
 
-AT_FDCWD: Final = -100
+from raftkv.base.linux.syscalls import AT_FDCWD
+
 DELETED: Final = " (deleted)"
 LINKS_MAX: Final = 40
 ENTRIES_MAX: Final = 20_000
