@@ -38,9 +38,9 @@ def add_commands(commands: Any) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     from k8slite.cluster.spec import ClusterSpec
-    from k8slite.demo.story import tell
+    from k8slite.demo.story import run_demo
 
     ClusterSpec(control_planes=arguments.control_planes, nodes=arguments.nodes)  # checks both
     up = ["--control-planes", str(arguments.control_planes), "--nodes", str(arguments.nodes)]
     up += ["--runtime", arguments.runtime, "--proxy", arguments.proxy]
-    return tell(up if arguments.default_timings else [*up, "--fast"], arguments.report)
+    return run_demo(up if arguments.default_timings else [*up, "--fast"], arguments.report)

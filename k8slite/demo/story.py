@@ -1,4 +1,4 @@
-"""Runs the demo: an experiment with a report, and then a search for what its cluster has left."""
+"""Runs the demo scenario, then checks that its cluster left nothing behind on the host."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from typing import Final
 
 import attrs
 
+from k8slite.cluster.host.environment import own_script
 from k8slite.cluster.host.requirements import Problem, install_command
 from k8slite.cluster.launcher.cleanup import leftovers
 from k8slite.cluster.layout import find
@@ -23,7 +24,7 @@ from k8slite.lab.checkers.verdicts import DATA_UNCHECKED
 from k8slite.lab.experiments.batch import run_and_show
 from k8slite.lab.experiments.experiment import Experiment, plan
 from k8slite.lab.journal.verdict import Verdict
-from k8slite.lab.report.results.summary import show_verdict
+from k8slite.lab.report.results.summary import printable, show_verdict
 from k8slite.lab.scenario.files import read_scenario, shipped
 from k8slite.lab.scenario.values import WantedCluster
 from k8slite.lab.world import WorldError
@@ -32,12 +33,15 @@ __all__ = ["tell"]
 
 NAME: Final = "demo"
 SURVIVED: Final = (
-    "the cluster lost no write and its web site stayed up while its leaders were killed"
+    "the cluster lost no write and its web app stayed up while its leaders were killed"
 )
 
 
-def tell(up: list[str], report: Path | None = None) -> int:
-    """Run the demo, and return its exit code. `up`: flags of `k8slite up`. Raises InvalidSpec."""
+def run_demo(up: list[str], report: Path | None = None) -> int:
+    """Run the demo, and return its exit code.
+
+    `up` is a list of `k8slite up` flags. Raises InvalidSpec.
+    """
     os.environ["K8SLITE_OFFLINE"] = "1"  # the built-in busybox is enough, and the same everywhere
     experiment = _plan(up)
     assert experiment.spec is not None
@@ -54,23 +58,43 @@ def tell(up: list[str], report: Path | None = None) -> int:
     left += [rule for rule in rules_of_ours() if rule not in rules_before]
     left += [f"directory {layout.root}"] if layout.root.exists() else []
     if left:
-        print(f"The cluster has left behind: {'; '.join(left)}")
+        print(f"The cluster left behind: {'; '.join(left)}")
     elif outcome:
-        print("All checks succeeded, and nothing of the cluster is left on this machine.")
+        print("All checks succeeded. The cluster was deleted and left nothing behind.")
     print(f"Report: {outcome.report}")
-    return 130 if outcome.is_interrupted else 0 if outcome and not left else 1
+    if outcome.is_interrupted:
+        return 130
+    if left or not outcome:
+        print(f"\nNext, check what this machine supports:\n  {_own_command()} doctor")
+        return 1
+    print(f"\nNext, start your own cluster:\n  {_own_command()} up --detach")
+    return 0
+
+
+tell = run_demo  # the released name
+
+
+def _own_command() -> str:
+    """Return a shell command that runs this installation of k8slite from any directory.
+
+    Our PATH says nothing about the user's: `make demo` adds .venv/bin only for the demo.
+    """
+    script = own_script()
+    words = [str(script)] if script.is_file() else [sys.executable, "-m", "k8slite.cli.main"]
+    return shlex.join(words)
 
 
 def _show(verdict: Verdict) -> str:
-    """The verdict for a newcomer. The demo's web servers keep no data that could go unchecked."""
+    """Format the verdict. The demo's pods are stateless, so unchecked data is not a caveat."""
     caveats = [each for each in verdict.caveats if each != DATA_UNCHECKED]
     if verdict.decisive is not None:
         return show_verdict(attrs.evolve(verdict, caveats=caveats))
-    return show_verdict(verdict, headline="; ".join([SURVIVED, verdict.reason, *caveats]))
+    summary = show_verdict(verdict, headline=f"{SURVIVED}; {verdict.reason}")
+    return "\n".join([summary, *(f"note: {printable(each)}" for each in caveats)])
 
 
 def _runtime_without_busybox(runtime: str | None, proxy: str | None) -> str:
-    """A runtime that needs no image, as the demo pulls none. Raises InvalidSpec."""
+    """Choose a runtime that needs no image, because the demo is offline. Raises InvalidSpec."""
     if runtime in ("process", "fake"):
         return runtime
     problem = Problem(

@@ -159,4 +159,4 @@ def what_containers_lack(runtime: str, directory: Path) -> str:
     """The end of a refusal by a cluster without containers: what this machine lacks for them."""
     add_system_directories()
     missing = runtime == "process" and why_no_containers(directory)
-    return f". Here, {missing}" if missing else ""
+    return f". Containers are unavailable: {missing}" if missing else ""

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import sys
+from pathlib import Path
 from typing import Final
 
 from k8slite.cluster.layout import MARK, Layout
@@ -10,7 +12,7 @@ from k8slite.cluster.layout import MARK, Layout
 __all__ = ["UMASK", "add_system_directories", "cluster_environment"]
 
 SYSTEM_DIRECTORIES: Final = ("/usr/local/sbin", "/usr/sbin", "/sbin")
-"""Where iptables, nft and runc are. Debian leaves them out of an ordinary user's PATH."""
+"""Where iptables, nft and runc are. Debian leaves them out of a non-root user's PATH."""
 UMASK: Final = 0o022
 """The umask of a cluster's processes, since containers of any user read what kubelets write.
 
@@ -23,6 +25,14 @@ def add_system_directories() -> None:
     present = (os.environ.get("PATH") or os.defpath).split(":")
     missing = [each for each in SYSTEM_DIRECTORIES if each not in present]
     os.environ["PATH"] = ":".join([*present, *missing])
+
+
+def own_script() -> Path:
+    """Return the absolute path of this installation's `k8slite` script, which may not exist."""
+    called = Path(sys.argv[0])
+    if called.name == "k8slite":
+        return called.absolute()
+    return Path(sys.executable).with_name("k8slite")
 
 
 def cluster_environment(layout: Layout) -> dict[str, str]:

@@ -136,7 +136,7 @@ class _RealTime:
         if not revision:
             return None
         if revision <= floor:
-            return f"a write of {op.key} got a revision that had passed before it was sent", None
+            return f"a write of {op.key} got a revision from before it was sent", None
         before = self._changes.newest(op.key, revision - 1) if op.kind == "cas" else None
         if before is None or before.revision == op.expected:
             return None

@@ -47,8 +47,7 @@ class Starvation(NamedTuple):
 
     def __str__(self) -> str:
         return (
-            f"the machine was too busy: for {seconds(self.seconds)}, "
-            f"processes waited {self.slowdown - 1:.0f} times as long for a processor as they ran"
+            f"the machine was too busy: for {seconds(self.seconds)}, processes waited " f"{self.slowdown - 1:.0f} times as long for a CPU as they ran"
         )
 
 

@@ -32,8 +32,8 @@ from k8slite.lab.journal.verdict import Cause, Check, Result, Subject, Verdict, 
 
 __all__ = ["judge"]
 
-PLUGIN_HINT: Final = "name the file of your own checker with --plugin"
-DATA_UNCHECKED: Final = "faults hit your pods, and nothing checks their data"
+PLUGIN_HINT: Final = "pass the file that defines your checker with --plugin"
+DATA_UNCHECKED: Final = "the data in the affected pods was not checked"
 MACHINE_LIMIT: Final = "machine limit"
 """The key in a run's `about` for what its machine lacked, which may explain any result."""
 FAULT_LINGERS: Final = 60.0
@@ -53,7 +53,7 @@ def _judge(journal: Journal) -> Verdict:
     doubt, cause = "the journal is damaged" if journal.holes else "", None
     has_baseline = run.always and not journal.of(NeverServed)  # or else a fault came first
     if has_baseline and Baseline().check(journal).result is not Result.PASS:
-        doubt, cause = "the system was unhealthy before", Cause.UNHEALTHY
+        doubt, cause = "the system was unhealthy before the faults", Cause.UNHEALTHY
     began = not run.always or journal.phase("steps") is not None
     saw_data, caveats = False, []
     for checker in checkers:
@@ -148,7 +148,7 @@ def _checks_of(checker: Checker, journal: Journal) -> list[Check]:
         text = error_text(error, place_of(type(checker)), type(checker).__module__)
         checks = [checker.result(Result.ERROR, f"the checker failed: {text}")]
     if not checks and not checker.always:
-        checks = [checker.result(Result.INCONCLUSIVE, "the checker made no check")]
+        checks = [checker.result(Result.INCONCLUSIVE, "the checker returned no check")]
     if checker.subject is Subject.RUN:
         return [evolve(check, group="run") for check in checks]
     return [evolve(check, group="always" if checker.always else "expect") for check in checks]

@@ -58,6 +58,6 @@ def _controls(cluster: str, apps: Sequence[App]) -> Html:
         tag("div", id="offers", role="group", aria_label="Faults"),
         class_="fields",
     )
-    hint = "Click a component, link, node or pod to aim at it. Then click a fault."
+    hint = "Click a component, link, node or pod to select it as the target. Then click a fault."
     answer = tag("div", command(""), tag("p", hint, id="answer", role="status"), id="done")
     return tag("section", heading, fields, answer, class_="card", id="controls")

@@ -64,7 +64,7 @@ __all__ = [
 
 Listener = Callable[[Record], None]
 
-PLAIN_PROCESSES: Final = "pods are plain processes, without the files of their images or mounts"
+PLAIN_PROCESSES: Final = "pods are plain processes, without image files or mounts"
 
 # The journal has what the clients of the load would complain of.
 for _package in ("k8slite", "raftkv"):
@@ -167,7 +167,7 @@ class Experiment:
         about = _about(spec)
         if spec.runtime == "process" and (self.scenario.setup or self.scenario.apps):
             lack = what_containers_lack(spec.runtime, find(spec.name).root)
-            tell(f"note: {PLAIN_PROCESSES}{lack or '. The runtime oci gives them containers'}")
+            tell(f"note: {PLAIN_PROCESSES}{lack or '. Use the oci runtime to get containers'}")
             if lack:
                 about[MACHINE_LIMIT] = f"{PLAIN_PROCESSES}{lack}; see `k8slite doctor`"
         _allow_many_sockets()
@@ -302,7 +302,7 @@ def run_scenario(
         document = {**header, **(scenario if "spec" in scenario else {"spec": scenario})}
         scenario = scenario_in(Path(), document, extensions=own, settings=settings)
     elif settings:
-        raise ValueError("a Scenario has its values already: pass its file or mapping instead")
+        raise ValueError("a Scenario's parameters are already resolved: pass its file or mapping instead")
     else:
         scenario = attrs.evolve(scenario, extensions=(*scenario.extensions, *own))
     experiment = plan(scenario, file, name=name, simulate=simulate, seed=seed, keep=keep)

@@ -28,7 +28,7 @@ SILENT_SECONDS_MAX: Final = 4.0
 NAMED_MAX: Final = 4
 PHASES: Final = {
     "setup": "setting up",
-    "steps": "load is running, the steps begin",
+    "steps": "load is running, starting the steps",
     "recovery": "all faults are healed, waiting until the cluster is healthy",
 }
 ACTIVITIES: Final = {"setup": "setting up", "steps": "running the steps", "recovery": "recovering"}
@@ -57,7 +57,7 @@ class RunProgress:
             if self._is_terminal and time.monotonic() > self._drawn_at + REDRAW_SECONDS:
                 self._draw_totals(record.end)
         elif type(record) is j.End and record.reason != "interrupted":
-            self._turn_to("judging the run")
+            self._turn_to("checking the results")
         elif type(record) is j.LoadEnded:
             self._turn_to("reading the final state")
         elif type(record) is not j.WatchEvent and (event := self._event(record)):
@@ -147,12 +147,12 @@ class RunProgress:
                     return f"ended: {text} ({record.text})", "green"
                 return f"no effect: {text} ({record.text})", "red"
             case j.RoleChanged(role="leader") if self._began is not None:
-                return f"{record.member} leads the store in term {record.term}", ""
+                return f"{record.member} is the Raft leader in term {record.term}", ""
             case j.LeaseHeld() if record.holder:
                 before = self._holders.get(record.lease, record.holder)
                 self._holders[record.lease] = record.holder
                 if before != record.holder:
-                    return f"{record.component or record.holder} holds {record.lease}", ""
+                    return f"{record.component or record.holder} acquired the Lease {record.lease}", ""
             case j.Step() if record.error:
                 return f"failed: {record.text}: {record.error}", "red"
             case j.Step() if not record.text.startswith("wait") or "until" in record.text:

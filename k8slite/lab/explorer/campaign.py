@@ -91,7 +91,7 @@ class Campaign:
             return reference
         quiet = max(2 * quiet, 1.5 * reference.longest_pause)
         self.say(
-            f"the operator pauses, or its runs differ: learning again with {quiet:.1f}s to settle"
+            "the operator pauses, or its runs differ: learning again with a settle time of " f"{quiet:.1f}s"
         )
         return await self._learn(quiet)
 
@@ -114,7 +114,7 @@ class Campaign:
             if not (self.isolated and cause is FIXED_PORT):
                 raise
         self.isolated, self.exclusive = False, True
-        self.say("it fails there, so it gets the machine's network, and one plan runs at a time")
+        self.say("the operator fails in its own namespaces, so it uses the host network, and one plan " "runs at a time")
         return await self._learn(quiet)
 
     async def _isolate(self, needs: str, *, shares_ports: bool) -> bool:

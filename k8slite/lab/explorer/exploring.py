@@ -235,7 +235,7 @@ async def _find_bugs(
 
     await campaign.run(reference, plans, take)
     if not plans:
-        doubt("triggered", "none of these perturbations can reach this operator")
+        doubt("triggered", "none of these perturbations applies to this operator")
     if reference.compares_nothing:
         doubt("compared", "all that the operator writes is ignored, or varies without any fault")
     notes += (line for each in outcomes for line in each.note.splitlines())

@@ -28,7 +28,7 @@ OTHERS_SHOWN: Final = 3
 REQUESTS_SHOWN: Final = 6
 NOT_FIRED: Final = "the request that fires its fault was not made"
 NEEDS_WEBHOOK: Final = "the step needs a webhook of the operator, which the fault has stopped"
-HAS_EXITED: Final = "the operator has exited in some plans, where it may, and was started again"
+HAS_EXITED: Final = "the operator exited in some plans where that is allowed, and was restarted"
 
 
 @attrs.frozen

@@ -46,7 +46,7 @@ def select_plans(reference: Reference, only: Sequence[str]) -> tuple[list[Operat
     steps = reference.traces[0].steps[: reference.spec.deletion + 1]
     writes = sum(bool(request.effect) for step in steps for request in step.requests)
     if (planned := counts["crash-after-write"]) < writes:
-        why = "the others are like one of these, or are not made in every run"
+        why = "the others resemble one of these, or do not occur in every run"
         notes.append(f"{planned} of the operator's {writes} writes have plans; {why}")
     return [plan for plan in plans if plan.perturbation in only], notes
 

@@ -43,15 +43,15 @@ class OperatorSpec:
     workload: tuple[str, ...] = option(
         list_of(TEXT, at_least=1), "manifests that are applied in order, and deleted at the end"
     )
-    setup: tuple[str, ...] = option(list_of(TEXT), "manifests that precede the operator", ())
-    directory: str = option(TEXT, "where the command runs and the manifests are", ".")
+    setup: tuple[str, ...] = option(list_of(TEXT), "manifests to apply before the operator starts", ())
+    directory: str = option(TEXT, "the working directory for the command and the manifests", ".")
     service_account: str = option(TEXT, "NAMESPACE/NAME, whose roles are in the setup", ACCOUNT)
-    settle: float = option(POSITIVE_DURATION, "how long it must be quiet to have settled", 2.0)
-    patience: float = option(POSITIVE_DURATION, "how long it may take to recover", 70.0)
+    settle: float = option(POSITIVE_DURATION, "how long the operator must be idle to count as settled", 2.0)
+    patience: float = option(POSITIVE_DURATION, "how long the operator may take to recover", 70.0)
     ignore: tuple[str, ...] = option(
         list_of(TEXT), "fields (status.attempts) and objects (configmaps/log-*) not to compare", ()
     )
-    may_exit: bool = option(BOOLEAN, "start it again if it exits, instead of failing", False)
+    may_exit: bool = option(BOOLEAN, "restart the operator if it exits, instead of failing", False)
 
     def __attrs_post_init__(self) -> None:
         if not self.run.strip():
@@ -83,12 +83,12 @@ class OperatorPlan:
     """One run with one perturbation."""
 
     perturbation: str = option(choice(*KINDS_OF_PLANS), "what happens to the operator")
-    text: str = option(TEXT, "the plan in words")
+    text: str = option(TEXT, "a description of the plan")
     step: int = option(integer(0, 1000), "when: 0 is the start, 1 the first manifest, and so on")
     more_steps: int = option(integer(0, 1000), "how many further steps the perturbation spans", 0)
     before_step: bool = option(BOOLEAN, "a time travel leads to just before the step", False)
     faults: tuple[ApiFault, ...] = option(
-        list_of(type_of(ApiFault)), "the faults of the API that are switched on at that step", ()
+        list_of(type_of(ApiFault)), "the API faults to inject at that step", ()
     )
 
     @property

@@ -119,7 +119,7 @@ def read_value(text: str, at: int, depth: int = 0) -> tuple[Any, int]:
     try:
         return _atom(token), found.end()
     except ValueError:
-        raise EdnError(f"{token[:40]!r} is no valid string or number", at) from None
+        raise EdnError(f"{token[:40]!r} is not a valid string or number", at) from None
 
 
 def _skip(text: str, at: int, depth: int = 0) -> int:

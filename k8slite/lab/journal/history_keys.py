@@ -35,7 +35,7 @@ def split_keys(calls: list[Call]) -> None:
         if plain := next((call for call in calls if not _is_pair(call.value)), None):
             if sign.f not in RETURNING | LOCKING | {"cas"}:
                 return
-            problem = f"the value must be [key, value], as that in line {sign.invoked} is"
+            problem = f"the value must be [key, value], as in line {sign.invoked}"
             raise HistoryError(f"line {plain.invoked}: {problem}")
         keyed = list(range(len(calls)))
     else:

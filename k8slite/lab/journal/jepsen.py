@@ -53,7 +53,7 @@ class History(NamedTuple):
             except HistoryError as error:
                 raise HistoryError(f"line {line}: {error}") from None
         if not pairing.calls:
-            raise HistoryError(f"it has no operations of clients; each is a line such as {EXAMPLE}")
+            raise HistoryError(f"it has no client operations; each is a line such as {EXAMPLE}")
         split_keys(pairing.calls)
         return cls(pairing.calls, pairing.clock.early, pairing.clock.setback)
 
@@ -198,10 +198,10 @@ class _Pairing:
             return  # Jepsen's clients have numbers, so this is a nemesis with a name of its own.
         if index is None:
             fix = 'record a line with "type": "invoke" before each operation'
-            raise HistoryError(f"process {process[:40]!r} has no operation under way; {fix}")
+            raise HistoryError(f"process {process[:40]!r} has no operation in progress; {fix}")
         began, _, load, _, its_f, _, invoked, _, its_key, argument, _ = self.calls[index][:11]
         if f != its_f or (key and its_key and key != its_key):
-            fix = "give each client a process of its own"
+            fix = "give each client a different process number"
             raise HistoryError(f"f or key differs from the invocation in line {invoked}; {fix}")
         self.calls[index] = Call(
             began,
@@ -222,7 +222,7 @@ class _Pairing:
         given: Any = entry.get(name)
         if type(given) is not str and type(given) is not int:
             raise HistoryError(
-                f"{name} is missing, or is no word or number; write it like {EXAMPLE}"
+                f"{name} is missing, or is not a string or number; write it like {EXAMPLE}"
             )
         if given not in self._words:
             self._words[given] = str(given).removeprefix(":")

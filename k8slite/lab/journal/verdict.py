@@ -89,6 +89,14 @@ class Cause(StrEnum):
 
 
 GRAVEST_FIRST: Final = (Result.FAIL, Result.ERROR, Result.INCONCLUSIVE, Result.PASS)
+LABELS: Final = {
+    "looks": "probes",
+    "good looks": "successful probes",
+    "wrong streams": "incorrect streams",
+    "with two leaders": "terms with two leaders",
+    "with evidence": "took effect",
+}
+"""Display labels for measurements. Their names are part of the JSON output, so they are fixed."""
 
 
 def seconds(value: float) -> str:
@@ -121,6 +129,11 @@ class Measurement:
             return True
         return self.value >= self.limit if self.at_least else self.value <= self.limit
 
+    @property
+    def label(self) -> str:
+        """The name to show in the terminal and the report."""
+        return LABELS.get(self.name, self.name)
+
     def show(self, value: float) -> str:
         """A value in this measurement's unit."""
         if math.isnan(value):
@@ -130,9 +143,9 @@ class Measurement:
         return f"{value * 100:.3g}%" if self.unit == "share" else f"{value:,.0f}"
 
     def __str__(self) -> str:
-        text = f"{self.name} {self.show(self.value)}"
+        text = f"{self.label} {self.show(self.value)}"
         if not self.ended:
-            text = f"{self.name} not over after {self.show(self.value)}"
+            text = f"{self.label} not over after {self.show(self.value)}"
         if self.limit is None:
             return text
         return f"{text} ({'at least' if self.at_least else 'limit'} {self.show(self.limit)})"
@@ -288,7 +301,8 @@ class Verdict:
             return "; ".join([f"{self.reason} (a check of {check.subject.words})", *self.caveats])
         passed = {each.subject for each in self.checks if each.result is Result.PASS}
         subjects = " and ".join(each.words for each in Subject if each in passed - {Subject.RUN})
-        return "; ".join([*self.caveats, f"for {subjects or Subject.RUN.words}, {self.reason}"])
+        summary = f"{self.reason} for {subjects or Subject.RUN.words}"
+        return f"{summary}, but {'; '.join(self.caveats)}" if self.caveats else summary
 
     def check(self, name: str) -> Check:
         """The check of this name. Raises KeyError."""

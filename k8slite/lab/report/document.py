@@ -142,7 +142,7 @@ def _violation(journal: Journal, check: Check, violation: Violation, *, is_first
     faults = "; ".join(violation.faults) or "none"
     logs = tag(
         "details",
-        tag("summary", "Log lines around it"),
+        tag("summary", "Nearby log lines"),
         code("\n".join(_log_lines(violation.logs, violation.t))),
         open=is_first and not violation.anomaly,
     )
@@ -204,7 +204,7 @@ def _measurement(measured: Measurement) -> Html:
     if measured.limit is not None:
         words = "at least" if measured.at_least else "limit"
         limit = tag("span", f" ({words} {measured.show(measured.limit)})", class_="muted")
-    return tag("div", tag("span", measured.name, " ", class_="muted"), value, limit)
+    return tag("div", tag("span", measured.label, " ", class_="muted"), value, limit)
 
 
 def _faults(faults: Sequence[FaultSpan]) -> Child:
@@ -221,8 +221,8 @@ def _faults(faults: Sequence[FaultSpan]) -> Child:
             [None if is_proven else badge("inconclusive", "none"), evidence],
         ]
 
-    columns = ["At", "For", "Fault", "Evidence that it took effect"]
-    listed = table(columns, map(row, faults[:FAULTS_LISTED_MAX]), numeric=("At", "For"))
+    columns = ["At", "Duration", "Fault", "Evidence that it took effect"]
+    listed = table(columns, map(row, faults[:FAULTS_LISTED_MAX]), numeric=("At", "Duration"))
     is_cut = len(faults) > FAULTS_LISTED_MAX
     note = f"The first {FAULTS_LISTED_MAX} of {len(faults):,}." if is_cut else None
     return section("Faults", listed, note=note, anchor="faults")

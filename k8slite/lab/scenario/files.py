@@ -65,8 +65,7 @@ def find_file(name: str | Path) -> Path:
     if not os.path.exists(path):
         hint = _nearest(str(name), [*names, *map(str, _files_in(path.parent))])
         raise BadFile(
-            f"there is no file or shipped scenario {str(name)!r}{hint} "
-            "`k8slite chaos scenarios` lists those that ship."
+            f"there is no file or shipped scenario {str(name)!r}{hint} `k8slite chaos scenarios` " "lists the shipped scenarios."
         )
     return path
 
@@ -185,7 +184,7 @@ def _extended_file(directory: Path, written: Any) -> Path:
     )
     paths = [directory / os.path.expanduser(each) for each in names]
     if len({path.name for path in paths}) > 1:
-        raise Invalid("a scenario extends only one: a list has the places where that file may be")
+        raise Invalid("a scenario extends only one file: a list gives alternative paths to that file")
     return next((path for path in paths if path.is_file()), shipped().get(names[0], paths[-1]))
 
 

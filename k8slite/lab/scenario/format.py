@@ -318,7 +318,7 @@ def _over(base: Scenario, spec: Mapping[str, Any], include: Include) -> Scenario
     for key in spec:
         if key not in ("extends", "parameters", *OVERRIDABLE):
             others = ", ".join(["parameters", *OVERRIDABLE])
-            raise Invalid(f"belongs into the file that this one extends; here can be {others}", key)
+            raise Invalid(f"belongs into the file that this one extends; this file can set {others}", key)
     if spec.get("expect") == ONLY_FINAL:
         base = attrs.evolve(base, expect=tuple(filter(holds_under_any_faults, base.expect)))
         spec = {key: value for key, value in spec.items() if key != "expect"}
@@ -378,7 +378,7 @@ def json_schema() -> dict[str, Any]:
     spec = allowing_references(_spec(_no_files).schema)
     extends = {
         "anyOf": [TEXT.schema, list_of(TEXT, at_least=1).schema],
-        "description": "a scenario that gives all fields that this one lacks",
+        "description": "a base scenario that supplies every field that is not set here",
     }
     expect = spec["properties"]["expect"]
     spec["properties"]["expect"] = {**expect, "pattern": f"{expect['pattern']}|^{ONLY_FINAL}$"}

@@ -67,7 +67,7 @@ def _check_fields(struct: schema.Type | None, value: Any) -> None:
 
 def _check_kind(api_version: str, kind: str) -> None:
     if api_version.startswith(CHAOS_MESH):
-        raise Invalid(f"{kind} is a fault of Chaos Mesh: make it a step", "kind")
+        raise Invalid(f"{kind} is a Chaos Mesh fault: make it a step", "kind")
     group = api_version.rpartition("/")[0]
     is_custom = "." in group and all(each.group != group for each in KINDS)
     if is_custom or by_gvk(api_version, kind):

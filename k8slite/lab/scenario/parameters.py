@@ -30,7 +30,7 @@ SWITCHES: Final = {"true": True, "on": True, "yes": True, "false": False, "off":
 _SCALAR: Final = {"type": ["string", "number", "boolean"]}
 _CHOICES: Final = {
     "type": ["array", "object"],
-    "description": "the values that are allowed, or for each of them the settings that follow",
+    "description": "the allowed values, or a mapping from each value to its settings",
     "items": _SCALAR,
     "additionalProperties": {"type": "object"},
 }
@@ -82,7 +82,7 @@ def _like(default: Any, text: str) -> Any:
 
 def _scalar(value: Any) -> Any:
     if not isinstance(value, str | int | float):
-        raise Invalid(f"must be a text, a number, true or false, not {shown(value)}")
+        raise Invalid(f"must be a string, a number, true or false, not {shown(value)}")
     return value
 
 
@@ -107,7 +107,7 @@ def _choices_of(written: Any) -> dict[str, tuple[Any, Mapping[str, Any]]]:
 def _values_of(name: str, written: Any, setting: str | None) -> dict[str, Any]:
     """What the references to one parameter stand for."""
     if not re.fullmatch(NAME, name):
-        raise Invalid("the name of a parameter has only letters, digits, dashes and underscores")
+        raise Invalid("a parameter name may contain only letters, digits, dashes and underscores")
     if START in text_of(written):
         raise Invalid("a parameter cannot refer to another: give it `choices` with settings")
     fields = written if isinstance(written, Mapping) else {"default": _scalar(written)}

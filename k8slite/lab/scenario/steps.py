@@ -117,9 +117,9 @@ class WaitUntil:
         None, "`healthy`, `failover: APP`, `serving: APP`, `ended: NAME`, or as in `expect`"
     )
     timeout: float = option(POSITIVE_DURATION, "how long it may take (default: 2m)", 120.0)
-    required: bool = option(BOOLEAN, "false: go on after the timeout, and do not fail", True)
+    required: bool = option(BOOLEAN, "if false, continue after the timeout instead of failing", True)
     or_stop: bool = option(
-        BOOLEAN, "true: after the timeout, skip all further steps, and do not fail", False
+        BOOLEAN, "if true, skip the remaining steps after the timeout instead of failing", False
     )
 
 
@@ -159,19 +159,19 @@ class StopSteps(Exception):
 class Run:
     """Run a command to its end. The experiment fails if the command does."""
 
-    command: Command = option(COMMAND, "a line for the shell, or a list of words")
+    command: Command = option(COMMAND, "a shell command, or a list of arguments")
     timeout: float = option(POSITIVE_DURATION, "how long it may take (default: 2m)", 120.0)
-    background: bool = option(BOOLEAN, "go on at once, and kill it at the end of the run", False)
+    background: bool = option(BOOLEAN, "run in the background until the end of the run", False)
 
 
 @attrs.frozen
 class Maintenance:
     """Run a task of maintenance. The experiment fails if it fails before any fault."""
 
-    task: str = option(NAME, f"one that `apps` declares, or {', '.join(KUBERNETES_TASKS)}")
+    task: str = option(NAME, f"a task that `apps` declares, or {', '.join(KUBERNETES_TASKS)}")
     app: str = option(NAME, "its application (default: the only one with this task)", "")
     target: Target | None = option(TARGET, "the pod (default: the leader, or the first)", None)
-    background: bool = option(BOOLEAN, "go on at once; the run still waits for its end", False)
+    background: bool = option(BOOLEAN, "run in the background; the run still waits for the task to finish", False)
     timeout: float = option(POSITIVE_DURATION, "how long it may take (default: the task's)", 0.0)
     name: str = option(NAME, "for `wait: {until: {ended: NAME}}`", "")
 
@@ -226,8 +226,8 @@ class Repeat:
 class Random:
     """In each round, draw one of the steps by the seed, run it, and wait."""
 
-    steps: tuple[Step, ...] = option(None, "the steps to draw from", key="from")
-    every: float = option(DURATION_OR_RANGE, "the wait after each drawn step (default: 5s)", 5.0)
+    steps: tuple[Step, ...] = option(None, "the steps to choose from at random", key="from")
+    every: float = option(DURATION_OR_RANGE, "the wait after each chosen step (default: 5s)", 5.0)
     times: int = option(TIMES, "the number of rounds", 0)
     seconds: float = option(
         POSITIVE_DURATION, "instead of `times`: until the waits add up to this", 0.0, key="for"

@@ -55,9 +55,9 @@ class Scenario:
 
     name: str = "scenario"
     description: str = option(TEXT, "what the experiment shows, for the report", "")
-    seed: int | None = option(SEED, "decides all random choices; --seed overrides it", None)
+    seed: int | None = option(SEED, "the seed for all random choices; --seed overrides it", None)
     parameters: tuple[tuple[str, str], ...] = option(
-        PARAMETERS, "names with their defaults, used as $(params.NAME); --set overrides them", ()
+        PARAMETERS, "parameter names and defaults, used as $(params.NAME); --set overrides them", ()
     )
     """The name and value of each parameter that was set. The other fields already have them."""
     plugins: tuple[str, ...] = option(
@@ -68,10 +68,10 @@ class Scenario:
         None, "manifests, `run: COMMAND` or `wait: {until: ...}`; the steps wait for all", ()
     )
     apps: tuple[App, ...] = option(list_of(APP), "the applications under test", ())
-    load: tuple[Workload, ...] | None = option(list_of(LOAD), "requests during the steps", None)
+    load: tuple[Workload, ...] | None = option(list_of(LOAD), "the load generators that run during the steps", None)
     steps: tuple[Step, ...] = option(None, "faults, waits, manifests and commands", ())
     expect: tuple[Checker, ...] = option(
-        list_of(EXPECTATION), "what must hold, besides what is always checked", ()
+        list_of(EXPECTATION), "checks to run in addition to the default checks", ()
     )
     setup_timeout: float = option(
         POSITIVE_DURATION, "how long `setup` may take to get ready (default: 2m)", 120.0

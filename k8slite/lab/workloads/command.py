@@ -22,8 +22,8 @@ class CommandLoad(w.Workload):
 
     kind = "command"
     short = "run"
-    run: Command = option(COMMAND, "a line for the shell, or a list of words")
-    rate: float = option(number(0.01, 100), "starts per second (default: 1)", 1.0)
+    run: Command = option(COMMAND, "a shell command, or a list of arguments")
+    rate: float = option(number(0.01, 100), "runs per second (default: 1)", 1.0)
     timeout: float = w.timeout_option(10.0)
     concurrency: int = w.concurrency_option(16)
 

@@ -78,8 +78,8 @@ class Registers(Protocol):
 class RegisterLoad(Workload):
     """The base of the workloads that read, write and watch the keys of k8slite's control plane."""
 
-    reads: float = option(PERCENT, "the share of reads (default: 40%)", 0.4)
-    keys: int = option(integer(1, 10_000), "the number of keys (default: by the rate)", 0)
+    reads: float = option(PERCENT, "the percentage of requests that are reads (default: 40%)", 0.4)
+    keys: int = option(integer(1, 10_000), "the number of keys (default: derived from the rate)", 0)
 
     @abstractmethod
     def connect(self, world: World, name: str) -> AbstractAsyncContextManager[list[Registers]]:

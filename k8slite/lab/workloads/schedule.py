@@ -111,7 +111,7 @@ class Sender:
             journal.write(op._replace(sent=now, end=now, outcome="fail", error=NOT_SENT))
         else:
             count = load.concurrency or len(self._queues)
-            reason = f"{count} requests were under way; raise its `concurrency`"
+            reason = f"{count} requests were in flight; raise its `concurrency`"
             journal.write(Unsent(due, journal.now(), load.name, reason, cause=""))
         self._unanswered.pop(number, None)
 

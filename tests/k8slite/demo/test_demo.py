@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import subprocess
 import sys
@@ -24,8 +25,10 @@ def test_the_demo_passes(runtime: str) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
     assert "All checks succeeded" in done.stdout
     assert "PASS demo: the cluster lost no write" in done.stdout
-    assert "nothing checks" not in done.stdout
-    report = Path(done.stdout.split()[-1])
+    assert "was not checked" not in done.stdout
+    report = Path(re.search("^Report: (.*)", done.stdout, re.MULTILINE)[1])
     assert report.name == "report.html"
     assert report.exists()
     shutil.rmtree(report.parent)
+    pasted = f"PATH=/usr/bin:/bin; {done.stdout.splitlines()[-1]} --help"
+    assert "usage: k8slite up" in subprocess.check_output(["sh", "-c", pasted], cwd="/", text=True)

@@ -43,12 +43,12 @@ class ApplicationLeader(Checker):
         ]
         names = " and ".join(pod.partition("/")[2] for pod in last.leaders)
         if len(last.leaders) == 1:
-            return self.conclude(f"{names} leads {last.app} in the end", (), measured)
+            return self.conclude(f"{names} is the leader of {last.app} at the end", (), measured)
         if not last.leaders and any(outage.is_permanent for outage in Outage.entries(journal)):
             return self.skip("the scenario expects an outage until the end")
         if healed is None or not journal.completed or (last.unknown and not last.leaders):
-            return self.conclude("", (), measured, f"{last.app} was not seen to have one leader")
-        how = f"{names} lead {last.app} at once" if names else f"{last.app} has no leader"
+            return self.conclude("", (), measured, f"{last.app} was never seen with exactly one leader")
+        how = f"{names} are leaders of {last.app} at the same time" if names else f"{last.app} has no leader"
         text = f"{how}, {seconds(journal.duration - healed)} after healing"
         cause = None
         if not names and (crash := crash_in_app(journal, last.app)):

@@ -13,7 +13,7 @@ from k8slite.lab.journal.causes import cause_of
 from k8slite.lab.journal.fault_records import NeverServed
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
 
-HINT: Final = "If that is intended, expect it: by an `object`, or `outage: {window: after}`."
+HINT: Final = "If that is intended, add an `object` check or `outage: {window: after}` to `expect`."
 
 
 class ApplicationReady(Checker):

@@ -17,8 +17,8 @@ class CommandProbe(Condition):
 
     kind = "command"
     short = "run"
-    run: Command = option(COMMAND, "a line for the shell, or a list of words")
-    exit_code: int = option(integer(0, 255), "its exit code", 0)
+    run: Command = option(COMMAND, "a shell command, or a list of arguments")
+    exit_code: int = option(integer(0, 255), "the expected exit code", 0)
     contains: str = option(TEXT, "text that its output must contain", "")
     every: float = option(POSITIVE_DURATION, "the time between two probes", 2.0)
 

@@ -34,13 +34,13 @@ class HttpProbe(Condition):
     short = "service"
     usual_seconds = 0.0
     service: str = option(
-        matching(r"([a-z0-9-]+/)?[a-z0-9-]+(:[a-z0-9-]+)?", "NAMESPACE/NAME, perhaps with :PORT"),
+        matching(r"([a-z0-9-]+/)?[a-z0-9-]+(:[a-z0-9-]+)?", "NAMESPACE/NAME or NAMESPACE/NAME:PORT"),
         "a Service, as NAMESPACE/NAME or NAMESPACE/NAME:PORT",
         "",
     )
-    path: str = option(matching(r"/[!-~]*", "a path such as /healthz"), "a path of it", "/")
+    path: str = option(matching(r"/[!-~]*", "a path such as /healthz"), "the path to request from the Service", "/")
     url: str = option(_URL, "a URL, instead of a Service", "")
-    status: int | None = option(integer(100, 599), "the status; by default 200 to 399", None)
+    status: int | None = option(integer(100, 599), "the expected HTTP status (default: 200 to 399)", None)
     contains: str = option(TEXT, "text that the body must contain", "")
 
     def __attrs_post_init__(self) -> None:
@@ -48,7 +48,7 @@ class HttpProbe(Condition):
         if bool(self.service) == bool(self.url):
             raise Invalid("needs either a service or a url")
         if self.url and self.path != "/":
-            raise Invalid("write the path into the url", "path")
+            raise Invalid("put the path in the url", "path")
 
     @property
     def sees_data(self) -> bool:

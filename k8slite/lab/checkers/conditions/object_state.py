@@ -59,9 +59,9 @@ class ObjectState(Condition):
     condition: str = option(TEXT, "a condition of its status: Available, or Ready=False", "")
     path: str = option(TEXT, "a JSONPath, such as .status.readyReplicas", "", key="jsonPath")
     equals: str | None = option(_SCALAR, "the value at jsonPath", None)
-    at_least: int | None = option(integer(0, 10**9), "the least value at jsonPath", None)
+    at_least: int | None = option(integer(0, 10**9), "the minimum value at jsonPath", None)
     count: int | None = option(integer(0, 10**6), "how many objects must be in the state", None)
-    absent: bool = option(BOOLEAN, "whether there must be no such object", False)
+    absent: bool = option(BOOLEAN, "require that no such object exists", False)
 
     def __attrs_post_init__(self) -> None:
         super().__attrs_post_init__()
@@ -183,7 +183,7 @@ def _compare(wanted: ObjectState, value: Any) -> tuple[bool, str]:
     try:  # labels, quantities and the data of ConfigMaps are always text
         number = quantity.parse(text.strip())
     except ValueError:
-        return False, f"{seen}, which is no number"
+        return False, f"{seen}, which is not a number"
     if number < wanted.at_least:
         return False, f"{seen}, not at least {wanted.at_least}"
     return True, seen

@@ -18,7 +18,7 @@ class Checksums(Checker):
         members = {each.member for each in sums} | {each.member for each in journal.of(Member)}
         if len(members) < 2:
             return self.skip(
-                "the store has one member" if members else "the store has no members of its own"
+                "the store has one member" if members else "the cluster does not use raftkv"
             )
         found: list[Violation] = []
         by_revision: dict[int, Checksum] = {}

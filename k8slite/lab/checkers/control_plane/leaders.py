@@ -16,7 +16,7 @@ class Leaders(Checker):
 
     def check(self, journal: Journal) -> Check:
         if not journal.of(Member) and not journal.of(RoleChanged):
-            return self.skip("the store has no members of its own")
+            return self.skip("the cluster does not use raftkv")
         claims = [(c.t, c.term, c.member) for c in journal.of(RoleChanged) if c.role == "leader"]
         claims += [(m.t, m.term, m.member) for m in journal.of(Member) if m.role == "leader"]
         agreement = Agreement()
@@ -29,4 +29,4 @@ class Leaders(Checker):
         terms = Measurement("terms", len(agreement.leaders))
         measured = [terms, Measurement("with two leaders", len(found), limit=0)]
         doubt = "" if claims else "no leader was seen"
-        return self.conclude("each term has one leader at most", found.values(), measured, doubt)
+        return self.conclude("each term has at most one leader", found.values(), measured, doubt)

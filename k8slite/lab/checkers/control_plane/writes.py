@@ -26,9 +26,9 @@ class Writes(Checker):
         elif any(load.final is None for load in loads):
             doubt = "the keys were not read after the recovery"
         elif not any(op.acknowledged and op.revision for load in loads for op in load.ops):
-            doubt = "the answers have no revisions, so a lost write cannot be told"
+            doubt = "the responses have no revisions, so lost writes cannot be detected"
         return self.conclude(
-            "no write that k8slite acknowledged is lost",
+            "no write that k8slite acknowledged was lost",
             (
                 Violation(t, f"an acknowledged write of {op.key} is lost", (describe(op), proof))
                 for op, (t, proof) in lost.items()

@@ -178,7 +178,7 @@ def _while_cut_off(
             begins_with_it = earlier <= (1 - NEARLY_ALL) * len(lost) <= count
             if begins_with_it and count >= MOST * len(during) and _cuts_off(span, pod, pods):
                 more = f", and {later:,} more were acknowledged after that" if later else ""
-                phrase = f"{pod_name(pod)} took {_share(count, lost)} while it was cut off{more}"
+                phrase = f"{pod_name(pod)} acknowledged {_share(count, lost)} while it was cut " f"off{more}"
                 yield _Tie(phrase, [span])
 
 
@@ -196,7 +196,7 @@ def _during(faults: Sequence[FaultSpan], lost: Sequence[Call]) -> Iterator[_Tie]
         if len(during) >= NEARLY_ALL * len(lost):
             hit = [span for span in spans if any(met(call, span) for call in during)]
             name = hit[0].text if len(hit) == 1 else text
-            yield _Tie(f"it took {_share(len(during), lost)} during `{name}`", hit)
+            yield _Tie(f"it acknowledged {_share(len(during), lost)} during `{name}`", hit)
 
 
 def _before(
@@ -216,7 +216,7 @@ def _before(
             longest = max(max(start, *times) - min(times) for start, times in ends)
             fault = f"each `{text}`" if len(ended) > 1 else f"`{text}`"
             when = f"in the last {seconds(longest)}" if longest >= INSTANT_SECONDS else "just"
-            phrase = f"it took {_share(count, lost)} {when} before {fault}"
+            phrase = f"it acknowledged {_share(count, lost)} {when} before {fault}"
             yield _Tie(phrase, [span for span, _ in ended])
 
 

@@ -138,13 +138,13 @@ class HistoryChecker(Checker):
         if void := next((each for each in doubts if each.voids), None):
             return self.conclude("", doubt=void.reason, cause=_cause_of(void))
         if not calls:
-            doubt = "no operation of a client was recorded"
+            doubt = "no client operation was recorded"
             return self.conclude("", doubt=doubt, cause=Cause.UNTESTED)
         if doubt := self.misfit(calls):
             return self.conclude("", doubt=doubt, cause=Cause.BAD_CLIENT)
         check = self.check_calls(_placed(calls, journal, load) if load.app else calls)
         if load.app and check.cause in (Cause.LOST, Cause.DIVERGED) and not journal.completed:
-            doubt = "the run ended before the wait for its missing writes did"
+            doubt = "the run ended while it was still waiting for missing writes"
             return self.conclude("", doubt=doubt, cause=Cause.STILL_ARRIVING)
         if check.result is Result.FAIL:
             return in_context(check, journal, load, calls) if load.app else check

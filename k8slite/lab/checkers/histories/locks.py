@@ -41,7 +41,7 @@ class LockHistory(HistoryChecker):
     functions = ("acquire", "release")
 
     lease: float = option(
-        POSITIVE_DURATION, "after how long the lock may expire under its holder", 0.0
+        POSITIVE_DURATION, "the lock's TTL, after which it may expire while it is held", 0.0
     )
 
     def for_load(self, journal: Journal, load: LoadStarted) -> Self:

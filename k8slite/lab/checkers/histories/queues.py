@@ -115,7 +115,7 @@ class QueueHistory(HistoryChecker):
         if not acknowledged:
             doubt, cause = "no enqueue was acknowledged", Cause.UNTESTED
         often = "at least once" if self.delivery == AT_LEAST_ONCE else "once"
-        claim = f"each acknowledged message came {often}"
+        claim = f"each acknowledged message was delivered {often}"
         return self.conclude_from(claim, proofs, measured, doubt, culprits, cause)
 
 
@@ -180,13 +180,13 @@ def _loss(calls: Sequence[Call], messages: Sequence[_Message]) -> _Loss | None:
     takes = [call for call in calls if call.f != "enqueue"]
     final = [call for call in takes if call.outcome == "ok" and call.invoked > written]
     emptied = [call for call in final if call.f == "drain" or call.result is None]
-    undelivered = f"{len(missing):,} of the acknowledged messages did not come"
+    undelivered = f"{len(missing):,} of the acknowledged messages were not delivered"
     if not emptied:
         why = f"{undelivered}, but no drain follows the last acknowledged enqueue"
         return _Loss(missing, 0, (), why)
     deliveries = (call for call in final if call.f == "dequeue" and call.result is not None)
     if max((call.invoked for call in deliveries), default=0) > max(c.completed for c in emptied):
-        return _Loss(missing, 0, (), f"{undelivered}, but the history ends while others still do")
+        return _Loss(missing, 0, (), f"{undelivered}, but the history ends while other messages are still arriving")
     taken = sum(len(missing) if c.f == "drain" else 1 for c in takes if c.outcome == "info")
     why = f"{undelivered}, but a dequeue or drain with an unknown outcome may have taken them"
     return _Loss(missing, max(0, len(missing) - taken), emptied[-1:], why)

@@ -57,7 +57,7 @@ class RegisterHistory(HistoryChecker):
         doubt, cause = "", None
         if undecided:
             on = f" on key {undecided[0]}" if undecided[0] else ""
-            doubt = f"the search gave up{on}; use fewer clients for a key, or change keys sooner"
+            doubt = f"the search gave up{on}; use fewer clients per key, or change keys sooner"
             cause = Cause.TIMEOUT
         elif not any(call.outcome == "ok" and call.f != "write" for call in calls):
             doubt = "no read or cas succeeded, so nothing shows what the register held"

@@ -17,7 +17,7 @@ class Errors(Limit):
 
     kind = "errors"
     short = "max"
-    share: float = option(PERCENT, "the largest share, such as 1%", key="max")
+    share: float = option(PERCENT, "the maximum error rate, such as 1%", key="max")
 
     def measure(self, scope: Scope) -> Check:
         where, ops = f"{scope.load}{window_text(self.window)}", due_in(scope.ops, scope.parts)

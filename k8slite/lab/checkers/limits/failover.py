@@ -28,7 +28,7 @@ class FailoverTime(Expectation):
     short = "max"
     subject = Subject.CONTROL_PLANE
     timed = True
-    longest: float = option(POSITIVE_DURATION, "the longest time of a failover", key="max")
+    longest: float = option(POSITIVE_DURATION, "the maximum failover time", key="max")
     of: str = option(
         TEXT,
         "an application, raft, scheduler, controller-manager, or a Lease (NAMESPACE/NAME)",
@@ -51,7 +51,7 @@ class FailoverTime(Expectation):
         if role == "raft" and seen and seen[-1] is all_[-1] and seen[-1].first_commit is None:
             doubt = f"{seen[-1].new} won an election, but was not seen to commit"
         if vague := next((f for f in seen if f.total > self.longest), None):
-            doubt = f"{_sentence(vague)} or less: it was not asked often enough to tell"
+            doubt = f"{_sentence(vague)} or less: the leader was not polled often enough to tell"
         if seen and seen[-1] is all_[-1] and not seen[-1].ended:
             doubt = _sentence(seen[-1])
         measured = []

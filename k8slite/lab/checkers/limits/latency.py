@@ -18,12 +18,12 @@ class Latency(Limit):
     """Limits the latency of requests, counted from when they were due."""
 
     kind = "latency"
-    p50: float | None = option(POSITIVE_DURATION, "the limit of the median", None)
-    p90: float | None = option(POSITIVE_DURATION, "the limit for 90% of the requests", None)
-    p95: float | None = option(POSITIVE_DURATION, "the limit for 95% of the requests", None)
-    p99: float | None = option(POSITIVE_DURATION, "the limit for 99% of the requests", None)
-    p999: float | None = option(POSITIVE_DURATION, "the limit for 99.9% of the requests", None)
-    longest: float | None = option(POSITIVE_DURATION, "the limit for all requests", None, key="max")
+    p50: float | None = option(POSITIVE_DURATION, "the maximum median latency", None)
+    p90: float | None = option(POSITIVE_DURATION, "the maximum 90th percentile latency", None)
+    p95: float | None = option(POSITIVE_DURATION, "the maximum 95th percentile latency", None)
+    p99: float | None = option(POSITIVE_DURATION, "the maximum 99th percentile latency", None)
+    p999: float | None = option(POSITIVE_DURATION, "the maximum 99.9th percentile latency", None)
+    longest: float | None = option(POSITIVE_DURATION, "the maximum latency of any request", None, key="max")
 
     def __attrs_post_init__(self) -> None:
         if not self.quantiles:

@@ -29,7 +29,7 @@ class Limit(Expectation):
     """An entry that is measured on the requests of a load. It makes one check for each load."""
 
     timed = True
-    load: str = option(TEXT, "the name or the kind of a load; by default each load", "")
+    load: str = option(TEXT, "the name or kind of the load to check (default: every load)", "")
 
     @abstractmethod
     def measure(self, scope: Scope) -> Check:
@@ -65,7 +65,7 @@ class Limit(Expectation):
         planned = self.measure(scope._replace(planned=True))
         if planned.result is not Result.FAIL:
             return check
-        doubt = f"it holds only without the requests of {scope.load} that the runner held back"
+        doubt = f"the limit is met only if the {scope.load} requests that the runner held back are " "ignored"
         return self.conclude("", (), check.measurements, f"{doubt}: {HELD_BACK_REMEDY}")
 
     def check_references(self, loads: Collection[str], faults: Collection[str]) -> None:
@@ -80,7 +80,7 @@ class Outage(Limit):
 
     kind = "outage"
     window: Window = option(WINDOW, WINDOW_HELP, "during")
-    grace: float = option(DURATION, "for how long it may go on after its window", 5.0)
+    grace: float = option(DURATION, "how long the outage may continue after its window", 5.0)
 
     @property
     def is_permanent(self) -> bool:

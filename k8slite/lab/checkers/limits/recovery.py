@@ -28,7 +28,7 @@ class Recovery(Limit):
 
     kind = "recovery"
     short = "max"
-    longest: float = option(POSITIVE_DURATION, "the longest time to recover", key="max")
+    longest: float = option(POSITIVE_DURATION, "the maximum recovery time", key="max")
 
     def parts(self, journal: Journal, load: str) -> list[Interval]:
         """The whole window, since the time to recover from an expected outage counts too."""
@@ -56,7 +56,7 @@ class Recovery(Limit):
                     text += ", and was not seen to recover"
                 found.append(Violation(calm.start + self.longest, text))
         if not times:
-            return self.conclude("", doubt="no recovery from a fault was seen to its end")
+            return self.conclude("", doubt="no complete recovery from a fault was observed")
         took, ended = max(times)
         measured = [Measurement("longest recovery", took, "seconds", self.longest, ended=ended)]
         return self.conclude(f"the cluster and {scope.load} recovered in time", found, measured)

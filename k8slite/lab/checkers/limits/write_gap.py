@@ -24,7 +24,7 @@ class WriteGap(Limit):
 
     kind = "writeGap"
     short = "max"
-    longest: float = option(POSITIVE_DURATION, "the longest time without a write", key="max")
+    longest: float = option(POSITIVE_DURATION, "the maximum time without an acknowledged write", key="max")
 
     def loads(self, journal: Journal) -> list[str]:
         """The loads that are measured: by default all but the `http` loads, which only read."""
@@ -64,7 +64,7 @@ class WriteGap(Limit):
             doubt = f"{without}, but too few were due to show a gap; raise the rate"
         length, ended = longest.stop - longest.start, _has_ended(writes, longest)
         measured = [Measurement("longest gap", length, "seconds", self.longest, ended=ended)]
-        claim, remark = f"writes of {where} went on", f"on the load {scope.load}"
+        claim, remark = f"writes of {where} kept succeeding", f"on the load {scope.load}"
         return evolve(self.conclude(claim, found, measured, doubt, remark), timed=is_timed)
 
     def _was_refused(self, scope: Scope, gap: Interval) -> bool:

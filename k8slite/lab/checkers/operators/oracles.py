@@ -30,7 +30,7 @@ ORACLES: Final = {
     "same-effects": "nothing is created or deleted more often than in the undisturbed runs",
     "alive": "it keeps running, and handles the next change",
     "clean-deletion": "the deletion leaves no child and no finalizer",
-    "idempotent": "a restart at rest creates and deletes nothing",
+    "idempotent": "restarting the idle operator creates and deletes nothing",
 }
 NOT_REACHED: Final = "no run got to a step at which this is checked"
 LOOP_WRITES: Final = 30

@@ -30,7 +30,7 @@ class Baseline(Checker):
         cause = Cause.BAD_CLIENT if is_mistake else Cause.UNHEALTHY
         jobs = dict.fromkeys(each.job.removeprefix("default/") for each in journal.of(JobRunning))
         names = f"Jobs {', '.join(jobs)}" if len(jobs) > 1 else f"Job {''.join(jobs)}"
-        caveat = f"the run went on while the {names} of its setup still ran" if jobs else ""
+        caveat = f"the run continued while the {names} from its setup had not finished" if jobs else ""
         check = self.conclude(CLAIM, doubt=doubt, remark=caveat, cause=cause)
         return evolve(check, caveat=caveat)
 
@@ -50,7 +50,7 @@ def _troubles_before(journal: Journal) -> Iterator[str]:
     if begin is None:
         yield "the steps did not begin"
     elif not seen:
-        yield "the health of the cluster was not seen before the steps"
+        yield "the cluster's health was not recorded before the steps"
     first = journal.faults[0].start if journal.faults else 0.0
     for load, ops in journal.ops.items():
         before = [op for op in ops[: bisect_left(ops, first, key=itemgetter(0))] if op.end < first]

@@ -34,7 +34,7 @@ class Completion(Checker):
             doubt = f"the run was interrupted at {end.t:.1f}s" + (
                 f": {end.detail}" if end.detail else ""
             )
-        return self.conclude("all steps ran, and the journal is whole", failed, doubt=doubt)
+        return self.conclude("all steps ran, and the journal is complete", failed, doubt=doubt)
 
 
 def _failure(step: Step) -> Violation:

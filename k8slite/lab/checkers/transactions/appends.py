@@ -81,7 +81,7 @@ class AppendHistory(HistoryChecker):
         for asked, answer in zip(call.value, call.result, strict=True):
             if not _answers(asked, answer):
                 fix = "a read returns a list, and an append is repeated"
-                return f"{shown(answer)} is no answer to {shown(asked)}; {fix}"
+                return f"{shown(answer)} is not a valid answer to {shown(asked)}; {fix}"
         return ""
 
     def misfit(self, calls: Iterable[Call], functions: Sequence[str] = ()) -> str:
@@ -148,7 +148,7 @@ def _repeated_append(calls: Sequence[Call]) -> str:
             if f == "append":
                 if (key, element) in lines:
                     again = f"{shown(element)} was appended to key {shown(key)} in line"
-                    fix = "give each append to a key an element of its own"
+                    fix = "append a different element to the key each time"
                     return f"line {call.invoked}: {again} {lines[key, element]} already; {fix}"
                 lines[key, element] = call.invoked
     return ""

@@ -29,13 +29,13 @@ class Metric(NamedTuple):
 
 METRICS: Final = {
     "lostWrites": Metric("lost writes", "count", "acknowledged, and missing at the end"),
-    "failover": Metric("failover", "seconds", "the longest change of a leader that was completed"),
+    "failover": Metric("failover", "seconds", "the longest completed leader failover"),
     "availability": Metric("availability", "share", "requests that succeeded, however late"),
     "withinOneSecond": Metric("success in 1s", "share", "requests that succeeded within a second"),
     "longestGap": Metric(
-        "longest gap", "seconds", "without a write, or any success if none writes"
+        "longest gap", "seconds", "the longest time without a successful write (or read, if no load writes)"
     ),
-    "p50": Metric("latency p50", "seconds", "the median, from when a request was due"),
+    "p50": Metric("latency p50", "seconds", "median latency, measured from when each request was scheduled"),
     "p99": Metric("latency p99", "seconds", "99% of the requests were faster"),
 }
 

@@ -36,7 +36,7 @@ def _banner(results: Results) -> Html:
     known = [
         ("Ran on", "virtual time" if results.is_simulated else "real processes"),
         ("Configurations", f"{len(results.configurations):,}"),
-        ("Runs of each", f"{len(results.configurations[0].seeds):,}"),
+        ("Runs per configuration", f"{len(results.configurations[0].seeds):,}"),
     ]
     more = tag("span", map(_sentence, [*results.caveats, results.description]), class_="muted")
     words = [tag("strong", _sentence(results.headline)), more]

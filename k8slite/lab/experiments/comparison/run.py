@@ -99,7 +99,7 @@ class Comparison:
             configurations=[Configuration(each.settings, self.seeds) for each in self.variants],
         )
         sizes = several(len(self.variants), "configuration"), several(len(self.seeds), "run")
-        hint = "" if self.report else "; with --report DIR, there would be a page too"
+        hint = "" if self.report else "; add --report DIR to get an HTML report"
         say(f"{results.name}: {sizes[0]}, {sizes[1]} of each{hint}")
         self._write(results)  # or one that is killed would seem to have the last one's results
         with _terminating_like_ctrl_c(), contextlib.ExitStack() as stack:

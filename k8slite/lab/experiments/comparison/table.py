@@ -20,7 +20,7 @@ def show_results(results: Results, width: float) -> str:
     columns = [titles, *(_column(each, figures) for each in results.configurations)]
     parts = list(_tables([list(map(printable, column)) for column in columns], width))
     if figures:
-        parts[-1] += "Figures are the median of the runs (least to most).\n"
+        parts[-1] += "Values are the median of the runs (minimum to maximum).\n"
     parts.append("".join(line for each in results.configurations for line in _troubles(each)))
     word = colour(results.result.upper(), COLOURS[results.result])
     sentence = "; ".join([results.headline, *results.caveats])

@@ -40,7 +40,7 @@ class PodRow extends Row {
   constructor(run, app, pod) {
     const [calls, marks] = ["calls", "marks"].map((kind) => run.lanes.get(`${kind}/${app}/${pod}`));
     const hint =
-      "Its role, and below that the answers that its clients got. Ticks are its log lines.";
+      "The pod's role, and below it the responses to its clients. Ticks mark log lines.";
     super(pod ? podName(pod) : "calls", { height: calls ? 74 : 42, hint, strong: true });
     this.run = run;
     this.calls = calls;
@@ -239,7 +239,7 @@ function twoLeadersRows(run, app) {
 }
 
 function proofRows(run, app) {
-  const hint = "The calls that contradict each other, from their invocation to their answer.";
+  const hint = "The calls that contradict each other, each from invocation to completion.";
   return run.proofs
     .filter((call) => call.app === app)
     .map(({ t, end, pod, text, label }, index) => {

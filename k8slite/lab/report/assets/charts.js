@@ -54,7 +54,7 @@ const SHAPES = [
 export class LatencyRow extends Row {
   constructor(run, load) {
     const hint =
-      "Each request at the time when it was due, and the time from then until its answer.";
+      "The latency of each request, measured from the time at which it was scheduled.";
     super(load.name, {
       height: run.loads.size > 2 ? 96 : 124,
       detail: "latency",

@@ -169,7 +169,7 @@ function memberRow(run, track) {
     return { style: "line", colour, lines };
   };
   return trackRow(run, track.name, track, look, {
-    hint: "A member of the store. A thin line is a follower.",
+    hint: "A store member. A thin line means that it is a follower.",
   });
 }
 

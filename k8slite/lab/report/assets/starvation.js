@@ -9,8 +9,8 @@ const shareOf = ({ t, end, longest }) => Math.min(1, longest / Math.max(end - t,
 export class StarvationRow extends Row {
   constructor(samples) {
     const hint =
-      "The share of the time for which a process of the cluster, or the runner, waited for a " +
-      "processor. Each bar shows the process that waited longest.";
+      "The percentage of time that a cluster process or the test runner spent waiting for a " +
+      "CPU. Each bar shows the process that waited longest.";
     super("Starvation", { height: 30, hint, strong: true });
     this.samples = samples;
   }
@@ -29,7 +29,7 @@ export class StarvationRow extends Row {
     const found = this.samples.filter(({ t, end }) => t <= time && time < end);
     if (!found.length) return null;
     return [
-      `Waiting for a processor, ${moment(found[0].t)} to ${moment(found[0].end)}`,
+      `Waiting for a CPU, ${moment(found[0].t)} to ${moment(found[0].end)}`,
       ...found.map(
         (each) =>
           `The ${each.group} ran for ${duration(each.ran)} and waited for ${duration(each.waited)}; ` +

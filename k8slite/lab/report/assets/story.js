@@ -35,12 +35,12 @@ function role({ member, role, term }, run) {
   if (role === "leader") {
     const isKnown =
       run.roles.get(member)?.states.findLast((state) => state.role === role)?.term >= term;
-    return !isKnown && { tone: "leader", text: `${member} leads the store in term ${term}` };
+    return !isKnown && { tone: "leader", text: `${member} is the Raft leader in term ${term}` };
   }
   return (
     before?.role === "leader" &&
     role !== "down" &&
-    term >= before.term && { tone: "warning", text: `${member} no longer leads the store` }
+    term >= before.term && { tone: "warning", text: `${member} is no longer the Raft leader` }
   );
 }
 
@@ -49,7 +49,9 @@ function application({ app, leaders = [] }, run) {
   if (`${before}` === `${leaders}`) return null;
   const names = leaders.map(podName).join(" and ");
   if (leaders.length === 1) return { tone: "leader", text: `${names} leads ${app}` };
-  const text = names ? `${names} lead ${app} at once` : `No pod says that it leads ${app}`;
+  const text = names
+    ? `${names} are leaders of ${app} at the same time`
+    : `No pod claims to be the leader of ${app}`;
   return { tone: "warning", text };
 }
 

@@ -98,7 +98,7 @@ def _failovers(failovers: Sequence[Failover]) -> str:
     ]
     headings = ("FAILOVER", "LEADER", "AT", "DETECTION", "ELECTION", "COMMIT", "CLIENTS", "TOTAL")
     more = len(failovers) - len(longest)
-    return format_table(headings, rows) + (f"and {more} shorter ones\n" if more else "")
+    return format_table(headings, rows) + (f"and {more} shorter failovers\n" if more else "")
 
 
 def _phases(failover: Failover) -> tuple[float | None, ...]:

@@ -34,7 +34,7 @@ FOLLOWERS_SECONDS: Final = 0.3
 NOTE_SECONDS: Final = 10.0
 SILENT_SECONDS: Final = 3.0
 SILENT: Final = Answer(None, "no answer")
-NOT_ASKED: Final = Answer(False, "it was not asked yet")
+NOT_ASKED: Final = Answer(False, "it has not been polled yet")
 
 
 @attrs.define

@@ -248,7 +248,7 @@ class Observers:
                 with trio.fail_after(STATUS_SECONDS_MAX):
                     status = await self._world.status()
             except (WorldError, trio.TooSlowError) as error:
-                problem = str(error) or "the cluster does not tell its status"
+                problem = str(error) or "the cluster does not report its status"
                 self._components.saw_health([problem], again=again)
                 return None
             problems = status["reasons"] or self._not_caught_up(status)

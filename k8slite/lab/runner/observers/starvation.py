@@ -40,8 +40,8 @@ async def observe_starvation(journal: JournalWriter, supervisor: int) -> None:
             journal.write(each)
         in_a_row = in_a_row + 1 if any(each.starved for each in samples) else 0
         if in_a_row >= NOTE_SAMPLES and not noted:
-            noted, text = True, "this machine is busy: processes wait for a processor"
-            journal.write(Note(end, f"note: {text}, so limits on time may be inconclusive"))
+            noted, text = True, "this machine is busy: processes are waiting for a CPU"
+            journal.write(Note(end, f"note: {text}, so timing checks may be inconclusive"))
         t, before = end, after
 
 

@@ -56,7 +56,7 @@ SURPLUS_SECONDS: Final = 0.05
 NOT_SIMULATED: Final = "its clients are real programs, so it cannot be part of a simulation"
 NO_PODS: Final = "its clients need pods that really run, and this cluster has none"
 NO_CONTAINER: Final = (
-    "its pod is no container, so the application may lack its files, its volumes or its port"
+    "its pod is not a container, so the application may lack its files, its volumes or its port"
 )
 UNREACHABLE: Final = (
     "it runs in the network of its pod, so check the address ($K8SLITE_POD_IP or a Service), the "
@@ -92,7 +92,7 @@ class ApplicationLoad(w.Workload):
 
     app: str = option(NAME, "its application in `apps` (default: the only one)", "")
     client: ClientProgram = option(CLIENT, "{run: COMMAND}, {image: IMAGE} or a ready-made one")
-    concurrency: int = option(integer(1, 256), "the number of clients (default: 2 for a pod)", 0)
+    concurrency: int = option(integer(1, 256), "the number of clients (default: 2 per pod)", 0)
 
     def __init_subclass__(cls) -> None:
         """Refuse an incomplete declaration where it is written, instead of in a run."""

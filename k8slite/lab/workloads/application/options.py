@@ -20,7 +20,7 @@ def _read_environment(value: Any) -> tuple[tuple[str, str], ...]:
     for name, each in mapping(value).items():
         with at(name):
             if not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]*", str(name)):
-                raise Invalid("the name of a variable has letters, digits and underscores")
+                raise Invalid("a variable name may contain only letters, digits and underscores")
             text = json.dumps(each) if isinstance(each, int | float) else TEXT.read(each)
         pairs.append((str(name), text))
     return tuple(pairs)
@@ -36,12 +36,12 @@ _ENVIRONMENT: Final = Type(
 class ClientProgram:
     """A program that reads operations and writes answers: by one of run, image and use."""
 
-    run: Command = option(COMMAND, "a program of this machine: a line for the shell, or words", "")
+    run: Command = option(COMMAND, "a program on the host: a shell command, or a list of arguments", "")
     image: str = option(TEXT, "an image", "")
-    command: Command = option(COMMAND, "what runs in the image (default: its own command)", "")
+    command: Command = option(COMMAND, "the command to run in the image (default: the image's command)", "")
     use: str = option(choice(*READY_MADE), "a ready-made client", "")
-    env: tuple[tuple[str, str], ...] = option(_ENVIRONMENT, "more variables for it", ())
-    reconnects: bool = option(BOOLEAN, "it drops its connection at `info`, so it may go on", False)
+    env: tuple[tuple[str, str], ...] = option(_ENVIRONMENT, "extra environment variables for the client", ())
+    reconnects: bool = option(BOOLEAN, "the client drops its connection after an `info` result, so it need not be restarted", False)
 
     def __attrs_post_init__(self) -> None:
         if sum(map(bool, (self.run, self.image, self.use))) != 1:

@@ -324,4 +324,4 @@ def _reason(trouble: Misbehaviour) -> str:
     """The error text for a misbehaving client. It has no details, as errors are counted by text."""
     if isinstance(trouble, Silence):
         return "no answer in time"
-    return "the client printed nonsense" if isinstance(trouble, Stray) else "the client crashed"
+    return "the client printed an invalid answer" if isinstance(trouble, Stray) else "the client crashed"

@@ -130,7 +130,7 @@ class _QueueDriver(SettlingDriver):
         state, missing = convergence.decide(reading, is_last=is_last), len(convergence.missing())
         if not missing:
             return True
-        what = f"{missing:,} of {len(convergence.expected):,} messages have not come"
+        what = f"{missing:,} of {len(convergence.expected):,} messages have not been delivered"
         if is_last and errors:
             what = f"{what}, and {self.app} cannot be drained: {errors[0].reason}"
             await self.leave_undecided(what, Cause.UNREAD)

@@ -27,8 +27,7 @@ class SettlingLoad(ApplicationLoad):
 
     settle_timeout: float = option(
         POSITIVE_DURATION,
-        "how long missing writes get to arrive after the load "
-        f"(default: {FINAL_SECONDS:g}s, or less once later writes have overtaken them)",
+        f"how long to wait for missing writes after the load stops (default: {FINAL_SECONDS:g}s, " "or less once later writes have overtaken them)",
         0.0,
     )
 

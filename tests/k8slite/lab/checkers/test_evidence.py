@@ -24,7 +24,7 @@ THING = {
         (".data.done", {"at_least": 3}, ""),
         (".data.size", {"at_least": 2048}, ""),
         (".data.done", {"at_least": 6}, "not at least 6"),
-        (".data.word", {"at_least": 0}, "which is no number"),
+        (".data.word", {"at_least": 0}, "which is not a number"),
         (".status.readyReplicas", {"equals": "0"}, ""),
         ('.status.items[?(@.name=="b")].restarts', {"equals": "0"}, ""),
         ('.status.items[?(@.name=="c")].restarts', {"equals": "0"}, "matches nothing"),

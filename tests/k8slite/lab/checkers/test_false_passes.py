@@ -228,7 +228,7 @@ def test_no_pass_hides_the_attempts_that_failed():
     assert (check.result, "seen at 20.1" in check.remark) == ("pass", True)
     probes = Probe(20.1, 0, False, "5 writes lost"), Probe(20.3, 0, True)
     verdict = judged(*probes, expect=[{"command": {"run": "./lost.sh", "name": "kept"}}])
-    assert verdict.headline.startswith("kept failed before it held; ")
+    assert ", but kept failed before it held" in verdict.headline
 
 
 def test_no_blame_for_a_probe_that_began_in_an_expected_outage():
@@ -246,7 +246,7 @@ def test_no_blame_for_a_probe_that_began_in_an_expected_outage():
             "unavailableReplicas",
         ),
         ({"ref": "pods", "jsonPath": "{.status.containerStatuses[*].restarts}"}, "restartCount"),
-        ({"ref": "pods", "once": True, "window": "during"}, "has no window"),
+        ({"ref": "pods", "once": True, "window": "during"}, "cannot be combined"),
     ],
     ids=["name", "field", "field in a list", "once"],
 )
@@ -313,8 +313,8 @@ def test_no_pass_if_all_checks_were_skipped():
 
 
 def test_no_pass_hides_that_nothing_checked_the_data_of_pods_that_were_hit():
-    caveat = "faults hit your pods, and nothing checks their data"
-    assert judged(expect=[{"errors": "50%"}]).headline.startswith(caveat)
+    caveat = "the data in the affected pods was not checked"
+    assert judged(expect=[{"errors": "50%"}]).headline.endswith(f", but {caveat}")
     assert judged(Probe(20.1, 0, True), expect=[{"command": "./lost.sh"}]).caveats == []
 
     def on_node(record):
@@ -329,7 +329,7 @@ def test_no_pass_hides_that_no_recovery_was_expected():
 
 
 def test_no_pass_hides_that_there_was_no_fault():
-    assert judged(drop=of(FaultStarted)).headline.startswith("no fault was injected")
+    assert judged(drop=of(FaultStarted)).headline.endswith(", but no fault was injected")
 
 
 def test_no_pass_of_the_control_plane_speaks_for_the_writes_of_an_application():

@@ -137,7 +137,7 @@ def ending(*items):
         ([put(0, "x", 0, outcome="fail")], ("a", "x", 2), "was refused, and took effect"),
         ([put(0, "x", 2)], ("a", "x", 3), "took effect twice"),
         ([put(0, "x", 2)], ("a", "z", 3), "nobody wrote"),
-        ([put(0, "x", 3), put(2, "y", 2)], ("a", "x", 3), "had passed before it was sent"),
+        ([put(0, "x", 3), put(2, "y", 2)], ("a", "x", 3), "from before it was sent"),
         ([put(0, "x", 2, kind="get"), put(2, "x", 2)], ("a", "x", 2), "before it was written"),
         (
             [put(0, "x", 2), put(2, "y", 3), put(4, "z", 4, kind="cas", expected=2)],

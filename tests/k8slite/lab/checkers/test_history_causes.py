@@ -142,19 +142,19 @@ def loss(lost, *faults):
         (
             range(20),
             [("other", 1, 19), ("db", 19.7, 19.7)],
-            "it took them in the last 19.2s before `fault 1`",
+            "it acknowledged them in the last 19.2s before `fault 1`",
         ),
         (
             range(20),
             [("db", 4, 16), ("db", 19.7, 19.7)],
-            "it took them in the last 19.2s before `fault 1`",
+            "it acknowledged them in the last 19.2s before `fault 1`",
         ),
         (
             range(20),
             [("db", 19.6, 19.7), ("db", 19.8, 19.9)],
             "possible causes: `fault 0`, `fault 1`",
         ),
-        (range(5, 9), [("db", 4.7, 12)], "it took them during `fault 0 (pod/a/db)`"),
+        (range(5, 9), [("db", 4.7, 12)], "it acknowledged them during `fault 0 (pod/a/db)`"),
         (range(5, 9), [("other", 4.7, 12)], "possible cause: `fault 0`"),
         (
             range(5, 9),
@@ -184,7 +184,7 @@ def test_lost_writes_may_be_answered_in_another_order_than_they_were_sent():
 def test_one_write_that_was_answered_as_the_fault_began_came_just_before_it():
     calls = runs.calls_of(*(("add", n, n) for n in range(4)), ("read", None, [0, 1, 3]))
     fault = FaultStarted(2.3, 1, "kill", "kill db"), FaultEnded(2.9, 1, (2.7, 2.8))
-    assert runs.check_of("set", *calls, *fault).text.endswith("it took it just before `kill db`")
+    assert runs.check_of("set", *calls, *fault).text.endswith("it acknowledged it just before `kill db`")
 
 
 def test_the_search_dates_a_duplicate_by_its_write_and_not_by_the_final_read():

@@ -24,7 +24,7 @@ def starved(start=0, stop=80, *, ran=0.3, waited=6.0, group="cluster"):
 def test_a_limit_that_is_missed_in_starvation_is_inconclusive(kind, group):
     verdict = judged(*starved(stop=20, group=group), expect=[{kind: LIMITS[kind]}])
     assert troubles(verdict) == {kind: "inconclusive"}
-    assert "waited 20 times as long for a processor" in verdict.reason
+    assert "waited 20 times as long for a CPU" in verdict.reason
 
 
 @pytest.mark.parametrize("samples", [[], starved(stop=20, ran=1.5, waited=1.0)])

@@ -107,7 +107,7 @@ def test_clients_are_on_the_side_of_their_pod_and_follow_it(user):
     verdict = judge(journal)
     assert re.match(r"kv lost \d+ of \d+ acknowledged writes", verdict.check("set").text), words
     assert verdict.check("lock").result == "pass", words
-    assert "nothing checks" not in words
+    assert "was not checked" not in words
     pods = {each.process: each for each in journal.of(ClientStarted) if each.load == "set"}
     calls = {call.invoked: call for call in journal.of(Call) if call.load == "set"}
     lost = [calls[mark.invoked] for mark in verdict.check("set").marks if mark.label == "lost"]

@@ -99,7 +99,7 @@ def test_mouse_and_keys_zoom_and_move_through_the_run(browser, show):
     for _ in range(6):
         browser.press("n")
         told.append(browser.text("#spoken"))
-    assert any("leads the store in term 2" in sentence for sentence in told)
+    assert any("is the Raft leader in term 2" in sentence for sentence in told)
 
 
 def test_one_failure_and_one_slow_request_stand_out_of_a_crowd(browser, show):
@@ -232,4 +232,4 @@ def test_the_report_opens_with_the_application_and_its_lost_writes(browser, show
         assert words in during
     assert "lost" not in column(2, 100, 140)
     assert "add 80 -> ok, at db-0: lost" in column(4.005, 250, 310)
-    assert "db-0 and db-1 lead db at once" in browser.text("#event-list")
+    assert "db-0 and db-1 are leaders of db at the same time" in browser.text("#event-list")

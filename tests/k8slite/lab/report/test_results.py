@@ -34,7 +34,7 @@ def test_a_journal_is_judged_and_drawn_again(report, tmp_path):
     assert "longest gap" in out
     assert "(limit 2s)" in out
     assert "raft-1 -> raft-2" in out
-    assert out.endswith(f"checks passed\nReport: {tmp_path}/report.html\n")
+    assert out.endswith(f"was not checked\nReport: {tmp_path}/report.html\n")
     assert json.loads((tmp_path / "trace.json").read_text())["traceEvents"]
     suites = ElementTree.parse(tmp_path / "junit.xml").getroot()
     assert (suites.get("failures"), suites.get("errors")) == ("0", "0")
@@ -47,7 +47,7 @@ def test_each_output_groups_the_checks_by_their_subject(report, tmp_path):
     out = report(LINES)[1]
     order = ["-- the application", "serving/http", "-- k8slite's control", "writes", "-- the run"]
     assert sorted(order, key=out.index) == order
-    assert "PASS sample: faults hit your pods, and nothing checks their data; for the app" in out
+    assert "control plane, but the data in the affected pods was not checked" in out
     cases = ElementTree.parse(tmp_path / "junit.xml").iter("testcase")
     classes = {case.get("name"): case.get("classname") for case in cases}
     checks = json.loads(report(LINES, "-o", "json")[1])["checks"]

@@ -161,7 +161,7 @@ def test_targets_are_resolved_when_their_step_fires():
     hit = [tuple(span.fault.targets) for span in outcome.journal.faults]
     assert hit == [(A,), (C,), (A, B), PODS]
     assert outcome.journal.faults[1].fault.command.endswith("kill pod:default/db-2")
-    assert outcome.verdict.check("leader/db").text == "db-2 leads db in the end"
+    assert outcome.verdict.check("leader/db").text == "db-2 is the leader of db at the end"
 
 
 @pytest.mark.slow

@@ -24,7 +24,7 @@ def run(*more):
 def test_the_run_goes_on_and_says_so_and_how_to_wait():
     outcome = run()
     assert outcome
-    assert "while the Job init of its setup still ran" in outcome.verdict.headline
+    assert "while the Job init from its setup had not finished" in outcome.verdict.headline
     entry = "wait: {until: {object: {ref: job/init, condition: Complete}}}"
     assert any(entry in each.text for each in outcome.journal.of(Note))
 

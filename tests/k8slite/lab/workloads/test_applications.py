@@ -144,7 +144,7 @@ async def test_the_sentence_tells_the_writes_that_a_deposed_leader_took_after_he
     autojump_clock,
 ):
     check = await Application().run("set", split, later(0.9, rejoin))
-    assert re.search(r"took 1\d of them while it was cut off, and \d more were ", check.text)
+    assert re.search(r"acknowledged 1\d of them while it was cut off, and \d more were ", check.text)
 
 
 @pytest.mark.parametrize("kind", ["set", "register", "queue"])
@@ -271,7 +271,7 @@ async def test_numbers_may_come_back_as_text(autojump_clock):
 @pytest.mark.parametrize(
     ("kind", "answer", "words"),
     [
-        ("set", "Connected!", "with `Connected!` (hint: print nothing but one line"),
+        ("set", "Connected!", "with `Connected!` (hint: print exactly one line"),
         ("set", "\x1b[31m\xff", "with `[31mÿ`"),
         ("set", {"status": "ok"}, 'needs a "type"'),
         ("set", {"type": ["ok"]}, 'needs a "type"'),
@@ -398,7 +398,7 @@ def test_clients_are_spread_evenly_and_move_only_if_they_must():
         ("a", {"client": "redis", "app": "b"}, "unknown application 'b'"),
         ("a", {"client": "python x.py"}, 'written as {run: "python x.py"}'),
         ("a", {"client": {"run": "x", "image": "y"}}, "exactly one of"),
-        ("a", {"client": {"run": "x", "env": {"A=": 1}}}, "name of a variable"),
+        ("a", {"client": {"run": "x", "env": {"A=": 1}}}, "a variable name"),
     ],
 )
 def test_a_mistake_in_the_load_is_named(apps, load, words):
@@ -432,7 +432,7 @@ def test_only_a_load_on_the_pods_that_were_hit_checks_their_data(pod, warns):
     verdict = judged(
         *hit, LoadStarted(0, "set", "set", app="db"), ClientStarted(0, "set", "0", pod)
     )
-    assert ("nothing checks their data" in verdict.headline) == warns
+    assert ("pods was not checked" in verdict.headline) == warns
 
 
 def calls_of(*calls):
@@ -460,7 +460,7 @@ def test_writes_that_are_lost_to_later_faults_name_them():
     faults = [FaultStarted(n + 0.75, n, "kill", "kill db") for n in (9, 19)]
     faults += [FaultEnded(n + 0.75, n) for n in (9, 19)]
     check = check_of("set", *calls, *faults)
-    assert check.text.endswith("writes; it took them in the last 1.25s before each `kill db`")
+    assert check.text.endswith("writes; it acknowledged them in the last 1.25s before each `kill db`")
     assert check.violation.faults == ["kill db, at 9.75s"]
     assert check.violation.details[-1].endswith("read -> ok, 37 elements, without 8, 9, 19")
 

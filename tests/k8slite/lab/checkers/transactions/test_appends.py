@@ -111,10 +111,10 @@ def test_a_search_that_gives_up_is_inconclusive(monkeypatch):
         ([["w", 1, 2]], [["w", 1, 2]], 'not ["w", 1, 2]'),
         ([["append", 1, True]], [["append", 1, True]], "with integers or strings"),
         ([["r", 1, None]], None, "must repeat the transaction's operations"),
-        ([["r", 1, None]], [["r", 1, 5]], "is no answer to"),
-        ([["r", 1, None]], [["r", 2, []]], "is no answer to"),
-        ([["r", 1, None]], [["r", 1, [[]]]], "is no answer to"),
-        ([["append", 1, 2]] * 2, [["append", 1, 2]] * 2, "an element of its own"),
+        ([["r", 1, None]], [["r", 1, 5]], "is not a valid answer to"),
+        ([["r", 1, None]], [["r", 2, []]], "is not a valid answer to"),
+        ([["r", 1, None]], [["r", 1, [[]]]], "is not a valid answer to"),
+        ([["append", 1, 2]] * 2, [["append", 1, 2]] * 2, "a different element"),
     ],
 )
 def test_what_is_no_history_of_lists_is_named(asked, answered, words):
