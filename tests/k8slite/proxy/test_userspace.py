@@ -266,3 +266,18 @@ async def test_ipv6(writer: UserspaceWriter) -> None:
                     server.sendto(b"!", relayed)
                     await trio.lowlevel.wait_readable(client)
                 assert client.recvfrom(9) == (b"!", ("::1", port, 0, 0))
+
+
+async def test_a_privileged_port_is_no_problem_if_the_service_also_has_its_high_port(
+    writer: UserspaceWriter, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def bind(kind: Any, ip: str, port: int, make_socket: Any) -> trio.socket.SocketType:
+        if port < 1024:
+            raise PermissionError(errno.EACCES, "Permission denied")
+        return relay.bind(kind, ip, 0, make_socket)
+
+    monkeypatch.setattr("k8slite.proxy.modes.userspace.writer.bind", bind)
+    dns, other = Endpoint("127.244.77.2", 1), Endpoint("127.244.77.2", 2)
+    for endpoint, problems in ((other, 1), (dns, 0)):
+        (high,) = table(endpoint, port=10053).values()
+        assert len(await writer.sync({**table(dns, port=53), "high": high})) == problems

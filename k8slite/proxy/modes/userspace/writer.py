@@ -52,6 +52,15 @@ class _Wanted(NamedTuple):
     lasting: tuple[Endpoint, ...]
 
 
+def _has_high_port(front: Front, wanted: dict[Front, _Wanted]) -> bool:
+    """Return whether the Service also offers this port's endpoints on an unprivileged port.
+
+    Cluster DNS adds port 10053 because a non-root user cannot bind 53, so that failure is expected.
+    """
+    high = wanted.get(front._replace(port=front.port + PRIVILEGED_OFFSET))
+    return high is not None and high.endpoints == wanted[front].endpoints
+
+
 class UserspaceWriter:
     """Created by `open_userspace_writer`."""
 
@@ -87,7 +96,8 @@ class UserspaceWriter:
                 try:
                     relay = self._open(front)
                 except OSError as error:
-                    problems.append(f"{want.key} can't be served at {front}: {error}")
+                    if not (isinstance(error, PermissionError) and _has_high_port(front, wanted)):
+                        problems.append(f"{want.key} can't be served at {front}: {error}")
                     continue
                 self._relays[front] = relay
             relay.balancer.set(*want[1:])
