@@ -31,13 +31,19 @@ BLOCKED: Final = "this machine's firewall blocks incoming packets from nodes"
 
 
 def why_no_loopback() -> str:
-    """Why processes of this machine cannot connect to each other; "" if they can."""
+    """Return `loopback_error` as a message, or "" if there is none."""
+    error = loopback_error()
+    return (error.strerror or str(error)) if error else ""
+
+
+def loopback_error() -> OSError | None:
+    """Try a TCP connection over 127.0.0.1, and return the error if it fails."""
     try:
         with socket.create_server(("127.0.0.1", 0)) as server:
             socket.create_connection(server.getsockname(), PROBE_SECONDS).close()
     except OSError as error:
-        return error.strerror or str(error)
-    return ""
+        return error
+    return None
 
 
 def check_host_is_reached(switch: Switch, netns: str, port: int) -> None:

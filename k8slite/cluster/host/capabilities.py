@@ -1,6 +1,6 @@
-"""Chooses runtime and proxy by what this machine and user allow.
+"""Chooses the pod runtime and the proxy mode that this host and user support.
 
-Root has nodes directly on the machine. Ordinary users have them in a user namespace if possible;
+Root runs nodes directly on the host. A non-root user runs them in a user namespace if possible;
 otherwise pods are plain processes.
 """
 
@@ -29,8 +29,8 @@ __all__ = [
 PROXIES: Final = {"oci": "iptables", "cri": "iptables", "process": "userspace", "fake": "none"}
 WORKLOADS: Final = ("Pod", "Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job")
 AS_PROCESSES: Final = (
-    "pods run as processes of this machine, without their images' files, and Services use a "
-    "relay in user space"
+    "pods run as processes on the host, without their image's files, and Services use the "
+    "userspace proxy"
 )
 
 ONLY_ROOT: Final = (
@@ -60,7 +60,7 @@ def choose(runtime: str, proxy: str, directory: Path) -> Choice:
     """
     add_system_directories()
     notice = ""
-    confined = os.geteuid() != 0
+    rootless = os.geteuid() != 0
     if runtime == "auto" and proxy == "userspace":
         runtime = "process"
     elif runtime in ("auto", "oci"):
@@ -70,21 +70,21 @@ def choose(runtime: str, proxy: str, directory: Path) -> Choice:
         runtime = "process" if missing else "oci"
         if missing:
             notice = f"{missing}: {AS_PROCESSES} (see `k8slite doctor`)"
-        elif confined:
-            notice = _confinement()
+        elif rootless:
+            notice = _rootless_notice()
         else:
-            notice = "; ".join(filter(None, (_lack_of_limits(), _seclusion())))
+            notice = "; ".join(filter(None, (_limits_notice(), _egress_notice())))
     if proxy == "auto":
         proxy = PROXIES.get(runtime, "none")
-    return Choice(runtime, proxy, notice, confined and runtime == "oci")
+    return Choice(runtime, proxy, notice, rootless and runtime == "oci")
 
 
-def _lack_of_limits() -> str:
+def _limits_notice() -> str:
     problem = requirements.limits_problem()
     return f"pods run without resource limits: {problem}" if problem else ""
 
 
-def _seclusion() -> str:
+def _egress_notice() -> str:
     """The notice that pods cannot reach other machines, and why; "" if they can."""
     from k8slite.network.egress import egress_unavailable_reason
 
@@ -92,20 +92,20 @@ def _seclusion() -> str:
     return closed and f"pods cannot reach other machines ({closed})"
 
 
-def _confinement() -> str:
-    """What containers in a user namespace lack."""
-    words = "not root: nodes and containers run in a user namespace"
+def _rootless_notice() -> str:
+    """Describe the limitations of a rootless cluster on this host."""
+    words = "rootless mode: nodes and containers run in a user namespace"
     if requirements.limits_problem():
         words += ", without resource limits (see `k8slite doctor`)"
-    if secluded := _seclusion():
-        words += f", and {secluded}"
+    if no_egress := _egress_notice():
+        words += f", and {no_egress}"
     if user_namespace.has_other_ids():
         return words
     return f"{words}; {ONLY_ROOT}"
 
 
 def why_no_user(manifest: Mapping[str, Any]) -> str:
-    """Why the pods of a manifest cannot have their user in a user namespace; "" if they can."""
+    """Explain why a rootless cluster cannot honor a manifest's `runAsUser`, or return ""."""
     spec = manifest.get("spec") if manifest.get("kind") in WORKLOADS else None
     try:
         pod = spec["template"]["spec"] if spec and "template" in spec else spec or {}
@@ -121,7 +121,7 @@ def why_no_user(manifest: Mapping[str, Any]) -> str:
 
 
 def why_no_ipvs(scheduler: str) -> str:
-    """What is missing for Services by IPVS; "" if nothing."""
+    """Explain why the IPVS proxy mode is unavailable, or return ""."""
     if os.geteuid() != 0:
         return "not root"
     from k8slite.network import namespaces
@@ -135,11 +135,11 @@ def why_no_ipvs(scheduler: str) -> str:
         finally:
             namespaces.delete(name)
     except OSError as error:
-        return f"network namespaces cannot be made here ({error.strerror})"
+        return f"network namespaces cannot be created ({error.strerror})"
 
 
 def why_no_cri(endpoint: str) -> str:
-    """What is missing for pods by this CRI socket, or by our own containerd (""); "" if nothing."""
+    """Explain why this CRI socket (if empty, our own containerd) is unusable, or return ""."""
     if os.geteuid() != 0:
         return "not root"
     path = endpoint.removeprefix("unix://")
@@ -156,7 +156,7 @@ def why_no_containers(directory: Path) -> str:
 
 
 def what_containers_lack(runtime: str, directory: Path) -> str:
-    """The end of a refusal by a cluster without containers: what this machine lacks for them."""
+    """Return a sentence to append to an error if the host cannot run containers, else ""."""
     add_system_directories()
     missing = runtime == "process" and why_no_containers(directory)
     return f". Containers are unavailable: {missing}" if missing else ""

@@ -17,7 +17,7 @@ HEAD: Final = "#!/bin/sh\n# Written by `k8slite "
 
 
 class NotOurs(Exception):
-    """A file would be overwritten that is no launcher of k8slite."""
+    """A file that would be overwritten is not a k8slite shim."""
 
 
 def write_scripts(
@@ -34,7 +34,7 @@ def write_scripts(
 
 
 def exec_line(command: list[str]) -> str:
-    """The line with which a script becomes this command, with its own arguments."""
+    """Return a shell line that execs the command with the script's arguments."""
     return f'exec {shlex.join(command)} "$@"\n'
 
 

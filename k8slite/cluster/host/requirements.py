@@ -6,12 +6,15 @@ Features are tried rather than inferred from versions. Settings are read only to
 
 from __future__ import annotations
 
+import errno
 import os
 import shutil
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 from k8slite.cluster.host import file_systems, systemd, user_namespace
+from k8slite.cluster.host.problem import AppArmorProblem, Problem
+from k8slite.cluster.host.user_namespace import KernelFeature
 from k8slite.cluster.layout import Layout, NoSuchCluster
 from k8slite.cluster.spec import ClusterSpec
 from k8slite.kubelet.runtime.local.oci.delegated import delegated_group, is_containers_root
@@ -46,17 +49,9 @@ INSTALLERS: Final = {
     "pacman": "pacman -S",
 }
 OTHER_DIRECTORY: Final = "export K8SLITE_HOME=DIR (or up --dir DIR), with DIR on ext4, xfs or tmpfs"
+REJECTED_ERRNOS: Final = (errno.ECONNREFUSED, errno.EHOSTUNREACH)
+"""How a connection fails when a firewall rejects it. A dropped connection times out instead."""
 PRIVILEGED: Final = "if this is a container, start it with --privileged"
-
-
-class Problem(NamedTuple):
-    """What is wrong, and a command or step that fixes it."""
-
-    what: str
-    fix: str = ""
-
-    def __str__(self) -> str:
-        return f"{self.what} (fix: {self.fix})" if self.fix else self.what
 
 
 def install_command(package: str) -> str:
@@ -89,13 +84,13 @@ def why_no_start(layout: Layout, new: ClusterSpec | None) -> str:
 
 def loopback_problem() -> Problem | None:
     """The problem if the components cannot connect to each other; else None."""
-    why = firewall.why_no_loopback()
-    if not why:
+    error = firewall.loopback_error()
+    if error is None:
         return None
-    blocked = why in ("timed out", "Connection refused", "No route to host")
+    blocked = isinstance(error, TimeoutError) or error.errno in REJECTED_ERRNOS
     fix = firewall.command_to_admit("lo") if blocked else "sudo ip link set lo up"
     cause = "this machine's firewall blocks them" if blocked else "the interface lo is down"
-    return Problem(f"connections to 127.0.0.1 fail ({why}): {cause}", fix)
+    return Problem(f"connections to 127.0.0.1 fail ({error.strerror or error}): {cause}", fix)
 
 
 def directory_problem(directory: Path, *, programs: bool) -> Problem | None:
@@ -105,7 +100,7 @@ def directory_problem(directory: Path, *, programs: bool) -> Problem | None:
         kind = file_systems.file_system_of(there)
         return Problem(f"{why} in {there}, which is on {kind}", OTHER_DIRECTORY)
     if programs and file_systems.is_noexec(there):
-        what = f"{there} is mounted noexec, so no program of an image or a volume can run"
+        what = f"{there} is mounted noexec, so programs in images and volumes cannot run"
         return Problem(what, f"{OTHER_DIRECTORY} without noexec")
     return None
 
@@ -137,18 +132,18 @@ def kernel_problem(directory: Path) -> Problem | None:
             # This divides the container's cgroup. The trial below could not, since it has a PID
             # namespace of its own, in which the container's processes have no ids.
             limits_problem()
-        why = _why_no_namespaces() or _why_no_cgroups() or user_namespace.missing(directory)
-    else:
-        why = user_namespace.missing(directory)
-    if not why:
+        if why := _why_no_namespaces() or _why_no_cgroups():
+            return Problem(why, PRIVILEGED)
+    failure = user_namespace.probe_containers(directory)
+    if failure is None:
         return None
-    if why.startswith(user_namespace.NO_OVERLAY):
-        return Problem(why, f"{OTHER_DIRECTORY}; in a container, on a volume")
+    if failure.feature is KernelFeature.OVERLAYFS:
+        return Problem(failure.message, f"{OTHER_DIRECTORY}; in a container, on a volume")
     if os.geteuid() == 0:
-        return Problem(why, PRIVILEGED)
-    if why in (user_namespace.NO_NAMESPACES, user_namespace.NO_PROC):
-        return _restriction() or Problem(why, f"run as root; {PRIVILEGED}")
-    return Problem(why)
+        return Problem(failure.message, PRIVILEGED)
+    if failure.feature in (KernelFeature.NAMESPACES, KernelFeature.PROCFS):
+        return _restriction() or Problem(failure.message, f"run as root; {PRIVILEGED}")
+    return Problem(failure.message)
 
 
 def limits_problem() -> Problem | None:
@@ -162,8 +157,7 @@ def limits_problem() -> Problem | None:
         return Problem(why) if why else None
     if delegated_group():
         return None
-    lack = systemd.why_no_scope()
-    return Problem(*lack) if lack else None
+    return systemd.why_no_scope()
 
 
 def _restriction() -> Problem | None:
@@ -173,7 +167,8 @@ def _restriction() -> Problem | None:
     for name, forbidding, allowing, effect in RESTRICTIONS:
         if read_host_file(SYSCTLS / name.replace(".", "/")).strip() == forbidding:
             fix = f"sudo sysctl -w {name}={allowing}"
-            return Problem(f"{effect} on this machine ({name} is {forbidding})", fix)
+            kind = AppArmorProblem if name == APPARMOR else Problem
+            return kind(f"{effect} on this machine ({name} is {forbidding})", fix)
     return None
 
 
@@ -183,7 +178,7 @@ def _why_no_namespaces() -> str:
     try:
         namespaces.create(name)
     except OSError as error:
-        return f"network namespaces cannot be made here ({error.strerror})"
+        return f"network namespaces cannot be created ({error.strerror})"
     namespaces.delete(name)
     return ""
 

@@ -1,4 +1,4 @@
-"""User namespaces, in which the processes of an ordinary user's cluster have root's capabilities.
+"""User namespaces, in which the processes of a non-root user's cluster have root's capabilities.
 
 Inside, processes see the machine's files and network as before, and can mount file systems and
 create and configure network namespaces. The user is root there. With newuidmap (Debian package
@@ -11,7 +11,7 @@ Imports no library, because the zygote runs this before other imports.
 from __future__ import annotations
 
 import contextlib
-import ctypes
+import enum
 import os
 import pwd
 import shutil
@@ -25,6 +25,20 @@ from typing import Final, NoReturn
 
 from k8slite.cluster.host.file_systems import file_system_of, nearest_directory
 from k8slite.text_files import read_host_file
+from raftkv.base.linux.syscalls import (
+    CLONE_NEWIPC,
+    CLONE_NEWNET,
+    CLONE_NEWNS,
+    CLONE_NEWPID,
+    CLONE_NEWUSER,
+    CLONE_NEWUTS,
+    MS_BIND,
+    MS_REC,
+    MS_SLAVE,
+    PR_SET_PDEATHSIG,
+    checked,
+    libc,
+)
 
 __all__ = [
     "IDS_MAX",
@@ -42,40 +56,39 @@ __all__ = [
     "why_no_overlay",
 ]
 
-CLONE_NEWNS: Final = 0x00020000
-CLONE_NEWUTS: Final = 0x04000000
-CLONE_NEWIPC: Final = 0x08000000
-CLONE_NEWUSER: Final = 0x10000000
-CLONE_NEWPID: Final = 0x20000000
-CLONE_NEWNET: Final = 0x40000000
-MS_BIND: Final = 0x1000
-MS_REC: Final = 0x4000
-MS_SLAVE: Final = 1 << 19
-PR_SET_PDEATHSIG: Final = 1
 IDS_MAX: Final = 65536
-FIRST_DESCRIPTORS: Final = 1024
+DESCRIPTORS_MAX: Final = 1024
 """More descriptors than a process has at its start."""
 RUN: Final = Path("/run")
-OURS: Final = ("netns", "xtables.lock")
+PRIVATE_RUN_FILES: Final = ("netns", "xtables.lock")
 """The files made anew in the namespace's /run, as its root cannot write to the machine's."""
-NO_NAMESPACES: Final = "this machine does not allow ordinary users to create user namespaces"
+NO_NAMESPACES: Final = "this machine does not allow non-root users to create user namespaces"
 NO_PROC: Final = "/proc cannot be mounted for containers, because parts of it are hidden here"
 NO_OVERLAY: Final = "overlayfs does not work"
 MASQUERADE: Final = "*nat\n-A POSTROUTING -j MASQUERADE\nCOMMIT\n"
 
-_libc = ctypes.CDLL(None, use_errno=True)
+
+class KernelFeature(enum.IntEnum):
+    """The kernel feature that a probe found unusable."""
+
+    OTHER = 0
+    NAMESPACES = 1
+    PROCFS = 2
+    OVERLAYFS = 3
 
 
-def _checked(result: int, what: str) -> None:
-    if result:
-        code = ctypes.get_errno()
-        raise OSError(code, f"{what}: {os.strerror(code)}")
+class ProbeFailed(OSError):
+    """Work in new namespaces failed. Callers decide on `feature`, and only display `message`."""
+
+    def __init__(self, message: str, feature: KernelFeature = KernelFeature.OTHER) -> None:
+        super().__init__(message)
+        self.message, self.feature = message, feature
 
 
 def _mount(source: str, target: str, kind: str, flags: int = 0, options: str = "") -> None:
     words = (os.fsencode(source), os.fsencode(target), kind.encode())
-    result = _libc.mount(*words, ctypes.c_ulong(flags), os.fsencode(options))
-    _checked(result, f"mount {kind} on {target}")
+    result = libc.mount(*words, flags, os.fsencode(options))
+    checked(result, f"mount {kind} on {target}")
 
 
 def is_needed() -> bool:
@@ -84,7 +97,7 @@ def is_needed() -> bool:
 
 
 def is_machines_root() -> bool:
-    """Whether this process is root, and not only that of a user namespace."""
+    """Return whether this process is the host's root, and not just root in a user namespace."""
     whole = read_host_file("/proc/self/uid_map").split() in ([], ["0", "0", "4294967295"])
     return os.geteuid() == 0 and whole
 
@@ -120,7 +133,7 @@ def _mappings(uid: int, gid: int) -> list[list[str]] | None:
 
 
 def has_other_ids() -> bool:
-    """Whether the calling user can map more ids than his own."""
+    """Whether the calling user can map more ids than their own."""
     return _mappings(os.geteuid(), os.getegid()) is not None
 
 
@@ -136,7 +149,7 @@ def _unshare(flags: int) -> None:
         _map_parent(commands, reader)
     os.close(reader)
     try:
-        _checked(_libc.unshare(CLONE_NEWUSER | flags), "make a user namespace")
+        checked(libc.unshare(CLONE_NEWUSER | flags), "create a user namespace")
         os.write(writer, b"1") if helper else None
     finally:
         os.close(writer)
@@ -177,26 +190,28 @@ def enter(flags: int = 0) -> None:
 
 
 def _own_namespaces(flags: int) -> None:
-    _checked(_libc.unshare(CLONE_NEWNS | CLONE_NEWIPC | flags), "make namespaces")
+    checked(libc.unshare(CLONE_NEWNS | CLONE_NEWIPC | flags), "create namespaces")
     _mount("none", "/", "", MS_REC | MS_SLAVE)
 
 
-def become_first() -> None:
-    """Enter, and continue as the first process of a new PID namespace. When it ends, the kernel
-    kills all of its descendants. Raises OSError.
+def become_pid_1() -> None:
+    """Enter new namespaces and continue as PID 1, whose exit kills all its descendants.
 
     The calling process stays outside, waits, and exits with the same code. If it is killed, so is
-    the new process.
+    the new process. Raises OSError.
     """
     enter(CLONE_NEWPID)
     pid = os.fork()
     if pid:
-        os.closerange(3, FIRST_DESCRIPTORS)
+        os.closerange(3, DESCRIPTORS_MAX)
         _, status = os.waitpid(pid, 0)
         os._exit(os.waitstatus_to_exitcode(status) & 0xFF)
-    _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     _mount("proc", "/proc", "proc", 0, "")
     _own_run()
+
+
+become_first = become_pid_1  # the released name
 
 
 def _own_run() -> None:
@@ -206,14 +221,14 @@ def _own_run() -> None:
         _mount("tmpfs", str(RUN), "tmpfs", 0, "mode=755")
         within = f"/proc/self/fd/{old}"
         for name in os.listdir(within):
-            if name not in OURS:
+            if name not in PRIVATE_RUN_FILES:
                 with contextlib.suppress(OSError):  # inaccessible files are not needed
-                    _bring(f"{within}/{name}", RUN / name)
+                    _bind_entry(f"{within}/{name}", RUN / name)
     finally:
         os.close(old)
 
 
-def _bring(source: str, target: Path) -> None:
+def _bind_entry(source: str, target: Path) -> None:
     mode = os.lstat(source).st_mode
     if stat.S_ISLNK(mode):
         target.symlink_to(os.readlink(source))
@@ -234,81 +249,88 @@ def as_root(work: Callable[[], None]) -> None:
     if not is_needed():
         work()
         return
-    words = _in_child(work)
-    if words == FORBIDDEN:
+    failure = _in_child(work)
+    if failure and failure.feature is KernelFeature.NAMESPACES:
         work()
-    elif words:
-        raise OSError(words)
+    elif failure:
+        raise failure
 
 
-FORBIDDEN: Final = "no user namespace"
-
-
-def _in_child(work: Callable[[], None], flags: int = 0) -> str:
-    """Run a function in new namespaces, as their root. Returns the error message, or ""."""
+def _in_child(work: Callable[[], None], flags: int = 0) -> ProbeFailed | None:
+    """Run a function in a child process, as root of new namespaces. Return its failure, if any."""
     reader, writer = os.pipe2(os.O_CLOEXEC)
     parent, pid = os.getpid(), os.fork()
     if pid == 0:
         try:
-            words = FORBIDDEN
-            with contextlib.suppress(OSError):
-                enter(flags) if is_needed() else _own_namespaces(flags)
-                words = ""
-                # If the command is killed, its work must stop too: it may be run again at once.
-                _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
-                if os.getppid() != parent:
-                    os._exit(1)
-                if flags & CLONE_NEWPID and (first := os.fork()):
-                    os._exit(os.waitstatus_to_exitcode(os.waitpid(first, 0)[1]) & 0xFF)
-            if not words:
-                try:
-                    work()
-                except OSError as error:
-                    words = str(error) or "it failed"
-            os.write(writer, words.encode(errors="replace")[:4000])
+            try:
+                _isolate_child(parent, flags)
+                work()
+            except OSError as error:
+                feature = error.feature if isinstance(error, ProbeFailed) else KernelFeature.OTHER
+                os.write(writer, bytes([feature]) + str(error).encode(errors="replace")[:4000])
             os._exit(0)
         finally:
             os._exit(1)
     os.close(writer)
     with os.fdopen(reader, "rb") as pipe:
-        words = pipe.read().decode(errors="replace")
+        report = pipe.read()
     _, status = os.waitpid(pid, 0)
-    return words or ("" if status == 0 else "a child process ended unexpectedly")
+    if report:
+        message = report[1:].decode(errors="replace") or "unknown error"
+        return ProbeFailed(message, KernelFeature(report[0]))
+    return ProbeFailed("a child process ended unexpectedly") if status else None
+
+
+def _isolate_child(parent: int, flags: int) -> None:
+    """Move a forked child into new namespaces. Raises OSError."""
+    rootless = is_needed()
+    try:
+        enter(flags) if rootless else _own_namespaces(flags)
+    except OSError:
+        message = NO_NAMESPACES if rootless else "namespaces cannot be created"
+        raise ProbeFailed(message, KernelFeature.NAMESPACES) from None
+    # If the command is killed, its work must stop too: it may be run again at once.
+    libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    if os.getppid() != parent:
+        os._exit(1)
+    if flags & CLONE_NEWPID and (init := os.fork()):
+        os._exit(os.waitstatus_to_exitcode(os.waitpid(init, 0)[1]) & 0xFF)
 
 
 # --- checks --------------------------------------------------------------------------------------
 
 
-def missing(directory: Path) -> str:
-    """Why this user cannot have nodes and containers here, found by trying; "" if they work.
+def probe_containers(directory: Path) -> ProbeFailed | None:
+    """Try the kernel features that nodes and containers need, and return the first failure.
 
-    `directory`: where the cluster's files will be. It need not exist.
+    `directory` is where the cluster's files will be. It need not exist.
     """
-    words = _try_in(directory, _try_all, CLONE_NEWPID | CLONE_NEWNET | CLONE_NEWUTS)
-    if words == FORBIDDEN:
-        return NO_NAMESPACES if is_needed() else "namespaces cannot be made here"
-    return words
+    return _try_in(directory, _try_all, CLONE_NEWPID | CLONE_NEWNET | CLONE_NEWUTS)
 
 
-def try_on_node(work: Callable[[], None]) -> str:
-    """Run a function with the rights of a node, in an empty network. Returns its OSError, or ""."""
+def missing(directory: Path) -> str:
+    """Return the failure of `probe_containers` as a message, or "" if containers work."""
+    return str(probe_containers(directory) or "")
+
+
+def try_on_node(work: Callable[[], None]) -> ProbeFailed | None:
+    """Run a function with a node's privileges in a new network namespace. Return any failure."""
     return _in_child(work, CLONE_NEWNET)
 
 
 def why_no_overlay(directory: Path) -> str:
-    """Why root cannot mount the root file systems of containers in the directory; "" if it can.
+    """Explain why overlayfs cannot be mounted in the directory, or return "" if it can.
 
-    `missing` includes this check. It is kept for programs that ask it alone.
+    `probe_containers` includes this check.
     """
-    words = _try_in(directory, _try_overlay, 0)
-    return "mount namespaces cannot be made here" if words == FORBIDDEN else words
+    return str(_try_in(directory, _try_overlay, 0) or "")
 
 
-def _try_in(directory: Path, attempt: Callable[[str], None], flags: int) -> str:
+def _try_in(directory: Path, attempt: Callable[[str], None], flags: int) -> ProbeFailed | None:
     directory = nearest_directory(directory).resolve()
     with _scratch(directory) as scratch:
         if scratch is None:
-            return f"{directory} cannot be written to"
+            return ProbeFailed(f"{directory} cannot be written to")
         return _in_child(lambda: attempt(scratch), flags)
 
 
@@ -338,7 +360,8 @@ def _try_overlay(scratch: str) -> None:
     except OSError as error:
         directory = Path(scratch).parent
         where = f"{directory}, which is on {file_system_of(directory)}"
-        raise OSError(f"{NO_OVERLAY} in {where} ({os.strerror(error.errno or 0)})") from None
+        message = f"{NO_OVERLAY} in {where} ({os.strerror(error.errno or 0)})"
+        raise ProbeFailed(message, KernelFeature.OVERLAYFS) from None
 
 
 def _try_all(scratch: str) -> None:
@@ -348,7 +371,7 @@ def _try_all(scratch: str) -> None:
     try:
         _mount("proc", "/proc", "proc")
     except OSError:  # as in most containers
-        raise OSError(NO_PROC) from None
+        raise ProbeFailed(NO_PROC, KernelFeature.PROCFS) from None
     _try_overlay(scratch)
     if not is_machines_root():
         _own_run()

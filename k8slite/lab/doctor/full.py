@@ -1,4 +1,4 @@
-"""`doctor --full`: makes the trials on small clusters, which it deletes again."""
+"""Runs the trials of `doctor --full` on small temporary clusters."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from k8slite.api.status import ApiError
 from k8slite.cluster.control import NotRunning, Refused
 from k8slite.cluster.host.doctor import Finding, Report
 from k8slite.cluster.host.file_systems import nearest_directory
+from k8slite.cluster.host.problem import HostCheck
 from k8slite.cluster.host.user_namespace import is_machines_root
 from k8slite.cluster.janitor import deleted_if_killed
 from k8slite.cluster.launcher.cleanup import leftovers
@@ -22,33 +23,32 @@ from k8slite.cluster.launcher.stop import CannotEnd
 from k8slite.cluster.layout import find
 from k8slite.lab.clusters.processes import open_processes
 from k8slite.lab.doctor.pods import NoEffect, Pods
-from k8slite.lab.doctor.trials import SERVICES, TRIALS, Trial
+from k8slite.lab.doctor.trials import TRIALS, SERVICES, FeatureTrial
 from k8slite.lab.injection.processes.pods.connections import connections_of
 
 FAILURES: Final = (NoEffect, Refused, NotRunning, ApiError, CannotStart, CannotEnd, OSError)
 
 
 def try_everything(report: Report, directory: Path, tell: Callable[[str], None]) -> list[Finding]:
-    """The findings of a report, in which those of the trials take the place of their namesakes.
+    """Run the trials, and return the report's findings updated with their results.
 
     A trial that fails is an error, since the report has found all that it needs. This changes the
     environment of the process. `tell` gets the name of each trial as it begins.
     """
     findings = {each.check: each for each in report.findings}
     if why := _why_no_resets():
-        findings["resets"] = Finding("resets", "missing", why)
+        findings[HostCheck.RESETS] = Finding(HostCheck.RESETS, "missing", why)
     lacking = {each.check for each in findings.values() if each.status != "ok"}
-    if not is_machines_root():
-        lacking.add("root")
-    usual_proxy = "iptables" if report.runtime == "oci" else "userspace"
+    usual_proxy = HostCheck.IPTABLES if report.runtime == "oci" else HostCheck.USERSPACE
     with _own_home(directory):
         for service in SERVICES:
             possible = []
             for trial in (service, *TRIALS) if service.check == usual_proxy else (service,):
                 if trial.check in lacking:
                     continue
-                if lacks := [each for each in (*trial.needs, *service.needs) if each in lacking]:
-                    detail = f"not tried, since it needs {lacks[0]}"
+                lacks = [each for each in (*trial.needs, *service.needs) if each in lacking]
+                if lacks or (trial.needs_root and not is_machines_root()):
+                    detail = f"not tried, since it needs {lacks[0] if lacks else 'root'}"
                     findings[trial.check] = Finding(trial.check, "missing", detail)
                 else:
                     possible.append(trial)
@@ -64,7 +64,7 @@ def _why_no_resets() -> str:
             connections_of([os.getpid()])
     except OSError as error:
         needs = "Linux 5.6, and in a container --cap-add SYS_PTRACE"
-        return f"the sockets of pods cannot be reached ({error.strerror}): that needs {needs}"
+        return f"pod sockets are not accessible ({error.strerror}): that needs {needs}"
     return ""
 
 
@@ -76,8 +76,8 @@ def _own_home(directory: Path) -> Iterator[None]:
         yield
 
 
-def _on_cluster(trials: Sequence[Trial], tell: Callable[[str], None]) -> list[Finding]:
-    """Make trials on a new cluster. The first is that of its Service, which the others rely on."""
+def _on_cluster(trials: Sequence[FeatureTrial], tell: Callable[[str], None]) -> list[Finding]:
+    """Run trials on a new cluster. The first must be a Service trial, which the others need."""
     service, *others = trials
     name, findings = f"doctor-{os.urandom(3).hex()}", []
     layout = find(name)
@@ -85,7 +85,9 @@ def _on_cluster(trials: Sequence[Trial], tell: Callable[[str], None]) -> list[Fi
     try:
         with (
             deleted_if_killed(name, layout),
-            open_processes(name=name, control_planes=1, nodes=2, proxy=service.check) as cluster,
+            open_processes(
+                name=name, control_planes=1, nodes=2, proxy=service.check.value
+            ) as cluster,
         ):
             pods = Pods(cluster)
             pods.start()
@@ -94,7 +96,7 @@ def _on_cluster(trials: Sequence[Trial], tell: Callable[[str], None]) -> list[Fi
                 tell(trial.check)
                 findings.append(_outcome(trial, pods))
         if left := leftovers(name, layout):
-            raise NoEffect(f"its cluster has left behind: {'; '.join(left)}")
+            raise NoEffect(f"the test cluster left behind: {'; '.join(left)}")
     except FAILURES as error:
         untried = f"not tried, since {service.check} has failed"
         rest = [Finding(each.check, "missing", untried) for each in others[len(findings) :]]
@@ -102,7 +104,7 @@ def _on_cluster(trials: Sequence[Trial], tell: Callable[[str], None]) -> list[Fi
     return [Finding(service.check, "ok", service.success), *findings]
 
 
-def _outcome(trial: Trial, pods: Pods) -> Finding:
+def _outcome(trial: FeatureTrial, pods: Pods) -> Finding:
     try:
         trial.run(pods)
     except FAILURES as error:
@@ -111,6 +113,6 @@ def _outcome(trial: Trial, pods: Pods) -> Finding:
     return Finding(trial.check, "ok", trial.success)
 
 
-def _failure(trial: Trial, error: Exception) -> Finding:
+def _failure(trial: FeatureTrial, error: Exception) -> Finding:
     without_logs = str(error).partition("\n--- ")[0]
     return Finding(trial.check, "error", " ".join(without_logs.split()))

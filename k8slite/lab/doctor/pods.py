@@ -1,4 +1,4 @@
-"""The pods on which `doctor --full` makes its trials."""
+"""The pods on which `doctor --full` runs its trials."""
 
 from __future__ import annotations
 

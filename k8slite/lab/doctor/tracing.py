@@ -38,7 +38,7 @@ def try_skew() -> None:
 
 def try_points() -> None:
     if _answer_under(offsets={}, rules={"1": {"calls": ["write"], "error": errno.EIO}}):
-        raise OSError("the call of a traced program did not fail")
+        raise OSError("an injected syscall error had no effect")
 
 
 def _answer_under(**request: Any) -> Any:
@@ -75,4 +75,4 @@ def _ask(process: subprocess.Popen[str], request: object) -> Any:
     if line := process.stdout.readline():
         return json.loads(line)
     last_words = process.communicate()[1].strip().rpartition("\n")[2]
-    raise OSError(f"tracing has ended a process with the code {process.returncode} {last_words}")
+    raise OSError(f"a process exited during tracing with code {process.returncode} {last_words}")

@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
+from k8slite.cluster.host.problem import HostCheck
 from k8slite.lab.doctor.pods import PORT, NoEffect, Pods
 from k8slite.lab.doctor.tracing import DAY_SECONDS
 
@@ -15,13 +16,17 @@ SYNCED_WRITE: Final = "echo synced | dd of=file conv=fsync 2>/dev/null && echo o
 DELAY_SECONDS: Final = 0.4
 
 
-class Trial(NamedTuple):
-    """A check, and its detail if `run` raises nothing. `needs` are checks that must be ok."""
+class FeatureTrial(NamedTuple):
+    """An end-to-end test of one feature, which passes if `run` does not raise.
 
-    check: str
+    `success` is the detail to print then. The trial is skipped unless all its `needs` are ok.
+    """
+
+    check: HostCheck
     success: str
     run: Callable[[Pods], None]
-    needs: tuple[str, ...] = ()
+    needs: tuple[HostCheck, ...] = ()
+    needs_root: bool = False
 
 
 def _limit(pods: Pods) -> None:
@@ -40,7 +45,7 @@ def _other_user(pods: Pods) -> None:
 def _expect_end(pods: Pods, pod: str, wanted: str) -> None:
     pods.expect(lambda: pods.container(pod)["state"]["terminated"], f"the pod {pod} does not run")
     if (reason := pods.container(pod)["state"]["terminated"]["reason"]) != wanted:
-        raise NoEffect(f"a pod has ended as {reason}, not as {wanted}")
+        raise NoEffect(f"a pod terminated with reason {reason}, not {wanted}")
 
 
 def _policy(pods: Pods) -> None:
@@ -134,7 +139,7 @@ def _disks(pods: Pods) -> None:
     with _restarting_client(pods):
         pods.cluster.prepare_disks(CLIENT)
     with pods.cluster.fill(CLIENT):
-        pods.expect(lambda: pods.shell(SYNCED_WRITE) == "failed", "a full disk takes a write")
+        pods.expect(lambda: pods.shell(SYNCED_WRITE) == "failed", "a full disk accepts a write")
     with pods.cluster.slow_disk(CLIENT, by=DELAY_SECONDS):
         began = time.monotonic()
         if pods.shell(SYNCED_WRITE) != "ok" or time.monotonic() - began < DELAY_SECONDS:
@@ -147,31 +152,55 @@ def _disks(pods: Pods) -> None:
         raise NoEffect(f"after a power loss, a file has {found!r} instead of what was synced")
 
 
-IMAGE: Final = ("containers", "busybox")
+IMAGE: Final = (HostCheck.CONTAINERS, HostCheck.BUSYBOX)
 SERVICES: Final = (
-    Trial("iptables", "a pod reached a Service by iptables", Pods.expect_service, IMAGE),
-    Trial("nftables", "a pod reached a Service by nftables", Pods.expect_service, IMAGE),
-    Trial("ipvs", "a pod reached a Service by IPVS", Pods.expect_service, IMAGE),
-    Trial("userspace", "a plain process reached a Service by a relay", Pods.expect_service),
+    FeatureTrial(
+        HostCheck.IPTABLES, "a pod reached a Service through iptables", Pods.expect_service, IMAGE
+    ),
+    FeatureTrial(
+        HostCheck.NFTABLES, "a pod reached a Service through nftables", Pods.expect_service, IMAGE
+    ),
+    FeatureTrial(HostCheck.IPVS, "a pod reached a Service through IPVS", Pods.expect_service, IMAGE),
+    FeatureTrial(
+        HostCheck.USERSPACE,
+        "a plain process reached a Service through the userspace proxy",
+        Pods.expect_service,
+    ),
 )
 """One trial for each proxy mode, by its name."""
 TRIALS: Final = (
-    Trial("resource-limits", "a pod beyond its memory limit was killed", _limit),
-    Trial("container-users", "a container ran as the user 1000", _other_user, ("containers",)),
-    Trial("network-policies", "a policy kept one pod from another", _policy),
-    Trial("process-faults", "pods were paused and killed", _signals),
-    Trial("network-faults", "a pod was cut off, and came back", _network),
-    Trial("resets", "a connection of a pod was reset", _reset, ("points", "busybox")),
-    Trial("dns-faults", "a pod's queries failed, and then worked", _dns, ("containers",)),
-    Trial("node-faults", "two nodes were cut off from each other", _nodes),
-    Trial("component-faults", "a scheduler was cut off, and came back", _components),
-    Trial(
-        "stress",
-        "a pod was charged for the memory of a stressor",
-        _stress,
-        ("resource-limits", "root"),
+    FeatureTrial(HostCheck.RESOURCE_LIMITS, "a pod that exceeded its memory limit was OOM-killed", _limit),
+    FeatureTrial(
+        HostCheck.CONTAINER_USERS,
+        "a container ran as the user 1000",
+        _other_user,
+        (HostCheck.CONTAINERS,),
     ),
-    Trial("skew", "a pod's clock moved by a day, and back", _skew),
-    Trial("points", "a pod's write failed, and it was killed at a rename", _points),
-    Trial("disks", "a pod's disk was full, was slow, and lost what was not synced", _disks),
+    FeatureTrial(HostCheck.NETWORK_POLICIES, "a NetworkPolicy blocked traffic between pods", _policy),
+    FeatureTrial(HostCheck.PROCESS_FAULTS, "pods were paused and killed", _signals),
+    FeatureTrial(HostCheck.NETWORK_FAULTS, "a pod was partitioned, and recovered", _network),
+    FeatureTrial(
+        HostCheck.RESETS,
+        "a pod's connection was reset",
+        _reset,
+        (HostCheck.POINTS, HostCheck.BUSYBOX),
+    ),
+    FeatureTrial(
+        HostCheck.DNS_FAULTS,
+        "a pod's DNS queries failed, and then worked",
+        _dns,
+        (HostCheck.CONTAINERS, HostCheck.NETWORK_FAULTS),
+    ),
+    FeatureTrial(HostCheck.NODE_FAULTS, "two nodes were cut off from each other", _nodes),
+    FeatureTrial(HostCheck.COMPONENT_FAULTS, "a scheduler was partitioned, and recovered", _components),
+    FeatureTrial(
+        HostCheck.STRESS,
+        "memory stress raised a pod's memory usage",
+        _stress,
+        (HostCheck.RESOURCE_LIMITS,),
+        needs_root=True,
+    ),
+    FeatureTrial(HostCheck.SKEW, "a pod's clock moved by a day, and back", _skew),
+    FeatureTrial(HostCheck.POINTS, "a pod's write failed, and it was killed at a rename", _points),
+    FeatureTrial(HostCheck.DISKS, "a pod's disk was full, was slow, and lost unsynced writes", _disks),
 )

@@ -8,7 +8,7 @@ import pytest
 
 from k8slite.cluster.host import capabilities, user_namespace
 from k8slite.cluster.host.capabilities import UnsupportedOption, choose
-from k8slite.cluster.host.user_namespace import subordinate_ids
+from k8slite.cluster.host.user_namespace import ProbeFailed, subordinate_ids
 
 pytestmark = pytest.mark.machine
 
@@ -18,7 +18,7 @@ def user(monkeypatch: pytest.MonkeyPatch) -> pytest.MonkeyPatch:
     """An ordinary user on a machine where everything is available and permitted."""
     monkeypatch.setattr("os.geteuid", lambda: 1000)
     monkeypatch.setattr("shutil.which", lambda name, path=None: f"/usr/sbin/{name}")
-    monkeypatch.setattr(user_namespace, "missing", lambda directory: "")
+    monkeypatch.setattr(user_namespace, "probe_containers", lambda directory: None)
     monkeypatch.setattr(user_namespace, "has_other_ids", lambda: True)
     return monkeypatch
 
@@ -34,7 +34,7 @@ def test_an_ordinary_user_has_containers_in_a_user_namespace(user: pytest.Monkey
 
 
 def test_where_that_is_forbidden_pods_are_processes(user: pytest.MonkeyPatch) -> None:
-    user.setattr(user_namespace, "missing", lambda directory: f"{directory} is odd")
+    user.setattr(user_namespace, "probe_containers", lambda path: ProbeFailed(f"{path} is odd"))
     choice = choose("auto", "auto", Path("/home/a"))
     assert choice[:2] == ("process", "userspace")
     assert not choice.user_namespace

@@ -119,7 +119,8 @@ def test_ubuntus_restriction_is_named(tmp_path, monkeypatch):
     (tmp_path / "kernel/apparmor_restrict_unprivileged_userns").write_text("1\n")
     monkeypatch.setattr(requirements, "SYSCTLS", tmp_path)
     monkeypatch.setattr("os.geteuid", lambda: 1000)
-    monkeypatch.setattr(user_namespace, "missing", lambda _: user_namespace.NO_NAMESPACES)
+    denied = user_namespace.ProbeFailed("any wording", user_namespace.KernelFeature.NAMESPACES)
+    monkeypatch.setattr(user_namespace, "probe_containers", lambda _: denied)
     fix = requirements.kernel_problem(tmp_path).fix
     assert fix == "sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0"
 
