@@ -30,17 +30,17 @@ if TYPE_CHECKING:
 __all__ = ["add_commands"]
 
 BACKUP: Final = """\
-Write a running cluster into one file: all objects at one revision, its keys and certificates, its
-options, and the files that these name, as the cluster uses them. It keeps working meanwhile.
+Back up a running cluster to one file: all objects at one revision, its keys and certificates, its
+options, and the config files that it uses. The cluster keeps serving during the backup.
 
   k8slite backup lab.backup --volumes
 
-The file contains private keys and Secrets, so only you can read it. It is replaced only when the
-new backup has been read back, and every object in it could be decrypted and decoded.
+The file contains private keys and Secrets, so only you can read it. An existing file is replaced
+only after the new backup has been read back, and every object in it decrypted and decoded.
 """
 RESTORE: Final = """\
-Make a cluster from a backup, and start it. It has the name and options of the original, and may run
-beside it. Addresses and paths are adapted; certificates and tokens stay valid.
+Create and start a cluster from a backup. It has the name and options of the original, and can run
+alongside it. Addresses and paths are adapted; certificates and tokens stay valid.
 
   k8slite restore lab.backup                 after the original was lost or deleted
   k8slite restore lab.backup --name copy     a second cluster
@@ -51,26 +51,30 @@ The backup's pods will run on this machine, so restore only what you trust.
 
 
 def add_commands(commands: Any) -> None:
-    words = "write the objects, keys and options of a cluster into a file"
+    words = "back up a cluster's objects, keys and options to a file"
     backup = add_output(add_name(add_command(commands, "backup", words, _backup, BACKUP)))
     backup.add_argument("file", metavar="FILE", type=Path, help="the file to write")
     backup.add_argument("--volumes", action="store_true", help="include the contents of volumes")
     backup.add_argument("--images", action="store_true", help="include loaded and pulled images")
 
-    add = add_command(commands, "restore", "make a cluster from a backup", _restore, RESTORE)
-    add.add_argument("file", metavar="FILE", type=Path, help="a file of `k8slite backup`")
-    add.add_argument("--name", help="name of the new cluster (default: that of the original)")
-    add.add_argument("--dir", type=Path, help="keep its files here, in a new or empty directory")
+    add = add_command(commands, "restore", "create a cluster from a backup", _restore, RESTORE)
+    add.add_argument("file", metavar="FILE", type=Path, help="a file written by `k8slite backup`")
+    add.add_argument("--name", help="name of the new cluster (default: the original name)")
+    add.add_argument("--dir", type=Path, help="a new or empty directory for the cluster's files")
     add.add_argument(
         "--port", type=int, help="port of the API server (default: the original's, if it is free)"
     )
     add.add_argument(
-        "--runtime", metavar="KIND", help="as for `up` (default: the original's, if possible here)"
+        "--runtime",
+        metavar="KIND",
+        help="see `k8slite up --help` (default: the original setting, if this machine supports it)",
     )
     add.add_argument("--proxy", choices=("auto", *PROXIES), metavar="MODE", help="as for `up`")
     for what in ("node", "pod", "service"):
         add.add_argument(f"--{what}-cidr", metavar="CIDR", help="as for `up`")
-    add.add_argument("--detach", action="store_true", help="return when it is ready (the default)")
+    add.add_argument(
+        "--detach", action="store_true", help="return when the cluster is ready (default)"
+    )
 
 
 def _steps() -> Callable[[str], None]:
@@ -139,7 +143,9 @@ def _restore(arguments: argparse.Namespace) -> int:
     if arguments.name is not None:
         check_name(arguments.name)
     if path.exists() and not path.is_file():
-        raise CommandFailed(f"{path} is not a regular file: give a file of `k8slite backup`")
+        raise CommandFailed(
+            f"{path} is not a regular file: give a file written by `k8slite backup`"
+        )
     _clean_up_at_signals()
     try:
         with open(path, "rb") as file:

@@ -9,17 +9,17 @@ from raftkv.bench.table import BENCHMARKS, Benchmark, add_benchmarks
 __all__ = ["add_commands"]
 
 _PURPOSES: Final = {
-    "startup": "time until a cluster is ready, and what it costs when idle",
-    "churn": "memory of a cluster before, during and after many tests",
-    "fixture": "time for a test to get a clean cluster, and to move its time",
-    "load": "processor time that the runner of an experiment needs for 1,000 requests a second",
-    "judging": "time and memory to judge and draw a journal of a million operations",
-    "api": "requests, lists and watches of one API server",
-    "kills": "API writes that fail, vanish or double when the store's leader is killed",
-    "scheduler": "pods scheduled per second",
-    "controllers": "time for a large Deployment to settle",
-    "nodes": "thousands of fake nodes and pods",
-    "proxy": "time for a node to implement a change of Services",
+    "startup": "measure cluster startup time and idle CPU and memory use",
+    "churn": "measure a cluster's memory use before, during and after many tests",
+    "fixture": "measure how long a test takes to get a clean cluster and to advance its clock",
+    "load": "measure the chaos runner's CPU time at 1,000 requests per second",
+    "judging": "measure the time and memory to check and report on a million operations",
+    "api": "measure request, list and watch performance of one API server",
+    "kills": "count failed, lost and duplicated API writes when the Raft leader is killed",
+    "scheduler": "measure scheduler throughput in pods per second",
+    "controllers": "measure how long a large Deployment takes to settle",
+    "nodes": "run a scale test with thousands of fake nodes and pods",
+    "proxy": "measure how long a node takes to apply a Service change",
 }
 CLUSTER: Final = {
     name: Benchmark(f"k8slite.bench.{name}", purpose) for name, purpose in _PURPOSES.items()

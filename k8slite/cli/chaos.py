@@ -3,18 +3,42 @@
 from __future__ import annotations
 
 import argparse
-from typing import Any
+from typing import Any, Final
 
+from k8slite.cli.help_groups import group_commands
 from k8slite.cluster.health.reasons import fault_words
 
 __all__ = ["add_commands", "fault_words"]
+
+GROUPS: Final = {
+    "run chaos tests": "run scenarios search operator",
+    "process faults": "kill pause restart power-loss",
+    "network faults": "partition delay drop bandwidth reset fail-dns",
+    "disk faults": "slow-disk hang-disk fill lose-disk corrupt io-error",
+    "other faults": "skew stress api chaos-mesh",
+    "manage faults": "list heal resume prepare-disks trace",
+    "reports and tools": "report check matrix client schema",
+}
+EPILOG: Final = """\
+examples:
+  k8slite chaos run leader-kill --report out   test a temporary cluster
+  k8slite chaos run leader-kill --simulate     the same test, in virtual time
+
+examples on a running cluster (`k8slite up --detach`):
+  k8slite chaos kill raft-leader               force a leader election
+  k8slite chaos partition node-1 --for 30s     isolate a node
+  k8slite chaos heal                           undo all faults
+
+Most faults take a TARGET, such as raft-leader, node-1 or pods:default/app=web.
+Run `k8slite chaos kill --help` for the full target syntax.
+"""
 
 
 def add_commands(commands: Any, *, called: bool = True) -> None:
     """Add the command. Its actions are imported only if it is `called`."""
     parser = commands.add_parser(
         "chaos",
-        help="kill, pause or cut off components, and more",
+        help="run chaos tests, or inject faults into a running cluster",
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     if not called:
@@ -28,9 +52,9 @@ def add_commands(commands: Any, *, called: bool = True) -> None:
         chaos_search,
         fault_matrix,
     )
-    from k8slite.lab.targets.notation import TARGETS_HELP
 
-    parser.description = f"Inject faults into a running cluster.\n\n{TARGETS_HELP}"
+    parser.description = "Run chaos tests, or inject faults into a running cluster."
+    parser.epilog = EPILOG
     actions = parser.add_subparsers(metavar="ACTION", required=True)
     chaos_run.add_commands(actions)
     chaos_search.add_commands(actions)
@@ -39,3 +63,4 @@ def add_commands(commands: Any, *, called: bool = True) -> None:
     chaos_faults.add_commands(actions)
     chaos_operator.add_commands(actions)
     fault_matrix.add_command(actions)
+    group_commands(parser, actions, GROUPS, rest="other faults")

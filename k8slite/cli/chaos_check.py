@@ -29,12 +29,12 @@ OPTIONS: Final = {
         "strict-serializable, or a strong level",
     ),
     "delivery": ("KIND", "for queue: at-least-once allows duplicates"),
-    "lease": ("DURATION", "for lock: after so long it is free without a release"),
+    "lease": ("DURATION", "for lock: the TTL after which an unreleased lock expires"),
 }
 DESCRIPTION: Final = """\
-Judge what the clients of a database, queue or lock have seen. FILE is a history in Jepsen's format,
-as EDN or JSON, and may be gzipped. It has a line for each invocation and completion, in the order
-in which they happened. No cluster is needed.
+Check a recorded history of database, queue or lock operations for consistency violations. FILE is
+in Jepsen's format, as EDN or JSON, and may be gzipped. It has one line for each invocation and
+each completion, in the order in which they happened. No cluster is needed.
 """
 EPILOG: Final = """\
 a history:
@@ -46,25 +46,25 @@ examples:
   k8slite chaos check --workload append --isolation snapshot-isolation history.edn --report out
   k8slite chaos check --workload set history.edn.gz -o json
 
-exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 error of the tool
+exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 internal error
 """
 
 
 def add_commands(actions: Any) -> None:
-    words = "judge a history in Jepsen's format: lost writes, stale reads, write skew and more"
+    words = "check a Jepsen history for lost writes and other anomalies"
     parser = add_command(actions, "check", words, _run, DESCRIPTION)
     parser.epilog = EPILOG
     add = parser.add_argument
     add("file", metavar="FILE", help="the history, or - for standard input")
-    words = f"what the clients have used: {', '.join(WORKLOADS)}, or that of a plug-in"
+    words = f"the workload that the clients ran: {', '.join(WORKLOADS)}, or one from a plugin"
     add("--workload", metavar="WORD", required=True, help=words)
     for name, (metavar, words) in OPTIONS.items():
         add(f"--{name}", metavar=metavar, help=words)
-    words = "run this Python file for its workloads"
+    words = "run this Python file to load its workloads"
     add("--plugin", metavar="FILE", type=Path, action="append", default=[], help=words)
     words = "set an option of the workload's checker"
     add("--option", metavar="NAME=VALUE", action="append", default=[], help=words)
-    words = "write report.html, junit.xml, trace.json and journal.jsonl there"
+    words = "write report.html, junit.xml, trace.json and journal.jsonl to this directory"
     add("--report", metavar="DIR", type=Path, help=words)
     add("-o", "--output", choices=("text", "json"), default="text", help="default: text")
 
@@ -88,7 +88,8 @@ def _run(arguments: argparse.Namespace) -> int:
     if history.early:
         lines = f"{len(history.early):,} of the lines"
         print(
-            f"note: time goes back in {lines}; the result is the same in its order", file=sys.stderr
+            f"note: time goes back in {lines}; sorting by time gives the same result",
+            file=sys.stderr,
         )
     page, problem = None, ""
     if arguments.report:
@@ -136,7 +137,7 @@ def _checker(arguments: argparse.Namespace) -> HistoryChecker:
     for flag, key, text in given:
         if key not in fields:
             has = f"only {', '.join(fields)}" if fields else "none"
-            raise UsageError(f"{flag} is no option of the workload {word}, which has {has}")
+            raise UsageError(f"{flag} is not an option of the workload {word}, which has {has}")
         try:
             values[fields[key].name] = fields[key].metadata["type"].read(yaml.safe_load(text))
         except (ValueError, yaml.YAMLError) as error:

@@ -48,15 +48,17 @@ LOOK_AGAIN_SECONDS: Final = 0.2
 def add_commands(actions: Any) -> None:
     for cls in FAULTS.values():
         _add_fault(actions, cls)
-    _add(actions, "list", "List the active faults, and what they have done so far.", _list)
-    words = "Continue what is paused, and restart what was killed."
+    _add(actions, "list", "List the active faults and their effects so far.", _list)
+    words = "Resume paused targets, and restart killed targets."
     resume = _add(actions, "resume", words, _resume, epilog=TARGETS_HELP)
-    resume.add_argument("target", metavar="TARGET", help="what to resume")
-    words = "Undo all faults, or only those of a TARGET."
+    resume.add_argument("target", metavar="TARGET", help="the components or pods to resume")
+    words = "Undo all faults, or only the faults on TARGET."
     heal = _add(actions, "heal", words, _heal, epilog=TARGETS_HELP)
     which = heal.add_mutually_exclusive_group()
-    which.add_argument("target", metavar="TARGET", nargs="?", help="undo its faults of every kind")
-    which.add_argument("--id", type=int, metavar="N", help="undo this fault of `chaos list`")
+    which.add_argument("target", metavar="TARGET", nargs="?", help="undo all faults on this target")
+    which.add_argument(
+        "--id", type=int, metavar="N", help="undo the fault with this ID in `chaos list`"
+    )
 
 
 def _add(
@@ -72,7 +74,11 @@ def _add(
     )
     add_name(parser)
     parser.add_argument(
-        "-o", "--output", choices=("text", "json"), default="text", help="format (default: text)"
+        "-o",
+        "--output",
+        choices=("text", "json"),
+        default="text",
+        help="output format (default: text)",
     )
     parser.set_defaults(run=run, action=action)
     return parser
@@ -102,17 +108,20 @@ def _add_fault(actions: Any, cls: type[Fault]) -> None:
                 required=option.required,
                 help=text,
             )
-    words = "stay until the fault ends, and heal it if this command is interrupted or killed"
+    words = (
+        "stay in the foreground until the fault ends, and heal it if this command is interrupted "
+        "or killed"
+    )
     parser.add_argument("--hold", action="store_true", help=words)
     if cls.ends_leaders:
-        words = "do not wait until another takes over from a leader"
+        words = "do not wait for a new leader to take over"
         parser.add_argument("--no-wait", action="store_true", help=words)
 
 
 def _help_of(option: Option, cls: type[Fault]) -> str:
     if option.key == "for":
         return cls.for_help
-    text = option.help + (" (repeat the flag)" if option.is_list else "")
+    text = option.help + (" (repeatable)" if option.is_list else "")
     if option.type is OFFSET:
         return f"{text}, as in --{option.key}=-30s"
     if option.default and not option.required and not option.is_positional:
@@ -261,7 +270,10 @@ def _print_injected(arguments: argparse.Namespace, fault: Fault, answer: r.Injec
         print(*dict.fromkeys(map(fault_words, done)), sep="\n")
         until = "until Ctrl-C." if arguments.hold else "until `k8slite chaos heal`."
         if answer.injection and answer.injection.is_armed:
-            print("It waits for that point. `k8slite chaos list` shows what was seen until then.")
+            print(
+                "The fault waits for that syscall. `k8slite chaos list` shows the calls seen so "
+                "far."
+            )
         elif seconds != 0:
             print("This lasts " + (until if math.isinf(seconds) else f"{seconds:g} s."))
     for note in answer.notes:
@@ -340,7 +352,7 @@ def _resume(arguments: argparse.Namespace) -> int:
     for pod in answer.pods:
         print(f"{pod} is resumed")
     if not (answer.done or answer.pods):
-        print(f"Nothing of {arguments.target} was paused or killed.")
+        print(f"No process of {arguments.target} was paused or killed.")
     _print_active(answer.faults)
     return 0
 

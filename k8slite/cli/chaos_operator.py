@@ -18,47 +18,68 @@ if TYPE_CHECKING:
 __all__ = ["add_commands", "is_plan", "repeat"]
 
 DESCRIPTION: Final = """\
-Find the bugs of an operator, in any language and unchanged. The workload's files are applied in
-order, each once the operator has settled, and deleted at the end. Three undisturbed runs show what
-the operator does. Then each write and event gets plans, such as a crash just after it, and each
-plan runs on a new cluster with fake nodes.
+Test an unmodified operator, written in any language, against API faults. k8slite applies the
+--workload files in order, waits for the operator to settle after each, and deletes them at the
+end. Three fault-free runs record what the operator normally does. k8slite then makes test plans
+for each write and event, such as a crash just after it, and runs each plan on a new cluster with
+fake nodes.
 """
 EPILOG: Final = """\
 examples:
   k8slite chaos operator --run 'kopf run op.py -A' --setup crd.yaml --workload a.yaml b.yaml
   k8slite chaos operator --run ./manager --setup config/default --workload config/samples
-  k8slite chaos run out/bug-1.yaml      repeat one bug
+  k8slite chaos run out/bug-1.yaml      reproduce one bug
 
-exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 error of the tool
+exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 internal error
 """
 TOOL_ERROR: Final = 4
 
 
 def add_commands(actions: Any) -> None:
-    words = "find the bugs of an operator by faults of the API"
+    words = "test an operator against API faults"
     parser = add_command(actions, "operator", words, _run, DESCRIPTION)
     parser.epilog = EPILOG
     add = parser.add_argument
     files: dict[str, Any] = {"metavar": "FILE", "nargs": "+", "action": "extend"}
-    words = "runs the operator, which finds its cluster in KUBECONFIG"
+    words = "the command that runs the operator; KUBECONFIG points to the test cluster"
     add("--run", dest="operator", metavar="COMMAND", required=True, help=words)
-    add("--setup", **files, help="manifests or kustomizations to apply before it starts")
-    add("--workload", **files, required=True, help="manifests, of which each is one step")
-    words = "write report.html, junit.xml, trace.json, journal.jsonl and a file for each bug there"
+    add("--setup", **files, help="manifests or kustomizations to apply before the operator starts")
+    add("--workload", **files, required=True, help="manifests to apply in order, one per step")
+    words = (
+        "write report.html, junit.xml, trace.json, journal.jsonl and a file for each bug to this "
+        "directory"
+    )
     add("--report", metavar="DIR", type=Path, help=words)
     words = "try only these perturbations, such as crash-after-write (default: all)"
     add("--only", metavar="NAME", nargs="+", action="extend", help=words)
-    words = "how long it must be quiet to have settled (default: 2s; more if it is seen to pause)"
+    words = (
+        "how long the operator must be idle to count as settled (default: 2s, or longer if it is "
+        "seen to pause)"
+    )
     add("--settle", metavar="TIME", help=words)
-    words = "how long it may take to recover (default: 70s, as kopf retries after a minute)"
+    words = (
+        "how long the operator may take to recover (default: 70s, because kopf retries after a "
+        "minute)"
+    )
     add("--patience", metavar="TIME", help=words)
     words = "do not compare these fields (status.attempts) or objects ('configmaps/log-*')"
     add("--ignore", metavar="PATTERN", nargs="+", action="extend", help=words)
-    words = "run it as this account, with the roles in the setup (default: as a cluster-admin)"
+    words = (
+        "run the operator as this ServiceAccount, with the roles from --setup (default: "
+        "cluster-admin)"
+    )
     add("--service-account", metavar="NAMESPACE/NAME", help=words)
-    add("--may-exit", action="store_true", help="if it exits, start it again instead of failing")
-    add("--directory", metavar="DIR", help="where it runs and the files are (default: here)")
-    words = "plans that work at a time (default: 3 for each processor)"
+    add(
+        "--may-exit",
+        action="store_true",
+        help="restart the operator if it exits, instead of failing",
+    )
+    add(
+        "--directory",
+        metavar="DIR",
+        help="working directory for the operator and the files (default: the current directory)",
+    )
+    words = "number of plans to run in parallel (default: 3 per CPU)"
     add("-j", "--jobs", metavar="N", type=int, help=words)
     add("-o", "--output", choices=("text", "json"), default="text", help="default: text")
 
@@ -92,18 +113,20 @@ def is_plan(file: str) -> bool:
 
 
 def repeat(arguments: argparse.Namespace) -> int:
-    """`k8slite chaos run` with the files of bugs. Returns the gravest exit code."""
+    """Rerun saved operator bugs for `k8slite chaos run`, and return the most severe exit code."""
     from k8slite.grammar.documents import BadFile
     from k8slite.lab.explorer.plan_files import read_plan
 
     for flag in ("name", "simulate", "seed", "keep", "set", "vary", "repeat"):
         if getattr(arguments, flag) not in (None, False):
             raise UsageError(
-                f"--{flag} does not apply to an OperatorPlan, which makes its clusters"
+                f"--{flag} does not apply to an OperatorPlan, which creates its own clusters"
             )
     files = list(map(Path, arguments.files))
     if not all(map(is_plan, arguments.files)) or (len(files) > 1 and arguments.output == "json"):
-        raise UsageError("run an OperatorPlan apart from scenarios, and with -o json only one")
+        raise UsageError(
+            "run an OperatorPlan separately from scenarios; -o json takes only one plan"
+        )
     try:
         plans = [(file, *read_plan(file)) for file in files]
     except (BadFile, OSError) as error:

@@ -1,4 +1,4 @@
-"""`k8slite chaos report`: judge and draw a journal again."""
+"""`k8slite chaos report`: rebuild a verdict and report from a journal, or merge shards."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from k8slite.cli.output import UsageError, error_message, print_json
 __all__ = ["add_commands"]
 
 DESCRIPTION: Final = """\
-Judge the journal of an experiment again, and write its report.html, junit.xml and trace.json.
-No cluster is needed. A journal that is cut short or damaged is judged as far as it can be read:
-it can fail, but it cannot pass.
+Check the journal of an earlier run again, and write report.html, junit.xml and trace.json.
+No cluster is needed. A truncated or damaged journal is checked as far as it can be read: it can
+fail, but it cannot pass.
 
-With the directories of a search's shards, or the one that holds them, it merges these into one
-verdict. That is inconclusive if a shard is missing.
+To merge the shards of a search into one verdict, pass their directories or their parent
+directory. The verdict is inconclusive if a shard is missing.
 """
 EPILOG: Final = """\
 examples:
@@ -26,20 +26,36 @@ examples:
   k8slite chaos report journal.jsonl.gz --report again -o json
   k8slite chaos report out/1 out/2 out/3 --report out
 
-exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 error of the tool
+exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 internal error
 """
 LARGE_BYTES: Final = 20 * 1024 * 1024
 
 
 def add_commands(actions: Any) -> None:
-    words = "judge and draw the journal of an experiment again"
+    words = "rebuild a report from a journal, or merge shards"
     parser = add_command(actions, "report", words, _run, DESCRIPTION)
     parser.epilog = EPILOG
     add = parser.add_argument
-    add("journal", metavar="JOURNAL", type=Path, help="a journal.jsonl, or the directory with it")
-    add("more", metavar="SHARD", type=Path, nargs="*", help="further directories of one search")
-    add("--report", metavar="DIR", type=Path, help="write there (default: beside the journal)")
-    words = "run this Python file for its checkers; those that the journal names are never run"
+    add(
+        "journal",
+        metavar="JOURNAL",
+        type=Path,
+        help="a journal.jsonl, or the directory that contains it",
+    )
+    add(
+        "more",
+        metavar="SHARD",
+        type=Path,
+        nargs="*",
+        help="more shard directories from the same search",
+    )
+    add(
+        "--report",
+        metavar="DIR",
+        type=Path,
+        help="output directory (default: the journal's directory)",
+    )
+    words = "run this Python file to load its checkers; plugins named in the journal are never run"
     add("--plugin", metavar="FILE", type=Path, action="append", default=[], help=words)
     add("-o", "--output", choices=("text", "json"), default="text", help="default: text")
 
@@ -58,7 +74,9 @@ def _run(arguments: argparse.Namespace) -> int:
     try:
         path = path / "journal.jsonl" if path.is_dir() else path
         if not arguments.report and path.exists() and not path.is_file():
-            raise UsageError(f"{path} is no regular file: say with --report DIR where to write")
+            raise UsageError(
+                f"{path} is not a regular file: choose an output directory with --report DIR"
+            )
         large = path.stat().st_size > LARGE_BYTES
         _progress(large, f"reading {path}")
         journal = read_journal(path)
@@ -72,7 +90,10 @@ def _run(arguments: argparse.Namespace) -> int:
     try:
         page = write_results(journal, verdict, arguments.report or path.parent).absolute()
     except OSError as error:
-        problem = f"cannot write the report: {error_message(error)}. Choose a place with --report"
+        problem = (
+            f"cannot write the report: {error_message(error)}. Choose another directory with "
+            "--report"
+        )
     if arguments.output == "json":
         print_json({**verdict.to_json(), "report": page and str(page)})
     else:

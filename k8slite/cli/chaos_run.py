@@ -14,8 +14,8 @@ from k8slite.cli.output import UsageError, print_json, print_table
 __all__ = ["add_commands"]
 
 RUN: Final = """\
-Run experiments: make a cluster, put load on it, inject faults, heal them, and say whether the
-cluster held. A FILE is a scenario, or the name of one that ships with k8slite.
+Run chaos experiments: create a cluster, put it under load, inject faults, heal them, and print a
+verdict. Each FILE is a scenario file, or the name of a scenario that ships with k8slite.
 """
 RUN_EPILOG: Final = """\
 examples:
@@ -25,14 +25,14 @@ examples:
   k8slite chaos run my.yaml --simulate --seeds 0:100
   k8slite chaos run leader-kill --vary controlPlanes=1,3,5 --repeat 3 --report out
 
-exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 error of the tool
+exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 internal error
 """
 SEED_MAX: Final = 2**63 - 1
 
 
 def seed_number(text: str) -> int:
     if not re.fullmatch(r"[0-9]{1,19}", text) or int(text) > SEED_MAX:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a whole number from 0 on")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a whole number of at least 0")
     return int(text)
 
 
@@ -47,7 +47,9 @@ def shard_of(text: str) -> tuple[int, int]:
     """The value of `--shard`."""
     found = re.fullmatch(r"([1-9][0-9]{0,3})/([1-9][0-9]{0,3})", text)
     if not found or int(found[1]) > int(found[2]):
-        raise argparse.ArgumentTypeError(f"{text!r} is not a shard such as 1/3; they count from 1")
+        raise argparse.ArgumentTypeError(
+            f"{text!r} is not a shard such as 1/3; shards are numbered from 1"
+        )
     return int(found[1]), int(found[2])
 
 
@@ -71,67 +73,80 @@ def _varied(text: str) -> tuple[str, list[str]]:
 
 def whole_number(text: str) -> int:
     if not re.fullmatch(r"[1-9][0-9]{0,17}", text):
-        raise argparse.ArgumentTypeError(f"{text!r} is not a whole number from 1 on")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a whole number of at least 1")
     return int(text)
 
 
 def add_commands(actions: Any) -> None:
-    parser = add_command(actions, "run", "run experiments, with a verdict and a report", _run, RUN)
+    parser = add_command(actions, "run", "run a scenario and print its verdict", _run, RUN)
     parser.epilog = RUN_EPILOG
     add = parser.add_argument
-    add("files", metavar="FILE", nargs="+", help="a scenario file, or the name of a shipped one")
+    add(
+        "files",
+        metavar="FILE",
+        nargs="+",
+        help="a scenario file, or a name from `k8slite chaos scenarios`",
+    )
     add(
         "--report",
         metavar="DIR",
         type=Path,
-        help="write report.html, junit.xml, trace.json and journal.jsonl there; "
-        "with several scenarios, into a directory for each",
+        help="write report.html, junit.xml, trace.json and journal.jsonl to this directory; "
+        "several scenarios get a subdirectory each",
     )
-    add("--name", metavar="CLUSTER", help="use this running cluster instead of making one")
-    add("--simulate", action="store_true", help="run on virtual time; the seed decides everything")
+    add("--name", metavar="CLUSTER", help="use this running cluster instead of creating one")
+    add("--simulate", action="store_true", help="run a deterministic simulation in virtual time")
     seeds = parser.add_mutually_exclusive_group()
     seeds.add_argument(
         "--seed",
         metavar="N",
         type=seed_number,
-        help="decides all random choices (default: the scenario's; else 0 if simulated, or random)",
+        help="random seed (default: the scenario's seed; otherwise 0 with --simulate, else random)",
     )
     seeds.add_argument(
         "--seeds",
         metavar="A:B",
         type=_seeds,
-        help="simulate the seeds from A up to, but without, B on all cores, and shrink a failure",
+        help="simulate seeds A to B-1 on all CPUs, and shrink a failing scenario",
     )
-    words = "run only part K of N of the --seeds; `chaos report` merges the parts' directories"
+    words = "run only shard K of N of the --seeds; `chaos report` merges the shards"
     add("--shard", metavar="K/N", type=shard_of, help=words)
     add(
         "--set",
         metavar="NAME=VALUE",
         type=setting,
         action="append",
-        help="set a parameter of the scenario, or a field of its cluster such as controlPlanes",
+        help="set a scenario parameter, or a cluster field such as controlPlanes",
     )
     add(
         "--vary",
         metavar="NAME=A,B",
         type=_varied,
         action="append",
-        help="like --set with each of the values; run all combinations, and compare them",
+        help="like --set with several values: run all combinations and compare them",
     )
     add(
         "--repeat",
         metavar="N",
         type=whole_number,
-        help="run each combination N times, with seeds that count up, and show the spread",
+        help="run each combination N times with consecutive seeds, and show the spread",
     )
-    add("--keep", action="store_true", help="leave the cluster and the scenario's objects, healed")
-    add("--dry-run", action="store_true", help="only check the files")
+    add(
+        "--keep",
+        action="store_true",
+        help="after healing, keep the cluster and the scenario's objects",
+    )
+    add("--dry-run", action="store_true", help="validate the files without running them")
     add("-o", "--output", choices=("text", "json"), default="text", help="default: text")
 
-    words = "list the scenarios that ship with k8slite, or print one"
+    words = "list the shipped scenarios, or print one"
     parser = add_output(add_command(actions, "scenarios", words, _scenarios))
-    parser.add_argument("name", metavar="NAME", nargs="?", help="print this one, to start from")
-    parser = add_command(actions, "client", "print a ready-made client, to start from", _client)
+    parser.add_argument(
+        "name", metavar="NAME", nargs="?", help="print this scenario, to use as a template"
+    )
+    parser = add_command(
+        actions, "client", "print a ready-made database client to use as a template", _client
+    )
     clients = "etcd, mariadb, mysql, postgresql, redis or redis-sentinel"
     parser.add_argument("name", metavar="NAME", help=clients)
     add_command(actions, "schema", "print the JSON Schema of scenario files, for editors", _schema)

@@ -12,15 +12,15 @@ from k8slite.cli.output import CommandFailed, print_json, print_table
 __all__ = ["add_commands"]
 
 WORDS: Final = """\
-The machines of the local cloud. When a machine is deleted, its node leaves the cluster, as in any
-cloud, until the machine is restored.
+Manage the machines of the local cloud provider. As in a real cloud, deleting a machine removes its
+node from the cluster, until you restore the machine.
 """
 
 
 def add_commands(commands: Any) -> None:
     parser = commands.add_parser(
         "cloud",
-        help="list, delete and restore the machines of nodes",
+        help="list, delete and restore the machines behind nodes",
         description=WORDS,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
@@ -28,11 +28,11 @@ def add_commands(commands: Any) -> None:
     listing = actions.add_parser("list", help="list all machines", description="List all machines.")
     add_output(add_name(listing)).set_defaults(run=_list)
     for action, words in (
-        ("delete", "delete a machine with all that runs on it; its node leaves the cluster"),
+        ("delete", "delete a machine and everything on it; its node leaves the cluster"),
         ("restore", "restore a deleted machine; its node joins again"),
     ):
         each = actions.add_parser(action, help=words, description=f"{words[0].upper()}{words[1:]}.")
-        each.add_argument("node", metavar="NODE", help="the name of its node, such as node-1")
+        each.add_argument("node", metavar="NODE", help="the node's name, such as node-1")
         add_name(each).set_defaults(run=_change, action=action)
 
 

@@ -32,6 +32,7 @@ from k8slite.cli import (
     up,
     version,
 )
+from k8slite.cli.help_groups import group_commands
 from k8slite.cli.output import CommandFailed, Parser, UsageError, error_message
 from k8slite.cluster.host.environment import add_system_directories
 from k8slite.cluster.layout import NoSuchCluster
@@ -40,16 +41,25 @@ from raftkv.base.cli import completion
 
 __all__ = ["main"]
 
+GROUPS: Final = {
+    "get started": "demo doctor up status down",
+    "test and observe": "chaos dashboard logs bench",
+    "manage clusters": "list start stop restart scale wait describe kubeconfig image",
+    "back up and repair": "backup restore repair",
+    "use with other tools": "kind envtest completion",
+}
 EPILOG: Final = """\
 examples:
+  k8slite demo                     see a chaos test from start to finish
   k8slite up --detach              start 3 control planes and 2 nodes
-  export KUBECONFIG=...            the line that `up` prints
-  kubectl get nodes
-  k8slite chaos kill raft-leader   then see `k8slite status`
+  k8slite chaos kill raft-leader   kill the store's leader
+  k8slite status                   see which member took over
   k8slite down                     delete the cluster
 
-Clusters are kept in $K8SLITE_HOME (default: ~/.local/share/k8slite).
-Only the launcher of `k8slite kind` touches ~/.kube.
+Run `k8slite COMMAND --help` for a command's options.
+To use kubectl, paste the `export KUBECONFIG=...` line that `up` prints.
+Clusters are stored in $K8SLITE_HOME (default: ~/.local/share/k8slite).
+Only the shim from `k8slite kind` changes ~/.kube.
 """
 
 
@@ -62,8 +72,10 @@ class _Version(argparse.Action):
 
 
 def parser(called: str = "bench") -> argparse.ArgumentParser:
-    """The parser for all commands. Those of benchmarks and of chaos take time to import, so they
-    are complete only if `called` names them. "bench" includes both.
+    """Build the parser for all commands.
+
+    The `chaos` and `bench` subcommands are slow to import, so they are added only if `called`
+    names them. "bench" adds both.
     """
     made = Parser(
         prog="k8slite",
@@ -80,6 +92,7 @@ def parser(called: str = "bench") -> argparse.ArgumentParser:
         group.add_commands(commands)
     bench.add_commands(commands, called=called == "bench")
     completion.add_command(commands, "k8slite")
+    group_commands(made, commands, GROUPS, rest="other commands")
     return made
 
 

@@ -23,21 +23,21 @@ if TYPE_CHECKING:
 __all__ = ["add_commands"]
 
 DESCRIPTION: Final = """\
-Show a running cluster in the browser: who leads, how many members may fail, links, Leases, nodes
-and pods, and each request on a timeline. A click injects or heals a fault and shows its command,
-and what you did can be saved as a scenario for `k8slite chaos run`.
+Show a running cluster in the browser: leaders, quorum, network links, Leases, nodes, pods, and a
+timeline of requests. Click to inject or heal a fault and see the equivalent command. You can save
+your session as a scenario for `k8slite chaos run`.
 
-  k8slite dashboard                        prints the address to open
+  k8slite dashboard                        prints the URL to open
   k8slite dashboard --service default/web  also sends requests to your Service
   k8slite dashboard --scenario redis.yaml  also shows its application, and checks its data
 
-It answers as 127.0.0.1 only, and its address holds a token. It runs until Ctrl-C, and then heals
-the faults that it has injected.
+The dashboard accepts only requests addressed to 127.0.0.1 or localhost, and its URL contains an
+access token. Ctrl-C stops it and heals the faults that it injected.
 """
 
 
 def add_commands(commands: Any) -> None:
-    words = "watch a cluster in the browser, and break it with a click"
+    words = "watch a cluster and inject faults from the browser"
     add = add_name(add_command(commands, "dashboard", words, _run, DESCRIPTION)).add_argument
     add("--port", type=int, default=0, help="the port on 127.0.0.1 (default: a free one)")
     words = "listen on all addresses, so that a container can publish the port"
@@ -47,8 +47,8 @@ def add_commands(commands: Any) -> None:
         type=float,
         default=20.0,
         metavar="N",
-        help="requests per second to the API, in a namespace of their own, and to each Service; "
-        "0 only watches (default: 20)",
+        help="requests per second to the API (in a separate namespace) and to each Service; 0 "
+        "sends none (default: 20)",
     )
     add(
         "--service",
@@ -57,9 +57,9 @@ def add_commands(commands: Any) -> None:
         metavar="NAMESPACE/NAME[:PORT]",
         help="also send GET / to this Service; may be repeated",
     )
-    words = "set up this scenario and run its loads; its steps are left to you"
+    words = "run this scenario's setup and loads, but not its steps"
     add("--scenario", metavar="FILE", help=words)
-    words = "set a parameter of the scenario"
+    words = "set a scenario parameter"
     add("--set", metavar="NAME=VALUE", type=setting, action="append", help=words)
     add(
         "-o",
@@ -149,7 +149,9 @@ async def _serve(arguments: argparse.Namespace, layout: Layout, loads: Sequence[
                 print(json.dumps({"name": arguments.name, "url": dashboard.url}), flush=True)
             else:
                 print(f"The dashboard of cluster {arguments.name!r} is at\n\n    {dashboard.url}\n")
-                print("Ctrl-C ends it, and heals the faults that it has injected.", flush=True)
+                print(
+                    "Ctrl-C stops the dashboard and heals the faults that it injected.", flush=True
+                )
             await anext(signals)
         own = [each for each in dashboard.nemesis.active.values() if each.is_own]
     if own:

@@ -9,30 +9,51 @@ from typing import Any
 __all__ = ["add_commands"]
 
 DESCRIPTION = """\
-Start a new cluster, kill its leaders under load, check that no acknowledged write is lost, delete
-it, and print the path of the report. The exit code is 0 only if all checks succeed. This is the
-scenario `demo` of `k8slite chaos run`.
+Start a new cluster, kill its leaders under load, and check that no acknowledged write is lost. Then
+delete the cluster and print the path of the HTML report. The exit code is 0 only if all checks
+pass. This runs the shipped scenario `demo`.
 """
 
 
 def add_commands(commands: Any) -> None:
     parser = commands.add_parser(
         "demo",
-        help="start a cluster, kill its leaders, check that it recovers, delete it",
+        help="kill a temporary cluster's leaders and watch it recover",
         description=DESCRIPTION,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     add = parser.add_argument
-    add("--control-planes", type=int, default=3, metavar="N", help="default: %(default)s")
-    add("--nodes", type=int, default=2, metavar="N", help="default: %(default)s")
-    add("--runtime", default="auto", metavar="KIND", help="as for `up` (default: %(default)s)")
-    add("--proxy", default="auto", metavar="MODE", help="as for `up` (default: %(default)s)")
+    add(
+        "--control-planes",
+        type=int,
+        default=3,
+        metavar="N",
+        help="number of control planes (default: %(default)s)",
+    )
+    add("--nodes", type=int, default=2, metavar="N", help="number of nodes (default: %(default)s)")
+    add(
+        "--runtime",
+        default="auto",
+        metavar="KIND",
+        help="pod runtime, as for `up` (default: %(default)s)",
+    )
+    add(
+        "--proxy",
+        default="auto",
+        metavar="MODE",
+        help="proxy mode, as for `up` (default: %(default)s)",
+    )
     add(
         "--default-timings",
         action="store_true",
-        help="use the slower timeouts of Kubernetes instead of those of `up --fast`",
+        help="use Kubernetes' default timeouts instead of the short ones of `up --fast`",
     )
-    add("--report", type=Path, metavar="DIR", help="default: a new temporary directory")
+    add(
+        "--report",
+        type=Path,
+        metavar="DIR",
+        help="directory for the report (default: a new temporary directory)",
+    )
     parser.set_defaults(run=run)
 
 

@@ -1,4 +1,4 @@
-"""`k8slite describe`: print the description of a cluster, or the JSON Schema of descriptions."""
+"""`k8slite describe`: print a cluster's config file, or the JSON Schema of config files."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from k8slite.cluster.layout import home
 __all__ = ["add_commands"]
 
 DESCRIBE: Final = """\
-Print the description of a cluster, as `k8slite up --config` reads it. Defaults are left out.
+Print a cluster's settings as a config file for `k8slite up --config`. Defaults are omitted.
 
 examples:
   k8slite describe > cluster.yaml      edit it, then: k8slite up --config cluster.yaml
@@ -21,12 +21,14 @@ examples:
 
 
 def add_commands(commands: Any) -> None:
-    words = "print the description of a cluster, for `up --config`"
+    words = "print a cluster's config file, for `up --config`"
     parser = add_name(add_command(commands, "describe", words, _run, DESCRIBE))
     parser.add_argument(
         "-o", "--output", choices=("yaml", "json"), default="yaml", help="default: yaml"
     )
-    parser.add_argument("--schema", action="store_true", help="print their JSON Schema instead")
+    parser.add_argument(
+        "--schema", action="store_true", help="print the JSON Schema of config files instead"
+    )
 
 
 def _run(arguments: argparse.Namespace) -> int:

@@ -19,31 +19,33 @@ if TYPE_CHECKING:
 __all__ = ["add_commands"]
 
 DOCTOR: Final = """\
-Try what clusters need from this machine, and show the command that provides whatever is missing.
-Run it as the user who will run `up`.
+Check which k8slite features work on this machine, and print commands that fix what is missing.
+Run it as the user who will run `k8slite up`.
 
-With --full, it also starts small clusters and looks for the effect of a limit, a Service in each
-proxy mode, a policy, and each family of faults. That takes about a minute, and prints what a bug
-report needs. Nothing is left behind, except that the kernel keeps the modules that it has loaded.
+With --full, doctor also starts small clusters to test resource limits, each proxy mode,
+NetworkPolicies and each family of faults. That takes about a minute, and prints the details that
+a bug report needs. Nothing is left behind, except for any kernel modules that were loaded.
 
-A check is `ok`, `missing` (clusters run without that feature) or `error` (`up` would fail, or a
-trial of --full has). The exit code is 1 if there is an error, else 0.
+Each check is `ok`, `missing` (clusters run without that feature) or `error` (`up` would fail, or
+a --full test failed). The exit code is 1 if there is an error, otherwise 0.
 """
 VERDICTS: Final = {
     "oci": "`k8slite up` will run pods as containers.",
     "process": "`k8slite up` will run pods as plain processes, not as containers.",
     "": "`k8slite up` will fail until the errors are fixed.",
 }
-TRIAL_FAILED: Final = (
-    "A trial has failed although its requirements are met. Please report this output."
-)
+TRIAL_FAILED: Final = "A test failed although its requirements are met. Please report this output."
 COLOURS: Final = {"ok": "green", "missing": "yellow", "error": "red"}
 
 
 def add_commands(commands: Any) -> None:
-    doctor = add_command(commands, "doctor", "check what this machine allows", _doctor, DOCTOR)
+    doctor = add_command(
+        commands, "doctor", "check which features work on this machine", _doctor, DOCTOR
+    )
     doctor.add_argument("--dir", type=Path, help="check this directory instead of $K8SLITE_HOME")
-    doctor.add_argument("--full", action="store_true", help="try everything on real clusters")
+    doctor.add_argument(
+        "--full", action="store_true", help="also test each feature on real clusters"
+    )
     add_output(doctor)
 
 

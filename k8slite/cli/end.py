@@ -16,8 +16,8 @@ STOP: Final = """\
 Stop all processes and pods of a cluster, and keep its data for `k8slite start`.
 """
 DOWN: Final = """\
-Stop a cluster if it runs, and delete it with all its data. Only two things are kept: files that
-others have put into its directory, and objects in an etcd of your own.
+Stop a cluster and delete it with all its data. Files that k8slite did not create in the cluster's
+directory are kept, and so are objects in an external etcd.
 """
 
 
@@ -27,7 +27,7 @@ def add_commands(commands: Any) -> None:
     down.add_argument(
         "--delete-etcd-data",
         action="store_true",
-        help="also delete the objects of the cluster in your etcd (`up --store etcd=...`)",
+        help="also delete the cluster's objects from an external etcd (`up --store etcd=...`)",
     )
 
 
@@ -76,7 +76,7 @@ def _down(arguments: argparse.Namespace) -> int:
     layout = find(name)
     if not layout.is_ours():
         if layout.exists():
-            raise CommandFailed(f"{layout.root} is not a cluster of k8slite: nothing was deleted")
+            raise CommandFailed(f"{layout.root} is not a k8slite cluster: nothing was deleted")
         if not (home() / name).is_symlink():
             existing(name)  # there is none
         unregister(name)

@@ -1,4 +1,4 @@
-"""`k8slite envtest DIR`: write the programs with which Go's envtest runs on k8slite."""
+"""`k8slite envtest DIR`: write shims that run Go envtest suites on k8slite."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ __all__ = ["add_commands"]
 DESCRIPTION: Final = """\
 Write the programs etcd, kube-apiserver and kubectl into a directory, and print its path. With
 KUBEBUILDER_ASSETS set to it, tests that use controller-runtime's envtest run on k8slite, unchanged.
-The programs are launchers for this installation of k8slite: write them again if you move it.
+The programs are shims that call this k8slite installation: rerun this command if you move it.
 
 As in envtest, only the API server runs, unless these variables are set for the tests:
   K8SLITE_ENVTEST_CONTROLLERS=all   all controllers, a scheduler and a fake node: garbage is
                                     collected, namespaces are deleted, and pods become ready
   K8SLITE_ENVTEST_CONTROLLERS=LIST  only these controllers, as in `k8slite up --controllers`
-  K8SLITE_ENVTEST_NODES=N           the number of fake nodes beside the controllers
+  K8SLITE_ENVTEST_NODES=N           the number of fake nodes to run with the controllers
 """
 EXAMPLES: Final = """\
 examples:
@@ -32,12 +32,19 @@ examples:
 
 
 def add_commands(commands: Any) -> None:
-    words = "write launchers with which Go's envtest runs on k8slite"
+    words = "write shims that run Go envtest suites on k8slite"
     parser = add_command(commands, "envtest", words, _run, DESCRIPTION)
     parser.epilog = EXAMPLES
-    parser.add_argument("directory", type=Path, metavar="DIR", help="created if it is missing")
     parser.add_argument(
-        "--force", action="store_true", help="overwrite other programs of these names in DIR"
+        "directory",
+        type=Path,
+        metavar="DIR",
+        help="directory for the shims; created if it is missing",
+    )
+    parser.add_argument(
+        "--force",
+        action="store_true",
+        help="overwrite existing programs with the same names in DIR",
     )
 
 

@@ -13,20 +13,26 @@ from k8slite.lab.matrix.cases import FAULTS, TARGETS, TIMINGS, Case, Result
 __all__ = ["add_command"]
 
 DESCRIPTION = """\
-Simulate each fault on each part of the control plane, and check that nodes, pods and other leaders
-do not notice. A cell shows the longest time until a write succeeded. Needs no cluster, and takes
-some minutes. Exits with 1 if a check fails.
+Simulate each fault on each control plane component, and check that nodes, pods and other leaders
+are unaffected. Each table cell shows the longest wait for a successful write. This needs no
+cluster and takes a few minutes. The exit code is 1 if a check fails.
 """
 
 
 def add_command(actions: Any) -> None:
     parser = actions.add_parser(
-        "matrix", help="simulate every single fault, and print a table", description=DESCRIPTION
+        "matrix",
+        help="simulate each fault on each control plane component",
+        description=DESCRIPTION,
     )
-    parser.add_argument("--timings", choices=TIMINGS, help="only these timings (default: both)")
-    parser.add_argument("--target", choices=TARGETS, metavar="ROW", help="only this row")
-    parser.add_argument("--fault", choices=FAULTS, help="only this column")
-    parser.add_argument("--seed", type=int, default=0, help="decides the whole run (default: 0)")
+    parser.add_argument(
+        "--timings", choices=TIMINGS, help="use only these timeouts (default: both)"
+    )
+    parser.add_argument(
+        "--target", choices=TARGETS, metavar="ROW", help="run only this row of the table"
+    )
+    parser.add_argument("--fault", choices=FAULTS, help="run only this column of the table")
+    parser.add_argument("--seed", type=int, default=0, help="random seed (default: 0)")
     parser.add_argument(
         "--long", action="store_true", help="keep each fault until every Lease would have expired"
     )

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 __all__ = ["add_commands"]
 
 ROOTFS: Final = """\
-Build an image from a root directory or its tar file, from programs of this machine, or from both.
+Build an image from a root directory or tar file, from programs installed on the host, or both.
 Without a root directory, programs are added to the built-in busybox. They come with their
 libraries, interpreters, Java runtimes and conda or virtual environments, and are on its PATH.
 
@@ -32,8 +32,8 @@ PYTHON: Final = """\
 Build an image of a Python program, with its interpreter and the packages that it uses.
 
 A script is copied to /app with the modules beside it that it imports. A directory is copied there
-without hidden files and environments; its __main__.py, main.py or app.py is run. Of the
-environment, it takes what the program imports or names, with requirements, plugins and drivers.
+without hidden files and environments; its __main__.py, main.py or app.py is run. The image gets
+the packages that the program imports or names, with their dependencies, plugins and drivers.
 
   k8slite image build-python hello:1 hello.py
   k8slite image build-python shop:1 ./shop --python ~/envs/shop --module shop.server
@@ -42,12 +42,12 @@ environment, it takes what the program imports or names, with requirements, plug
 
 
 def add_commands(actions: Any) -> None:
-    words = "build an image from a directory, or from programs of this machine"
+    words = "build an image from a directory or from host programs"
     rootfs = add_command(actions, "build-rootfs", words, _build_rootfs, ROOTFS)
     words = "build an image of a Python program and its environment"
     python = add_command(actions, "build-python", words, _build_python, PYTHON)
     for parser in (rootfs, python):
-        parser.add_argument("image", metavar="IMAGE", help="name with tag")
+        parser.add_argument("image", metavar="IMAGE", help="image name and tag")
     rootfs.add_argument(
         "root", metavar="PATH", nargs="?", type=Path, help="a directory or tar file"
     )
@@ -61,9 +61,9 @@ def add_commands(actions: Any) -> None:
         "environment, .venv or venv beside the source, the active conda environment, python3)",
     )
     add("-m", "--module", default="", metavar="NAME", help="run this module, as python -m does")
-    add("--all-packages", action="store_true", help="take the whole environment")
-    only = "of Python's packages, take only this one and its requirements (repeatable)"
-    also = "a package to take in addition to those that the program uses (repeatable)"
+    add("--all-packages", action="store_true", help="include every package in the environment")
+    only = "include only this Python package and its dependencies (repeatable)"
+    also = "include this package in addition to the detected ones (repeatable)"
     for parser, package in ((rootfs, only), (python, also)):
         _add_settings(parser, package)
         add_name(parser)
@@ -73,14 +73,20 @@ def _add_settings(parser: argparse.ArgumentParser, package: str) -> None:
     add = parser.add_argument
     program = "a program to include, by name or path (repeatable)"
     add("--program", action="append", default=[], metavar="NAME", help=program)
-    include = "a file or directory of this machine, which keeps its path (repeatable)"
+    include = "a host file or directory to include at the same path (repeatable)"
     add("--include", action="append", default=[], metavar="PATH", help=include)
     add("--package", action="append", default=[], metavar="NAME[EXTRAS]", help=package)
     add(
         "--entrypoint", type=_words, default=(), metavar="WORDS", help="command that containers run"
     )
-    add("--cmd", type=_words, default=(), metavar="WORDS", help="default arguments")
-    variable = "a variable (repeatable)"
+    add(
+        "--cmd",
+        type=_words,
+        default=(),
+        metavar="WORDS",
+        help="default arguments for the entrypoint",
+    )
+    variable = "an environment variable (repeatable)"
     add("--env", action="append", type=_variable, default=[], metavar="NAME=VALUE", help=variable)
     add("--workdir", default="", metavar="DIR", help="working directory of containers")
     add("--user", default="", metavar="USER[:GROUP]", help="user that containers run as")

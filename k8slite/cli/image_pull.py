@@ -25,21 +25,29 @@ Remove downloads and builds from the cache that all your clusters share ($K8SLIT
   k8slite image prune --dry-run            see how large the cache is
   k8slite image prune                      empty it
   k8slite image prune --unused-for 168h    remove what was not used for a week
-  k8slite image prune --keep 2G            keep the 2 GB that were used last
+  k8slite image prune --keep 2G            keep the 2 GB that were used most recently
 """
 
 
 def add_commands(actions: Any) -> None:
     pull = add_command(actions, "pull", "pull an image from its registry", _pull, PULL)
-    pull.add_argument("image", metavar="IMAGE", help="name with tag or digest")
-    pull.add_argument("--username", default="", help="log in as this user instead")
+    pull.add_argument("image", metavar="IMAGE", help="image name with a tag or digest")
+    pull.add_argument(
+        "--username", default="", help="log in as this user instead of using stored credentials"
+    )
     pull.add_argument(
         "--password-stdin", action="store_true", help="read the password from standard input"
     )
     add_name(pull)
     prune = add_command(actions, "prune", "remove cached downloads and builds", _prune, PRUNE)
     add = prune.add_argument
-    add("--keep", type=_size, default=0, metavar="SIZE", help="keep this much, such as 2G")
+    add(
+        "--keep",
+        type=_size,
+        default=0,
+        metavar="SIZE",
+        help="keep this much of the most recently used data, such as 2G",
+    )
     add(
         "--unused-for",
         type=seconds,
@@ -99,7 +107,7 @@ def _prune(arguments: argparse.Namespace) -> int:
     directory = cache_directory()
     if directory is None:
         raise CommandFailed(
-            "you have no home directory and so no cache, unless K8SLITE_CACHE is set"
+            "there is no cache because you have no home directory; set K8SLITE_CACHE"
         )
     pruned = BlobCache(directory).prune(
         keep_bytes=arguments.keep, unused_seconds=arguments.unused_for, dry_run=arguments.dry_run

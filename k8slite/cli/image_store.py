@@ -17,7 +17,7 @@ __all__ = ["open_store"]
 
 
 def open_store(arguments: argparse.Namespace) -> ImageStore:
-    """The store of the cluster `--name`. For an ordinary user's cluster, the process enters a user
+    """The store of the cluster `--name`. For a non-root user's cluster, the process enters a user
     namespace, so it must have a single thread. Raises CommandFailed.
     """
     from k8slite.cluster.host import user_namespace

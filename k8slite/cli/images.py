@@ -52,14 +52,14 @@ def add_commands(commands: Any) -> None:
     add_output(show)
     show.set_defaults(run=_list)
     remove = actions.add_parser("rm", help="remove an image")
-    remove.add_argument("image", metavar="IMAGE", help="name or id")
+    remove.add_argument("image", metavar="IMAGE", help="image name or ID")
     remove.set_defaults(run=_remove)
     for each in (load, show, remove):
         add_name(each)
 
 
 def load_archive(arguments: argparse.Namespace, also: str = "") -> int:
-    """`k8slite image load`. `also`: a further name for the image."""
+    """Run `k8slite image load`. `also` is an additional name for the image."""
     from k8slite.kubelet.images.archive import BadArchive, architecture
     from k8slite.kubelet.images.reference import InvalidReference, parse_reference
 

@@ -1,4 +1,4 @@
-"""`k8slite kind DIR`: write a program named `kind` that makes clusters of k8slite."""
+"""`k8slite kind DIR`: write a `kind` shim that creates k8slite clusters."""
 
 from __future__ import annotations
 
@@ -14,11 +14,12 @@ from k8slite.cli.output import CommandFailed
 __all__ = ["add_commands"]
 
 DESCRIPTION: Final = """\
-Write a program named kind into a directory, and print its path. With the directory on your PATH,
-scripts that call kind get clusters of k8slite, and need no Docker. The program is a launcher for
-this installation of k8slite: write it again if you move that.
+Write a shim named kind into a directory, and print the directory's path. With that directory on
+your PATH, scripts that call kind get k8slite clusters and do not need Docker. The shim calls this
+k8slite installation: rerun this command if you move it.
 
-Unlike `k8slite up`, it adds the context kind-NAME to your kubeconfig, and removes it again.
+Unlike `k8slite up`, the shim adds the context kind-NAME to your kubeconfig, and removes it when
+it deletes the cluster.
 """
 EXAMPLES: Final = """\
 examples:
@@ -29,11 +30,18 @@ examples:
 
 
 def add_commands(commands: Any) -> None:
-    words = "write a launcher with which scripts for kind run on k8slite"
+    words = "write a `kind` shim that runs kind scripts on k8slite"
     parser = add_command(commands, "kind", words, _run, DESCRIPTION)
     parser.epilog = EXAMPLES
-    parser.add_argument("directory", type=Path, metavar="DIR", help="created if it is missing")
-    parser.add_argument("--force", action="store_true", help="overwrite another kind in DIR")
+    parser.add_argument(
+        "directory",
+        type=Path,
+        metavar="DIR",
+        help="directory for the shim; created if it is missing",
+    )
+    parser.add_argument(
+        "--force", action="store_true", help="overwrite an existing kind program in DIR"
+    )
 
 
 def _run(arguments: argparse.Namespace) -> int:

@@ -27,16 +27,16 @@ FOLLOW_SECONDS: Final = 0.2
 LEVEL_COLOURS: Final = {"warning": "yellow", "error": "red", "critical": "red"}
 
 LOGS: Final = """\
-Show the logs of components, merged by time. A TARGET is
+Show component logs, merged by time. A TARGET is
 
   raftkv-1, apiserver-2, supervisor ...   a component, by its name in `k8slite status`
-  raft-leader, scheduler-leader, controller-manager-leader   the one that leads now
+  raft-leader, scheduler-leader, controller-manager-leader   the current leader
   node-1, control-plane-2                 the components of a node or of one control plane
   raftkv, apiserver, kubelet ...          all components of that kind
   control-plane, all                      all control planes; everything
 
-With -o json each line is an object with time, level, component, logger, message, and perhaps error.
-For the logs of pods use `kubectl logs`.
+With -o json each line is an object with time, level, component, logger, message, and any error.
+For pod logs, use `kubectl logs`.
 """
 EXAMPLES: Final = """\
 examples:
@@ -47,10 +47,12 @@ examples:
 
 
 def add_commands(commands: Any) -> None:
-    logs = add_name(add_command(commands, "logs", "show the logs of components", _logs, LOGS))
+    logs = add_name(add_command(commands, "logs", "show component logs", _logs, LOGS))
     logs.epilog = EXAMPLES
     logs.set_defaults(refuse=logs.error)
-    logs.add_argument("targets", metavar="TARGET", nargs="*", help="such as apiserver-1")
+    logs.add_argument(
+        "targets", metavar="TARGET", nargs="*", help="a component or group, such as apiserver-1"
+    )
     logs.add_argument("-f", "--follow", action="store_true", help="keep printing new lines")
     logs.add_argument("--tail", type=int, metavar="N", help="print only the last N lines")
     logs.add_argument(

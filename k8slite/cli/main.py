@@ -18,8 +18,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run one command; its exit code."""
     if (system := sys.platform) != "linux":
         sys.stderr.write(
-            f"error: k8slite is Linux only, and this is {system}: "
-            "use the Dockerfile in examples/container of its source, or a Linux VM.\n"
+            f"error: k8slite is Linux only, and this is {system}: use the Dockerfile in "
+            "examples/container in the source tree, or a Linux VM.\n"
         )
         return 1
     try:

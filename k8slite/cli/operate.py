@@ -37,8 +37,8 @@ examples:
   k8slite scale --nodes 1 --timeout 30s --force
 """
 RESTART: Final = """\
-Restart components gracefully, one at a time. A leader hands over first, and the next component
-waits until the last one is back. Pods keep running.
+Restart components gracefully, one at a time. A leader transfers leadership first, and each restart
+waits until the previous component is back. Pods keep running.
 
 targets:
   raftkv-2, apiserver-1, kubelet-1, ...       one component
@@ -48,28 +48,33 @@ targets:
   node-1                                      the kubelet and the proxy of a node
 """
 REPAIR: Final = """\
-Replace the members of the store that have lost or damaged their data. That needs a running cluster
-in which a majority of the members works, and loses nothing.
+Replace store members whose data is lost or damaged. This needs a running cluster with a working
+majority of members, and loses no writes.
 
-Without a majority, --force-new-quorum continues from the most advanced member that is left, in a
-running or a stopped cluster. Writes that only the others had are lost, and all watches start anew.
+Without a majority, --force-new-quorum continues from the most up-to-date surviving member, whether
+the cluster is running or stopped. Writes that only the other members had are lost, and all watches
+restart.
 """
 
 
 def add_commands(commands: Any) -> None:
     scale = add_command(commands, "scale", "add or remove control planes and nodes", _scale, SCALE)
-    scale.add_argument("--control-planes", type=int, metavar="N", help="from 1 to 9")
+    scale.add_argument(
+        "--control-planes", type=int, metavar="N", help="the number of control planes, from 1 to 9"
+    )
     scale.add_argument("--nodes", type=int, metavar="N", help="the number of nodes")
     scale.add_argument(
         "--force", action="store_true", help="remove nodes even if their drain times out"
     )
     restart = add_command(commands, "restart", "restart components gracefully", _restart, RESTART)
     restart.add_argument("targets", nargs="+", metavar="TARGET", help="see above")
-    repair = add_command(commands, "repair", "replace members that lost data", _repair, REPAIR)
+    repair = add_command(
+        commands, "repair", "replace store members that lost their data", _repair, REPAIR
+    )
     repair.add_argument(
         "--force-new-quorum",
         action="store_true",
-        help="without a majority, continue from the most advanced member; may lose writes",
+        help="without a majority, continue from the most up-to-date member; may lose writes",
     )
     for parser in (scale, restart, repair):
         parser.add_argument(
@@ -151,7 +156,7 @@ def operate(
     except lock.Held as error:
         raise CommandFailed(
             f"another command is changing cluster {arguments.name!r} (process {error.pid}): wait "
-            "for its end"
+            "for it to finish"
         ) from error
     except NotChanged as error:
         raise CommandFailed(str(error)) from error
@@ -298,8 +303,8 @@ def _repair_stopped(
     if found.damage:
         names = ", ".join(f"raftkv-{number_of(id_)}" for id_ in found.damage)
         raise CommandFailed(
-            f"{names} must be replaced. The store still has a majority, so nothing need be lost or "
-            f"forced: run {start}, then `k8slite repair`"
+            f"{names} must be replaced. The store still has a majority, so there is no need to "
+            f"force a new quorum: run {start}, then `k8slite repair`"
         )
     note_if_stopped(name)
     return report.result("No member has lost or damaged its data.", replaced=[], forced=None)
@@ -307,6 +312,6 @@ def _repair_stopped(
 
 def _loss(forced: Mapping[str, Any]) -> str:
     return (
-        f"{forced['loss']} Revisions go on from {forced['new_revision']}, so watchers get 410 Gone "
-        "and list again."
+        f"{forced['loss']} Revisions continue from {forced['new_revision']}, so watchers get 410 "
+        "Gone and list again."
     )

@@ -13,17 +13,17 @@ from k8slite.cli.output import CommandFailed
 __all__ = ["add_commands"]
 
 CLEANUP: Final = """\
-Remove all rules that proxies have written on the nodes of a cluster, in any mode: KUBE-... chains
-of iptables, nftables tables, and IPVS servers. Connections to Services then fail, until a running
-proxy writes its rules again, which takes up to half a minute.
+Remove all rules that proxies have written on the nodes of a cluster, in any mode: iptables
+KUBE-... chains, nftables tables, and IPVS servers. Connections to Services then fail, until a
+running proxy writes its rules again, which takes up to half a minute.
 """
 
 
 def add_commands(commands: Any) -> None:
     parser = commands.add_parser(
         "proxy",
-        help="remove the rules for Services",
-        description="The rules that implement Services on the nodes of a cluster.",
+        help="remove Service proxy rules from nodes",
+        description="Manage the rules that implement Services on a cluster's nodes.",
     )
     actions = parser.add_subparsers(metavar="ACTION", required=True)
     cleanup = actions.add_parser(
@@ -33,12 +33,15 @@ def add_commands(commands: Any) -> None:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     cleanup.add_argument(
-        "nodes", nargs="*", metavar="NODE", help="such as node-1 (default: all nodes)"
+        "nodes",
+        nargs="*",
+        metavar="NODE",
+        help="a node to clean up, such as node-1 (default: all nodes)",
     )
     cleanup.add_argument(
         "--here",
         action="store_true",
-        help="remove them from the network namespace of this command instead",
+        help="remove the rules from the current network namespace instead",
     )
     cleanup.set_defaults(run=_cleanup)
     add_name(cleanup)
@@ -48,7 +51,7 @@ def _cleanup(arguments: argparse.Namespace) -> int:
     import trio
 
     if os.geteuid():
-        raise CommandFailed("only root can change rules of the kernel")
+        raise CommandFailed("only root can change the kernel's packet rules")
     from k8slite.network.namespaces import command_inside, inside
     from k8slite.proxy.cleanup import cleanup
 

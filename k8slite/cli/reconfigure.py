@@ -45,7 +45,7 @@ def wanted_spec(
 
 
 def refuse_unchangeable(spec: ClusterSpec, wanted: ClusterSpec, outcome: str) -> None:
-    """Raises CommandFailed, which names every difference that needs a new cluster."""
+    """Reject changes that need a new cluster, with a CommandFailed that lists all of them."""
 
     def shown(value: object) -> str:
         return str(value).lower() if isinstance(value, bool) else str(value or "the default")
@@ -54,8 +54,8 @@ def refuse_unchangeable(spec: ClusterSpec, wanted: ClusterSpec, outcome: str) ->
         lines = [
             f"  {KEYS.get(o, o)} is {shown(old)}, not {shown(new)}" for o, old, new in differences
         ]
-        head = f"{outcome}, since these cannot change in cluster {spec.name!r}:"
-        advice = f"To get them, delete it first with `k8slite down --name {spec.name}`."
+        head = f"{outcome}, since these settings cannot change in cluster {spec.name!r}:"
+        advice = f"To change them, first delete the cluster with `k8slite down --name {spec.name}`."
         raise CommandFailed("\n".join([head, *lines, advice]))
 
 

@@ -32,28 +32,28 @@ STOPPED: Final = 3
 """The exit code of `status` for a cluster that does not run."""
 
 STATUS: Final = """\
-Show the health of a cluster, with the reasons and how many more members of its store may fail:
+Show a cluster's health, the reasons for it, and how many more store members can fail:
 
   healthy       everything runs, is in contact, and has a leader; all nodes can take pods
   degraded      the API works, but something else does not
   unavailable   the API cannot serve consistent reads and writes
 
 A table of all processes follows: their state, who leads, why one has failed, and how much memory
-each uses (PSS, in which shared pages count by their share).
+each uses (PSS, which divides shared pages among the processes).
 
 Exit code: 0 the cluster runs, 3 it is stopped, 1 it does not exist or does not answer. For an exit
 code that depends on the health, use `k8slite wait --timeout 0`.
 """
 WAIT: Final = """\
-Wait until the cluster is healthy, as `k8slite status` judges it.
+Wait until the cluster is healthy, as `k8slite status` reports it.
 
   k8slite chaos heal && k8slite wait
-  k8slite wait --timeout 0           look only once
+  k8slite wait --timeout 0           check only once
 
-Exit code: 0 it is healthy, 1 it was not within the time; the reasons are printed.
+Exit code: 0 it is healthy, 1 it did not become healthy in time; the reasons are printed.
 """
 KUBECONFIG: Final = """\
-Print a kubeconfig for the administrator, with certificates inside, so that it needs no other file.
+Print a self-contained admin kubeconfig, with embedded certificates.
 
   k8slite kubeconfig > k8slite.yaml
   kubectl --kubeconfig k8slite.yaml get nodes
@@ -89,13 +89,13 @@ HEADINGS: Final = (
 
 
 def add_commands(commands: Any) -> None:
-    words = "show the health of a cluster, the state of its components, and who leads"
+    words = "show a cluster's health, components and leaders"
     status = add_output(add_name(add_command(commands, "status", words, _status, STATUS)))
     status.add_argument(
         "-w",
         "--watch",
         action="store_true",
-        help="keep showing it; into a pipe or with -o json, print it again after each change",
+        help="keep the status up to date; in a pipe or with -o json, print it after each change",
     )
     wait = add_name(add_command(commands, "wait", "wait until a cluster is healthy", _wait, WAIT))
     add_output(wait).add_argument(
@@ -230,8 +230,8 @@ def _print_status(status: dict[str, Any]) -> None:
     components: dict[str, dict[str, Any]] = status["components"]
     total = sum(row["memory"] for row in (*components.values(), *status["own"].values()))
     print(
-        f"Cluster {name!r}: {health}, https://127.0.0.1:{place['port']}, "
-        f"{spec['runtime']} pods, {spec['proxy']} proxy, {bytes_of(total)} in all"
+        f"Cluster {name!r}: {health}, https://127.0.0.1:{place['port']}, {spec['runtime']} pods, "
+        f"{spec['proxy']} proxy, {bytes_of(total)} in all"
     )
     for reason in status["reasons"]:
         print(f"  {reason}")

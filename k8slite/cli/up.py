@@ -41,9 +41,9 @@ UP: Final = """\
 Start a highly available cluster on this machine, and wait until it is ready. Without --detach it
 runs until Ctrl-C.
 
-If the cluster exists already, it is started again with its data. Its flags cannot be changed then,
-and need not be repeated. But --publish adds ports, and --config applies a changed file: its sizes,
-ports, mirrors and settings of nodes. Both also work while the cluster runs.
+An existing cluster restarts with its data and its original flags, which you need not repeat. To
+change it, use --publish to add ports, or --config to apply new sizes, ports, registry mirrors and
+node settings. Both also work while the cluster is running.
 """
 START: Final = """\
 Start a cluster that was stopped, or that went down with the machine. It keeps its data and flags.
@@ -54,7 +54,7 @@ examples:
   k8slite up --detach --control-planes 1 --nodes 0 an API server without nodes
   k8slite up --detach --name lab --fast            another cluster, which notices failures fast
   k8slite up --detach --publish 8080:30080         a node port at localhost:8080
-  k8slite up --detach --config cluster.yaml        as `k8slite describe` prints it, or kind's
+  k8slite up --detach --config cluster.yaml        from a k8slite or kind config file
 """
 SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 CHANGEABLE: Final = ("publish", "node_cidr", "etcd_compaction_interval")
@@ -70,8 +70,12 @@ def add_commands(commands: Any) -> None:
     add_flags(up)
     start = add_name(add_command(commands, "start", "start a stopped cluster", _start, START))
     mode = start.add_mutually_exclusive_group()
-    mode.add_argument("--attach", action="store_true", help="stay until Ctrl-C, then stop it")
-    mode.add_argument("--detach", action="store_true", help="return when it is ready (default)")
+    mode.add_argument(
+        "--attach", action="store_true", help="run in the foreground; Ctrl-C stops the cluster"
+    )
+    mode.add_argument(
+        "--detach", action="store_true", help="return when the cluster is ready (default)"
+    )
 
 
 def _up(arguments: argparse.Namespace) -> int:

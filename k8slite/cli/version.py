@@ -1,4 +1,4 @@
-"""`k8slite version`."""
+"""`k8slite version`: print the versions of k8slite, Kubernetes and Python."""
 
 from __future__ import annotations
 

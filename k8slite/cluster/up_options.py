@@ -71,7 +71,7 @@ def _etcd_file(words: str) -> Any:
 
 
 def _range(what: str, default: tuple[str, str]) -> Any:
-    words = f"addresses of {what}: IPv4, then optionally IPv6 (default: {','.join(default)})"
+    words = f"address range for {what}: IPv4, then optionally IPv6 (default: {','.join(default)})"
     return flag(RANGES, TEXT, words, metavar="CIDR[,CIDR]")
 
 
@@ -112,13 +112,13 @@ class UpOptions:
     fast: bool = flag(
         SIZE,
         BOOLEAN,
-        "short leases and timeouts, so that failures are noticed after seconds, not minutes",
+        "use short leases and timeouts, so that failures are detected in seconds, not minutes",
         False,
     )
     api_only: bool = flag(
         SIZE,
         BOOLEAN,
-        "only the store and API servers, like envtest: no controllers, scheduler or nodes",
+        "run only the store and API servers, like envtest: no controllers, scheduler or nodes",
         False,
     )
 
@@ -132,7 +132,7 @@ class UpOptions:
     publish: str = flag(
         "",
         PORTS,
-        "let a port of 127.0.0.1 lead to a node port, host port or load balancer: 8080:30080, "
+        "forward a port on 127.0.0.1 to a node port, host port or load balancer: 8080:30080, "
         "0.0.0.0:5353:53/udp, 8080:NAMESPACE/SERVICE:80; may be repeated",
         action=_Joined,
         metavar="PORT:TARGET",
@@ -141,16 +141,16 @@ class UpOptions:
     runtime: str = flag(
         PODS,
         matching("auto|oci|cri(=.+)?|process|fake", "auto, oci, cri, cri=URL, process or fake"),
-        "what runs pods: oci (containers by runc or crun), cri (containerd), "
-        "cri=unix:///PATH (a container runtime that runs already), process (plain processes), or "
-        "fake (nothing, for thousands of nodes) (default: oci if possible, else process)",
+        "pod runtime: oci (runc or crun containers), cri (containerd), cri=unix:///PATH (an "
+        "existing CRI runtime), process (plain host processes), or fake (runs nothing, for "
+        "thousands of nodes) (default: oci if possible, else process)",
         "auto",
         metavar="KIND",
     )
     proxy: str = flag(
         PODS,
         choice("auto", *PROXIES),
-        f"what implements Services: {', '.join(PROXIES)} (default: what suits the runtime)",
+        f"Service proxy mode: {', '.join(PROXIES)} (default: depends on the runtime)",
         "auto",
         metavar="MODE",
     )
@@ -171,16 +171,19 @@ class UpOptions:
     cni_conf: str = flag(
         PODS,
         PATH,
-        "connect pods by CNI plugins: a .conflist or .conf file, or a directory with some, of "
-        "which the first is used; {{.PodCIDR}} stands for the pod range of each node",
+        "use CNI plugins for pod networking: a .conflist or .conf file, or a directory whose "
+        "first such file is used; {{.PodCIDR}} expands to each node's pod range",
     )
     cni_bin_dir: str = flag(
-        PODS, TEXT, f"directories of these plugins (default: {PLUGIN_DIRECTORIES})", metavar="DIRS"
+        PODS,
+        TEXT,
+        f"directories that contain the CNI plugins (default: {PLUGIN_DIRECTORIES})",
+        metavar="DIRS",
     )
     registry_mirrors: str = flag(
         PODS,
         assignments(WORDS),
-        "where nodes try to pull images first, such as docker.io=https://mirror.example.com",
+        "registry mirror to try first, such as docker.io=https://mirror.example.com",
         action=_Joined,
         metavar="LIST",
     )
@@ -188,29 +191,33 @@ class UpOptions:
     node_cidr: str = flag(
         RANGES,
         TEXT,
-        "where nodes and load balancers get their /24; a stopped cluster can be given another "
-        f"one (default: the first of {', '.join(NODE_POOLS)} that this machine does not route)",
+        "address range from which nodes and load balancers get a /24; can be changed while the "
+        f"cluster is stopped (default: the first of {', '.join(NODE_POOLS)} that this machine "
+        "does not route)",
         metavar="CIDR",
     )
     pod_cidr: str = _range("pods", DEFAULT_PODS)
     service_cidr: str = _range("services", DEFAULT_SERVICES)
     service_node_port_range: str = flag(
-        RANGES, TEXT, "node ports (default: 30000-32767)", metavar="FIRST-LAST"
+        RANGES,
+        TEXT,
+        "port range for NodePort Services (default: 30000-32767)",
+        metavar="FIRST-LAST",
     )
 
     store: str = flag(
         STORE,
         matching("raftkv|memory|etcd=.+", "raftkv, memory or etcd=URL[,URL...]"),
         "where objects are stored: raftkv (replicated, on disk), memory (lost when the API "
-        "server stops), or etcd=URL[,URL...] (an etcd cluster of your own) (default: raftkv)",
+        "server stops), or etcd=URL[,URL...] (an external etcd cluster) (default: raftkv)",
         "raftkv",
         type=_store,
     )
     etcd_cafile: str = _etcd_file(
-        "CA of etcd's certificates (default: the CAs that this machine trusts)"
+        "CA certificate for verifying etcd (default: the system's trusted CAs)"
     )
     etcd_certfile: str = _etcd_file("client certificate for etcd")
-    etcd_keyfile: str = _etcd_file("private key of that certificate")
+    etcd_keyfile: str = _etcd_file("private key for the etcd client certificate")
     etcd_prefix: str = flag(
         STORE,
         TEXT,
@@ -221,16 +228,19 @@ class UpOptions:
     etcd_compaction_interval: str = flag(
         STORE,
         SCALAR,
-        "compact etcd's history of this age; 0 if something else does (default: 5m)",
+        "compact etcd history older than this; 0 disables compaction (default: 5m)",
         "5m",
         metavar="TIME",
     )
 
     cert_sans: str = flag(
-        CONFIGURATION, WORDS, "more names and addresses for the API's certificate", metavar="LIST"
+        CONFIGURATION,
+        WORDS,
+        "extra host names and IP addresses for the API server's certificate",
+        metavar="LIST",
     )
     token_auth_file: str = flag(
-        CONFIGURATION, FILE, 'bearer tokens, one on a line: token,user,uid,"group,group"'
+        CONFIGURATION, FILE, 'file of bearer tokens, one per line: token,user,uid,"group,group"'
     )
     admission_control_config_file: str = _apiserver_file(
         "an AdmissionConfiguration: Pod Security, event rate limits"
@@ -255,7 +265,10 @@ class UpOptions:
     )
     disable_admission_plugins: str = _admission_plugins("default admission plugins to disable")
     feature_gates: str = flag(
-        CONFIGURATION, assignments(SWITCH), "such as MaxUnavailableStatefulSet=true", metavar="LIST"
+        CONFIGURATION,
+        assignments(SWITCH),
+        "feature gates to set, such as MaxUnavailableStatefulSet=true",
+        metavar="LIST",
     )
     scheduler_config: str = flag(
         CONFIGURATION, FILE, "a KubeSchedulerConfiguration: profiles, plugins, extenders"

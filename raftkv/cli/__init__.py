@@ -16,8 +16,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     """Run one command. Returns the exit code."""
     if (system := sys.platform) != "linux":
         sys.stderr.write(
-            f"error: raftkv is Linux only, and this is {system}: "
-            "use the Dockerfile in examples/container of its source, or a Linux VM.\n"
+            f"error: raftkv is Linux only, and this is {system}: use the Dockerfile in "
+            "examples/container in the source tree, or a Linux VM.\n"
         )
         return 1
     try:

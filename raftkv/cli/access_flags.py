@@ -35,9 +35,12 @@ def add_access_flags(parser: argparse.ArgumentParser) -> None:
         type=_cost,
         default=10,
         metavar="N",
-        help="each step from 4 to 31 doubles the work for a new password's hash (default: 10)",
+        help="bcrypt cost for new passwords, from 4 to 31; each step doubles the work (default: "
+        "10)",
     )
-    add_credentials(parser.add_argument_group("for --join, if the store has users"))
+    add_credentials(
+        parser.add_argument_group("credentials for --join, if authentication is enabled")
+    )
 
 
 def _ttl(text: str) -> int:

@@ -22,17 +22,25 @@ __all__ = ["add_commands"]
 def add_commands(commands: Any) -> None:
     get = add_request(commands, "get", "read a key or a range of keys", _get)
     add_range(get)
-    get.add_argument("--limit", type=at_least(0), default=0, metavar="N", help="at most N keys")
-    _add_revision(get, "as of that revision")
-    get.add_argument("--keys-only", action="store_true", help="without the values")
-    get.add_argument("--no-newline", action="store_true", help="add none to a single key's value")
-    get.add_argument("--count", action="store_true", help="only the number of keys")
     get.add_argument(
-        "--serializable", action="store_true", help="ask any member; the answer may be out of date"
+        "--limit", type=at_least(0), default=0, metavar="N", help="return at most N keys"
+    )
+    _add_revision(get, "read at this revision")
+    get.add_argument("--keys-only", action="store_true", help="print only the keys")
+    get.add_argument(
+        "--no-newline",
+        action="store_true",
+        help="do not print a newline after a single key's value",
+    )
+    get.add_argument("--count", action="store_true", help="print only the number of keys")
+    get.add_argument(
+        "--serializable", action="store_true", help="read from any member; the result may be stale"
     )
     put = add_request(commands, "put", "write a key", _put)
     put.add_argument("key", metavar="KEY", help="the key")
-    put.add_argument("value", type=_value, metavar="VALUE", help="- reads it from standard input")
+    put.add_argument(
+        "value", type=_value, metavar="VALUE", help="the value; - reads it from standard input"
+    )
     put.add_argument(
         "--lease", type=lease_id, default=0, metavar="ID", help="delete the key when the lease ends"
     )
@@ -42,7 +50,7 @@ def add_commands(commands: Any) -> None:
         commands, "watch", "print changes as they happen, until interrupted", _watch, endless=True
     )
     add_range(watch)
-    _add_revision(watch, "start with the changes of that revision")
+    _add_revision(watch, "start watching at this revision")
     watch.add_argument("--prev", action="store_true", help="print the previous value too")
     compact = add_request(commands, "compact", "discard the history before a revision", _compact)
     compact.add_argument(
@@ -56,11 +64,13 @@ def _add_revision(parser: argparse.ArgumentParser, words: str) -> None:
 
 
 def _add_leases(commands: Any) -> None:
-    lease = commands.add_parser("lease", help="keys that expire unless renewed").add_subparsers(
-        title="commands", metavar="COMMAND", required=True
-    )
+    lease = commands.add_parser(
+        "lease", help="manage leases, whose keys expire unless the lease is renewed"
+    ).add_subparsers(title="commands", metavar="COMMAND", required=True)
     grant = add_request(lease, "grant", "create a lease and print its id", _lease_grant)
-    grant.add_argument("ttl", type=whole_units("s"), metavar="SECONDS", help="its time to live")
+    grant.add_argument(
+        "ttl", type=whole_units("s"), metavar="SECONDS", help="the lease's time to live"
+    )
     add_request(lease, "list", "list the leases", _lease_list)
     for name, what, function in (
         ("revoke", "end a lease and delete its keys", _lease_revoke),
@@ -68,7 +78,9 @@ def _add_leases(commands: Any) -> None:
         ("ttl", "show the time a lease has left, and its keys", _lease_ttl),
     ):
         parser = add_request(lease, name, what, function)
-        parser.add_argument("id", type=lease_id, metavar="ID", help="as `lease grant` printed it")
+        parser.add_argument(
+            "id", type=lease_id, metavar="ID", help="the lease ID that `lease grant` printed"
+        )
         if name == "keep-alive":
             parser.set_defaults(endless=True)
             parser.add_argument("--once", dest="endless", action="store_false", help="renew once")

@@ -43,19 +43,19 @@ SHARED: Final = (
 """The settings that are flags of `serve` too."""
 
 _LACKING: Final = {
-    "auto-tls peer-auto-tls": "it makes no certificates, so give it files",
+    "auto-tls peer-auto-tls": "it cannot generate certificates",
     "force-new-cluster": "use `raftkv recover DIR --force-new-quorum`",
     "wal-dir": "its log is always in the data directory",
     "discovery discovery-srv discovery-token discovery-endpoints": "it has no discovery, so list "
     "the members in --initial-cluster",
     "client-crl-file peer-crl-file client-cert-allowed-hostname client-cert-allowed-cn "
-    "peer-cert-allowed-cn peer-cert-allowed-hostname": "it accepts every certificate of its CA",
+    "peer-cert-allowed-cn peer-cert-allowed-hostname": "it trusts all certificates from its CA",
     "client-cert-file client-key-file peer-client-cert-file peer-client-key-file": "a member has "
     "the same certificate as a server and as a client",
     "cipher-suites tls-max-version tls-min-version": "it offers TLS 1.2 and 1.3, with the ciphers "
     "that Python's ssl module prefers",
     "listen-client-http-urls": "HTTP and gRPC share their port",
-    "proxy": "it is no proxy",
+    "proxy": "it has no proxy mode",
     "cors": "it does not check the Origin header",
     "peer-skip-client-san-verification experimental-peer-skip-client-san-verification": "it never "
     "compares a peer's certificate with the address that the peer connects from",
@@ -90,7 +90,7 @@ SECTIONS: Final = {"client-transport-security": "", "peer-transport-security": "
 
 
 class Setting(NamedTuple):
-    """`name`: that of etcd's flag. `source`: where it was set, for messages."""
+    """One etcd setting: its flag `name`, its `value`, and its `source` for error messages."""
 
     name: str
     value: str
@@ -151,7 +151,7 @@ def _refuse_lost_protection(ignored: Sequence[str], settings: Sequence[Setting],
         is_about_tls = any(word in name for word in ("cert-", "trusted-ca", "crl-"))
         is_known = name in SHARED or name in UNSUPPORTED
         if is_known and (is_about_tls or name in ACCESS) and name not in in_file:
-            raise UsageError(f"{source} decides on access, but {file} replaces it: set it there")
+            raise UsageError(f"{source} controls access, but {file} replaces it: set it there")
 
 
 def _place(name: str) -> str:

@@ -100,7 +100,7 @@ def tls_of(arguments: argparse.Namespace, prefix: str, optional: str = "") -> Tl
     try:
         return renewing(given, load)
     except ssl.SSLError as error:
-        raise UsageError(f"no TLS with {', '.join(given)}: {explain(error)}") from error
+        raise UsageError(f"cannot set up TLS with {', '.join(given)}: {explain(error)}") from error
 
 
 def _open_tls(arguments: argparse.Namespace, certificate: str, key: str) -> Tls:
@@ -154,7 +154,7 @@ def refuse_etcd_directory(directory: str) -> None:
     marks = ("member/snap", "member/wal", "snap/db")
     if any(os.path.exists(os.path.join(directory, mark)) for mark in marks):
         raise UsageError(
-            f"{directory} has data of etcd, which raftkv does not read in place. Save it with "
+            f"{directory} contains etcd data, which raftkv does not read in place. Save it with "
             "`etcdctl snapshot save FILE`, and run `raftkv snapshot restore FILE --data-dir NEW`"
         )
 

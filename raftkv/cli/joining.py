@@ -174,7 +174,7 @@ async def _ask(address: Address, tls: Tls | None) -> Any:
         async for data in stream:
             for message in flatten(reader.feed(data)):
                 return message
-    raise ProtocolError("closed without an answer; is this the peer address of a member of raftkv?")
+    raise ProtocolError("closed without an answer; is this the peer address of a raftkv member?")
 
 
 def _unanswered(addresses: Sequence[Address], problem: str) -> trio.TooSlowError:

@@ -58,7 +58,7 @@ def _end_all(grace_seconds: float) -> None:
     kill_at = time.monotonic() + grace_seconds
     while _reap({}):
         if time.monotonic() >= kill_at + KILL_SECONDS:
-            sys.stderr.write(f"raftkv: the processes {_descendants()} could not be ended\n")
+            sys.stderr.write(f"raftkv: the processes {_descendants()} could not be killed\n")
             return
         if time.monotonic() >= kill_at:
             _signal_all(signal.SIGKILL)

@@ -45,13 +45,13 @@ greater revision than the one before, so it can fence its writes to the store:
 
   raftkv txn --if "create $RAFTKV_LOCK_KEY = $RAFTKV_LOCK_REVISION" --then 'put KEY VALUE'
 
-If the lock is lost, the command and all that it has started get SIGTERM, and SIGKILL a second
+If the lock is lost, the command and all its child processes get SIGTERM, and SIGKILL a second
 later. The exit code is then 5.
 """
 
 ELECT = """\
-Stand for election under NAME. Once elected, print key and revision, and lead until interrupted.
-With --observe: print who leads, at every change.
+Campaign in the election NAME. Once elected, print the key and revision, and stay leader until
+interrupted. With --observe, print the leader each time it changes.
 """
 
 
@@ -60,7 +60,7 @@ def add_commands(commands: Any) -> None:
         commands, "lock", "hold a lock, or run a command while holding it", _lock, endless=True
     )
     lock.description = LOCK
-    lock.add_argument("name", metavar="NAME", help="the lock's name, a prefix of keys")
+    lock.add_argument("name", metavar="NAME", help="the lock's name, used as a key prefix")
     lock.add_argument(
         "command",
         nargs=argparse.REMAINDER,
@@ -68,12 +68,19 @@ def add_commands(commands: Any) -> None:
         help="run this while holding the lock",
     )
     elect = add_request(
-        commands, "elect", "stand for election, or show who leads", _elect, endless=True
+        commands, "elect", "campaign in a leader election, or observe it", _elect, endless=True
     )
     elect.description = ELECT
-    elect.add_argument("name", metavar="NAME", help="the election's name, a prefix of keys")
-    elect.add_argument("value", nargs="?", metavar="VALUE", help="what others see of the leader")
-    elect.add_argument("--observe", action="store_true", help="only watch who leads")
+    elect.add_argument("name", metavar="NAME", help="the election's name, used as a key prefix")
+    elect.add_argument(
+        "value",
+        nargs="?",
+        metavar="VALUE",
+        help="the value to publish while this process is the leader",
+    )
+    elect.add_argument(
+        "--observe", action="store_true", help="watch the leader without campaigning"
+    )
     for parser in (lock, elect):
         parser.formatter_class = argparse.RawDescriptionHelpFormatter
         parser.add_argument(

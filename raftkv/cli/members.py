@@ -28,26 +28,26 @@ def add_commands(commands: Any) -> None:
     ).add_subparsers(title="commands", metavar="COMMAND", required=True)
     listing = add_request(member, "list", "list the members", _list)
     listing.add_argument(
-        "--serializable", action="store_true", help="ask any member; the list may be out of date"
+        "--serializable", action="store_true", help="read from any member; the list may be stale"
     )
     add = add_request(member, "add", "add a member, before it is started", _add)
     add.description = (
         "Add a member to the cluster, then start it with `raftkv serve --join`. It starts as a "
         "learner, without a vote, and becomes a voter by itself once it has caught up."
     )
-    add.add_argument("name", metavar="NAME", help="a name that no other member has")
-    add.add_argument("peer_address", metavar="HOST:PORT", help="where the others reach it")
+    add.add_argument("name", metavar="NAME", help="a unique member name")
+    add.add_argument("peer_address", metavar="HOST:PORT", help="the member's peer address")
     add.add_argument("--learner", action="store_true", help="stay a learner until promoted")
     update = add_request(member, "update", "change the peer address of a member", _update)
-    update.add_argument("member", metavar="MEMBER", help="name or id")
-    update.add_argument("peer_address", metavar="HOST:PORT", help="where the others will reach it")
+    update.add_argument("member", metavar="MEMBER", help="member name or ID")
+    update.add_argument("peer_address", metavar="HOST:PORT", help="the member's new peer address")
     for name, what, function in (
-        ("remove", "remove a member for good; it then stops by itself", _remove),
-        ("promote", "make a learner a voter", _promote),
+        ("remove", "remove a member permanently; it then shuts down", _remove),
+        ("promote", "promote a learner to a voter", _promote),
         ("move-leader", "make another member the leader", _move_leader),
     ):
         parser = add_request(member, name, what, function)
-        parser.add_argument("member", metavar="MEMBER", help="name or id")
+        parser.add_argument("member", metavar="MEMBER", help="member name or ID")
 
 
 async def _list(kv: KvClient, arguments: argparse.Namespace) -> int:

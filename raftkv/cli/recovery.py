@@ -19,8 +19,8 @@ if TYPE_CHECKING:
 __all__ = ["add_command"]
 
 DESCRIPTION = """\
-Continue after a majority of the members is lost for good. Stop all members, then name the data
-directories that are left:
+Recover after permanently losing a majority of the members. Stop all members, then name the data
+directories that survived:
 
   raftkv recover /data/m1 /data/m2                      # compares them, changes nothing
   raftkv recover /data/m1 /data/m2 --force-new-quorum   # continues from the most advanced one
@@ -37,19 +37,23 @@ that watchers are told to start over. If the command is interrupted, run it agai
 def add_command(commands: Any) -> None:
     parser = commands.add_parser(
         "recover",
-        help="continue after the loss of a majority",
+        help="recover from the loss of a majority",
         description=DESCRIPTION,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.set_defaults(run=_run)
     add = parser.add_argument
     add("directories", nargs="+", metavar="DIR", help="data directories of stopped members")
-    add("--force-new-quorum", action="store_true", help="make the most advanced the only member")
+    add(
+        "--force-new-quorum",
+        action="store_true",
+        help="make the most advanced member the only member",
+    )
     add(
         "--bump-revision",
         type=at_least(1),
         metavar="N",
-        help="how many revisions to skip (default: up to the time in microseconds)",
+        help="number of revisions to skip (default: up to the current Unix time in microseconds)",
     )
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
 

@@ -78,7 +78,9 @@ def add_range(parser: argparse.ArgumentParser) -> None:
     group = parser.add_mutually_exclusive_group()
     group.add_argument("--prefix", action="store_true", help="all keys that start with KEY")
     group.add_argument("--from-key", action="store_true", help="KEY and all keys after it")
-    group.add_argument("--end", metavar="END", help="all keys from KEY up to, but without, END")
+    group.add_argument(
+        "--end", metavar="END", help="all keys from KEY up to, but not including, END"
+    )
 
 
 def prefix_range(prefix: str) -> tuple[bytes, bytes]:

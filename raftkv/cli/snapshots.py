@@ -37,18 +37,18 @@ SPOOLED_BYTES = 16 * 1024 * 1024
 """Beyond this size, a conversion works in temporary files."""
 
 RESTORE = """\
-Make a data directory from a backup, for a new cluster that starts with the backup's keys. FILE may
-also come from `etcdctl snapshot save`. Do not start the members of the old cluster again: the new
-ones refuse them.
+Create a data directory from a backup, for a new cluster that starts with the backup's keys. FILE
+may also come from `etcdctl snapshot save`. Do not start the members of the old cluster again: the
+new ones refuse them.
 
-A cluster of one member:
+A single-member cluster:
   raftkv snapshot restore FILE --data-dir DIR --name m1
   raftkv serve --name m1 --data-dir DIR
 
-A cluster of several: restore every member from the same file, with the same --peers and the same
+With several members, restore every member from the same file, with the same --peers and the same
 --bump-revision, then start each with its --data-dir. Users and roles are restored too.
 
-The new cluster continues --bump-revision revisions later, without the history before: so no
+The new cluster continues --bump-revision revisions later, without the earlier history, so no
 revision is used twice, and clients that still watch the old cluster are told to start over. If
 the old cluster was itself restored or recovered after this backup was saved, choose a
 --bump-revision above its last revision; the time in microseconds, `date +%s%6N`, always is.
@@ -89,13 +89,13 @@ def add_commands(commands: Any) -> None:
 def _add_restore(snapshot: Any) -> None:
     restore = snapshot.add_parser(
         "restore",
-        help="make a data directory from a backup",
+        help="create a data directory from a backup",
         description=RESTORE,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     restore.set_defaults(run=_restore)
     add = restore.add_argument
-    add("file", metavar="FILE", help="a backup of raftkv or etcd")
+    add("file", metavar="FILE", help="a raftkv or etcd snapshot file")
     add("--data-dir", metavar="DIR", help="a new or empty directory (with etcd's URLs: NAME.etcd)")
     add("--name", default="member-1", metavar="NAME", help="name of the member (default: member-1)")
     add("--peers", default="", metavar="NAME=HOST:PORT,...", help="all members of the new cluster")
@@ -104,7 +104,7 @@ def _add_restore(snapshot: Any) -> None:
         "--initial-cluster-token",
         default="raftkv",
         metavar="NAME",
-        help="as for `raftkv serve`",
+        help="see `raftkv serve --help`",
     )
     add(
         "--bump-revision",
@@ -116,10 +116,15 @@ def _add_restore(snapshot: Any) -> None:
     add = restore.add_argument_group("etcdutl's flags").add_argument
     add("--initial-cluster", default="", metavar="NAME=URL,...", help="as --peers")
     add("--initial-advertise-peer-urls", default="", metavar="URL", help="this member's peer URL")
-    add("--wal-dir", default="", metavar="DIR", help="refused: the log is in the data directory")
-    add("--initial-memory-map-size", metavar="BYTES", help="has no effect: nothing is mapped")
+    add(
+        "--wal-dir",
+        default="",
+        metavar="DIR",
+        help="not supported: the WAL is always in the data directory",
+    )
+    add("--initial-memory-map-size", metavar="BYTES", help="ignored: raftkv does not use mmap")
     for flag, words in (
-        ("--skip-hash-check", "ignore the SHA-256 at the end of a snapshot of etcd"),
+        ("--skip-hash-check", "do not verify the SHA-256 at the end of an etcd snapshot"),
         ("--mark-compacted", "drop the history, as every --bump-revision above 0 does"),
     ):
         # Go's flags take a value only after `=`, so FILE may follow them.
@@ -135,7 +140,7 @@ def _writing(path: Path) -> Iterator[BinaryIO]:
     from raftkv.cli.directories import sync_directory
 
     try:
-        check_replaceable(path, "a backup of raftkv or etcd", _is_backup)
+        check_replaceable(path, "a raftkv or etcd snapshot file", _is_backup)
     except ForeignFile as error:
         raise UsageError(str(error)) from None
     if path.exists() and not path.is_file():
@@ -296,7 +301,7 @@ def _apply_etcdutl_flags(given: argparse.Namespace) -> None:
         raise UsageError("--mark-compacted needs a --bump-revision above 0")
     if given.initial_cluster:
         if given.peers:
-            raise UsageError("--initial-cluster and --peers set the same: give only one")
+            raise UsageError("--initial-cluster and --peers set the same thing: give only one")
         members = [each.partition("=") for each in given.initial_cluster.split(",") if each]
         given.peers = ",".join(
             f"{name.strip()}={peer_address_in('--initial-cluster', url)}"

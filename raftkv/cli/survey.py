@@ -34,7 +34,10 @@ class Problem(NamedTuple):
 
 @attrs.define
 class Survey:
-    """`answers`: by client address, a status or why there is none. `members`: by their ids."""
+    """The status of all members of a store.
+
+    `answers` maps each client address to a status or an error message. `members` is keyed by ID.
+    """
 
     answers: dict[Address, Status | str] = attrs.field(factory=dict)
     members: dict[int, Row] = attrs.field(factory=dict)
@@ -76,7 +79,7 @@ class Survey:
         if status.get("data_lost"):
             yield Problem("alarm", f"alarm CORRUPT: {who} has lost its data")
         elif self.has_quorum and not status["leader"]:
-            yield Problem("member", f"{who} runs, but hears no leader")
+            yield Problem("member", f"{who} is running, but has no contact with a leader")
         if status["db_size"] > status["quota"]:
             advice = "delete keys and compact"
             yield Problem("alarm", f"alarm NOSPACE: {who} is above its quota; {advice}")
@@ -104,7 +107,10 @@ def _incarnations(status: Status) -> dict[int, int]:
 
 
 async def take_survey(kv: KvClient, seconds: float) -> Survey:
-    """Raises trio.TooSlowError if no endpoint answers for so long, and AuthError."""
+    """Ask all members for their status, and retry until at least one answers.
+
+    Raises AuthError, or trio.TooSlowError if no endpoint answers within `seconds`.
+    """
     deadline = trio.current_time() + seconds
     while not (survey := await _ask_all(kv, seconds / 2)).is_reachable:
         if trio.current_time() >= deadline:

@@ -20,8 +20,8 @@ from raftkv.client.types import RangeResult
 __all__ = ["add_commands", "comparison", "operation", "paragraphs"]
 
 DESCRIPTION = """\
-Compare keys; if all comparisons hold do one list of operations, else another. All of it happens at
-once, in one revision.
+Run an atomic transaction. If all comparisons are true, run the --then operations, otherwise the
+--else operations. All writes get the same revision.
 
   raftkv txn --if 'missing greeting' --then 'put greeting hello' --else 'get greeting'
 
@@ -36,7 +36,7 @@ Operations:
   del KEY [--prefix]
 
 Without --if, --then and --else, three paragraphs are read from standard input: the comparisons, the
-operations if they hold, and the operations if not; one to a line. A paragraph may be missing, and
+operations if they hold, and the operations if not; one per line. A paragraph may be missing, and
 lines that start with # are ignored.
 
 Words are quoted as in a shell. Exit code: 0 if the comparisons held, 1 if not.
@@ -51,8 +51,8 @@ def add_commands(commands: Any) -> None:
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     for flag, name, what in (
         ("--if", "compares", "a comparison"),
-        ("--then", "success", "an operation for when all comparisons hold"),
-        ("--else", "failure", "an operation for when one does not"),
+        ("--then", "success", "an operation to run if all comparisons are true"),
+        ("--else", "failure", "an operation to run if any comparison is false"),
     ):
         parser.add_argument(
             flag,

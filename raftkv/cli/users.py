@@ -17,10 +17,10 @@ __all__ = ["add_commands"]
 
 
 def add_commands(commands: Any) -> None:
-    auth = _group(commands, "auth", "switch users and roles on or off")
-    _add_plain(auth, "enable", "demand a user for every request", KvClient.auth_enable)
-    _add_plain(auth, "disable", "allow everybody everything", KvClient.auth_disable)
-    add_request(auth, "status", "show whether users are demanded", _auth_status)
+    auth = _group(commands, "auth", "enable or disable authentication")
+    _add_plain(auth, "enable", "require authentication for every request", KvClient.auth_enable)
+    _add_plain(auth, "disable", "allow all requests without authentication", KvClient.auth_disable)
+    add_request(auth, "status", "show whether authentication is enabled", _auth_status)
     _add_users(_group(commands, "user", "add, change and delete users"))
     _add_roles(_group(commands, "role", "add roles, and give them access to keys"))
 
@@ -41,21 +41,30 @@ def _add_users(user: Any) -> None:
             "name",
             type=utf8,
             metavar="NAME[:PASSWORD]",
-            help="a missing password is asked for, or read from standard input",
+            help="if the password is omitted, it is prompted for or read from standard input",
         )
         choice = parser.add_mutually_exclusive_group()
         choice.add_argument(
-            "--new-user-password", type=utf8, metavar="PASSWORD", help="then NAME may have colons"
+            "--new-user-password",
+            type=utf8,
+            metavar="PASSWORD",
+            help="the password; with this flag, NAME may contain colons",
         )
         if name == "add":
             choice.add_argument(
-                "--no-password", action="store_true", help="only a certificate can name this user"
+                "--no-password",
+                action="store_true",
+                help="let this user authenticate only with a client certificate",
             )
     _add_plain(user, "delete", "delete a user", KvClient.user_delete, "user")
     _add_plain(user, "list", "list the users", KvClient.users)
     _add_plain(user, "get", "list the roles of a user", KvClient.user_roles, "user")
-    _add_plain(user, "grant-role", "give a user a role", KvClient.user_grant_role, "user", "role")
-    _add_plain(user, "revoke-role", "take a role back", KvClient.user_revoke_role, "user", "role")
+    _add_plain(
+        user, "grant-role", "grant a role to a user", KvClient.user_grant_role, "user", "role"
+    )
+    _add_plain(
+        user, "revoke-role", "revoke a role from a user", KvClient.user_revoke_role, "user", "role"
+    )
 
 
 def _add_roles(role: Any) -> None:
@@ -64,9 +73,11 @@ def _add_roles(role: Any) -> None:
     _add_plain(role, "list", "list the roles", KvClient.roles)
     _add_named(role, "get", "list the permissions of a role", _permissions, "role")
     grant = _add_named(role, "grant-permission", "give a role access to keys", _grant, "role")
-    grant.add_argument("kind", choices=KINDS, help="what it may do with them")
+    grant.add_argument("kind", choices=KINDS, help="the type of access to grant")
     add_range(grant)
-    add_range(_add_named(role, "revoke-permission", "take a permission back", _revoke, "role"))
+    add_range(
+        _add_named(role, "revoke-permission", "revoke a permission from a role", _revoke, "role")
+    )
 
 
 def _add_named(

@@ -1,1 +1,1 @@
-"""The program `kind` for clusters of k8slite. `k8slite kind DIR` writes its launcher."""
+"""Implements kind's command line for k8slite clusters. `k8slite kind DIR` writes its shim."""

@@ -112,7 +112,7 @@ def _plan(arguments: argparse.Namespace) -> tuple[str, Layout, ClusterSpec]:
 
 
 def _start(name: str, layout: Layout, spec: ClusterSpec) -> None:
-    """Raises CannotStart."""
+    """Start a cluster, mark it as kind's, and wait until it is ready. Raises CannotStart."""
     cluster = start.start(spec.name, layout, spec)
     try:
         _record(layout).write_text(name)
@@ -136,11 +136,11 @@ def delete_several(arguments: argparse.Namespace) -> None:
 
 
 def _delete(name: str, kubeconfig: str) -> None:
-    """As in kind, it is no error if the cluster does not exist."""
+    """Delete a cluster and its context. As in kind, a missing cluster is not an error."""
     tell(f'Deleting cluster "{name}" ...')
     layout = find(own := own_name(name))
     if layout.exists() and not _record(layout).is_file():
-        raise CommandFailed(f"kind has not made {own!r}; to delete it: k8slite down --name {own}")
+        raise CommandFailed(f"kind did not create {own!r}; to delete it: k8slite down --name {own}")
     if layout.is_ours():
         try:
             stop.delete(own, layout)

@@ -71,7 +71,7 @@ def _save(image: str, path: str) -> None:
 
 
 def _load(cluster: str, archives: Sequence[tuple[str, str]]) -> None:
-    """`archives`: the path of each, and a further name for its image or ""."""
+    """Load image archives, each given as its path and an additional image name or ""."""
     with contextlib.redirect_stdout(sys.stderr):  # kind prints no results here
         for path, name in archives:
             load_archive(argparse.Namespace(name=cluster, path=path, reference=""), also=name)

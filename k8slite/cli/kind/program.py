@@ -27,19 +27,26 @@ __all__ = ["main", "parse"]
 VERSION: Final = "0.30.0"
 """The version of kind whose commands these are. Scripts compare it."""
 ARGUMENTS: Final[dict[str, dict[str, Any]]] = {
-    "--config": {"metavar": "FILE", "help": "a configuration; - for standard input"},
-    "--image": {"default": "", "help": "gets a note, since nodes have no image"},
+    "--config": {"metavar": "FILE", "help": "a kind config file; - for standard input"},
+    "--image": {"default": "", "help": "ignored with a note, because k8slite nodes have no image"},
     "--retain": {"action": "store_true", "help": "the logs of a failed start are always kept"},
     "--wait": {"type": seconds, "help": "the command always waits until the cluster is ready"},
-    "--kubeconfig": {"default": "", "help": "instead of $KUBECONFIG or ~/.kube/config"},
-    "--internal": {"action": "store_true", "help": "with the address that nodes and pods use"},
+    "--kubeconfig": {
+        "default": "",
+        "help": "the kubeconfig to use instead of $KUBECONFIG or ~/.kube/config",
+    },
+    "--internal": {"action": "store_true", "help": "use the API address that nodes and pods use"},
     "--nodes": {"action": "append", "default": [], "help": "all nodes share their images anyway"},
-    "-A --all": {"action": "store_true", "help": "all clusters that kind has made"},
-    "-A --all-clusters": {"action": "store_true", "help": "those of all clusters"},
+    "-A --all": {"action": "store_true", "help": "all clusters that kind created"},
+    "-A --all-clusters": {"action": "store_true", "help": "list the nodes of all clusters"},
     "names": {"nargs": "*", "metavar": "NAME"},
     "images": {"nargs": "+", "metavar": "IMAGE"},
     "archives": {"nargs": "+", "metavar": "ARCHIVE"},
-    "directory": {"nargs": "?", "metavar": "DIR", "help": "default: a temporary one"},
+    "directory": {
+        "nargs": "?",
+        "metavar": "DIR",
+        "help": "output directory (default: a temporary directory)",
+    },
 }
 
 
@@ -60,15 +67,19 @@ COMMANDS: Final = {
         "create a cluster, and make it the current context",
         ("--config", "--image", "--retain", "--wait", "--kubeconfig"),
     ),
-    "delete cluster": Command(clusters.delete, "delete it and its context", ("--kubeconfig",)),
+    "delete cluster": Command(
+        clusters.delete, "delete a cluster and its context", ("--kubeconfig",)
+    ),
     "delete clusters": Command(
         clusters.delete_several, "delete several", ("names", "-A --all", "--kubeconfig")
     ),
-    "get clusters": Command(clusters.get_clusters, "list the clusters that kind has made"),
+    "get clusters": Command(clusters.get_clusters, "list the clusters that kind created"),
     "get nodes": Command(clusters.get_nodes, "list the nodes", ("-A --all-clusters",)),
     "get kubeconfig": Command(clusters.get_kubeconfig, "print a kubeconfig", ("--internal",)),
     "export kubeconfig": Command(
-        clusters.export_kubeconfig, "add the context again", ("--kubeconfig", "--internal")
+        clusters.export_kubeconfig,
+        "add a cluster's context to your kubeconfig",
+        ("--kubeconfig", "--internal"),
     ),
     "export logs": Command(clusters.export_logs, "write logs into a directory", ("directory",)),
     "load docker-image": Command(
@@ -90,14 +101,18 @@ def _common() -> _Parser:
     """The flags that may stand anywhere."""
     parser = _Parser(prog="kind", add_help=False, allow_abbrev=False)
     add = parser.add_argument
-    add("-n", "--name", help="of the cluster (default: $KIND_CLUSTER_NAME, the file's, or kind)")
-    add("-q", "--quiet", action="store_true", help="print nothing but results and errors")
+    add(
+        "-n",
+        "--name",
+        help="cluster name (default: $KIND_CLUSTER_NAME, the name in the config file, or kind)",
+    )
+    add("-q", "--quiet", action="store_true", help="print only results and errors")
     add("-v", "--verbosity", "--loglevel", metavar="N", help="changes nothing")
     return parser
 
 
 def parse(words: Sequence[str]) -> tuple[Command, argparse.Namespace]:
-    """Raises UsageError, and SystemExit after printing help."""
+    """Parse a kind command line. Raises UsageError, or SystemExit after printing help."""
     switch = r"(--(?:retain|internal|quiet|all|all-clusters))=(true|false)"
     plain = [m[1] if (m := re.fullmatch(switch, word)) else word for word in words]
     plain = [word for word, given in zip(plain, words, strict=True) if given != f"{word}=false"]
@@ -122,7 +137,7 @@ def _without_command(words: list[str]) -> NoReturn:
     if words == ["--version"]:
         print(f"kind version {VERSION}")
     elif not words or {"-h", "--help"} & set(words):
-        print(f"The commands of kind, for clusters of k8slite:\n{listing}")
+        print(f"Manage k8slite clusters with kind's commands:\n{listing}")
     else:
         raise UsageError(f"k8slite's kind has no command {' '.join(words[:2])!r}; it has:{listing}")
     raise SystemExit(0)

@@ -36,7 +36,7 @@ class Checker(ABC):
     """Whether the records prove its violations, as for a lost write. Other failures are only
     inconclusive if the system was unhealthy before the faults, or the journal is damaged."""
     timed: ClassVar[bool] = False
-    """Whether it limits a time, so that a machine without free processors can make it fail."""
+    """Whether it limits a time, so that a machine without free CPUs can make it fail."""
     short: ClassVar[str] = ""
     """The option whose value may stand for the whole entry, as `max` does in `writeGap: 2s`."""
 

@@ -61,7 +61,7 @@ class Scope(NamedTuple):
         return self.load in self.journal.derived(_as_planned)
 
     def held_back(self) -> list[Interval]:
-        """For each request that the runner held back, the time in which it did."""
+        """The intervals during which the runner held back a request, one per request."""
         unsent = (each for each in self.journal.of(Unsent) if each.load == self.load)
         delayed = (Interval(op.t - op.held, op.t) for op in self.ops if op.held)
         return [*delayed, *(Interval(each.t, each.end) for each in unsent)]

@@ -1,6 +1,6 @@
-"""Turns a missed limit on time into an inconclusive check, if starvation explains it. Pure.
+"""Makes a failed timing check inconclusive if CPU starvation explains the failure. Pure.
 
-A run is starved while its processes wait much longer for a processor than they run. A time that
+A run is starved while its processes wait much longer for a CPU than they run. A time that
 was measured then says more about the machine than about the system. But starvation only delays:
 what is far too late, or never comes back, still fails.
 """
@@ -42,17 +42,18 @@ class Starvation(NamedTuple):
 
     @property
     def slowdown(self) -> float:
-        """The factor by which waiting for a processor made work take longer."""
+        """The factor by which waiting for a CPU made work take longer."""
         return 1 + self.waited / max(self.ran, 0.001)
 
     def __str__(self) -> str:
         return (
-            f"the machine was too busy: for {seconds(self.seconds)}, processes waited " f"{self.slowdown - 1:.0f} times as long for a CPU as they ran"
+            f"the machine was too busy: for {seconds(self.seconds)}, processes waited "
+            f"{self.slowdown - 1:.0f} times as long for a CPU as they ran"
         )
 
 
 def unless_starved(check: Check, journal: Journal) -> Check:
-    """The check, made inconclusive if it may have failed for lack of a processor."""
+    """The check, made inconclusive if it may have failed for lack of a CPU."""
     if check.result is Result.INCONCLUSIVE and check.name in ("baseline", "load"):
         is_mistake = check.cause is Cause.BAD_CLIENT  # it is one on any machine
         cause = None if is_mistake else _notable(journal, 0.0, journal.duration)
@@ -67,7 +68,7 @@ def unless_starved(check: Check, journal: Journal) -> Check:
 
 
 def was_starved(journal: Journal) -> bool:
-    """Whether the run lacked processors for more than a moment."""
+    """Whether the run lacked CPUs for more than a moment."""
     return _notable(journal, 0.0, journal.duration) is not None
 
 

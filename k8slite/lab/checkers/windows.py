@@ -1,4 +1,4 @@
-"""The window of an entry of `expect`, and the times of a run that it stands for. Pure."""
+"""Resolves the `window` of an `expect` entry to time intervals of a run. Pure."""
 
 from __future__ import annotations
 

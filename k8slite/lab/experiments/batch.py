@@ -92,14 +92,14 @@ class Batch:
     repeat: int | None = None
 
     def check(self, files: Sequence[str]) -> int:
-        """Only read and check the files. Raises UsageProblem."""
+        """Validate the scenario files without running them. Raises UsageProblem."""
         for job in self._plan(files):
             each = f" in {several(len(job.variants), 'configuration')}" if self.vary else ""
             print(f"{job.document.file}: scenario {job.experiment.scenario.name} is valid{each}")
         return 0
 
     def run(self, files: Sequence[str]) -> int:
-        """Run all scenarios, and return the exit code of the gravest result.
+        """Run all scenarios, and return the exit code of the worst result.
 
         Raises UsageProblem, before the first one starts if the mistake can be seen then.
         """

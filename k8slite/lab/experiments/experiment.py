@@ -302,7 +302,9 @@ def run_scenario(
         document = {**header, **(scenario if "spec" in scenario else {"spec": scenario})}
         scenario = scenario_in(Path(), document, extensions=own, settings=settings)
     elif settings:
-        raise ValueError("a Scenario's parameters are already resolved: pass its file or mapping instead")
+        raise ValueError(
+            "a Scenario's parameters are already resolved: pass its file or mapping instead"
+        )
     else:
         scenario = attrs.evolve(scenario, extensions=(*scenario.extensions, *own))
     experiment = plan(scenario, file, name=name, simulate=simulate, seed=seed, keep=keep)

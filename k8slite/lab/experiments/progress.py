@@ -152,7 +152,10 @@ class RunProgress:
                 before = self._holders.get(record.lease, record.holder)
                 self._holders[record.lease] = record.holder
                 if before != record.holder:
-                    return f"{record.component or record.holder} acquired the Lease {record.lease}", ""
+                    return (
+                        f"{record.component or record.holder} acquired the Lease {record.lease}",
+                        "",
+                    )
             case j.Step() if record.error:
                 return f"failed: {record.text}: {record.error}", "red"
             case j.Step() if not record.text.startswith("wait") or "until" in record.text:

@@ -58,7 +58,7 @@ class Shrunk:
 class Sweep:
     """A simulated experiment with many seeds.
 
-    `report` gets the files of the seed with the gravest result, a junit.xml of all seeds, and the
+    `report` gets the files of the seed with the worst result, a junit.xml of all seeds, and the
     shrunk scenario. Without it, that is written to the current directory.
     """
 

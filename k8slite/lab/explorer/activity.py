@@ -1,4 +1,4 @@
-"""Tells whether the objects have come to rest. Timestamps and counters may go on changing. Pure."""
+"""Detects when objects have stopped changing, ignoring timestamps and counters. Pure."""
 
 from __future__ import annotations
 

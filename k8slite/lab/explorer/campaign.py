@@ -42,7 +42,7 @@ RUN_BYTES: Final = 250 * 2**20
 
 
 def default_jobs() -> int:
-    """How many plans run at once by default: several per processor, as they mostly wait."""
+    """How many plans run at once by default: several per CPU, as they mostly wait."""
     return 3 * len(os.sched_getaffinity(0))
 
 
@@ -91,7 +91,8 @@ class Campaign:
             return reference
         quiet = max(2 * quiet, 1.5 * reference.longest_pause)
         self.say(
-            "the operator pauses, or its runs differ: learning again with a settle time of " f"{quiet:.1f}s"
+            "the operator pauses, or its runs differ: learning again with a settle time of "
+            f"{quiet:.1f}s"
         )
         return await self._learn(quiet)
 
@@ -114,7 +115,10 @@ class Campaign:
             if not (self.isolated and cause is FIXED_PORT):
                 raise
         self.isolated, self.exclusive = False, True
-        self.say("the operator fails in its own namespaces, so it uses the host network, and one plan " "runs at a time")
+        self.say(
+            "the operator fails in its own namespaces, so it uses the host network, and one plan "
+            "runs at a time"
+        )
         return await self._learn(quiet)
 
     async def _isolate(self, needs: str, *, shares_ports: bool) -> bool:

@@ -40,7 +40,7 @@ class Comparer:
     has_control_waited: Callable[[int, float], bool] = lambda step, seconds: True
     """Starts a control run for a step, and tells whether that has waited so long after it."""
     on_idle: Callable[[], None] = lambda: None
-    """Called when the run only waits, so that another plan can have its processor."""
+    """Called when the run only waits, so that another plan can have its CPU."""
     missed: bool = False
     """Whether the operator could not see a step."""
     optional: frozenset[Ref] = frozenset()

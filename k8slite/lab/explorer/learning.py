@@ -82,7 +82,10 @@ async def learn(trial: Trial, number: int, quiet: float) -> Trace:
             Bug(violated.oracle, sentence, lines or trial.output(), journal=content)
         )
     if not any(request.effect for trace in traces[1:-1] for request in trace.requests):
-        why = "the operator has changed no object for the workload: does the workload contain the " "kind that the operator manages?"
+        why = (
+            "the operator has changed no object for the workload: does the workload contain the "
+            "kind that the operator manages?"
+        )
         raise _no_baseline(trial, why)
     locking = (r for r in history.requests if r.effect and not history.is_work(r))
     elects_leader = any(r.resource in LOCKS for r in locking)
@@ -95,7 +98,9 @@ def _error_of(trial: Trial, failure: str) -> Exception:
     if not is_webhook_failure(failure):
         return ValueError(failure)
     if not trial.world.replicas:
-        return ValueError(f"{failure}; move objects that need the operator's webhooks to the workload")
+        return ValueError(
+            f"{failure}; move objects that need the operator's webhooks to the workload"
+        )
     return _no_baseline(trial, f"{trial.webhook_problem or 'its webhooks fail'}; {failure}")
 
 

@@ -1,4 +1,4 @@
-"""What undisturbed runs teach: the state after each step, and what varies by itself. Pure."""
+"""Derives each step's expected state, and the fields that vary, from fault-free runs. Pure."""
 
 from __future__ import annotations
 

@@ -43,10 +43,14 @@ class OperatorSpec:
     workload: tuple[str, ...] = option(
         list_of(TEXT, at_least=1), "manifests that are applied in order, and deleted at the end"
     )
-    setup: tuple[str, ...] = option(list_of(TEXT), "manifests to apply before the operator starts", ())
+    setup: tuple[str, ...] = option(
+        list_of(TEXT), "manifests to apply before the operator starts", ()
+    )
     directory: str = option(TEXT, "the working directory for the command and the manifests", ".")
     service_account: str = option(TEXT, "NAMESPACE/NAME, whose roles are in the setup", ACCOUNT)
-    settle: float = option(POSITIVE_DURATION, "how long the operator must be idle to count as settled", 2.0)
+    settle: float = option(
+        POSITIVE_DURATION, "how long the operator must be idle to count as settled", 2.0
+    )
     patience: float = option(POSITIVE_DURATION, "how long the operator may take to recover", 70.0)
     ignore: tuple[str, ...] = option(
         list_of(TEXT), "fields (status.attempts) and objects (configmaps/log-*) not to compare", ()

@@ -49,7 +49,7 @@ _ADMIN_BINDING: Final = {
 
 
 def slowness() -> float:
-    """The factor for quiet times. On a busy machine, a quiet operator may just lack a processor."""
+    """The factor for quiet times. On a busy machine, a quiet operator may just lack a CPU."""
     return min(max(1.0, os.getloadavg()[0] / len(os.sched_getaffinity(0)) / 2), SLOWNESS_MAX)
 
 
@@ -132,7 +132,7 @@ class Trial:
 
     @property
     def quiet_for(self) -> float:
-        """For how long no object has changed, apart from timestamps and counters."""
+        """The seconds since an object last changed, ignoring timestamps and counters."""
         return self.now() - self.activity.last
 
     @property

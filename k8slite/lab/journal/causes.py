@@ -1,4 +1,4 @@
-"""Tells the typed cause or kind of a record, also in journals from before it had one. Pure."""
+"""Finds a record's typed cause or kind, also in older journals that lack those fields. Pure."""
 
 from __future__ import annotations
 

@@ -93,7 +93,7 @@ class Health(NamedTuple):
 
 
 class ProcessorTime(NamedTuple):
-    """For how many seconds between `t` and `end` processes ran, and waited for a processor."""
+    """The seconds that processes spent running and waiting for a CPU between `t` and `end`."""
 
     t: float
     end: float

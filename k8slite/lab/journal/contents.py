@@ -100,7 +100,7 @@ class Journal:
         return [each for each in self.of(Observation) if each.topic == topic]
 
     def derived(self, function: Callable[[Journal], T]) -> T:
-        """`function(self)`, computed only once, for costly results that several checkers need."""
+        """Return `function(self)` and cache it, so that checkers can share expensive results."""
         if function not in self._derived:
             self._derived[function] = function(self)
         found: T = self._derived[function]

@@ -172,7 +172,10 @@ def _key_text(key: Any) -> str:
 
 
 def _rewrite(text: str, start: int) -> tuple[dict[int, tuple[str, int]], int]:
-    """For the maps of the next chunk, by index: their JSON and their end. Also the chunk's end."""
+    """Convert the next chunk of EDN maps to JSON.
+
+    Returns each map's JSON and end position by its start position, and the end of the chunk.
+    """
     last = BETWEEN_MAPS.search(text, start + CHUNK_CHARACTERS)
     stop = last.end() if last else len(text)
     # Two characters further, the map that follows the chunk's last one can be recognized.

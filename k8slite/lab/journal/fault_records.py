@@ -1,4 +1,4 @@
-"""The records of a journal about faults at points, and about maintenance. Pure."""
+"""Journal records for faults at crash points and for maintenance tasks. Pure."""
 
 from __future__ import annotations
 

@@ -81,7 +81,9 @@ def read_records(lines: Iterable[bytes]) -> Iterator[Record | Damage]:
             yield Damage(number, str(error), cut=not line.endswith(b"\n"))
             continue
         if type(record) is Run:
-            raise JournalError(f"a second run begins in line {number}; put each run in a separate file")
+            raise JournalError(
+                f"a second run begins in line {number}; put each run in a separate file"
+            )
         if record is not None:
             yield record
     if not begun:

@@ -59,7 +59,7 @@ class Passwords:
         self.learn(*documents)
 
     def learn(self, *documents: Any) -> None:
-        """Also hide the passwords of these scenarios, objects, variables or texts from now on."""
+        """Collect more passwords to hide from these scenarios, objects, variables or strings."""
 
         def note(password: str) -> str:
             if password not in self._known and len(password) <= LENGTH_MAX:

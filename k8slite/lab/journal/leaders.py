@@ -31,7 +31,7 @@ def states_of(journal: Journal) -> dict[str, list[AppState]]:
 
 
 def time_with(states: Sequence[AppState], end: float, *, several: bool) -> float:
-    """For how long several pods led at once, or else for how long certainly none did."""
+    """Return the total time with `several` leaders, or otherwise with certainly no leader."""
     ends = [*(state.t for state in states[1:]), end]
     return sum(
         max(0.0, stop - state.t)

@@ -44,7 +44,7 @@ class Subject(StrEnum):
 
     @property
     def words(self) -> str:
-        """Its name within a sentence."""
+        """The subject's name as it appears in a sentence."""
         return "k8slite's control plane" if self is Subject.CONTROL_PLANE else f"the {self.value}"
 
 
@@ -75,7 +75,7 @@ class Cause(StrEnum):
     BAD_CLIENT = "badClient"
     """A client of an application cannot be started, or does not keep to the protocol."""
     STARVED = "starved"
-    """The machine had no free processor, which can explain the result."""
+    """The machine had no free CPU, which can explain the result."""
     UNHEALTHY = "unhealthy"
     """The system was not well before the first fault."""
     UNTESTED = "untested"
@@ -198,7 +198,7 @@ class Check:
     """The check's group. Those of `run` are conditions for trusting the others, such as load."""
     subject: Subject = Subject.APPLICATION
     timed: bool = False
-    """Whether it limits a time, so that a machine without free processors can make it fail."""
+    """Whether it limits a time, so that a machine without free CPUs can make it fail."""
     remark: str = ""
     """What a reader must know beside the measurements, even if the check passed."""
     marks: Sequence[Mark] = ()
@@ -236,7 +236,7 @@ class Failover:
 
     @property
     def ended(self) -> bool:
-        """False if clients never got to write. The failover then has no duration."""
+        """Whether clients could write again. If not, the failover has no duration."""
         return self.unserved is None
 
     @property
@@ -248,7 +248,7 @@ class Failover:
 
     @property
     def total(self) -> float:
-        """Its duration. Unless it has `ended`, this is only for how long it was watched."""
+        """The failover's duration, or how long it was observed if it has not `ended`."""
         return sum(span for _, span in self.phases) + (self.unserved or 0.0)
 
 
@@ -269,7 +269,7 @@ class Verdict:
 
     @property
     def result(self) -> Result:
-        """The gravest result of a check. Without a check that passed, nothing was shown."""
+        """The worst result of a check. Without a check that passed, nothing was shown."""
         results = {check.result for check in self.checks}
         return next((each for each in GRAVEST_FIRST if each in results), Result.INCONCLUSIVE)
 

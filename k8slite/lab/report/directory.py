@@ -1,4 +1,4 @@
-"""The directory of `--report`, in which the user may have files too."""
+"""Manages the `--report` directory, which may also contain the user's own files."""
 
 from __future__ import annotations
 

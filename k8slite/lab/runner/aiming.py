@@ -25,7 +25,7 @@ class Aimed(NamedTuple):
 
 
 def questions(fault: Fault, seed: int) -> dict[AppPods, AppPods]:
-    """For each target that names an application, what its observer must find."""
+    """Map each application target of a fault to the pods that its observer must look up."""
     found = {}
     for target in fault.targets():
         if isinstance(target, AppPods) and target.which != "hit":

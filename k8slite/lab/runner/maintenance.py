@@ -1,4 +1,4 @@
-"""Carries out the steps `maintenance`. The journal has each like a fault, so all views show it."""
+"""Runs `maintenance` steps. They are journaled like faults, so that every view shows them."""
 
 from __future__ import annotations
 

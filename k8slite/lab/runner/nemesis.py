@@ -1,4 +1,4 @@
-"""The nemesis, as Jepsen calls it: starts faults, and records all that a cluster has.
+"""Injects faults and records every fault that is active in the cluster (Jepsen's "nemesis").
 
 The cluster's injector owns the faults. The nemesis follows its list, so the journal also has those
 that a command or another person injects, with the ids of `k8slite chaos list`.

@@ -149,7 +149,7 @@ async def _recover(scenario: Scenario, observers: Observers, loads: Loads) -> No
 
 
 def _margin_before(steps: Sequence[ScenarioStep]) -> float:
-    """For how long the load must run before the steps. A long first wait shows as much."""
+    """Return how long to run the load before the steps. A long initial wait makes that zero."""
     first = steps[0].seconds if steps and isinstance(steps[0], Wait) else 0.0
     return 0.0 if first >= 2 * MARGIN_SECONDS else MARGIN_SECONDS
 

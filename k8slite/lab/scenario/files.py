@@ -65,7 +65,8 @@ def find_file(name: str | Path) -> Path:
     if not os.path.exists(path):
         hint = _nearest(str(name), [*names, *map(str, _files_in(path.parent))])
         raise BadFile(
-            f"there is no file or shipped scenario {str(name)!r}{hint} `k8slite chaos scenarios` " "lists the shipped scenarios."
+            f"there is no file or shipped scenario {str(name)!r}{hint} `k8slite chaos scenarios` "
+            "lists the shipped scenarios."
         )
     return path
 
@@ -184,7 +185,9 @@ def _extended_file(directory: Path, written: Any) -> Path:
     )
     paths = [directory / os.path.expanduser(each) for each in names]
     if len({path.name for path in paths}) > 1:
-        raise Invalid("a scenario extends only one file: a list gives alternative paths to that file")
+        raise Invalid(
+            "a scenario extends only one file: a list gives alternative paths to that file"
+        )
     return next((path for path in paths if path.is_file()), shipped().get(names[0], paths[-1]))
 
 

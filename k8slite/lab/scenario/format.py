@@ -318,7 +318,9 @@ def _over(base: Scenario, spec: Mapping[str, Any], include: Include) -> Scenario
     for key in spec:
         if key not in ("extends", "parameters", *OVERRIDABLE):
             others = ", ".join(["parameters", *OVERRIDABLE])
-            raise Invalid(f"belongs into the file that this one extends; this file can set {others}", key)
+            raise Invalid(
+                f"belongs into the file that this one extends; this file can set {others}", key
+            )
     if spec.get("expect") == ONLY_FINAL:
         base = attrs.evolve(base, expect=tuple(filter(holds_under_any_faults, base.expect)))
         spec = {key: value for key, value in spec.items() if key != "expect"}
@@ -344,7 +346,7 @@ class _Dumper(yaml.SafeDumper):
         return self.represent_scalar("tag:yaml.org,2002:str", text, "|" if "\n" in text else None)
 
     def represent_block(self, value: dict[str, Any]) -> yaml.Node:
-        """Only the fields of a step go on one line, so that `- wait: 2s` stays as it is."""
+        """Write short, flat mappings of several fields inline, and all others in block style."""
         texts = [each for each in value.values() if isinstance(each, str)]
         is_flat = not any(isinstance(each, dict | list) for each in value.values())
         flow = (

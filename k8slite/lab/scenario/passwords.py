@@ -1,4 +1,4 @@
-"""Collects the passwords of a scenario, and takes them out of what is shown of it. Pure."""
+"""Collects a scenario's passwords, and redacts them from output. Pure."""
 
 from __future__ import annotations
 

@@ -117,7 +117,9 @@ class WaitUntil:
         None, "`healthy`, `failover: APP`, `serving: APP`, `ended: NAME`, or as in `expect`"
     )
     timeout: float = option(POSITIVE_DURATION, "how long it may take (default: 2m)", 120.0)
-    required: bool = option(BOOLEAN, "if false, continue after the timeout instead of failing", True)
+    required: bool = option(
+        BOOLEAN, "if false, continue after the timeout instead of failing", True
+    )
     or_stop: bool = option(
         BOOLEAN, "if true, skip the remaining steps after the timeout instead of failing", False
     )
@@ -171,7 +173,9 @@ class Maintenance:
     task: str = option(NAME, f"a task that `apps` declares, or {', '.join(KUBERNETES_TASKS)}")
     app: str = option(NAME, "its application (default: the only one with this task)", "")
     target: Target | None = option(TARGET, "the pod (default: the leader, or the first)", None)
-    background: bool = option(BOOLEAN, "run in the background; the run still waits for the task to finish", False)
+    background: bool = option(
+        BOOLEAN, "run in the background; the run still waits for the task to finish", False
+    )
     timeout: float = option(POSITIVE_DURATION, "how long it may take (default: the task's)", 0.0)
     name: str = option(NAME, "for `wait: {until: {ended: NAME}}`", "")
 
@@ -224,7 +228,7 @@ class Repeat:
 
 @attrs.frozen
 class Random:
-    """In each round, draw one of the steps by the seed, run it, and wait."""
+    """Run a randomly chosen step and then wait, once per round. The seed makes the choice."""
 
     steps: tuple[Step, ...] = option(None, "the steps to choose from at random", key="from")
     every: float = option(DURATION_OR_RANGE, "the wait after each chosen step (default: 5s)", 5.0)

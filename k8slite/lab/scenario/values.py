@@ -68,7 +68,9 @@ class Scenario:
         None, "manifests, `run: COMMAND` or `wait: {until: ...}`; the steps wait for all", ()
     )
     apps: tuple[App, ...] = option(list_of(APP), "the applications under test", ())
-    load: tuple[Workload, ...] | None = option(list_of(LOAD), "the load generators that run during the steps", None)
+    load: tuple[Workload, ...] | None = option(
+        list_of(LOAD), "the load generators that run during the steps", None
+    )
     steps: tuple[Step, ...] = option(None, "faults, waits, manifests and commands", ())
     expect: tuple[Checker, ...] = option(
         list_of(EXPECTATION), "checks to run in addition to the default checks", ()
@@ -109,7 +111,7 @@ class Scenario:
         if self.load == () or any(Writes() in load.checkers() for load in given):
             return given
         is_taken = any(load.name == "api" for load in given)
-        # The processor is better spent on an application, if one is under test.
+        # The CPU is better spent on an application, if one is under test.
         light = ApiLoad(name="background" if is_taken else "api")
         return (*given, attrs.evolve(light, rate=5.0) if self.apps else light)
 

@@ -1,4 +1,4 @@
-"""The workload `command`."""
+"""Runs a command repeatedly at a fixed rate (the `command` workload)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The workload `http`."""
+"""Sends HTTP requests to a Service at a fixed rate (the `http` workload)."""
 
 from __future__ import annotations
 

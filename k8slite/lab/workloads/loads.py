@@ -108,7 +108,7 @@ class Loads:
                 nursery.start_soon(each.before_fault)
 
     async def finish(self, dead: Collection[str] = ()) -> None:
-        """Stop sending, wait for the requests under way, and record the final state.
+        """Stop sending, wait for the requests in flight, and record the final state.
 
         The `dead` loads have failed throughout the recovery, so their reads get little time.
         """

@@ -3,7 +3,7 @@
 A client that waits for each answer stops measuring during a stall. Here a request is timed from
 when it was due, so a stall shows in every request that it held up.
 
-Only `concurrency` requests are under way, and further ones wait for their turn. While no request
+Only `concurrency` requests are in flight, and further ones wait for their turn. While no request
 succeeds, the system under test is the cause of that wait. Otherwise the cause is the runner's
 limit, and the wait is recorded apart: as `Op.held`, or as `Unsent` if the turn never came.
 """
@@ -83,7 +83,7 @@ class Sender:
         return next(iter(self._unanswered.values()), math.inf)
 
     async def run(self, until: trio.CancelScope) -> None:
-        """Send until the scope is cancelled, and wait for the requests under way."""
+        """Send until the scope is cancelled, and wait for the requests in flight."""
         start, last = self._journal.now(), -1.0
         async with trio.open_nursery() as nursery:
             with until:

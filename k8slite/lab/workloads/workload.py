@@ -36,7 +36,9 @@ def timeout_option(seconds: float) -> Any:
 
 def concurrency_option(count: int) -> Any:
     """The option `concurrency` with this default."""
-    return option(integer(1, 4096), f"the maximum number of requests in flight (default: {count})", count)
+    return option(
+        integer(1, 4096), f"the maximum number of requests in flight (default: {count})", count
+    )
 
 
 class Failed(Exception):

@@ -130,7 +130,7 @@ def test_the_level_is_an_option_of_append(check):
     assert (
         "did you mean 'serializable'" in check(skew, "--isolation", "serial", workload="append")[1]
     )
-    assert "no option of the workload set" in check(skew, "--isolation", "x", workload="set")[1]
+    assert "not an option of the workload set" in check(skew, "--isolation", "x", workload="set")[1]
     assert "try --workload append" in check(skew)[1]
     assert "did you mean 'append'" in check(skew, workload="list-append")[1]
 

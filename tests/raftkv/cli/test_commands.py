@@ -110,7 +110,7 @@ TLS_OF_TEXT = [f"--tls-{part}={__file__}" for part in ("ca", "cert", "key")]
         (("put", "k", "v", "--tls-cert", "/nowhere"), 2, "must be given together"),
         (("get", "k", "--timeout", "-1"), 2, "at least 0"),
         (("lease", "revoke", "my-lease"), 2, "not a lease id"),
-        (("get", "k", *TLS_OF_TEXT), 2, "no TLS with"),
+        (("get", "k", *TLS_OF_TEXT), 2, "cannot set up TLS with"),
         (("serve",), 2, "--data-dir"),
         (("serve", "--data-dir", "x", "--tick", "0"), 2, "--tick"),
         (("serve", "--data-dir", "x", "--election-ticks", "1"), 2, "--election-ticks"),

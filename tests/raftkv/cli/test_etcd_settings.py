@@ -172,7 +172,7 @@ def test_a_directory_of_etcd_is_refused_and_left_alone(tmp_path, command, direct
 
 def test_a_file_does_not_silence_a_variable_about_access(tmp_path):
     (tmp_path / "f").write_text("name: a")
-    with pytest.raises(UsageError, match="ETCD_TRUSTED_CA_FILE decides on access"):
+    with pytest.raises(UsageError, match="ETCD_TRUSTED_CA_FILE controls access"):
         configured("--config-file f", ETCD_TRUSTED_CA_FILE="ca.pem")
 
 

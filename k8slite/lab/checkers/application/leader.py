@@ -47,8 +47,14 @@ class ApplicationLeader(Checker):
         if not last.leaders and any(outage.is_permanent for outage in Outage.entries(journal)):
             return self.skip("the scenario expects an outage until the end")
         if healed is None or not journal.completed or (last.unknown and not last.leaders):
-            return self.conclude("", (), measured, f"{last.app} was never seen with exactly one leader")
-        how = f"{names} are leaders of {last.app} at the same time" if names else f"{last.app} has no leader"
+            return self.conclude(
+                "", (), measured, f"{last.app} was never seen with exactly one leader"
+            )
+        how = (
+            f"{names} are leaders of {last.app} at the same time"
+            if names
+            else f"{last.app} has no leader"
+        )
         text = f"{how}, {seconds(journal.duration - healed)} after healing"
         cause = None
         if not names and (crash := crash_in_app(journal, last.app)):

@@ -1,4 +1,4 @@
-"""Checks that each load succeeds again after healing, and tells its errors."""
+"""Checks that each load succeeds again after healing, and summarizes its errors."""
 
 from __future__ import annotations
 

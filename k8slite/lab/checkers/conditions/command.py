@@ -1,4 +1,4 @@
-"""The entry `command` of `expect`."""
+"""Checks a command's exit code and output (`command` in `expect`)."""
 
 from __future__ import annotations
 

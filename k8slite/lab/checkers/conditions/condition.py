@@ -45,11 +45,16 @@ class Condition(Expectation):
     once: bool = option(BOOLEAN, "probe only once, when the application has recovered", False)
     every: float = option(POSITIVE_DURATION, "the time between two probes", 0.5)
     timeout: float = option(POSITIVE_DURATION, "the timeout for each probe", 10.0)
-    within: float = option(DURATION, "with `window: after`, how long to wait for the condition", 30.0)
+    within: float = option(
+        DURATION, "with `window: after`, how long to wait for the condition", 30.0
+    )
 
     def __attrs_post_init__(self) -> None:
         if self.once and (self.window != "after" or self.sometimes):
-            raise Invalid("probes once after healing, so it cannot be combined with `window` or `sometimes`", "once")
+            raise Invalid(
+                "probes once after healing, so it cannot be combined with `window` or `sometimes`",
+                "once",
+            )
 
     @property
     @abstractmethod
@@ -94,7 +99,9 @@ class Condition(Expectation):
         if could_change and not journal.completed:
             return self.conclude("", (), measured, f"the run ended early: {what}: {first}")
         if not could_change and journal.faults and wrong[0].t < journal.faults[0].start:
-            return self.conclude("", (), measured, f"already failing before the first fault: {what}: {first}")
+            return self.conclude(
+                "", (), measured, f"already failing before the first fault: {what}: {first}"
+            )
         if wrong[-1].seen != wrong[0].seen:
             details += f"The last probe, at {wrong[-1].t:.3f}s: {wrong[-1].seen}".splitlines()
         check = self.conclude("", [Violation(wrong[0].t, f"{what}: {first}", details)], measured)

@@ -1,4 +1,4 @@
-"""The entry `http` of `expect`."""
+"""Checks the status and body of an HTTP response (`http` in `expect`)."""
 
 from __future__ import annotations
 
@@ -34,13 +34,19 @@ class HttpProbe(Condition):
     short = "service"
     usual_seconds = 0.0
     service: str = option(
-        matching(r"([a-z0-9-]+/)?[a-z0-9-]+(:[a-z0-9-]+)?", "NAMESPACE/NAME or NAMESPACE/NAME:PORT"),
+        matching(
+            r"([a-z0-9-]+/)?[a-z0-9-]+(:[a-z0-9-]+)?", "NAMESPACE/NAME or NAMESPACE/NAME:PORT"
+        ),
         "a Service, as NAMESPACE/NAME or NAMESPACE/NAME:PORT",
         "",
     )
-    path: str = option(matching(r"/[!-~]*", "a path such as /healthz"), "the path to request from the Service", "/")
+    path: str = option(
+        matching(r"/[!-~]*", "a path such as /healthz"), "the path to request from the Service", "/"
+    )
     url: str = option(_URL, "a URL, instead of a Service", "")
-    status: int | None = option(integer(100, 599), "the expected HTTP status (default: 200 to 399)", None)
+    status: int | None = option(
+        integer(100, 599), "the expected HTTP status (default: 200 to 399)", None
+    )
     contains: str = option(TEXT, "text that the body must contain", "")
 
     def __attrs_post_init__(self) -> None:

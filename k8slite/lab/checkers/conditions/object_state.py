@@ -1,4 +1,4 @@
-"""The entry `object` of `expect`, and whether objects are in the state that it asks for."""
+"""Checks that Kubernetes objects are in a given state (`object` in `expect`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tells a violation of a history in terms of the application, its pods and the faults. Pure.
+"""Explains a history violation in terms of the application, its pods and the faults. Pure.
 
 Every write precedes some fault, so time alone names no cause. A fault is named only if it has hit
 the application, and the lost writes begin or end with it and with no other one.
@@ -178,7 +178,9 @@ def _while_cut_off(
             begins_with_it = earlier <= (1 - NEARLY_ALL) * len(lost) <= count
             if begins_with_it and count >= MOST * len(during) and _cuts_off(span, pod, pods):
                 more = f", and {later:,} more were acknowledged after that" if later else ""
-                phrase = f"{pod_name(pod)} acknowledged {_share(count, lost)} while it was cut " f"off{more}"
+                phrase = (
+                    f"{pod_name(pod)} acknowledged {_share(count, lost)} while it was cut off{more}"
+                )
                 yield _Tie(phrase, [span])
 
 

@@ -186,7 +186,12 @@ def _loss(calls: Sequence[Call], messages: Sequence[_Message]) -> _Loss | None:
         return _Loss(missing, 0, (), why)
     deliveries = (call for call in final if call.f == "dequeue" and call.result is not None)
     if max((call.invoked for call in deliveries), default=0) > max(c.completed for c in emptied):
-        return _Loss(missing, 0, (), f"{undelivered}, but the history ends while other messages are still arriving")
+        return _Loss(
+            missing,
+            0,
+            (),
+            f"{undelivered}, but the history ends while other messages are still arriving",
+        )
     taken = sum(len(missing) if c.f == "drain" else 1 for c in takes if c.outcome == "info")
     why = f"{undelivered}, but a dequeue or drain with an unknown outcome may have taken them"
     return _Loss(missing, max(0, len(missing) - taken), emptied[-1:], why)

@@ -1,4 +1,4 @@
-"""The entry `errors` of `expect`."""
+"""Checks a load's error rate against a limit (`errors` in `expect`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The entry `failover` of `expect`."""
+"""Checks the duration of leader failovers against a limit (`failover` in `expect`)."""
 
 from __future__ import annotations
 

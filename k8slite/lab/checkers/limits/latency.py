@@ -1,4 +1,4 @@
-"""The entry `latency` of `expect`."""
+"""Checks a load's latency percentiles against limits (`latency` in `expect`)."""
 
 from __future__ import annotations
 
@@ -23,7 +23,9 @@ class Latency(Limit):
     p95: float | None = option(POSITIVE_DURATION, "the maximum 95th percentile latency", None)
     p99: float | None = option(POSITIVE_DURATION, "the maximum 99th percentile latency", None)
     p999: float | None = option(POSITIVE_DURATION, "the maximum 99.9th percentile latency", None)
-    longest: float | None = option(POSITIVE_DURATION, "the maximum latency of any request", None, key="max")
+    longest: float | None = option(
+        POSITIVE_DURATION, "the maximum latency of any request", None, key="max"
+    )
 
     def __attrs_post_init__(self) -> None:
         if not self.quantiles:

@@ -65,7 +65,10 @@ class Limit(Expectation):
         planned = self.measure(scope._replace(planned=True))
         if planned.result is not Result.FAIL:
             return check
-        doubt = f"the limit is met only if the {scope.load} requests that the runner held back are " "ignored"
+        doubt = (
+            f"the limit is met only if the {scope.load} requests that the runner held back are "
+            "ignored"
+        )
         return self.conclude("", (), check.measurements, f"{doubt}: {HELD_BACK_REMEDY}")
 
     def check_references(self, loads: Collection[str], faults: Collection[str]) -> None:

@@ -1,4 +1,4 @@
-"""The entry `recovery` of `expect`."""
+"""Checks the recovery time after healing against a limit (`recovery` in `expect`)."""
 
 from __future__ import annotations
 

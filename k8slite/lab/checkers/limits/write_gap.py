@@ -1,4 +1,4 @@
-"""The entry `writeGap` of `expect`."""
+"""Checks the longest time without an acknowledged write (`writeGap` in `expect`)."""
 
 from __future__ import annotations
 
@@ -24,7 +24,9 @@ class WriteGap(Limit):
 
     kind = "writeGap"
     short = "max"
-    longest: float = option(POSITIVE_DURATION, "the maximum time without an acknowledged write", key="max")
+    longest: float = option(
+        POSITIVE_DURATION, "the maximum time without an acknowledged write", key="max"
+    )
 
     def loads(self, journal: Journal) -> list[str]:
         """The loads that are measured: by default all but the `http` loads, which only read."""
@@ -77,7 +79,7 @@ class WriteGap(Limit):
 
 
 def _has_ended(writes: Sequence[Op], gap: Interval) -> bool:
-    """False if writes were tried after the gap began, and all failed until the end of the run."""
+    """Return whether a write succeeded after the gap began, or none was attempted."""
     later = [op for op in writes if op.end > gap.start]
     return not later or any(op.outcome == "ok" for op in later)
 

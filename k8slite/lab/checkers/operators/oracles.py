@@ -143,7 +143,7 @@ def at_checkpoint(history: History, point: j.Checkpoint) -> Violated | None:
 def _violated_by(
     oracle: str, found: Sequence[d.Difference], also_shown: Sequence[d.Difference] = ()
 ) -> Violated:
-    """The violation for the gravest difference: an object before a field, and a status last."""
+    """The violation for the worst difference: an object before a field, and a status last."""
     first = min(found, key=lambda each: (bool(each.path), each.path.startswith("status.")))
     others = f" (and {len(found) - 1} more)" if len(found) > 1 else ""
     signature = first.key.resource, "surplus" if first.kind == "creations" else first.kind

@@ -1,4 +1,4 @@
-"""Tells in order what the user, the operator and the fault did before a violation. Pure."""
+"""Builds the timeline of user, operator and fault actions that led to a violation. Pure."""
 
 from __future__ import annotations
 

@@ -30,7 +30,9 @@ class Baseline(Checker):
         cause = Cause.BAD_CLIENT if is_mistake else Cause.UNHEALTHY
         jobs = dict.fromkeys(each.job.removeprefix("default/") for each in journal.of(JobRunning))
         names = f"Jobs {', '.join(jobs)}" if len(jobs) > 1 else f"Job {''.join(jobs)}"
-        caveat = f"the run continued while the {names} from its setup had not finished" if jobs else ""
+        caveat = (
+            f"the run continued while the {names} from its setup had not finished" if jobs else ""
+        )
         check = self.conclude(CLAIM, doubt=doubt, remark=caveat, cause=cause)
         return evolve(check, caveat=caveat)
 

@@ -33,9 +33,13 @@ METRICS: Final = {
     "availability": Metric("availability", "share", "requests that succeeded, however late"),
     "withinOneSecond": Metric("success in 1s", "share", "requests that succeeded within a second"),
     "longestGap": Metric(
-        "longest gap", "seconds", "the longest time without a successful write (or read, if no load writes)"
+        "longest gap",
+        "seconds",
+        "the longest time without a successful write (or read, if no load writes)",
     ),
-    "p50": Metric("latency p50", "seconds", "median latency, measured from when each request was scheduled"),
+    "p50": Metric(
+        "latency p50", "seconds", "median latency, measured from when each request was scheduled"
+    ),
     "p99": Metric("latency p99", "seconds", "99% of the requests were faster"),
 }
 

@@ -39,7 +39,7 @@ class Run:
     report: str | None = None
     """The path of its report.html, from the comparison's directory."""
     is_starved: bool = False
-    """Whether the machine lacked processors, so that its times are too long."""
+    """Whether the machine lacked CPUs, so that its times are too long."""
 
 
 class Spread(NamedTuple):
@@ -63,7 +63,7 @@ class Configuration:
 
     @property
     def counts(self) -> dict[str, int]:
-        """How many runs had each result, the gravest first."""
+        """How many runs had each result, the worst first."""
         results = collections.Counter(run.verdict.result for run in self.runs)
         counts = {result.value: results[result] for result in GRAVEST_FIRST}
         counts[NOT_RUN] = len(self.seeds) - len(self.runs)
@@ -71,7 +71,7 @@ class Configuration:
 
     @property
     def result(self) -> Result:
-        """The gravest result. It is no pass while a run is missing."""
+        """The worst result. It is no pass while a run is missing."""
         results = [run.verdict.result for run in self.runs]
         if NOT_RUN in self.counts:
             results.append(Result.INCONCLUSIVE)
@@ -79,7 +79,7 @@ class Configuration:
 
     @property
     def troubles(self) -> list[Verdict]:
-        """For each result other than a pass, the first verdict that has it."""
+        """The first verdict for each result other than a pass, most severe first."""
         first = {run.verdict.result: run.verdict for run in reversed(self.runs)}
         return [first[each] for each in GRAVEST_FIRST if each in first and each is not Result.PASS]
 

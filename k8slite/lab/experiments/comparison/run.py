@@ -86,7 +86,7 @@ class Comparison:
     as_json: bool = False
 
     def run(self) -> Result:
-        """Run all, print the table, and return the gravest result. Raises OSError.
+        """Run all, print the table, and return the worst result. Raises OSError.
 
         After Ctrl-C, it prints what has run and then raises KeyboardInterrupt.
         """

@@ -1,4 +1,4 @@
-// The row of the timeline that shows how long the cluster and the runner waited for a processor.
+// The row of the timeline that shows how long the cluster and the runner waited for a CPU.
 
 import { duration, moment } from "./basics.js";
 import { Row } from "./row.js";

@@ -55,7 +55,7 @@ STEADY_SECONDS: Final = 5.0
 STEADY_SECONDS_MAX: Final = 30.0
 KILLED: Final = 137
 BROKEN: Final = ("CrashLoopBackOff", "ImagePullBackOff", "ErrImagePull", "ErrImageNeverPull")
-"""The reasons for which a container waits that no lack of a processor explains."""
+"""The reasons for which a container waits that no lack of a CPU explains."""
 
 
 class _Workload(NamedTuple):
@@ -266,7 +266,7 @@ class ApplicationObserver:
         return "ready", "", None
 
     def _crash_lives(self, pods: Iterable[Obj]) -> Iterator[float]:
-        """For how long each container ran that ended without a fault's doing."""
+        """Yield the run time of each container that exited without being killed by a fault."""
         for each in (status for pod in pods for status in containers_of(pod)):
             ended = each.get("lastState", {}).get("terminated", {})
             by_itself = ended.get("exitCode") != KILLED or ended.get("reason") == "OOMKilled"
@@ -313,7 +313,7 @@ def _is_about_readiness(entry: ObjectState) -> bool:
 
 
 def _waiting(pod: Obj) -> Iterator[tuple[str, str]]:
-    """For each container that waits, the reason and a remark in brackets."""
+    """Yield the reason and a parenthesized detail for each waiting container."""
     for each in containers_of(pod):
         if reason := each.get("state", {}).get("waiting", {}).get("reason"):
             yield reason, f" ({meta.name(pod)}: {reason}, restarts: {each.get('restartCount', 0)})"

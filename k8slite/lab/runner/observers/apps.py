@@ -148,7 +148,7 @@ class AppObserver:
 
     @property
     def pods(self) -> set[str]:
-        """Its pods, as NAMESPACE/NAME."""
+        """The application's pods, as NAMESPACE/NAME."""
         return {each.pod.key for each in self._members.values()}
 
     def serves(self) -> tuple[bool, str]:

@@ -147,7 +147,7 @@ class Components:
 
 
 def is_broken(status: Mapping[str, Any]) -> bool:
-    """Whether a component is dead or has lost its data, which no lack of a processor explains."""
+    """Whether a component is dead or has lost its data, which no lack of a CPU explains."""
     states = {row["state"] for row in status.get("components", {}).values()}
     return bool(status.get("members_to_repair") or states & {"crashed", "killed"})
 

@@ -1,4 +1,4 @@
-"""Tells when an application serves again, so that the next fault meets one that does."""
+"""Detects when an application is serving again, so that the next fault can wait for that."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Measures how long the processes of a cluster, and the runner, wait for a processor.
+"""Measures how long cluster processes and the runner wait for a CPU.
 
 Linux counts for each process the time that it has run, and the time that it could have run but had
 to wait. The load average does not tell that: it also counts processes that compete with none of
@@ -25,7 +25,7 @@ NOTE_SAMPLES: Final = 3
 
 
 async def observe_starvation(journal: JournalWriter, supervisor: int) -> None:
-    """Record the waits for a processor each second, until cancelled. `supervisor` is a pid."""
+    """Record the waits for a CPU each second, until cancelled. `supervisor` is a pid."""
 
     def read() -> dict[Literal["cluster", "runner"], dict[int, Times]]:
         cluster = {pid: times_of(pid) for pid in _session(supervisor)}

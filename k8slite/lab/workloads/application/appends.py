@@ -1,4 +1,4 @@
-"""The workload `append`."""
+"""Runs transactions that append to lists and read them (the `append` workload)."""
 
 from __future__ import annotations
 
@@ -208,7 +208,10 @@ class _AppendDriver(SettlingDriver):
         return state, reading
 
     async def _read_beside(self, clients: Sequence[Client]) -> list[list[Reply]]:
-        """For each range of keys, the overlapping replies of the clients that could read all."""
+        """Read each key range with all clients concurrently, and group the replies by range.
+
+        Only clients that could read every range are included.
+        """
         groups = []
         for read in self._all_reads():
             peek = functools.partial(self.pool.peek, operation=read, timeout=READ_SECONDS)

@@ -1,4 +1,4 @@
-"""Tells writes that are late from writes that are lost, by what the replicas show over time. Pure.
+"""Distinguishes late writes from lost writes by watching the replicas over time. Pure.
 
 No wait can prove a loss, so this looks for evidence. A write counts as lost if no replica has it,
 later writes through the same pod have overtaken it, and nothing has arrived for as long as the last

@@ -255,7 +255,7 @@ class Driver(w.LoadClient):
         self.last_value = max([self.last_value, *numbers])
 
     async def call(self, client: Client, operation: Operation) -> tuple[Operation, Answer]:
-        """Do an operation of the history. No other may be under way for this client."""
+        """Do an operation of the history. No other may be in flight for this client."""
         answer = await self.pool.call(client, operation)
         self._failures = 0 if answer.outcome == "ok" else self._failures + 1
         if not self._is_rejection(client, operation, answer):

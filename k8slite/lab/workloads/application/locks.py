@@ -1,4 +1,4 @@
-"""The workload `lock`."""
+"""Makes clients compete for a distributed lock (the `lock` workload)."""
 
 from __future__ import annotations
 

@@ -36,12 +36,22 @@ _ENVIRONMENT: Final = Type(
 class ClientProgram:
     """A program that reads operations and writes answers: by one of run, image and use."""
 
-    run: Command = option(COMMAND, "a program on the host: a shell command, or a list of arguments", "")
+    run: Command = option(
+        COMMAND, "a program on the host: a shell command, or a list of arguments", ""
+    )
     image: str = option(TEXT, "an image", "")
-    command: Command = option(COMMAND, "the command to run in the image (default: the image's command)", "")
+    command: Command = option(
+        COMMAND, "the command to run in the image (default: the image's command)", ""
+    )
     use: str = option(choice(*READY_MADE), "a ready-made client", "")
-    env: tuple[tuple[str, str], ...] = option(_ENVIRONMENT, "extra environment variables for the client", ())
-    reconnects: bool = option(BOOLEAN, "the client drops its connection after an `info` result, so it need not be restarted", False)
+    env: tuple[tuple[str, str], ...] = option(
+        _ENVIRONMENT, "extra environment variables for the client", ()
+    )
+    reconnects: bool = option(
+        BOOLEAN,
+        "the client drops its connection after an `info` result, so it need not be restarted",
+        False,
+    )
 
     def __attrs_post_init__(self) -> None:
         if sum(map(bool, (self.run, self.image, self.use))) != 1:

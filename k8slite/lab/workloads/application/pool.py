@@ -24,7 +24,7 @@ from raftkv.base.starvation import stretched
 __all__ = ["Client", "Pool", "Reply", "assign"]
 
 RESTART_SECONDS: Final = 0.5
-"""The least time between the starts of a client's programs, so that crashes spare the processor."""
+"""The least time between the starts of a client's programs, so that crashes spare the CPU."""
 START_SECONDS_MAX: Final = 30.0
 NOTES_MAX: Final = 3
 OF_LOCKS: Final = ("acquire", "release")
@@ -38,7 +38,7 @@ class Client:
     pod: str = ""
     """The pod beside which its next program starts, as NAMESPACE/NAME."""
     turn: trio.Lock = attrs.Factory(trio.Lock)
-    """Held while an operation is under way."""
+    """Held while an operation is in flight."""
     program: Program | None = None
     network: PodNetwork | None = None
     """The network of the pod in which the program runs."""
@@ -324,4 +324,8 @@ def _reason(trouble: Misbehaviour) -> str:
     """The error text for a misbehaving client. It has no details, as errors are counted by text."""
     if isinstance(trouble, Silence):
         return "no answer in time"
-    return "the client printed an invalid answer" if isinstance(trouble, Stray) else "the client crashed"
+    return (
+        "the client printed an invalid answer"
+        if isinstance(trouble, Stray)
+        else "the client crashed"
+    )

@@ -1,4 +1,4 @@
-"""The running program of one client: asks it, and tells what is wrong if it does not answer."""
+"""Sends operations to one client process, and diagnoses it if it does not answer."""
 
 from __future__ import annotations
 
@@ -128,7 +128,7 @@ class Program:
         return None
 
     def check_quiet(self) -> None:
-        """Raise Stray if it has printed something although no operation is under way."""
+        """Raise Stray if it has printed something although no operation is in flight."""
         if self._last is None:
             return  # whatever it prints while it starts is taken for its first answer
         with contextlib.suppress(BlockingIOError):

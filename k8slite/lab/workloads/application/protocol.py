@@ -20,7 +20,8 @@ ERROR_LENGTH_MAX: Final = 200
 NUMBER: Final = re.compile(r"-?[0-9]{1,19}")
 MISSING: Final = object()
 ONLY_ANSWERS: Final = (
-    'print exactly one line such as {"type": "ok"} for each operation, and send other output to ' "standard error"
+    'print exactly one line such as {"type": "ok"} for each operation, and send other output to '
+    "standard error"
 )
 
 

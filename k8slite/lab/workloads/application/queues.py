@@ -1,4 +1,4 @@
-"""The workload `queue`."""
+"""Enqueues and dequeues messages, then drains the queue (the `queue` workload)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The workload `register`."""
+"""Sends reads, writes and compare-and-set operations (the `register` workload)."""
 
 from __future__ import annotations
 

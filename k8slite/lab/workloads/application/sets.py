@@ -1,4 +1,4 @@
-"""The workload `set`."""
+"""Adds unique elements to a set, and reads it back at the end (the `set` workload)."""
 
 from __future__ import annotations
 

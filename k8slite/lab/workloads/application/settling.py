@@ -27,7 +27,8 @@ class SettlingLoad(ApplicationLoad):
 
     settle_timeout: float = option(
         POSITIVE_DURATION,
-        f"how long to wait for missing writes after the load stops (default: {FINAL_SECONDS:g}s, " "or less once later writes have overtaken them)",
+        f"how long to wait for missing writes after the load stops (default: {FINAL_SECONDS:g}s, "
+        "or less once later writes have overtaken them)",
         0.0,
     )
 

@@ -184,7 +184,9 @@ def test_lost_writes_may_be_answered_in_another_order_than_they_were_sent():
 def test_one_write_that_was_answered_as_the_fault_began_came_just_before_it():
     calls = runs.calls_of(*(("add", n, n) for n in range(4)), ("read", None, [0, 1, 3]))
     fault = FaultStarted(2.3, 1, "kill", "kill db"), FaultEnded(2.9, 1, (2.7, 2.8))
-    assert runs.check_of("set", *calls, *fault).text.endswith("it acknowledged it just before `kill db`")
+    assert runs.check_of("set", *calls, *fault).text.endswith(
+        "it acknowledged it just before `kill db`"
+    )
 
 
 def test_the_search_dates_a_duplicate_by_its_write_and_not_by_the_final_read():

@@ -13,7 +13,9 @@ from raftkv.base.python import module_command
 from tests.k8slite.lab.clients.servers import postgresql_programs
 
 MARIADB = Path(__file__).parents[4] / "examples/points/mariadb.yaml"
-CUT_OFF = r"lost [\d,]+ of [\d,]+ acknowledged writes[^;]*; \w+-\d took .*while it was cut off"
+CUT_OFF = (
+    r"lost [\d,]+ of [\d,]+ acknowledged writes[^;]*; \w+-\d acknowledged .*while it was cut off"
+)
 
 
 def real(*tools, long=True):

@@ -146,7 +146,7 @@ def run(tmp_path, monkeypatch, capsys):
         ("--vary pause", "not a name with values"),
         ("--vary pause=1s,1s", "a value twice"),
         ("--vary pause=1s --set pause=2s", "given twice"),
-        ("--repeat 0", "from 1 on"),
+        ("--repeat 0", "at least 1"),
         ("--repeat 2 --seeds 0:2", "leave out --repeat"),
         ("--vary pause=1s --seeds 0:99999999999", "too many"),
     ],

@@ -149,7 +149,10 @@ async def test_an_exit_is_a_bug_or_else_a_note(allowed, autojump_clock):
     run.add(j.OperatorProcess, "started")
     await run.settle()
     result = result_of(PLAN, run.content.getvalue())
-    assert ("operator exited" in result.note, "exit code 3" in result.reason) == (allowed, not allowed)
+    assert ("operator exited" in result.note, "exit code 3" in result.reason) == (
+        allowed,
+        not allowed,
+    )
 
 
 @pytest.mark.parametrize(("credential", "result"), [("old", "fail"), ("new", "pass")])

@@ -76,7 +76,7 @@ async def test_a_correct_application_passes_and_serves(autojump_clock, kind):
 
 
 SENTENCES = {
-    "set": r"db lost 1\d of \d+ acknowledged writes; db-0 took them while it was cut off",
+    "set": r"db lost 1\d of \d+ acknowledged writes; db-0 acknowledged them while it was cut off",
     "register": r"db: not linearizable: the \w+ of process \d \(at db-\d\) found .*",
     "queue": r"db lost \d+ of \d+ acknowledged messages.*",
     "lock": r"db: (two holders: process \d \(at db-\d\) got the lock while|the fencing token) .*",
@@ -144,7 +144,9 @@ async def test_the_sentence_tells_the_writes_that_a_deposed_leader_took_after_he
     autojump_clock,
 ):
     check = await Application().run("set", split, later(0.9, rejoin))
-    assert re.search(r"acknowledged 1\d of them while it was cut off, and \d more were ", check.text)
+    assert re.search(
+        r"acknowledged 1\d of them while it was cut off, and \d more were ", check.text
+    )
 
 
 @pytest.mark.parametrize("kind", ["set", "register", "queue"])
@@ -460,7 +462,9 @@ def test_writes_that_are_lost_to_later_faults_name_them():
     faults = [FaultStarted(n + 0.75, n, "kill", "kill db") for n in (9, 19)]
     faults += [FaultEnded(n + 0.75, n) for n in (9, 19)]
     check = check_of("set", *calls, *faults)
-    assert check.text.endswith("writes; it acknowledged them in the last 1.25s before each `kill db`")
+    assert check.text.endswith(
+        "writes; it acknowledged them in the last 1.25s before each `kill db`"
+    )
     assert check.violation.faults == ["kill db, at 9.75s"]
     assert check.violation.details[-1].endswith("read -> ok, 37 elements, without 8, 9, 19")
 

@@ -98,7 +98,7 @@ async def test_what_only_a_deposed_leader_has_is_lost(autojump_clock):
 
     check = await Application(refuse).run("set", split, lambda app: app.lead("db-1"))
     assert check.cause == "lost"
-    assert check.text.endswith("db-0 took them while it was cut off")
+    assert check.text.endswith("db-0 acknowledged them while it was cut off")
 
 
 async def test_an_element_that_one_replica_shows_only_once_is_invented(autojump_clock):

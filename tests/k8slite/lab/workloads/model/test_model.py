@@ -29,7 +29,7 @@ def test_more_seeds_get_the_right_verdict(case):
     ("name", "words"),
     [
         ("set: forgetful", r"it acknowledged them in the last \S+ before `kill db-0`$"),
-        ("set: lost", r"db-0 took (them|it|\d+ of them) while it was cut off"),
+        ("set: lost", r"db-0 acknowledged (them|it|\d+ of them) while it was cut off"),
         ("lock: forgetful", r"two holders: .*; possible causes: `pause bystander`, `kill db-0`$"),
     ],
 )
