@@ -177,12 +177,12 @@ def _fill_heap_holes() -> None:
 def main(fd: int, where: str, roles: list[str], load: Load, run: Run) -> None:
     """Run the zygote on the socket `fd`. It expects requests for `roles`, in this order."""
     if where == IN_USER_NAMESPACE:
-        from k8slite.cluster.host.user_namespace import become_first
+        from k8slite.cluster.host.user_namespace import become_pid_1
         from k8slite.kubelet.runtime.local.oci.delegated import settle
 
         settle()
         try:
-            become_first()
+            become_pid_1()
         except OSError as error:
             sys.exit(f"cannot create a user namespace: {error}")
     for number in (signal.SIGINT, signal.SIGHUP):

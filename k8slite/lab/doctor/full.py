@@ -23,7 +23,7 @@ from k8slite.cluster.launcher.stop import CannotEnd
 from k8slite.cluster.layout import find
 from k8slite.lab.clusters.processes import open_processes
 from k8slite.lab.doctor.pods import NoEffect, Pods
-from k8slite.lab.doctor.trials import TRIALS, SERVICES, FeatureTrial
+from k8slite.lab.doctor.trials import SERVICES, TRIALS, FeatureTrial
 from k8slite.lab.injection.processes.pods.connections import connections_of
 
 FAILURES: Final = (NoEffect, Refused, NotRunning, ApiError, CannotStart, CannotEnd, OSError)

@@ -160,7 +160,9 @@ SERVICES: Final = (
     FeatureTrial(
         HostCheck.NFTABLES, "a pod reached a Service through nftables", Pods.expect_service, IMAGE
     ),
-    FeatureTrial(HostCheck.IPVS, "a pod reached a Service through IPVS", Pods.expect_service, IMAGE),
+    FeatureTrial(
+        HostCheck.IPVS, "a pod reached a Service through IPVS", Pods.expect_service, IMAGE
+    ),
     FeatureTrial(
         HostCheck.USERSPACE,
         "a plain process reached a Service through the userspace proxy",
@@ -169,14 +171,18 @@ SERVICES: Final = (
 )
 """One trial for each proxy mode, by its name."""
 TRIALS: Final = (
-    FeatureTrial(HostCheck.RESOURCE_LIMITS, "a pod that exceeded its memory limit was OOM-killed", _limit),
+    FeatureTrial(
+        HostCheck.RESOURCE_LIMITS, "a pod that exceeded its memory limit was OOM-killed", _limit
+    ),
     FeatureTrial(
         HostCheck.CONTAINER_USERS,
         "a container ran as the user 1000",
         _other_user,
         (HostCheck.CONTAINERS,),
     ),
-    FeatureTrial(HostCheck.NETWORK_POLICIES, "a NetworkPolicy blocked traffic between pods", _policy),
+    FeatureTrial(
+        HostCheck.NETWORK_POLICIES, "a NetworkPolicy blocked traffic between pods", _policy
+    ),
     FeatureTrial(HostCheck.PROCESS_FAULTS, "pods were paused and killed", _signals),
     FeatureTrial(HostCheck.NETWORK_FAULTS, "a pod was partitioned, and recovered", _network),
     FeatureTrial(
@@ -192,7 +198,9 @@ TRIALS: Final = (
         (HostCheck.CONTAINERS, HostCheck.NETWORK_FAULTS),
     ),
     FeatureTrial(HostCheck.NODE_FAULTS, "two nodes were cut off from each other", _nodes),
-    FeatureTrial(HostCheck.COMPONENT_FAULTS, "a scheduler was partitioned, and recovered", _components),
+    FeatureTrial(
+        HostCheck.COMPONENT_FAULTS, "a scheduler was partitioned, and recovered", _components
+    ),
     FeatureTrial(
         HostCheck.STRESS,
         "memory stress raised a pod's memory usage",
@@ -202,5 +210,7 @@ TRIALS: Final = (
     ),
     FeatureTrial(HostCheck.SKEW, "a pod's clock moved by a day, and back", _skew),
     FeatureTrial(HostCheck.POINTS, "a pod's write failed, and it was killed at a rename", _points),
-    FeatureTrial(HostCheck.DISKS, "a pod's disk was full, was slow, and lost unsynced writes", _disks),
+    FeatureTrial(
+        HostCheck.DISKS, "a pod's disk was full, was slow, and lost unsynced writes", _disks
+    ),
 )

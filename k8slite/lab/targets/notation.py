@@ -33,15 +33,17 @@ A TARGET is one of these, or several joined by commas:
   raft-leader, raft-follower         also scheduler-leader and controller-manager-leader
   control-plane-1                    its store member, API server, scheduler and controller manager
   node-1                             its kubelet, proxy and pods
-  kind-worker, host:big              the same, for a node with a name of its own
+  kind-worker, host:big              the same, for a node with a custom name
   node-any, apiserver-all            one at random, or all; also -minority and -majority
   zone:local-a                       the nodes and control planes of a zone
   pod:default/web-0                  a pod
-  pods:default/app=web               pods by label; add :1 or :50% to draw some of them
+  pods:default/app=web               pods by label; add :1 or :50% to pick some at random
   lease:default/my-operator          the pod or component that holds a Lease
-  leader:redis, followers:redis      in a scenario with `apps`; also follower:redis and app:redis
-  minority:redis, majority:redis     there too: with its leader, and without it; also any:redis
-  hit:cut                            there too: the pods that the step named `cut` has hit
+
+In a scenario that declares an application in `apps`, a TARGET can also be:
+  leader:redis, followers:redis      pods by role; also follower:redis, any:redis and app:redis
+  minority:redis, majority:redis     a minority with the leader, or a majority without it
+  hit:cut                            the pods affected by the step named `cut`
 """
 
 

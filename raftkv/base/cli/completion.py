@@ -19,9 +19,9 @@ Values = Callable[[str, argparse.Action, str, argparse.Namespace], Iterable[str]
 being typed, and the arguments before it. None leaves it to the rules of `answer`."""
 
 DESCRIPTION: Final = """\
-Print a script with which TAB completes the commands of {0}, their flags and their values.
+Print a shell completion script for {0}'s commands, flags and values.
 
-To install it, add one line to your shell's file, and start a new shell:
+To install it, add one line to your shell's startup file, and start a new shell:
   ~/.bashrc                     source <({0} completion bash)
   ~/.zshrc, after compinit      source <({0} completion zsh)
   ~/.config/fish/config.fish    {0} completion fish | source
@@ -54,7 +54,7 @@ def add_command(commands: Any, program: str) -> None:
 
     parser = commands.add_parser(
         "completion",
-        help="print the script for TAB completion in bash, zsh or fish",
+        help="print a shell completion script for bash, zsh or fish",
         description=DESCRIPTION.format(program),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )

@@ -11,7 +11,7 @@ import pytest
 from k8slite.cloud import disks
 from k8slite.cluster.host.doctor import Finding, Report
 from k8slite.lab.clusters.processes import ProcessCluster
-from k8slite.lab.doctor import full, pods, trials, tracing
+from k8slite.lab.doctor import full, pods, tracing, trials
 from k8slite.lab.doctor.faults import examine_faults
 from k8slite.lab.injection.processes.pods import connections
 
