@@ -23,7 +23,14 @@ from raftkv.client.session import RETRY_SECONDS
 from raftkv.client.types import KeyValue, RangeResult, TxnResult
 from raftkv.client.users import UserRequests
 from raftkv.client.watch import Watch
-from raftkv.errors import AuthError, Compacted, RequestTooLarge, Unavailable, from_wire
+from raftkv.errors import (
+    AuthError,
+    Compacted,
+    FutureRevision,
+    RequestTooLarge,
+    Unavailable,
+    from_wire,
+)
 from raftkv.wire.protocol import (
     COUNT_ONLY,
     KEYS_ONLY,
@@ -94,7 +101,7 @@ class KvClient(UserRequests):
                 return found
             try:
                 return await self._rest_of_range(found, end, limit, revision, options)
-            except Compacted:
+            except (Compacted, FutureRevision):  # The member has changed between pages.
                 if revision:
                     raise
 

@@ -81,7 +81,7 @@ class Cluster:
         first = max(row[0] for row in rows) + 1
         for id_ in range(first, first + IDS_TRIED):
             try:
-                await self._member.write("member_add", id_, "", address, not request.isLearner)
+                await self._member.execute(("member_add", id_, "", address, not request.isLearner))
             except MemberExists:
                 continue  # the id was used before
             rows = await self._rows()
@@ -92,14 +92,14 @@ class Cluster:
 
     async def remove(self, call: Call, request: Any) -> Any:
         await self._find(request.ID)
-        await self._member.write("member_remove", request.ID)
+        await self._member.execute(("member_remove", request.ID))
         return await self._response("Remove", await self._rows())
 
     async def promote(self, call: Call, request: Any) -> Any:
         row = await self._find(request.ID)
         if not row[5]:
             raise not_learner()
-        await self._member.write("member_promote", request.ID)
+        await self._member.execute(("member_promote", request.ID))
         return await self._response("Promote", await self._rows())
 
     async def update(self, call: Call, request: Any) -> Any:
@@ -107,7 +107,7 @@ class Cluster:
         address = _peer_address(list(request.peerURLs))
         await self._find(request.ID)
         try:
-            await self._member.write("member_update", request.ID, address)
+            await self._member.execute(("member_update", request.ID, address))
         except MemberExists:
             raise peer_url_exists() from None
         return await self._response("Update", await self._rows())

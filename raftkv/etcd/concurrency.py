@@ -7,7 +7,7 @@ creates `NAME/LEASE`, and the one with the oldest key has won.
 from __future__ import annotations
 
 import contextlib
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import trio
 
@@ -15,7 +15,9 @@ from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.base.grpc.protocol import GrpcError, Status
 from raftkv.base.grpc.server import Call
 from raftkv.base.grpc.service import Handler, Method
-from raftkv.client import compare, delete_op, get_op, prefix_end, put_op
+from raftkv.base.kv.commands import Compare, Operation, Range
+from raftkv.base.kv.results import Page
+from raftkv.client import prefix_end
 from raftkv.client.election import wait_first
 from raftkv.errors import KvError, LeaseNotFound
 from raftkv.etcd.member import Member
@@ -54,7 +56,7 @@ class Concurrency:
         return self._response("LockResponse", revision, key=won.key)
 
     async def unlock(self, call: Call, request: Any) -> Any:
-        revision, *_ = await self._member.write("delete", request.key, None, False)
+        revision, *_ = await self._member.execute(("delete", request.key, None, False))
         return self._response("UnlockResponse", revision)
 
     async def campaign(self, call: Call, request: Any) -> Any:
@@ -64,7 +66,7 @@ class Concurrency:
     async def proclaim(self, call: Call, request: Any) -> Any:
         leader = _leader_of(request)
         revision, leads = await self._if_leads(
-            leader, put_op(leader.key, request.value, leader.lease)
+            leader, ("put", leader.key, request.value, leader.lease, False)
         )
         if not leads:
             raise GrpcError(Status.UNKNOWN, "election: not leader")
@@ -72,7 +74,7 @@ class Concurrency:
 
     async def resign(self, call: Call, request: Any) -> Any:
         leader = _leader_of(request)
-        revision, _ = await self._if_leads(leader, delete_op(leader.key))
+        revision, _ = await self._if_leads(leader, ("delete", leader.key, None, False))
         return self._response("ResignResponse", revision)
 
     async def leader(self, call: Call, request: Any) -> Any:
@@ -107,13 +109,15 @@ class Concurrency:
             raise LeaseNotFound
         if not lease:
             lease = member.rng.getrandbits(62) | 1
-            await member.write("lease_grant", lease, DEFAULT_TTL)
+            await member.execute(("lease_grant", lease, DEFAULT_TTL))
         key = b"%b/%x" % (name, lease)
         try:
-            _, _, (_, found) = await member.write(
-                "txn", [], [put_op(key, value, lease), get_op(key)], []
+            get: Range = ("range", key, None, 0, 0, False, False)
+            _, _, (_, found) = await member.execute(
+                ("txn", [], [("put", key, value, lease, False), get], [])
             )
-            created = found[0][0][2]
+            (pair,), _, _, _ = cast("Page", found)
+            _, _, created, _, _, _ = pair
             await wait_first(member.client, name, created)
             (revision,) = await member.read("revision")
         except BaseException:  # The client has gone or given up, and must not block others.
@@ -122,15 +126,15 @@ class Concurrency:
             raise
         return MESSAGES["LeaderKey"](name=name, key=key, rev=created, lease=lease), revision
 
-    async def _if_leads(self, leader: Any, operation: Any) -> tuple[int, bool]:
-        leads = compare(leader.key, "create", "=", leader.rev)
-        revision, succeeded, _ = await self._member.write("txn", [leads], [operation], [])
+    async def _if_leads(self, leader: Any, operation: Operation) -> tuple[int, bool]:
+        leads: Compare = (leader.key, None, "create", "=", leader.rev)
+        revision, succeeded, _ = await self._member.execute(("txn", [leads], [operation], []))
         return revision, succeeded
 
     async def _oldest(self, name: bytes, revision: int = 0) -> tuple[Any, int]:
         """The pair of the leader or None, and the revision."""
         start = name + b"/"
-        operation = ["range", start, prefix_end(start), 0, revision, False, False]
+        operation: Range = ("range", start, prefix_end(start), 0, revision, False, False)
         pairs, _, _, now = await self._member.range(operation, serializable=False)
         return min(pairs, key=lambda pair: pair[2], default=None), revision or now
 

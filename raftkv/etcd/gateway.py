@@ -68,7 +68,8 @@ class _Call:
         """Return at once: a connection has one call at a time, and `send` waits for the client."""
 
     async def send(self, response: Any) -> None:
-        await self.output.send(_json({"result": encode(response)}) + b"\n")
+        body = await _response_json(response, "WatchResponse", "events")
+        await self.output.send(b'{"result":%b}\n' % body)
 
 
 class Gateway:
@@ -94,9 +95,7 @@ class Gateway:
         response = await call.run(method.handler, call.requests[0])
         if isinstance(response, GrpcError):
             return _refusal(response)
-        body = (
-            await _range_json(response) if isinstance(response, Parts) else _json(encode(response))
-        )
+        body = await _response_json(response, "RangeResponse", "kvs")
         return Answer(200, body, JSON, call.warnings)
 
     async def _stream(self, method: Method, call: _Call) -> Answer:
@@ -127,17 +126,25 @@ class Gateway:
         return Answer(status, body, JSON, call.warnings)
 
 
-async def _range_json(parts: Parts) -> bytes:
-    """The response to a range. Other tasks run between its parts."""
-    decode_part = MESSAGES["RangeResponse"].FromString
-    head, pairs = encode(decode_part(parts.popleft())), []
-    while parts:
-        pairs.append(_json(encode(decode_part(parts.popleft()))["kvs"])[1:-1])
-        await trio.lowlevel.checkpoint()
-    if not pairs:
+async def _response_json(response: Any, kind: str, field: str) -> bytes:
+    """Encode a response as JSON.
+
+    A response in `Parts` is a message of this `kind`, whose later parts hold only items of the
+    repeated `field`. Other tasks run between the parts.
+    """
+    if not isinstance(response, Parts):
+        return _json(encode(response))
+    decode_part = MESSAGES[kind].FromString
+    head = encode(decode_part(response.popleft()))
+    if not response:
         return _json(head)
-    before, after = _json({"header": head.pop("header"), "kvs": [], **head}).split(b"[]")
-    return b"%b[%b]%b" % (before, b",".join(pairs), after)
+    before, after = _json({"header": head.pop("header"), field: [], **head}).split(b"[]")
+    pieces = [before, b"["]
+    while response:
+        pieces.append(_json(encode(decode_part(response.popleft()))[field])[1:-1])
+        pieces.append(b"," if response else b"]")
+        await trio.lowlevel.checkpoint()
+    return b"".join([*pieces, after])
 
 
 def _refusal(error: GrpcError, status: int = 0) -> Answer:

@@ -8,6 +8,7 @@ from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.base.grpc.protocol import GrpcError
 from raftkv.base.grpc.server import Call
 from raftkv.base.grpc.service import Method
+from raftkv.base.kv.results import PutResult
 from raftkv.errors import Compacted, KvError, RequestTooLarge
 from raftkv.etcd import translate
 from raftkv.etcd.lists import Lists
@@ -79,18 +80,17 @@ class Kv:
             size = _checked_size(request)
         except (KvError, GrpcError):
             return False
-        return self._member.submit(
-            call, tuple(command), self._reused_put_response, write=True, size=size
-        )
+        return self._member.submit(call, command, self._reused_put_response, write=True, size=size)
 
-    def _reused_put_response(self, result: Any) -> Any:
+    def _reused_put_response(self, result: PutResult) -> Any:
         """A put's response, valid until the next call. Making one is slower than encoding it."""
-        if result[1] is not None:
+        revision, previous = result
+        if previous is not None:
             return self._put_response(result)
-        self._member.update_header(self._plain_put.header, result[0])
+        self._member.update_header(self._plain_put.header, revision)
         return self._plain_put
 
-    def _put_response(self, result: Any) -> Any:
+    def _put_response(self, result: PutResult) -> Any:
         return translate.put_response(result, self._member.header(result[0]))
 
     def start_txn(self, call: Call, request: Any) -> bool:
@@ -102,29 +102,29 @@ class Kv:
             return False
         return member.submit(
             call,
-            tuple(command),
+            command,
             lambda result: translate.txn_response(request, result, member.header(result[0])),
             write=translate.writes(command),
             size=size,
         )
 
     async def range(self, call: Call, request: Any) -> Any:
-        return await self._lists.answer(request, is_json=call.connection is None)
+        return await self._lists.answer(request)
 
     async def put(self, call: Call, request: Any) -> Any:
         command = translate.put_command(request)
         size = _checked_size(request)
-        return self._put_response(await self._member.write(*command, size=size))
+        return self._put_response(await self._member.execute(command, size=size))
 
     async def delete_range(self, call: Call, request: Any) -> Any:
-        result = await self._member.write(*translate.delete_command(request))
+        result = await self._member.execute(translate.delete_command(request))
         return translate.delete_response(result, self._member.header(result[0]))
 
     async def txn(self, call: Call, request: Any) -> Any:
         command = translate.txn_command(request)
         size = _checked_size(request)
         if translate.writes(command):
-            result = await self._member.write(*command, size=size)
+            result = await self._member.execute(command, size=size)
         else:
             result = await self._member.read(*command, size=size)
         return translate.txn_response(request, result, self._member.header(result[0]))
@@ -133,7 +133,7 @@ class Kv:
         """Compact the history. `physical` is ignored, since clients cannot see memory freed."""
         if request.revision < 0:
             raise Compacted
-        (revision,) = await self._member.write("compact", request.revision)
+        (revision,) = await self._member.execute(("compact", request.revision))
         return CompactionResponse(header=self._member.header(revision))
 
 

@@ -51,13 +51,13 @@ class Leases:
         ttl = max(request.TTL, self._ttl_min)
         # Chosen here, so that repeating the request cannot create a second lease.
         lease_id = request.ID or member.rng.getrandbits(62) | 1
-        revision, granted, ttl = await member.write("lease_grant", lease_id, ttl)
+        revision, granted, ttl = await member.execute(("lease_grant", lease_id, ttl))
         return LeaseGrantResponse(header=member.header(revision), ID=granted, TTL=ttl)
 
     async def revoke(self, call: Call, request: Any) -> Any:
         if request.ID <= 0:
             raise LeaseNotFound
-        (revision,) = await self._member.write("lease_revoke", request.ID)
+        (revision,) = await self._member.execute(("lease_revoke", request.ID))
         return LeaseRevokeResponse(header=self._member.header(revision))
 
     async def time_to_live(self, call: Call, request: Any) -> Any:

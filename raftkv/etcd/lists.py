@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Iterable
+from itertools import takewhile
 from typing import Any, Final
 from weakref import WeakValueDictionary
 
@@ -11,6 +12,8 @@ import trio
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.base.grpc.protocol import GrpcError, Parts, Status
+from raftkv.base.kv import thresholds
+from raftkv.base.kv.results import Kv
 from raftkv.errors import Compacted
 from raftkv.etcd import translate
 from raftkv.etcd.member import Member
@@ -18,68 +21,79 @@ from raftkv.etcd.ranges import Arrangement
 
 __all__ = ["Lists"]
 
-MIB: Final = 1024 * 1024
-LARGE_BYTES: Final = 16 * MIB
-ALL_LARGE_BYTES_MAX: Final = 512 * MIB
-"""What the large responses of a member may take together, until they are sent."""
-JSON_BYTES_MAX: Final = 64 * MIB
-SORTED_PAIRS_MAX: Final = 100_000
-ATTEMPTS: Final = 3
+POLL_SECONDS: Final = 0.05
+STALL_SECONDS: Final = 30.0
 RangeResponse: Final = MESSAGES["RangeResponse"]
 
 
 class Lists:
+    """Builds range responses. Large ones take turns when they would need too much memory."""
+
     def __init__(self, member: Member) -> None:
         self._member = member
         self._large: WeakValueDictionary[int, Parts] = WeakValueDictionary()
 
-    async def answer(self, request: Any, *, is_json: bool) -> Parts:
-        """The response, whose first part has all but the pairs. Raises KvError, GrpcError."""
-        # A range of the newest revision must not fail because that is compacted between its pages.
-        for _ in range(ATTEMPTS - 1 if request.revision <= 0 else 0):
-            with contextlib.suppress(Compacted):
-                return await self._attempt(request, is_json)
-        return await self._attempt(request, is_json)
+    async def answer(self, request: Any, *, is_json: bool = False) -> Parts:
+        """Return the response, whose first part has all fields but the pairs.
 
-    async def _attempt(self, request: Any, is_json: bool) -> Parts:
+        The response is the same with `is_json`. Raises KvError, GrpcError.
+        """
+        while True:
+            try:
+                return await self._attempt(request)
+            except Compacted:
+                # A new leader has not pinned the revision of the first page, so start again.
+                if request.revision > 0:
+                    raise
+
+    async def _attempt(self, request: Any) -> Parts:
         response, arrangement = Parts(), Arrangement(request)
         pages = self._member.pages(translate.range_operation(request), request.serializable)
         try:
             async with contextlib.aclosing(pages):
                 async for page in pages:
-                    await self._add(response, arrangement.add(page[0]), request, is_json)
-                    if len(arrangement.held) > SORTED_PAIRS_MAX:
-                        raise _too_large(f"at most {SORTED_PAIRS_MAX:,} keys are sorted")
+                    pairs, count, more, revision = page
+                    await self._add(response, arrangement.add(pairs), request.keys_only)
                     if arrangement.is_complete:
                         break
-            await self._add(response, arrangement.rest(), request, is_json)
+            await self._add(response, arrangement.merged(), request.keys_only)
         except BaseException:
             response.clear()  # The traceback refers to it.
             raise
-        _, count, more, revision = page
         header = self._member.header(revision)
         head = RangeResponse(header=header, more=more or arrangement.is_cut, count=count)
         response.appendleft(head.SerializeToString())
         return response
 
-    async def _add(
-        self, response: Parts, pairs: Sequence[Any], request: Any, is_json: bool
-    ) -> None:
-        for part in translate.pair_parts(pairs, request.keys_only):
+    async def _add(self, response: Parts, pairs: Iterable[Kv], keys_only: bool) -> None:
+        for part in translate.pair_parts(pairs, keys_only):
             if response:
                 await trio.lowlevel.checkpoint()
             response.append(part.SerializeToString())
-        if response.size <= LARGE_BYTES:
-            return
-        if is_json and response.size > JSON_BYTES_MAX:
-            raise _too_large(f"a response in JSON has at most {JSON_BYTES_MAX // MIB} MiB of pairs")
-        self._large[id(response)] = response
-        if sum(each.size for each in self._large.values()) > ALL_LARGE_BYTES_MAX:
-            raise _too_large(
-                f"a member's large responses take at most {ALL_LARGE_BYTES_MAX // MIB} MiB together"
-            )
+            if response.size > thresholds.current.large_response_bytes:
+                self._large[id(response)] = response
+                await self._wait_for_memory(response)
 
+    async def _wait_for_memory(self, response: Parts) -> None:
+        """Wait while large responses take too much memory. The oldest one never waits.
 
-def _too_large(limit: str) -> GrpcError:
-    text = f"etcdserver: the range is too large: {limit}; read it in pages, with a limit"
-    return GrpcError(Status.RESOURCE_EXHAUSTED, text)
+        Raises GrpcError if the older responses make no progress, because nobody reads them.
+        """
+        seen, deadline = 0, 0.0
+        while older := self._bytes_ahead_of(response):
+            if older != seen:
+                seen, deadline = older, trio.current_time() + STALL_SECONDS
+            elif trio.current_time() >= deadline:
+                raise GrpcError(
+                    Status.RESOURCE_EXHAUSTED,
+                    "etcdserver: other clients are not reading their large responses; "
+                    "try again later, or read the range in pages, with a limit",
+                )
+            await trio.sleep(POLL_SECONDS)
+
+    def _bytes_ahead_of(self, response: Parts) -> int:
+        """Return the size of the older large responses, or 0 if there is memory for all."""
+        large = list(self._large.values())
+        if sum(each.size for each in large) <= thresholds.current.response_memory_bytes:
+            return 0
+        return sum(each.size for each in takewhile(lambda each: each is not response, large))

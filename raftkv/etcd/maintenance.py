@@ -21,6 +21,7 @@ from raftkv.base.grpc.protocol import GrpcError, Status
 from raftkv.base.grpc.server import Call
 from raftkv.base.grpc.service import Handler, Method
 from raftkv.base.python import module_command
+from raftkv.client.connection import Connection
 from raftkv.errors import FutureRevision, InvalidRequest, NotLeader, Unavailable
 from raftkv.etcd.member import Member
 from raftkv.etcd.outcomes import bad_leader_transferee
@@ -31,6 +32,7 @@ __all__ = ["maintenance_methods"]
 NOSPACE: Final = 1
 GET: Final = 0
 DEACTIVATE: Final = 2
+RETRY_SECONDS: Final = 0.05
 EXIT_SECONDS: Final = 5.0
 EXPORTER: Final = module_command("raftkv.cli", "snapshot", "export", "-", "-")
 
@@ -117,7 +119,7 @@ class Maintenance:
         saves time and memory in the member."""
         await self._member.require_root()
         async with self._member.connection() as connection, _exporter() as exporter:
-            (revision,) = _result(await connection.call("snapshot_open"))
+            revision = await self._member.in_time(_open_snapshot(connection))
             while True:
                 (piece,) = _result(await connection.call("snapshot_read"))
                 if not piece:
@@ -207,6 +209,15 @@ async def _exporter() -> AsyncIterator[trio.StapledStream[Any, Any]]:
 def _is_full(status: dict[str, Any]) -> bool:
     full: bool = status["db_size"] > status["quota"]
     return full
+
+
+async def _open_snapshot(connection: Connection) -> int:
+    """Start a backup and return its revision. Waits while a command is half applied."""
+    while True:
+        with contextlib.suppress(Unavailable):
+            revision: int = _result(await connection.call("snapshot_open"))[0]
+            return revision
+        await trio.sleep(RETRY_SECONDS)
 
 
 def _result(result: Any) -> Any:

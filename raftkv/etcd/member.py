@@ -11,7 +11,7 @@ import functools
 import hashlib
 import random
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol, TypeVar, overload
 
 import trio
 
@@ -20,6 +20,26 @@ from raftkv.base.grpc.protocol import GrpcError, Status
 from raftkv.base.grpc.server import DEADLINE, Call
 from raftkv.base.grpc.service import Handler
 from raftkv.base.host import Address, Listener, Net, Tls
+from raftkv.base.kv.commands import (
+    Command,
+    Compact,
+    Delete,
+    LeaseGrant,
+    LeaseRevoke,
+    MemberChange,
+    Put,
+    Range,
+    Txn,
+)
+from raftkv.base.kv.results import (
+    DeleteResult,
+    Done,
+    GrantResult,
+    Page,
+    PutResult,
+    Result,
+    TxnResult,
+)
 from raftkv.base.prometheus import Series
 from raftkv.base.streams import Flusher, only_error, secured
 from raftkv.client import KvClient
@@ -221,6 +241,23 @@ class Member:
         finally:
             self._waiting_bytes -= REQUEST_BYTES + size
 
+    @overload
+    async def execute(self, command: Put, *, size: int = 0) -> PutResult: ...
+    @overload
+    async def execute(self, command: Delete, *, size: int = 0) -> DeleteResult: ...
+    @overload
+    async def execute(self, command: Txn, *, size: int = 0) -> TxnResult: ...
+    @overload
+    async def execute(self, command: LeaseGrant, *, size: int = 0) -> GrantResult: ...
+    @overload
+    async def execute(
+        self, command: Compact | LeaseRevoke | MemberChange, *, size: int = 0
+    ) -> Done: ...
+    async def execute(self, command: Command, *, size: int = 0) -> Result:
+        """Have the leader commit a command, and return the result of the matching type."""
+        result: Result = await self.write(*command, size=size)
+        return result
+
     async def write(self, *request: Any, size: int = 0) -> Any:
         try:
             with self._waiting(size):
@@ -294,14 +331,12 @@ class Member:
             return await asked
         raise timed_out()
 
-    async def range(self, operation: Sequence[Any], serializable: bool) -> list[Any]:
+    async def range(self, operation: Range, serializable: bool) -> list[Any]:
         """All pages of a range operation: `[kvs, count, more, revision]`."""
         pages = [page async for page in self.pages(operation, serializable)]
         return [[pair for page in pages for pair in page[0]], *pages[-1][1:]]
 
-    async def pages(
-        self, operation: Sequence[Any], serializable: bool
-    ) -> AsyncGenerator[list[Any]]:
+    async def pages(self, operation: Range, serializable: bool) -> AsyncGenerator[Page]:
         """Like `range`, page by page. Each has the count and the revision of the first."""
         _, key, end, limit, revision, keys_only, count_only = operation
         options = (
@@ -311,12 +346,12 @@ class Member:
         )
         request = ("range", key, end, limit, revision, options)
         kvs, count, more, at = await self.read(*request, near=serializable)
-        yield [kvs, count, more, at]
+        yield kvs, count, more, at
         while more and len(kvs) != limit:
             key, limit = kvs[-1][0] + b"\0", limit and limit - len(kvs)
             request = ("range", key, end, limit, revision or at, options | UNCOUNTED)
             kvs, _, more, _ = await self.read(*request, near=serializable)
-            yield [kvs, count, more, at]
+            yield kvs, count, more, at
 
     async def status(self) -> dict[str, Any]:
         """The status of this member."""

@@ -6,19 +6,20 @@ limit is applied, so such a request reads the whole range.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import heapq
+from collections.abc import Callable, Iterator, Sequence
+from itertools import islice
 from typing import Any, Final
 
+from raftkv.base.kv import thresholds
+from raftkv.base.kv.results import Kv
 from raftkv.errors import InvalidRequest
 
 __all__ = ["Arrangement", "arranged", "check_sorting", "needs_all"]
 
-Pair = Sequence[Any]
-"""key, value, create revision, mod revision, version, lease"""
-
 DESCEND: Final = 2
 BY_KEY: Final = 0
-TARGETS: Final[dict[int, Callable[[Pair], Any]]] = {
+TARGETS: Final[dict[int, Callable[[Kv], Any]]] = {
     BY_KEY: lambda pair: pair[0],
     1: lambda pair: pair[4],  # VERSION
     2: lambda pair: pair[2],  # CREATE
@@ -36,7 +37,8 @@ def check_sorting(request: Any) -> None:
 def needs_all(request: Any) -> bool:
     """Whether the limit must be applied after filtering and sorting."""
     return bool(
-        request.sort_order
+        request.sort_order == DESCEND
+        or (request.sort_order and request.sort_target != BY_KEY)
         or request.min_mod_revision
         or request.max_mod_revision
         or request.min_create_revision
@@ -44,7 +46,7 @@ def needs_all(request: Any) -> bool:
     )
 
 
-def arranged(request: Any, pairs: Sequence[Pair]) -> tuple[Sequence[Pair], bool]:
+def arranged(request: Any, pairs: Sequence[Kv]) -> tuple[Sequence[Kv], bool]:
     """Filter, sort and limit the pairs of a range. Returns them, and whether the limit applied.
 
     Without a sort order, targets other than the key are sorted ascending. Equal pairs stay ordered
@@ -61,41 +63,58 @@ def arranged(request: Any, pairs: Sequence[Pair]) -> tuple[Sequence[Pair], bool]
 
 
 class Arrangement:
-    """Like `arranged`, for pairs that come page by page. It holds only those yet to be sorted."""
+    """Filters, sorts and limits a range that arrives page by page, with the result of `arranged`.
+
+    Each page is sorted by itself and the pages are merged lazily, so no single call takes long.
+    """
 
     def __init__(self, request: Any) -> None:
         self._request = request
         self._sorts = request.sort_target != BY_KEY or request.sort_order == DESCEND
         self._given = 0
-        self.held: Sequence[Pair] = ()
+        self._runs: list[Sequence[Kv]] = []
         self.is_cut = False
+
+    @property
+    def held(self) -> Sequence[Kv]:
+        """The pairs that wait to be merged."""
+        return [pair for run in self._runs for pair in run]
 
     @property
     def is_complete(self) -> bool:
         """Whether further pages would change nothing."""
         return self.is_cut and not self._sorts
 
-    def add(self, page: Sequence[Pair]) -> Sequence[Pair]:
+    def add(self, page: Sequence[Kv]) -> Sequence[Kv]:
         """Take the next page. Returns the pairs that can be sent already."""
         request = self._request
         if needs_all(request):
             page = [pair for pair in page if _wanted(request, pair)]
         if self._sorts:
-            self.held = [*self.held, *page]
-            if 0 < request.limit < len(self.held):
-                self.held, self.is_cut = arranged(request, self.held)
+            self._given += len(page)
+            self.is_cut = 0 < request.limit < self._given
+            if self._runs and 0 < request.limit <= thresholds.current.page_pairs:
+                page = [*self._runs.pop(), *page]  # With a small limit, one run is enough.
+            self._runs.append(arranged(request, page)[0])
             return ()
         if 0 < request.limit < self._given + len(page):
             page, self.is_cut = page[: request.limit - self._given], True
         self._given += len(page)
         return page
 
-    def rest(self) -> Sequence[Pair]:
+    def rest(self) -> Sequence[Kv]:
         """The pairs that were held back, after the last page."""
-        return arranged(self._request, self.held)[0]
+        return list(self.merged())
+
+    def merged(self) -> Iterator[Kv]:
+        """Yield the pairs of `rest` one by one."""
+        request = self._request
+        target, descends = TARGETS[request.sort_target], request.sort_order == DESCEND
+        pairs = heapq.merge(*self._runs, key=target, reverse=descends)
+        return islice(pairs, request.limit if request.limit > 0 else None)
 
 
-def _wanted(request: Any, pair: Pair) -> bool:
+def _wanted(request: Any, pair: Kv) -> bool:
     _, _, created, modified, _, _ = pair
     return (
         request.min_mod_revision <= modified

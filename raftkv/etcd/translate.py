@@ -1,15 +1,19 @@
 """Converts requests of etcd's API to those of the store, and results to responses. Pure.
 
-The store's formats are described in `raftkv.wire.protocol` and `raftkv.mvcc.commands`. Some checks
+The store's formats are described in `raftkv.wire.protocol` and `raftkv.base.kv`. Some checks
 that etcd makes first are made here, because the store makes them later or returns another error.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from collections.abc import Iterable, Iterator
+from itertools import islice
+from typing import Any, Final, cast
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
+from raftkv.base.kv import results, thresholds
+from raftkv.base.kv.commands import Compare, Delete, Operation, Operator, Put, Range, Target, Txn
+from raftkv.base.kv.results import DeleteResult, Kv, OperationResult, Page, PutResult, TxnResult
 from raftkv.errors import EmptyKey, InvalidRequest, KeyNotFound, LeaseNotFound, TooManyOps
 from raftkv.etcd.outcomes import lease_provided, value_provided
 from raftkv.etcd.ranges import arranged, check_sorting, needs_all
@@ -38,8 +42,8 @@ DeleteRangeResponse: Final = MESSAGES["DeleteRangeResponse"]
 ResponseOp: Final = MESSAGES["ResponseOp"]
 TxnResponse: Final = MESSAGES["TxnResponse"]
 
-OPERATORS: Final = {0: "=", 1: ">", 2: "<", 3: "!="}
-TARGETS: Final = {
+OPERATORS: Final[dict[int, Operator]] = {0: "=", 1: ">", 2: "<", 3: "!="}
+TARGETS: Final[dict[int, tuple[Target, str]]] = {
     0: ("version", "version"),
     1: ("create", "create_revision"),
     2: ("mod", "mod_revision"),
@@ -48,10 +52,9 @@ TARGETS: Final = {
 }
 """Target of a comparison -> the store's name, and the field with the operand."""
 OPS_MAX: Final = 128
-PART_PAIRS: Final = 1000
 
 
-def key_value(pair: Sequence[Any]) -> Any:
+def key_value(pair: Kv) -> Any:
     key, value, created, modified, version, lease = pair
     return KeyValue(
         key=key,
@@ -63,7 +66,7 @@ def key_value(pair: Sequence[Any]) -> Any:
     )
 
 
-def event(row: Sequence[Any]) -> Any:
+def event(row: results.Event) -> Any:
     """Convert an event of the protocol: `[type, pair, previous pair or nil]`."""
     kind, pair, previous = row
     found = Event(type=0 if kind == "put" else 1, kv=key_value(pair))
@@ -75,8 +78,8 @@ def event(row: Sequence[Any]) -> Any:
 # --- ranges -------------------------------------------------------------------------------------
 
 
-def range_operation(request: Any) -> list[Any]:
-    """`["range", key, end, limit, revision, keys_only, count_only]`. Raises KvError.
+def range_operation(request: Any) -> Range:
+    """Convert a RangeRequest. Raises KvError.
 
     With a sort target, values are read even if only keys are requested.
     """
@@ -86,7 +89,7 @@ def range_operation(request: Any) -> list[Any]:
     limit = 0 if needs_all(request) else max(request.limit, 0)
     if limit and request.sort_target:
         limit += 1  # without a sort order, etcd sorts only the first limit + 1 pairs
-    return [
+    return (
         "range",
         request.key,
         request.range_end or None,
@@ -94,10 +97,10 @@ def range_operation(request: Any) -> list[Any]:
         max(request.revision, 0),
         request.keys_only and not request.sort_target,
         request.count_only,
-    ]
+    )
 
 
-def range_response(request: Any, result: Sequence[Any], header: Any) -> Any:
+def range_response(request: Any, result: Page, header: Any) -> Any:
     """The response for `[kvs, count, more, revision]`."""
     pairs, count, more, _ = result
     pairs, cut = arranged(request, pairs)
@@ -106,7 +109,7 @@ def range_response(request: Any, result: Sequence[Any], header: Any) -> Any:
     return response
 
 
-def range_parts(request: Any, result: Sequence[Any], header: Any) -> Iterator[Any]:
+def range_parts(request: Any, result: Page, header: Any) -> Iterator[Any]:
     """Like `range_response`, but in parts, which take some milliseconds each."""
     pairs, count, more, _ = result
     pairs, cut = arranged(request, pairs)
@@ -114,15 +117,16 @@ def range_parts(request: Any, result: Sequence[Any], header: Any) -> Iterator[An
     yield from pair_parts(pairs, request.keys_only)
 
 
-def pair_parts(pairs: Sequence[Sequence[Any]], keys_only: bool) -> Iterator[Any]:
+def pair_parts(pairs: Iterable[Kv], keys_only: bool) -> Iterator[Any]:
     """Responses to a range that have only pairs."""
-    for start in range(0, len(pairs), PART_PAIRS):
+    rest = iter(pairs)
+    while some := list(islice(rest, thresholds.current.step_keys)):
         part = RangeResponse()
-        _add_pairs(part, pairs[start : start + PART_PAIRS], keys_only)
+        _add_pairs(part, some, keys_only)
         yield part
 
 
-def _add_pairs(response: Any, pairs: Sequence[Sequence[Any]], keys_only: bool) -> None:
+def _add_pairs(response: Any, pairs: Iterable[Kv], keys_only: bool) -> None:
     """Fill messages in place, which takes half the time of making and copying them."""
     for key, value, created, modified, version, lease in pairs:
         kv = response.kvs.add()
@@ -136,8 +140,8 @@ def _add_pairs(response: Any, pairs: Sequence[Sequence[Any]], keys_only: bool) -
 # --- writes -------------------------------------------------------------------------------------
 
 
-def put_command(request: Any) -> list[Any]:
-    """`["put", key, value, lease, want_prev]`. Raises KvError, GrpcError."""
+def put_command(request: Any) -> Put:
+    """Convert a PutRequest. Raises KvError, GrpcError."""
     if not request.key:
         raise EmptyKey
     if request.ignore_value and request.value:
@@ -146,29 +150,29 @@ def put_command(request: Any) -> list[Any]:
         raise lease_provided()
     if request.lease < 0:
         raise LeaseNotFound
-    return [
+    return (
         "put",
         request.key,
         None if request.ignore_value else request.value,
         None if request.ignore_lease else request.lease,
         request.prev_kv,
-    ]
+    )
 
 
-def put_response(result: Sequence[Any], header: Any) -> Any:
+def put_response(result: PutResult, header: Any) -> Any:
     """The response for `[revision, previous pair or nil]`."""
-    previous = result[1]
+    _, previous = result
     return PutResponse(header=header, prev_kv=None if previous is None else key_value(previous))
 
 
-def delete_command(request: Any) -> list[Any]:
-    """`["delete", key, end, want_prev]`. Raises EmptyKey."""
+def delete_command(request: Any) -> Delete:
+    """Convert a DeleteRangeRequest. Raises EmptyKey."""
     if not request.key:
         raise EmptyKey
-    return ["delete", request.key, request.range_end or None, request.prev_kv]
+    return "delete", request.key, request.range_end or None, request.prev_kv
 
 
-def delete_response(result: Sequence[Any], header: Any) -> Any:
+def delete_response(result: DeleteResult, header: Any) -> Any:
     """The response for `[revision, deleted, previous pairs]`."""
     _, deleted, previous = result
     return DeleteRangeResponse(
@@ -179,19 +183,19 @@ def delete_response(result: Sequence[Any], header: Any) -> Any:
 # --- transactions -------------------------------------------------------------------------------
 
 
-def txn_command(request: Any) -> list[Any]:
-    """`["txn", compares, success, failure]`. Raises KvError, GrpcError."""
+def txn_command(request: Any) -> Txn:
+    """Convert a TxnRequest. Raises KvError, GrpcError."""
     if max(len(request.compare), len(request.success), len(request.failure)) > OPS_MAX:
         raise TooManyOps
-    return [
+    return (
         "txn",
         [_compare(each) for each in request.compare],
         [_operation(each) for each in request.success],
         [_operation(each) for each in request.failure],
-    ]
+    )
 
 
-def _compare(compare: Any) -> list[Any]:
+def _compare(compare: Any) -> Compare:
     if not compare.key:
         raise EmptyKey
     if compare.target not in TARGETS or compare.result not in OPERATORS:
@@ -199,10 +203,10 @@ def _compare(compare: Any) -> list[Any]:
     target, field = TARGETS[compare.target]
     # If the operand has another type than the target, it counts as zero, as in etcd.
     operand = getattr(compare, field)
-    return [compare.key, compare.range_end or None, target, OPERATORS[compare.result], operand]
+    return compare.key, compare.range_end or None, target, OPERATORS[compare.result], operand
 
 
-def _operation(operation: Any) -> list[Any]:
+def _operation(operation: Any) -> Operation | Txn:
     kind = operation.WhichOneof("request")
     if kind == "request_range":
         return range_operation(operation.request_range)
@@ -215,16 +219,13 @@ def _operation(operation: Any) -> list[Any]:
     raise KeyNotFound
 
 
-def writes(command: Sequence[Any]) -> bool:
+def writes(command: Txn) -> bool:
     """Whether a txn may write."""
-    return any(
-        writes(op) if op[0] == "txn" else op[0] != "range"
-        for branch in command[2:]
-        for op in branch
-    )
+    _, _, success, failure = command
+    return any(writes(op) if op[0] == "txn" else op[0] != "range" for op in (*success, *failure))
 
 
-def txn_response(request: Any, result: Sequence[Any], header: Any) -> Any:
+def txn_response(request: Any, result: TxnResult, header: Any) -> Any:
     """The response for `[revision, succeeded, results]`. Headers of parts have only a revision."""
     _, succeeded, rows = result
     operations = request.success if succeeded else request.failure
@@ -232,14 +233,17 @@ def txn_response(request: Any, result: Sequence[Any], header: Any) -> Any:
     return TxnResponse(header=header, succeeded=succeeded, responses=responses)
 
 
-def _part(operation: Any, row: Sequence[Any]) -> Any:
+def _part(operation: Any, row: OperationResult) -> Any:
+    """Convert one result of a txn. Only the request tells which kind of result it is."""
     kind = operation.WhichOneof("request")
     if kind == "request_range":
-        header = Header(revision=row[3])
-        return ResponseOp(response_range=range_response(operation.request_range, row, header))
+        _, _, _, revision = page = cast("Page", row)
+        header = Header(revision=revision)
+        return ResponseOp(response_range=range_response(operation.request_range, page, header))
     header = Header(revision=row[0])
     if kind == "request_put":
-        return ResponseOp(response_put=put_response(row, header))
+        return ResponseOp(response_put=put_response(cast("PutResult", row), header))
     if kind == "request_delete_range":
-        return ResponseOp(response_delete_range=delete_response(row, header))
-    return ResponseOp(response_txn=txn_response(operation.request_txn, row, Header()))
+        return ResponseOp(response_delete_range=delete_response(cast("DeleteResult", row), header))
+    nested = txn_response(operation.request_txn, cast("TxnResult", row), Header())
+    return ResponseOp(response_txn=nested)

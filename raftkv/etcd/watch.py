@@ -11,6 +11,7 @@ covers.
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -18,8 +19,11 @@ import attrs
 import trio
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
+from raftkv.base.grpc.protocol import Parts
 from raftkv.base.grpc.server import Call
 from raftkv.base.grpc.service import Method
+from raftkv.base.kv import thresholds
+from raftkv.base.kv.results import Event
 from raftkv.base.streams import only_error
 from raftkv.errors import AuthError, Compacted, KvError, NoLeader, Unavailable
 from raftkv.etcd.member import Member, Session
@@ -29,7 +33,6 @@ from raftkv.wire.protocol import (
     ALL_WATCHES,
     CANCELED,
     EVENTS,
-    MAX_REQUEST_BYTES,
     NO_DELETE,
     NO_PUT,
     PREV_KV,
@@ -46,6 +49,8 @@ DUPLICATE_ID: Final = "mvcc: duplicate watch ID provided on the WatchStream"
 EMPTY_RANGE: Final = "mvcc: watcher range is empty"
 UNKNOWN_FILTER: Final = "etcdserver: unknown filter of a watch"
 FILTERS: Final = {0: NO_PUT, 1: NO_DELETE}
+EVENT_BYTES: Final = 128
+"""An upper bound for the encoding of an event without its keys and values."""
 WatchResponse: Final = MESSAGES["WatchResponse"]
 
 
@@ -181,12 +186,12 @@ class WatchCall:
         if kind == CANCELED:
             await self._end(numbers, error_of(what))
             return
-        self._seen(what)
         if kind == EVENTS:
             for number in numbers:
-                await self._call.wait_room()
                 await self._send_events(self._watches[number], rest[0])
-        elif numbers == ALL_WATCHES:
+            return
+        self._seen(what)
+        if numbers == ALL_WATCHES:
             await self._send(watch_id=NO_WATCH)
         else:
             await self._send(watch_id=self._watches[numbers].id)
@@ -217,20 +222,56 @@ class WatchCall:
         header = self._member.header(self._revision)
         await self._call.send(WatchResponse(header=header, **fields))
 
-    async def _send_events(self, watching: Watching, rows: Sequence[Any]) -> None:
-        events = [event(row) for row in rows]
-        if not watching.fragment:
-            await self._send(watch_id=watching.id, events=events)
-            return
-        while events:
-            size = count = 0
-            for each in events:
-                size += each.ByteSize()
-                if count and size >= MAX_REQUEST_BYTES:
-                    break
-                count += 1
-            part, events = events[:count], events[count:]
-            await self._send(watch_id=watching.id, events=part, fragment=bool(events))
+    async def _send_events(self, watching: Watching, rows: Sequence[Event]) -> None:
+        """Send whole revisions, in responses that gRPC clients accept by default.
+
+        As in etcd, a single revision is split only if the watch allows fragments. Any other client
+        would resume after that revision if its connection broke, and so lose events.
+        """
+        start = 0
+        while start < len(rows):
+            stop = _response_end(rows, start, watching.fragment)
+            revision = _revision_of(rows[stop - 1])
+            is_fragment = stop < len(rows) and _revision_of(rows[stop]) == revision
+            await self._call.wait_room()
+            self._seen(revision)
+            header = self._member.header(self._revision)
+            head = WatchResponse(header=header, watch_id=watching.id, fragment=is_fragment)
+            await self._call.send(await _with_events(head, rows[start:stop]))
+            start = stop
+
+
+def _revision_of(row: Event) -> int:
+    _, (_, _, _, revision, _, _), _ = row
+    return revision
+
+
+def _response_end(rows: Sequence[Event], start: int, may_fragment: bool) -> int:
+    """Return the index after the last event of the response that begins at `start`."""
+    room = thresholds.current.message_bytes
+    for place in range(start, len(rows)):
+        _, (key, value, _, revision, _, _), previous = rows[place]
+        room -= EVENT_BYTES + len(key) + len(value)
+        room -= len(key) + len(previous[1]) if previous else 0
+        if room < 0 and place > start:
+            if revision != _revision_of(rows[start]):
+                return bisect_left(rows, revision, start, place, key=_revision_of)
+            return place if may_fragment else bisect_right(rows, revision, place, key=_revision_of)
+    return len(rows)
+
+
+async def _with_events(head: Any, rows: Sequence[Event]) -> Any:
+    """Add events to a response. Many events are encoded in parts, between which others run."""
+    step = thresholds.current.step_keys
+    if len(rows) <= step:
+        head.events.extend(map(event, rows))
+        return head
+    parts = Parts([head.SerializeToString()])
+    for start in range(0, len(rows), step):
+        part = WatchResponse(events=map(event, rows[start : start + step]))
+        parts.append(part.SerializeToString())
+        await trio.lowlevel.checkpoint()
+    return parts
 
 
 def _reason(error: KvError) -> str:

@@ -2,11 +2,14 @@
 
 Pure: no clock, socket, disk, thread or randomness.
 
-machine.py      Machine: apply(command) -> result, events; reads; snapshots
-commands.py     the format of commands and results, and the checks that need no state
+machine.py      Machine: execute(command) -> result, events; reads; snapshots
+commands.py     validates commands; their types are in `raftkv.base.kv`
 txn.py          transactions: comparisons, and checks before the first write
 store.py        revisions, the event log, compaction
 keyindex.py     the versions of each key
+ranges.py       reads a range in steps
+scans.py        estimates the cost of reads
+paging.py       cached counts and pinned revisions, between the pages of a list
 leases.py       the replicated lease table, and the leader's expiry
 members.py      the replicated member table
 sessions.py     client sessions: the results of writes that may be repeated

@@ -1,43 +1,20 @@
-"""Commands of the replicated log: their format, and the checks that need nothing but the command.
+"""Validates commands, as far as that is possible without the store's state.
 
-Commands and results are plain sequences that msgpack encodes without conversion. `validate` is
-called twice for each command. The server calls it before it proposes, so that an invalid command
-costs no log entry. `Machine.apply` calls it again, so that no log entry can crash a replica. Checks
-that depend on the state are made by the machine.
+The types of commands and results are in `raftkv.base.kv`. `validate` is called twice for each
+command. The server calls it before it proposes, so that an invalid command costs no log entry.
+The state machine calls it again, so that no log entry can crash a replica.
 
-    ["put", key, value, lease, want_prev]        -> [revision, previous or None]
-    ["delete", key, end, want_prev]              -> [revision, deleted, previous ones]
-    ["range", key, end, limit, revision, keys_only, count_only]   (inside a txn only)
-                                                 -> [kvs, count, more, revision]
-    ["txn", compares, success, failure]          -> [revision, succeeded, results]
-        compare: [key, end, target, operator, operand]
-    ["compact", revision]                        -> [revision]
-    ["lease_grant", id, ttl]                     -> [revision, id, ttl]
-    ["lease_revoke", id]                         -> [revision]
-    ["lease_checkpoint", id, remaining]          -> [revision]
-    ["member_add", id, name, peer address, promote]                       -> [revision]
-    ["member_info", id, name, peer address, client address, incarnation]  -> [revision]
-    ["member_remove", id]                        -> [revision]
-    ["check", revision, digest]                  -> [revision, equal], see Machine._check
-    ["session_open", id]                         -> [revision, id]
-    ["session_sweep"]                            -> [revision]
-    ["once", session, serial, floor, command]    -> the command's first result, see `sessions`
-    any error                                    -> ["error", code, message]
-
-The commands of `SINCE_VERSION_2` are proposed only once `store_version` has recorded that all
-members know them. They return `[revision]`; those about users and roles add whether these are
-enabled, and their revision.
-
-A put with None as value or lease keeps the current one; the key must then exist. `end` is None (or
-empty) for a single key, b"\\0" for all keys from `key` on, otherwise the exclusive end of the
-range. A txn may contain further txns.
+The commands of `SINCE_VERSION_2` are proposed only after `store_version` has recorded that all
+members support them.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeGuard
 
+from raftkv.base.kv.commands import Command, Operation, Put, Txn, Unwrapped
+from raftkv.base.kv.results import Event, Kv
 from raftkv.errors import (
     DuplicateKey,
     EmptyKey,
@@ -66,11 +43,8 @@ __all__ = [
     "validate",
 ]
 
-Kv = tuple[bytes, bytes, int, int, int, int]
-"""(key, value, create_revision, mod_revision, version, lease). A tombstone has version 0."""
-Event = tuple[str, Kv, Kv | None]
-"""("put" | "delete", the new pair or tombstone, the previous pair or None)."""
-Command = Sequence[Any]
+Unchecked = Sequence[Any]
+"""A decoded array whose items have not been validated yet."""
 
 FROM_KEY: Final = b"\0"
 AUTHORIZED: Final = "authorized"
@@ -121,12 +95,12 @@ def _integer(value: object, what: str, least: int = 0) -> None:
         raise InvalidRequest(f"{what} is an integer from {least} on, not {value!r:.50}")
 
 
-def _length(command: Command, length: int) -> None:
+def _length(command: Unchecked, length: int) -> None:
     if len(command) != length:
         raise InvalidRequest(f"{command[0]} has {length - 1} arguments, not {len(command) - 1}")
 
 
-def _put(command: Command) -> None:
+def _put(command: Unchecked) -> None:
     if len(command) != 5:
         _length(command, 5)
     _, key, value, lease, _ = command
@@ -138,13 +112,13 @@ def _put(command: Command) -> None:
         _integer(lease, "a lease id")
 
 
-def _delete(command: Command) -> None:
+def _delete(command: Unchecked) -> None:
     _length(command, 4)
     _key(command[1])
     _end(command[2])
 
 
-def _range(command: Command) -> None:
+def _range(command: Unchecked) -> None:
     _length(command, 7)
     _key(command[1])
     _end(command[2])
@@ -156,7 +130,7 @@ TARGETS: Final = ("value", "version", "create", "mod", "lease")
 OPERATORS: Final = ("=", "!=", "<", ">")
 
 
-def _compare(compare: Command) -> None:
+def _compare(compare: Unchecked) -> None:
     if not isinstance(compare, SEQUENCES) or len(compare) != 5:
         raise InvalidRequest("a compare is [key, end, target, operator, operand]")
     key, end, target, operator, operand = compare
@@ -176,7 +150,7 @@ def _compare(compare: Command) -> None:
 Deletes = list[tuple[bytes, bytes | None]]
 
 
-def _branch(ops: Command, room: int) -> tuple[dict[bytes, None], Deletes]:
+def _branch(ops: Unchecked, room: int) -> tuple[dict[bytes, None], Deletes]:
     """Check one branch of a transaction, and return its puts and deletes.
 
     A key must not be put twice, or put and deleted. The two branches of a nested txn exclude each
@@ -202,7 +176,7 @@ def _branch(ops: Command, room: int) -> tuple[dict[bytes, None], Deletes]:
     return puts, deletes
 
 
-def _check_operations(ops: Command, room: int) -> None:
+def _check_operations(ops: Unchecked, room: int) -> None:
     for op in ops:
         if not isinstance(op, SEQUENCES) or not op or type(op[0]) is not str:
             raise InvalidRequest("an operation in a txn is a list that begins with its name")
@@ -223,7 +197,7 @@ def _check_key(key: bytes, puts: dict[bytes, None], deletes: Deletes) -> None:
             raise DuplicateKey
 
 
-def _txn(command: Command, room: int = TXN_OPS_MAX) -> Any:
+def _txn(command: Unchecked, room: int = TXN_OPS_MAX) -> Any:
     """Check a txn with at most `room` operations. Returns the puts and deletes of its branches."""
     _length(command, 4)
     for part in command[1:]:
@@ -237,12 +211,12 @@ def _txn(command: Command, room: int = TXN_OPS_MAX) -> Any:
     return _branch(command[2], room - most), _branch(command[3], room - most)
 
 
-def _compact(command: Command) -> None:
+def _compact(command: Unchecked) -> None:
     _length(command, 2)
     _integer(command[1], "revision")
 
 
-def _lease_grant(command: Command) -> None:
+def _lease_grant(command: Unchecked) -> None:
     _length(command, 3)
     _integer(command[1], "a lease id", 1)
     _integer(command[2], "a lease's TTL in seconds", 1)
@@ -250,47 +224,47 @@ def _lease_grant(command: Command) -> None:
         raise LeaseTtlTooLarge
 
 
-def _lease_revoke(command: Command) -> None:
+def _lease_revoke(command: Unchecked) -> None:
     _length(command, 2)
     _integer(command[1], "a lease id", 1)
 
 
-def _lease_checkpoint(command: Command) -> None:
+def _lease_checkpoint(command: Unchecked) -> None:
     _length(command, 3)
     _integer(command[1], "a lease id", 1)
     _integer(command[2], "the remaining TTL in seconds")
 
 
-def _member_add(command: Command) -> None:
+def _member_add(command: Unchecked) -> None:
     _length(command, 5)
     _integer(command[1], "a member id", 1)
     _texts(command[2:4], "a member's name and address")
 
 
-def _member_info(command: Command) -> None:
+def _member_info(command: Unchecked) -> None:
     _length(command, 6)
     _integer(command[1], "a member id", 1)
     _texts(command[2:5], "a member's name and addresses")
     _integer(command[5], "an incarnation")
 
 
-def _member_remove(command: Command) -> None:
+def _member_remove(command: Unchecked) -> None:
     _length(command, 2)
     _integer(command[1], "a member id", 1)
 
 
-def _check(command: Command) -> None:
+def _check(command: Unchecked) -> None:
     _length(command, 3)
     _integer(command[1], "revision")
     _integer(command[2], "a digest")
 
 
-def _session_open(command: Command) -> None:
+def _session_open(command: Unchecked) -> None:
     _length(command, 2)
     _integer(command[1], "a session id", 1)
 
 
-def check_once(command: Command) -> None:
+def check_once(command: Unchecked) -> None:
     """Check a `once` command without the command in it."""
     _length(command, 5)
     _, session, serial, floor, write = command
@@ -300,14 +274,17 @@ def check_once(command: Command) -> None:
         raise InvalidRequest(f"a session's command is one of {', '.join(IN_SESSION)}")
 
 
-def _once(command: Command) -> None:
+def _once(command: Unchecked) -> None:
     check_once(command)
     COMMANDS[command[4][0]](command[4])
 
 
-def unwrapped(command: Command) -> Command:
-    """The write in a valid `once` command; any other command as it is."""
-    return command[4] if command[0] == "once" else command
+def unwrapped(command: Command) -> Unwrapped:
+    """Return the write inside a `once` command, or any other command unchanged."""
+    if command[0] == "once":
+        _, _, _, _, write = command
+        return write
+    return command
 
 
 def _texts(values: Sequence[object], what: str) -> None:
@@ -316,7 +293,7 @@ def _texts(values: Sequence[object], what: str) -> None:
             raise InvalidRequest(f"{what} are texts of up to {TEXT_MAX} characters")
 
 
-def check_types(command: Command, types: tuple[type, ...]) -> None:
+def check_types(command: Unchecked, types: tuple[type, ...]) -> None:
     """Raise InvalidRequest unless the arguments have these types. It never shows a value."""
     if tuple(map(type, command[1:])) != types:
         wanted = ", ".join(each.__name__ for each in types) or "none"
@@ -324,7 +301,7 @@ def check_types(command: Command, types: tuple[type, ...]) -> None:
     _texts([each for each in command if type(each) is str], "names, passwords and addresses")
 
 
-def _since_version_2(command: Command) -> None:
+def _since_version_2(command: Unchecked) -> None:
     check_types(command, SINCE_VERSION_2[command[0]])
 
 
@@ -345,12 +322,12 @@ SINCE_VERSION_2: Final[dict[str, tuple[type, ...]]] = {
     "role_revoke_permission": (str, bytes, bytes),
 }
 IN_SESSION: Final = ("put", "txn", "delete", "compact", "lease_grant", "lease_revoke")
-IN_TXN: Final[dict[str, Callable[[Command], None]]] = {
+IN_TXN: Final[dict[str, Callable[[Unchecked], None]]] = {
     "put": _put,
     "delete": _delete,
     "range": _range,
 }
-COMMANDS: Final[dict[str, Callable[[Command], object]]] = {
+COMMANDS: Final[dict[str, Callable[[Unchecked], object]]] = {
     "put": _put,
     "delete": _delete,
     "txn": _txn,
@@ -369,20 +346,22 @@ COMMANDS: Final[dict[str, Callable[[Command], object]]] = {
 }
 
 
-def validate(command: Command) -> None:
-    """Raise a KvError if the command is invalid."""
+def validate(command: Any) -> Command:
+    """Check decoded input and return it as a command. Raises KvError if it is invalid."""
     if not isinstance(command, SEQUENCES) or not command or type(command[0]) is not str:
         raise InvalidRequest("a command is a list that begins with its name")
     check = COMMANDS.get(command[0])
     if check is None:
         raise InvalidRequest(f"unknown command {command[0]!r:.50}")
     check(command)
+    valid: Command = command  # type: ignore[assignment]  # `check` has verified each item
+    return valid
 
 
-def is_plain_put(command: Command) -> bool:
+def is_plain_put(command: Unchecked) -> TypeGuard[Put]:
     """Whether the command is a valid put with a value and without a lease."""
     return (
-        type(command) is list
+        type(command) in SEQUENCES
         and len(command) == 5
         and command[0] == "put"
         and command[3] == 0
@@ -392,9 +371,10 @@ def is_plain_put(command: Command) -> bool:
     )
 
 
-def operations_in(txn: Command) -> Iterator[Command]:
+def operations_in(txn: Txn) -> Iterator[Operation]:
     """All operations of a valid txn, including those of nested txns."""
-    for branch in txn[2:]:
+    _, _, success, failure = txn
+    for branch in (success, failure):
         for operation in branch:
             if operation[0] == "txn":
                 yield from operations_in(operation)

@@ -20,12 +20,12 @@ from operator import itemgetter
 
 from sortedcontainers import SortedList
 
+from raftkv.base.kv import thresholds
 from raftkv.mvcc.commands import FROM_KEY, Kv
 
 __all__ = ["KeyIndex"]
 
 _mod_revision = itemgetter(3)
-TUPLE_VERSIONS_MAX = 8
 
 
 class KeyIndex:
@@ -50,7 +50,7 @@ class KeyIndex:
             versions = self.old.get(key, ())
             if isinstance(versions, list):
                 versions.append(previous)
-            elif len(versions) < TUPLE_VERSIONS_MAX:
+            elif len(versions) < thresholds.current.tuple_versions:
                 self.old[key] = (*versions, previous)
             else:
                 self.old[key] = [*versions, previous]
@@ -66,7 +66,7 @@ class KeyIndex:
         versions = self.old.get(key, ())
         if isinstance(versions, list):
             versions += previous, tombstone
-        elif len(versions) < TUPLE_VERSIONS_MAX:
+        elif len(versions) < thresholds.current.tuple_versions:
             self.old[key] = (*versions, previous, tombstone)
         else:
             self.old[key] = [*versions, previous, tombstone]
@@ -111,6 +111,10 @@ class KeyIndex:
     def count_dead(self, key: bytes, end: bytes) -> int:
         """The number of deleted keys in a range that still have a history."""
         return _count(self._dead_keys, key, end)
+
+    def count_all(self, key: bytes, end: bytes) -> int:
+        """The number of keys that a read of this range at a past revision must examine."""
+        return self.count_live(key, end) + self.count_dead(key, end)
 
     def prune(self, key: bytes, revision: int) -> None:
         """Delete the versions of `key` that reads at `revision` or later cannot see.

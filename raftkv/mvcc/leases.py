@@ -18,6 +18,7 @@ import math
 from collections.abc import Iterator
 from typing import Final
 
+from raftkv.base.kv import thresholds
 from raftkv.errors import LeaderChanged, LeaseNotFound
 from raftkv.mvcc.commands import Command
 
@@ -93,6 +94,7 @@ class Lessor:
         self._expiries: list[tuple[float, int]] = []
         self._checkpoints: list[tuple[float, int]] = []
         self._revoking: dict[int, None] = {}
+        self._expired_until = -math.inf  # Leases with earlier deadlines await their revocation.
 
     def replace_table(self, table: LeaseTable) -> None:
         """Use the table of a snapshot that was installed. This happens only on followers."""
@@ -116,6 +118,7 @@ class Lessor:
         self._expiries = []
         self._checkpoints = []
         self._revoking = {}
+        self._expired_until = -math.inf
 
     def _begin(self, lease_id: int, now: float, seconds: float) -> None:
         self._renewed[lease_id] = now
@@ -127,15 +130,17 @@ class Lessor:
     # --- commands from the log ------------------------------------------------------------------
 
     def applied(self, command: Command, now: float) -> None:
-        """Call this on every member after each successful lease_* command."""
+        """Update the deadlines. Call this on every member after each successful lease command."""
         if not self._leading:
             return
         if command[0] == "lease_grant":
-            self._begin(command[1], now, command[2])
+            _, lease_id, ttl = command
+            self._begin(lease_id, now, ttl)
         elif command[0] == "lease_revoke":
-            self._deadlines.pop(command[1], None)
-            self._renewed.pop(command[1], None)
-            self._revoking.pop(command[1], None)
+            _, lease_id = command
+            self._deadlines.pop(lease_id, None)
+            self._renewed.pop(lease_id, None)
+            self._revoking.pop(lease_id, None)
 
     # --- requests of clients --------------------------------------------------------------------
 
@@ -152,6 +157,8 @@ class Lessor:
             raise LeaderChanged
         lease = self._table.get(lease_id)
         if lease_id not in self._deadlines or lease_id in self._revoking:
+            raise LeaseNotFound
+        if self._deadlines[lease_id] < self._expired_until:
             raise LeaseNotFound
         # Never shorten it (it may contain an extension): the heap entry would come too late.
         self._deadlines[lease_id] = max(self._deadlines[lease_id], now + lease.ttl)
@@ -171,10 +178,20 @@ class Lessor:
 
     # --- proposals ------------------------------------------------------------------------------
 
-    def due(self, now: float) -> list[int]:
-        """The expired leases, sorted. Each is returned once, unless `revoke_failed` is called."""
+    @property
+    def is_revoking(self) -> bool:
+        """Whether some leases that `due` has returned are not revoked yet."""
+        return bool(self._revoking)
+
+    def due(self, now: float, budget: float = math.inf) -> list[int]:
+        """Return the expired leases, sorted. Each is returned once, unless its revocation fails.
+
+        It stops when the leases and their keys together reach `budget`. The other expired leases
+        are left for the next call, and can no longer be renewed.
+        """
         found = []
-        while self._expiries and self._expiries[0][0] <= now:
+        self._expired_until = now
+        while budget > 0 and self._expiries and self._expiries[0][0] <= now:
             _, lease_id = heapq.heappop(self._expiries)
             deadline = self._deadlines.get(lease_id)
             if deadline is None or lease_id in self._revoking:
@@ -184,6 +201,7 @@ class Lessor:
                 continue
             self._revoking[lease_id] = None
             found.append(lease_id)
+            budget -= 1 + len(self._table.get(lease_id).keys)
         return sorted(found)
 
     def revoke_failed(self, lease_id: int, now: float) -> None:
@@ -194,10 +212,13 @@ class Lessor:
             heapq.heappush(self._expiries, (now, lease_id))
 
     def checkpoints(self, now: float) -> list[tuple[int, int]]:
-        """(id, remaining seconds) to propose as `lease_checkpoint`. With these, long leases do not
-        start with their full TTL at every leader change."""
-        found = []
-        while self._checkpoints and self._checkpoints[0][0] <= now:
+        """Return a batch of (id, remaining seconds) to propose as `lease_checkpoint`.
+
+        Checkpoints keep long leases from restarting with their full TTL at every leader change.
+        """
+        found: list[tuple[int, int]] = []
+        batch = thresholds.current.entry_commands
+        while len(found) < batch and self._checkpoints and self._checkpoints[0][0] <= now:
             _, lease_id = heapq.heappop(self._checkpoints)
             deadline = self._deadlines.get(lease_id)
             if deadline is None:

@@ -1,7 +1,7 @@
-"""The replicated state machine: `apply(command)` and reads.
+"""The replicated state machine: `execute(command)` and reads.
 
-Owns a `Store` and the tables of leases, members, sessions and users. `apply` depends only on state
-and command, so replicas that have applied the same commands are equal. It uses no clock, no
+Owns a `Store` and the tables of leases, members, sessions and users. `execute` depends only on
+state and command, so replicas that have applied the same commands are equal. It uses no clock, no
 randomness and no order of sets. An invalid command does not raise, but yields an error as its
 result, the same on every replica. Exceptions mean a broken invariant.
 """
@@ -11,11 +11,38 @@ from __future__ import annotations
 from collections.abc import Callable, Generator, Iterator
 from typing import Any, Final
 
+from raftkv.base.kv import thresholds
+from raftkv.base.kv.commands import (
+    AuthChange,
+    Check,
+    Compact,
+    Delete,
+    Housekeeping,
+    LeaseGrant,
+    LeaseRevoke,
+    Once,
+    Put,
+    SessionOpen,
+    Txn,
+    Unwrapped,
+)
+from raftkv.base.kv.results import (
+    AuthResult,
+    CheckResult,
+    DeleteResult,
+    Done,
+    GrantResult,
+    OperationResult,
+    PutResult,
+    Result,
+    SessionResult,
+    TxnResult,
+)
 from raftkv.errors import EmptyKey, KvError, LeaseExists, ProposalDropped
-from raftkv.mvcc import snapshot, steps
+from raftkv.mvcc import snapshot
 from raftkv.mvcc.auth import CHANGES, AuthTable
 from raftkv.mvcc.commands import (
-    AUTHORIZED,
+    SEQUENCES,
     Command,
     Event,
     Kv,
@@ -28,11 +55,13 @@ from raftkv.mvcc.commands import (
 )
 from raftkv.mvcc.leases import Lease, LeaseTable
 from raftkv.mvcc.members import MemberInfo, MemberTable
+from raftkv.mvcc.ranges import read_range
+from raftkv.mvcc.scans import is_long_txn
 from raftkv.mvcc.sessions import SessionTable
-from raftkv.mvcc.sizes import check_answer
-from raftkv.mvcc.steps import Steps, finish
+from raftkv.mvcc.sizes import check_answer_in_steps
+from raftkv.mvcc.steps import Steps, finish, slices
 from raftkv.mvcc.store import Store
-from raftkv.mvcc.txn import Plan, check_kept, check_operations, flattened, planned
+from raftkv.mvcc.txn import Plan, check_in_steps, check_kept, flattened, plan_in_steps
 
 __all__ = ["IN_STEPS", "Machine"]
 
@@ -99,79 +128,145 @@ class Machine:
 
     # --- writes ---------------------------------------------------------------------------------
 
-    def apply(self, command: Command) -> tuple[list[Any], list[Event]]:
+    def execute(self, command: Command) -> tuple[Result, list[Event]]:
         """Apply one command of the log. Returns its result, and its events, all of one revision."""
         store = self.store
         if is_plain_put(command):
             _, key, value, _, want_previous = command
             before = store.index.live.get(key)
-            if before is None or not before[5]:
+            if value is not None and (before is None or not before[5]):
                 events = store.put_alone(key, value, before)
                 if not store.swept:
-                    store.sweep()
-                return [store.revision, before if want_previous else None], events
+                    store.sweep(thresholds.current.sweep_events)
+                return (store.revision, before if want_previous else None), events
         try:
-            if type(command) in (list, tuple) and command and command[0] == "once":
+            if type(command) in SEQUENCES and command and command[0] == "once":
                 return self._once(command)
-            validate(command)
-            if command[0] in IN_STEPS:
-                result = finish(IN_STEPS[command[0]](self, command))
-            else:
-                result = HANDLERS[command[0]](self, command)
+            result = self._dispatch(unwrapped(validate(command)))
         except KvError as error:
-            return ["error", error.code, str(error)], []
+            return ("error", error.code, str(error)), []
         events = store.commit()
         if not store.swept:
-            store.sweep()
+            store.sweep(thresholds.current.sweep_events)
         return result, events
 
-    def is_long(self, write: Command) -> bool:
-        """Whether a valid write may delete more keys than fit into a step."""
-        if write[0] == "lease_revoke":
-            return write[1] in self.leases and len(self.leases.get(write[1]).keys) > steps.STEP
+    def is_new(self, command: Command) -> bool:
+        """Whether a command would take effect, unlike a repeated write of a session."""
+        if command[0] != "once":
+            return True
+        _, session, serial, _, _ = command
+        return self.sessions.is_new(session, serial)
+
+    def is_long(self, write: Unwrapped) -> bool:
+        """Whether a valid write may delete or examine too many keys to be applied at once."""
         count = 0
-        for operation in operations_in(write) if write[0] == "txn" else [write]:
-            if operation[0] == "delete" and operation[2]:
-                count += self.store.index.count_live(operation[1], operation[2])
-        return count > steps.STEP
+        if write[0] == "lease_revoke":
+            _, lease = write
+            count = len(self.leases.get(lease).keys) if lease in self.leases else 0
+        elif write[0] == "delete":
+            count = self._count_deleted(write)
+        elif write[0] == "txn":
+            if is_long_txn(self.store, write):
+                return True
+            count = sum(self._count_deleted(op) for op in operations_in(write) if op[0] == "delete")
+        return count > thresholds.current.step_keys
+
+    def _count_deleted(self, command: Delete) -> int:
+        _, key, end, _ = command
+        return self.store.index.count_live(key, end)
+
+    def execute_in_steps(self, command: Command) -> Steps[tuple[Result, list[Event]]]:
+        """Run `execute` in steps, for a write that `is_long` and `is_new`.
+
+        Between the steps, the live pairs are half changed, so a read must name its revision.
+        """
+        if command[0] == "once":
+            _, session, serial, floor, write = command
+            self.sessions.recall(session, serial, floor)
+            result, events = yield from self.execute_in_steps(write)
+            self.sessions.record(session, serial, result)
+            return result, events
+        try:
+            result = yield from IN_STEPS[command[0]](self, validate(command))
+        except KvError as error:
+            result = ("error", error.code, str(error))
+        return result, (yield from self.store.commit_in_steps())
+
+    def apply(self, command: Command) -> tuple[list[Any], list[Event]]:
+        """Run `execute`, and return the result as nested lists, as a client would decode it."""
+        result, events = self.execute(command)
+        return _as_lists(result), events
 
     def apply_in_steps(self, command: Command) -> Steps[tuple[list[Any], list[Event]]]:
-        """Like `apply`, for a write that `is_long` and was not applied before.
+        """Run `execute_in_steps`, and return the result as nested lists."""
+        result, events = yield from self.execute_in_steps(command)
+        return _as_lists(result), events
 
-        Between the steps, only earlier revisions may be read.
-        """
-        write = unwrapped(command)
-        if write is not command:
-            self.sessions.recall(*command[1:4])
-        try:
-            validate(write)
-            result = yield from IN_STEPS[write[0]](self, write)
-        except KvError as error:
-            result = ["error", error.code, str(error)]
-        events = yield from self.store.commit_in_steps()
-        if write is not command:
-            self.sessions.record(command[1], command[2], result)
-        return result, events
+    def _dispatch(self, command: Unwrapped) -> Result:
+        result: Result
+        match command[0]:
+            case "txn":
+                result = finish(self._txn(command))
+            case "put":
+                result = self._put(command)
+            case "delete":
+                result = finish(self._delete(command))
+            case "lease_grant":
+                result = self._lease_grant(command)
+            case "lease_revoke":
+                result = finish(self._lease_revoke(command))
+            case "session_open":
+                result = self._session_open(command)
+            case "check":
+                result = self._check(command)
+            case _:
+                result = self._change_tables(command)
+        return result
 
-    def _once(self, command: Command) -> tuple[list[Any], list[Event]]:
+    def _change_tables(self, command: Compact | Housekeeping | AuthChange) -> Done | AuthResult:
+        """Apply a command that changes no key."""
+        match command[0]:
+            case "compact":
+                self.store.compact(*command[1:])
+            case "lease_checkpoint":
+                _, lease_id, remaining = command
+                lease = self.leases.get(lease_id)
+                lease.remaining = min(remaining, lease.ttl)
+            case "session_sweep":
+                self.sessions.sweep()
+            case "member_add":
+                _, member, name, peer_address, promote = command
+                self.members.add(member, name, peer_address, bool(promote))
+            case "member_info":
+                self.members.update(MemberInfo(*command[1:]))
+            case "member_remove":
+                self.members.remove(*command[1:])
+            case "member_update":
+                self.members.move(*command[1:])
+            case "store_version":
+                self.members.raise_version(*command[1:])
+            case "authorized" | "member_promote":
+                pass
+            case _:
+                return self._change_auth(command)
+        return (self.store.revision,)
+
+    def _once(self, command: Once) -> tuple[Result, list[Event]]:
         """Apply the write of a session, unless it was applied before."""
         check_once(command)
         _, session, serial, floor, write = command
         earlier = self.sessions.recall(session, serial, floor)
         if earlier is not None:
             return earlier, []
-        outcome = self.apply(write)
-        self.sessions.record(session, serial, outcome[0])
-        return outcome
+        result, events = self.execute(write)
+        self.sessions.record(session, serial, result)
+        return result, events
 
-    def _session_open(self, command: Command) -> list[Any]:
-        if not self.sessions.open(command[1]):
+    def _session_open(self, command: SessionOpen) -> SessionResult:
+        _, session = command
+        if not self.sessions.open(session):
             raise ProposalDropped("this session id is in use")  # the next attempt draws another
-        return [self.store.revision, command[1]]
-
-    def _session_sweep(self, command: Command) -> list[Any]:
-        self.sessions.sweep()
-        return [self.store.revision]
+        return self.store.revision, session
 
     def _write(self, key: bytes, value: bytes | None, lease: int | None) -> Kv | None:
         if value is None or lease is None:
@@ -190,124 +285,77 @@ class Machine:
     def _remove(self, key: bytes, end: bytes | None) -> Steps[list[Kv]]:
         deleted: list[Kv] = []
         while True:
-            part = self.store.delete(key, end, steps.STEP)
+            part = self.store.delete(key, end, thresholds.current.step_keys)
             for pair in part:
                 if pair[5]:
                     self.leases.detach(pair[0], pair[5])
             deleted += part
-            if len(part) < steps.STEP:
+            if len(part) < thresholds.current.step_keys:
                 return deleted
             yield
 
-    def _put(self, command: Command) -> list[Any]:
+    def _put(self, command: Put) -> PutResult:
         _, key, value, lease, want_previous = command
         if lease:
             self.leases.get(lease)
         check_kept(self.store, command)
         before = self._write(key, value, lease)
-        return [self.store.revision + 1, before if want_previous else None]
+        return self.store.revision + 1, before if want_previous else None
 
-    def _delete(self, command: Command) -> Steps[list[Any]]:
+    def _delete(self, command: Delete) -> Steps[DeleteResult]:
+        yield from check_answer_in_steps(self.store, [command], self.store.revision)
+        return (yield from self._delete_checked(command))
+
+    def _delete_checked(self, command: Delete) -> Steps[DeleteResult]:
         _, key, end, want_previous = command
-        check_answer(self.store, [command])
         deleted = yield from self._remove(key, end)
-        revision = self.store.revision + bool(deleted)
-        return [revision, len(deleted), deleted if want_previous else []]
+        return self.store.working_revision, len(deleted), deleted if want_previous else []
 
-    def _txn(self, command: Command) -> Steps[list[Any]]:
-        plan = planned(self.store, command)
-        check_operations(self.store, self.leases, list(flattened(plan)))
-        return self._carry_out(plan, self.store.revision)
+    def _txn(self, command: Txn) -> Steps[TxnResult]:
+        plan = yield from plan_in_steps(self.store, command, self.store.revision)
+        yield from check_in_steps(self.store, self.leases, list(flattened(plan)))
+        return (yield from self._carry_out(plan))
 
-    def _carry_out(self, plan: Plan, revision: int) -> Steps[list[Any]]:
+    def _carry_out(self, plan: Plan) -> Steps[TxnResult]:
         store = self.store
-        results: list[Any] = []
+        results: list[OperationResult] = []
         for operation in plan.operations:
             if isinstance(operation, Plan):
-                result = yield from self._carry_out(operation, revision)
-                revision = result[0]
-                results.append(result)
+                results.append((yield from self._carry_out(operation)))
             elif operation[0] == "put":
                 _, key, value, lease, want_previous = operation
                 before = self._write(key, value, lease)
-                revision = store.revision + 1
-                results.append([revision, before if want_previous else None])
+                results.append((store.revision + 1, before if want_previous else None))
             elif operation[0] == "delete":
-                _, key, end, want_previous = operation
-                deleted = yield from self._remove(key, end)
-                if deleted:
-                    revision = store.revision + 1
-                results.append([revision, len(deleted), deleted if want_previous else []])
+                results.append((yield from self._delete_checked(operation)))
+                yield
             else:
-                _, key, end, limit, at, keys_only, count_only = operation
-                results.append(
-                    store.range(
-                        key,
-                        end,
-                        limit=limit,
-                        revision=at,
-                        keys_only=keys_only,
-                        count_only=count_only,
-                    )
-                )
-        return [revision, plan.succeeded, results]
+                results.append((yield from read_range(store, operation, store.working_revision)))
+        return store.working_revision, plan.succeeded, results
 
-    def _compact(self, command: Command) -> list[Any]:
-        self.store.compact(command[1])
-        return [self.store.revision]
-
-    def _lease_grant(self, command: Command) -> list[Any]:
+    def _lease_grant(self, command: LeaseGrant) -> GrantResult:
         _, lease_id, ttl = command
         if lease_id in self.leases:
             raise LeaseExists
         self.leases.add(Lease(lease_id, ttl))
-        return [self.store.revision, lease_id, ttl]
+        return self.store.revision, lease_id, ttl
 
-    def _lease_revoke(self, command: Command) -> Steps[list[Any]]:
+    def _lease_revoke(self, command: LeaseRevoke) -> Steps[Done]:
         """Revoke a lease and delete its keys in one revision. Without keys, the revision stays."""
-        lease = self.leases.get(command[1])
-        keys = sorted(lease.keys)
-        for number, key in enumerate(keys, 1):
-            yield from self._remove(key, None)
-            if not number % steps.STEP:
-                yield
-        self.leases.remove(lease.id)
-        return [self.store.revision + bool(keys)]
+        _, lease_id = command
+        for keys in slices(sorted(self.leases.get(lease_id).keys)):
+            for key in keys:
+                yield from self._remove(key, None)
+            yield
+        self.leases.remove(lease_id)
+        return (self.store.working_revision,)
 
-    def _lease_checkpoint(self, command: Command) -> list[Any]:
-        _, lease_id, remaining = command
-        lease = self.leases.get(lease_id)
-        lease.remaining = min(remaining, lease.ttl)
-        return [self.store.revision]
+    def _change_auth(self, command: AuthChange) -> AuthResult:
+        name, *arguments = command
+        CHANGES[name](self.auth, *arguments)
+        return self.store.revision, self.auth.enabled, self.auth.revision
 
-    def _member_add(self, command: Command) -> list[Any]:
-        _, member, name, peer_address, promote = command
-        self.members.add(member, name, peer_address, bool(promote))
-        return [self.store.revision]
-
-    def _member_info(self, command: Command) -> list[Any]:
-        _, member, name, peer_address, client_address, incarnation = command
-        told = MemberInfo(member, name, peer_address, client_address, incarnation)
-        self.members.update(told)
-        return [self.store.revision]
-
-    def _member_remove(self, command: Command) -> list[Any]:
-        self.members.remove(command[1])
-        return [self.store.revision]
-
-    def _member_update(self, command: Command) -> list[Any]:
-        self.members.move(command[1], command[2])
-        return [self.store.revision]
-
-    def _store_version(self, command: Command) -> list[Any]:
-        self.members.raise_version(command[1])
-        return [self.store.revision]
-
-    def _change_auth(self, command: Command) -> list[Any]:
-        CHANGES[command[0]](self.auth, *command[1:])
-        return [self.store.revision, self.auth.enabled, self.auth.revision]
-
-    def _check(self, command: Command) -> list[Any]:
+    def _check(self, command: Check) -> CheckResult:
         """Compare the leader's digest at the last check with ours, and record the current one.
 
         The recorded digest is not part of the state. After restoring a snapshot, a member has none
@@ -316,7 +364,7 @@ class Machine:
         _, revision, digest = command
         equal = self.mark[0] != revision or self.mark[1] == digest
         self.mark = (self.store.revision, self.store.digest)
-        return [self.store.revision, equal]
+        return self.store.revision, equal
 
     # --- as a whole -----------------------------------------------------------------------------
 
@@ -383,25 +431,19 @@ class Machine:
         return snapshot.hash_kv(self.store, revision)
 
 
-IN_STEPS: Final[dict[str, Callable[[Machine, Command], Steps[list[Any]]]]] = {
+IN_STEPS: Final[dict[str, Callable[[Machine, Any], Steps[Result]]]] = {
     "delete": Machine._delete,
     "txn": Machine._txn,
     "lease_revoke": Machine._lease_revoke,
 }
 """The handlers of the commands that can delete any number of keys."""
-HANDLERS: Final[dict[str, Callable[[Machine, Command], list[Any]]]] = {
-    "put": Machine._put,
-    "compact": Machine._compact,
-    "lease_grant": Machine._lease_grant,
-    "lease_checkpoint": Machine._lease_checkpoint,
-    "member_add": Machine._member_add,
-    "member_info": Machine._member_info,
-    "member_remove": Machine._member_remove,
-    "check": Machine._check,
-    "session_open": Machine._session_open,
-    "session_sweep": Machine._session_sweep,
-    "store_version": Machine._store_version,
-    "member_update": Machine._member_update,
-    AUTHORIZED: lambda machine, _: [machine.revision],
-    **dict.fromkeys(CHANGES, Machine._change_auth),
-}
+
+
+def _as_lists(result: Result | OperationResult) -> list[Any]:
+    """Convert a result to a list, and likewise the results of the writes in a transaction."""
+    match list(result):
+        case [revision, bool(succeeded), list(rows)]:
+            rows = [row if isinstance(row, RangeResult) else _as_lists(row) for row in rows]
+            return [revision, succeeded, rows]
+        case items:
+            return items

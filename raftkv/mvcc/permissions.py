@@ -7,11 +7,12 @@ operation without a rule here needs the role root.
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Callable, Iterable
-from typing import Final, NamedTuple
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, Final, NamedTuple
 
 import attrs
 
+from raftkv.base.kv.commands import Delete, Put, Txn
 from raftkv.errors import (
     AuthOldRevision,
     InvalidAuthToken,
@@ -20,7 +21,7 @@ from raftkv.errors import (
     UserNotFound,
 )
 from raftkv.mvcc.auth import READ, READ_WRITE, ROOT, WRITE, AuthTable, Permission
-from raftkv.mvcc.commands import FROM_KEY, Command
+from raftkv.mvcc.commands import FROM_KEY
 from raftkv.mvcc.leases import LeaseTable
 
 __all__ = ["OPEN", "Principal", "Rights", "check", "rights_of"]
@@ -29,6 +30,8 @@ OPEN: Final = frozenset(
     {"hello", "token", "authenticate", "leader", "revision", "watch_cancel", "watch_progress"}
 )
 """The operations that need no user. They tell no more than redirects and the health check do."""
+Request = Sequence[Any]
+"""Any request of the protocol, without its id: a command, a read, or a watch."""
 
 
 class Principal(NamedTuple):
@@ -108,7 +111,7 @@ def rights_of(table: AuthTable, principal: Principal) -> Rights:
     )
 
 
-def check(rights: Rights, leases: LeaseTable, request: Command) -> None:
+def check(rights: Rights, leases: LeaseTable, request: Request) -> None:
     """Raise an AuthError unless the rights allow this well-formed request."""
     if request[0] == "once":
         request = request[4]
@@ -122,15 +125,15 @@ def check(rights: Rights, leases: LeaseTable, request: Command) -> None:
         OTHER_RULES.get(request[0], _only_root)(rights, leases, request)
 
 
-def _range(rights: Rights, leases: LeaseTable, request: Command) -> None:
+def _range(rights: Rights, leases: LeaseTable, request: Request) -> None:
     rights.readable.require(request[1], request[2])
 
 
-def _watch(rights: Rights, leases: LeaseTable, request: Command) -> None:
+def _watch(rights: Rights, leases: LeaseTable, request: Request) -> None:
     rights.readable.require(request[2], request[3])
 
 
-def _put(rights: Rights, leases: LeaseTable, request: Command) -> None:
+def _put(rights: Rights, leases: LeaseTable, request: Put) -> None:
     _, key, _, lease, want_previous = request
     rights.writable.require(key)
     if want_previous:
@@ -139,17 +142,17 @@ def _put(rights: Rights, leases: LeaseTable, request: Command) -> None:
         _require_keys_of(lease, rights, rights.writable, leases)
 
 
-def _delete(rights: Rights, leases: LeaseTable, request: Command) -> None:
+def _delete(rights: Rights, leases: LeaseTable, request: Delete) -> None:
     _, key, end, want_previous = request
     rights.writable.require(key, end)
     if want_previous:
         rights.readable.require(key, end)
 
 
-def _txn(rights: Rights, leases: LeaseTable, request: Command) -> None:
+def _txn(rights: Rights, leases: LeaseTable, request: Txn) -> None:
     _, compares, success, failure = request
-    for compare in compares:
-        rights.readable.require(compare[0], compare[1])
+    for key, end, *_ in compares:
+        rights.readable.require(key, end)
     for operation in (*success, *failure):
         KEY_RULES[operation[0]](rights, leases, operation)
 
@@ -162,40 +165,40 @@ def _require_keys_of(lease: int, rights: Rights, ranges: KeyRanges, leases: Leas
         ranges.require(key)
 
 
-def _change_lease(rights: Rights, leases: LeaseTable, request: Command) -> None:
+def _change_lease(rights: Rights, leases: LeaseTable, request: Request) -> None:
     _require_keys_of(request[1], rights, rights.writable, leases)
 
 
-def _time_to_live(rights: Rights, leases: LeaseTable, request: Command) -> None:
+def _time_to_live(rights: Rights, leases: LeaseTable, request: Request) -> None:
     _, lease, want_keys = request
     if want_keys:
         _require_keys_of(lease, rights, rights.readable, leases)
 
 
-def _list_leases(rights: Rights, leases: LeaseTable, request: Command) -> None:
+def _list_leases(rights: Rights, leases: LeaseTable, request: Request) -> None:
     for lease in leases:
         _require_keys_of(lease.id, rights, rights.readable, leases)
 
 
-def _own_user(rights: Rights, leases: LeaseTable, request: Command) -> None:
+def _own_user(rights: Rights, leases: LeaseTable, request: Request) -> None:
     if request[1] != rights.name:
         _only_root(rights, leases, request)
 
 
-def _own_role(rights: Rights, leases: LeaseTable, request: Command) -> None:
+def _own_role(rights: Rights, leases: LeaseTable, request: Request) -> None:
     if request[1] not in rights.roles:
         _only_root(rights, leases, request)
 
 
-def _any_user(rights: Rights, leases: LeaseTable, request: Command) -> None:
+def _any_user(rights: Rights, leases: LeaseTable, request: Request) -> None:
     """Allow the request: `rights_of` has refused those without a user."""
 
 
-def _only_root(rights: Rights, leases: LeaseTable, request: Command) -> None:
+def _only_root(rights: Rights, leases: LeaseTable, request: Request) -> None:
     raise PermissionDenied if rights.exists else UserNotFound
 
 
-Rule = Callable[[Rights, LeaseTable, Command], None]
+Rule = Callable[[Rights, LeaseTable, Any], None]
 
 KEY_RULES: Final[dict[str, Rule]] = {
     "range": _range,

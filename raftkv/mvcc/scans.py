@@ -1,42 +1,49 @@
-"""Reads that examine many keys: they are made in steps, or refused. Pure.
+"""Estimates how many keys a read examines, to decide whether it must run in steps. Pure.
 
-A read of the current state examines only the keys that it returns. One at an earlier revision also
-examines the deleted keys of its range, and the changes since. A transaction is answered at once,
-so there is a limit to what it may examine.
+A read of the current state examines only the keys that it returns. A read at an earlier revision
+also examines the deleted keys of its range, and the changes since that revision.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import islice
+from itertools import accumulate
 from typing import Final
 
+from raftkv.base.kv import thresholds
+from raftkv.base.kv.commands import Range, Txn
 from raftkv.errors import RequestTooLarge
-from raftkv.mvcc import steps
-from raftkv.mvcc.commands import FROM_KEY, Command, Kv, RangeResult
+from raftkv.mvcc.commands import RangeResult
+from raftkv.mvcc.ranges import read_range
 from raftkv.mvcc.steps import Steps
 from raftkv.mvcc.store import Store
 from raftkv.mvcc.txn import comparison
 
 __all__ = ["check_effort", "is_long", "scan"]
 
-SHORT_STEPS: Final = 10
-"""A read of up to so many steps is made at once."""
 TXN_KEYS_MAX: Final = 100_000
 
 
 def _extra_keys(store: Store, key: bytes, end: bytes | None, revision: int, enough: int) -> int:
     """How many keys and events a range examines besides its result; any above `enough` if more."""
-    if not end or not store.compact_revision <= revision < store.revision or not revision:
+    if not end or not revision or revision >= store.working_revision:
         return 0
-    live, dead = store.index.count_live(key, end), store.index.count_dead(key, end)
-    return min(live + dead, dead + store.changes_since(revision, enough))
+    known = store.index.count_all(key, end)
+    if known <= enough or revision < store.compact_revision:
+        return known
+    return min(known, store.index.count_dead(key, end) + store.changes_since(revision, enough))
 
 
 def is_long(store: Store, key: bytes, end: bytes | None, revision: int) -> bool:
-    """Whether a range should be read by `scan`."""
-    enough = SHORT_STEPS * steps.STEP
-    return _extra_keys(store, key, end, revision, enough) > enough
+    """Whether a range should be read in steps."""
+    enough = thresholds.current.short_read_keys
+    return _extra_keys(store, key, end, revision or store.revision, enough) > enough
+
+
+def is_long_txn(store: Store, txn: Txn) -> bool:
+    """Whether the comparisons and reads of a txn should run in steps."""
+    enough = thresholds.current.short_read_keys
+    return any(total > enough for total in accumulate(_efforts(store, txn, enough)))
 
 
 def scan(
@@ -47,40 +54,37 @@ def scan(
     Without `counts`, it stops at the first pair beyond the limit. Raises Compacted.
     """
     store.check_revision(revision)
-    kvs: list[Kv] = []
-    count, index = 0, store.index
-    with store.hold():
-        while keys := list(islice(index.all_keys(key, end), steps.STEP)):
-            pairs = [pair for each in keys if (pair := index.at(each, revision)) is not None]
-            kvs += pairs[: limit - len(kvs)]
-            count += len(pairs)
-            if count > limit and not counts:
-                break
-            key = keys[-1] + FROM_KEY
-            yield
-    return RangeResult(kvs, count, len(kvs) < count, store.revision)
+    operation: Range = ("range", key, end, limit, revision, False, not limit)
+    with store.retain(revision):
+        found = yield from read_range(store, operation, store.revision, counts=counts)
+    return found._replace(more=len(found.kvs) < found.count)
 
 
-def check_effort(store: Store, txn: Command) -> None:
-    """Raise RequestTooLarge if a valid txn could examine too many keys."""
-    if sum(_efforts(store, txn)) > TXN_KEYS_MAX:
+def check_effort(store: Store, txn: Txn) -> None:
+    """Raise RequestTooLarge if a valid txn could examine more than `TXN_KEYS_MAX` keys.
+
+    This is for callers that cannot work in steps. The server serves such transactions.
+    """
+    if sum(_efforts(store, txn, TXN_KEYS_MAX)) > TXN_KEYS_MAX:
         raise RequestTooLarge(
             f"{RequestTooLarge.text}: a transaction may compare and read at most "
             f"{TXN_KEYS_MAX:,} keys; nothing was done: read the range outside of it, or in parts"
         )
 
 
-def _efforts(store: Store, txn: Command) -> Iterator[int]:
+def _efforts(store: Store, txn: Txn, enough: int) -> Iterator[int]:
     index = store.index
-    for compare in txn[1]:
-        first = compare[1] and next(index.live_keys(compare[0], compare[1]), None)
+    _, compares, success, failure = txn
+    for compare in compares:
+        key, end, _, _, _ = compare
+        first = end and next(index.live_keys(key, end), None)
         if first and comparison(compare)(index.live[first]):  # Otherwise it ends at that key.
-            yield index.count_live(compare[0], compare[1])
-    for operation in (*txn[2], *txn[3]):
+            yield index.count_live(key, end)
+    for operation in (*success, *failure):
         if operation[0] == "txn":
-            yield from _efforts(store, operation)
-        elif operation[0] == "range" and operation[2]:
+            yield from _efforts(store, operation, enough)
+        elif operation[0] == "range":
             _, key, end, limit, revision, _, count_only = operation
-            yield _extra_keys(store, key, end, revision, TXN_KEYS_MAX)
-            if not count_only:
-                yield min(index.count_live(key, end), limit or TXN_KEYS_MAX + 1)
+            if end:
+                yield _extra_keys(store, key, end, revision, enough)
+                yield 0 if count_only else min(index.count_live(key, end), limit or enough + 1)

@@ -20,6 +20,7 @@ from typing import Any, Final
 
 import msgpack
 
+from raftkv.base.kv.results import Result
 from raftkv.errors import SessionExpired
 
 __all__ = ["SessionTable"]
@@ -67,7 +68,7 @@ class SessionTable:
         session = self._sessions.get(session_id)
         return session is not None and serial >= session.floor and serial not in session.results
 
-    def recall(self, session_id: int, serial: int, floor: int) -> list[Any] | None:
+    def recall(self, session_id: int, serial: int, floor: int) -> Result | None:
         """The result of this write if it was applied before. Otherwise the caller applies it and
         calls `record`. Discards the results below `floor`. Raises SessionExpired."""
         session = self._sessions.get(session_id)
@@ -85,10 +86,10 @@ class SessionTable:
             session.floor = floor
         if serial not in results:
             return None
-        result: list[Any] = msgpack.unpackb(results[serial])
+        result: Result = msgpack.unpackb(results[serial])
         return result
 
-    def record(self, session_id: int, serial: int, result: list[Any]) -> None:
+    def record(self, session_id: int, serial: int, result: Result) -> None:
         packed = self._sessions[session_id].results[serial] = _pack(result)
         self.size += len(packed) + RESULT_BYTES
         if self.size > BYTES_MAX:

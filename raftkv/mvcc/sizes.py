@@ -9,15 +9,20 @@ request.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final, cast
 
+from raftkv.base.kv.commands import Operation
+from raftkv.base.kv.results import Result, TxnResult
 from raftkv.errors import RequestTooLarge
-from raftkv.mvcc.commands import Command, Kv
+from raftkv.mvcc.commands import Command, Kv, unwrapped
+from raftkv.mvcc.ranges import pairs_at
+from raftkv.mvcc.steps import Steps, finish
 from raftkv.mvcc.store import Store
 
 __all__ = ["check_answer", "fitting", "has_pairs"]
 
 ANSWER_BYTES_MAX: Final = 16 * 1024 * 1024
+"""Part of the log's format: replicas with different values would refuse different commands."""
 PAIR_BYTES: Final = 64
 """Upper bound for the size of a pair without its key and value."""
 
@@ -32,38 +37,43 @@ def fitting(pairs: Sequence[Kv]) -> int:
     return len(pairs)
 
 
-def check_answer(store: Store, operations: Sequence[Command]) -> None:
+def check_answer(store: Store, operations: Sequence[Operation]) -> None:
     """Raise RequestTooLarge if the ranges returned by these operations are too large."""
-    pairs: list[Kv] = []
-    too_many = ANSWER_BYTES_MAX // PAIR_BYTES + 2
+    finish(check_answer_in_steps(store, operations, store.revision))
+
+
+def check_answer_in_steps(
+    store: Store, operations: Sequence[Operation], newest: int
+) -> Steps[None]:
+    """Run `check_answer` in steps, as if `newest` were the store's revision."""
+    count = size = 0
     for operation in operations:
-        if len(pairs) >= too_many:
-            break
-        _, key, end, *options = operation
-        if not end or operation[0] == "put":
+        if operation[0] == "put":
             continue
         if operation[0] == "delete":
-            if options[0]:
-                pairs += store.range(key, end, limit=too_many).kvs
+            _, key, end, want_previous = operation
+            limit, revision, keys_only, count_only = 0, 0, False, not want_previous
+        else:
+            _, key, end, limit, revision, keys_only, count_only = operation
+        if count_only or not end:
             continue
-        limit, revision, keys_only, count_only = options
-        if not count_only:
-            limit = min(limit or too_many, too_many)
-            found = store.range(key, end, limit=limit, revision=revision, keys_only=keys_only)
-            pairs += found.kvs
-    if len(pairs) > 1 and fitting(pairs) < len(pairs):
-        raise RequestTooLarge(
-            f"etcdserver: the answer would be larger than {ANSWER_BYTES_MAX} bytes; nothing was "
-            "done: read the range outside of the transaction, or in parts"
-        )
+        for pairs in pairs_at(store, key, end, revision or newest, limit):
+            count += len(pairs)
+            size += sum(len(pair[0]) + (0 if keys_only else len(pair[1])) for pair in pairs)
+            if count > 1 and size + count * PAIR_BYTES > ANSWER_BYTES_MAX:
+                raise RequestTooLarge(
+                    f"etcdserver: the answer would be larger than {ANSWER_BYTES_MAX} bytes; "
+                    "nothing was done: read the range outside of the transaction, or in parts"
+                )
+            yield
 
 
-def has_pairs(command: Command, result: Sequence[Any]) -> bool:
+def has_pairs(command: Command, result: Result) -> bool:
     """Whether the result of a command contains pairs, and so may be large."""
-    if result[0] == "error":
+    if not result[-1] or result[0] == "error":  # Pairs are always in the last item.
         return False
-    if command[0] == "once":
-        command = command[4]
-    if command[0] == "txn":
-        return any(len(row) == 4 or bool(row[-1]) for row in result[2])
-    return command[0] in ("put", "delete") and bool(result[-1])
+    kind = unwrapped(command)[0]
+    if kind == "txn":
+        _, _, rows = cast("TxnResult", result)
+        return any(row[-1] for row in rows)  # A range ends with a revision, so it always counts.
+    return kind in ("put", "delete")

@@ -31,6 +31,7 @@ from zlib import crc32
 
 import msgpack
 
+from raftkv.base.kv import thresholds
 from raftkv.errors import SnapshotDamaged
 from raftkv.mvcc.commands import FROM_KEY, Event, Kv
 from raftkv.mvcc.leases import Lease, LeaseTable
@@ -57,9 +58,7 @@ MAGIC_WITH_SESSIONS: Final = b"raftkvS4"
 MAGIC_WITH_ADDITIONS: Final = b"raftkvS5"
 _CHECKSUM: Final = struct.Struct(">I")
 PIECE: Final = 1000
-"""Keys or revisions per piece, which takes about a millisecond."""
-PIECE_BYTES: Final = 1024 * 1024
-"""A piece also ends after so many bytes of values."""
+"""Keys or revisions per array. It is part of the format, since it affects the checksum."""
 MAGICS: Final = (MAGIC, MAGIC_WITH_SESSIONS, MAGIC_WITH_ADDITIONS)
 END: Final = b"\x90"
 """An empty array."""
@@ -121,7 +120,7 @@ def _pieces(
 
 def _packed(packer: msgpack.Packer, pairs: list[Kv]) -> Iterator[bytes]:
     """An array of pairs, in pieces if it is large."""
-    if sum(len(pair[1]) for pair in pairs) <= PIECE_BYTES:
+    if sum(len(pair[1]) for pair in pairs) <= thresholds.current.snapshot_piece_bytes:
         yield packer.pack(pairs)
     else:
         yield packer.pack_array_header(len(pairs))
@@ -142,7 +141,10 @@ def _packed_revisions(
 
     if sum(map(len, revisions)) <= 2 * PIECE:
         arrays = [[pair for _, pair, _ in events] for events in revisions]
-        if sum(len(pair[1]) for pairs in arrays for pair in pairs) <= PIECE_BYTES:
+        if (
+            sum(len(pair[1]) for pairs in arrays for pair in pairs)
+            <= thresholds.current.snapshot_piece_bytes
+        ):
             return iter([packer.pack(arrays)])
     return _joined(items())
 
@@ -152,7 +154,9 @@ def _joined(items: Iterable[bytes]) -> Iterator[bytes]:
     gathered, size = [], 0
     for item in items:
         gathered.append(item)
-        if (size := size + len(item)) >= PIECE_BYTES or len(gathered) >= PIECE:
+        if (size := size + len(item)) >= thresholds.current.snapshot_piece_bytes or len(
+            gathered
+        ) >= PIECE:
             yield b"".join(gathered)
             gathered, size = [], 0
     yield b"".join(gathered)
@@ -226,11 +230,11 @@ class Verifier:
 
 def pieces_of(data: bytes) -> Iterator[bytes]:
     """A whole snapshot for a `Reader`, after verifying it. Raises SnapshotDamaged."""
-    starts, verifier = range(0, len(data), PIECE_BYTES), Verifier()
+    starts, verifier = range(0, len(data), thresholds.current.snapshot_piece_bytes), Verifier()
     for start in starts:
-        verifier.add(data[start : start + PIECE_BYTES])
+        verifier.add(data[start : start + thresholds.current.snapshot_piece_bytes])
     verifier.finish()
-    return (data[start : start + PIECE_BYTES] for start in starts)
+    return (data[start : start + thresholds.current.snapshot_piece_bytes] for start in starts)
 
 
 class _File:

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterator, Sequence
 from itertools import pairwise
 from typing import TypeAlias, TypeVar
 
+from raftkv.base.kv import thresholds
 from raftkv.mvcc.commands import FROM_KEY, Event
 
 __all__ = ["STEP", "LargeRevision", "Steps", "finish"]
 
-STEP = 1000
-"""The keys or events of one step, which takes a few milliseconds at most."""
+STEP = thresholds.Thresholds().step_keys
+"""The default number of keys or events in one step."""
 
 T = TypeVar("T")
 Steps: TypeAlias = Generator[None, None, T]
@@ -28,6 +29,12 @@ def finish(steps: Steps[T]) -> T:
         return result
 
 
+def slices(items: Sequence[T]) -> Iterator[Sequence[T]]:
+    """Split a sequence into one slice per step."""
+    step = thresholds.current.step_keys
+    return (items[start : start + step] for start in range(0, len(items), step))
+
+
 class LargeRevision(list[Event]):
     """The events of a revision that has more than fit into a step.
 
@@ -38,12 +45,12 @@ class LargeRevision(list[Event]):
     __slots__ = ("_starts",)
 
     def find_runs(self) -> Steps[None]:
-        """Call this once, after all events were added."""
-        self._starts = [0]
+        """Index the runs. Call this once, after all events were added."""
+        self._starts, step = [0], thresholds.current.step_keys
         for place, (before, event) in enumerate(pairwise(self), 1):
             if before[0] != event[0] or before[1][0] > event[1][0]:
                 self._starts.append(place)
-            if not place % STEP:
+            if not place % step:
                 yield
 
     def places(self, key: bytes, end: bytes | None) -> Iterator[range]:

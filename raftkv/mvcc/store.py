@@ -21,17 +21,17 @@ from itertools import islice
 from typing import Final
 from zlib import crc32
 
+from raftkv.base.kv import thresholds
 from raftkv.errors import Compacted, FutureRevision
-from raftkv.mvcc import steps
 from raftkv.mvcc.commands import FROM_KEY, Event, Kv, RangeResult
 from raftkv.mvcc.keyindex import KeyIndex
-from raftkv.mvcc.steps import LargeRevision, Steps, finish
+from raftkv.mvcc.paging import CountCache, Pins
+from raftkv.mvcc.steps import LargeRevision, Steps, finish, slices
 
 __all__ = ["REVISION_AT_START", "Held", "Store", "in_range"]
 
 REVISION_AT_START: Final = 1
-SWEEP_REVISIONS: Final = 128
-"""Revisions, or events of larger ones, that are freed per call of `sweep`: about 50 us."""
+SWEEP_REVISIONS: Final = thresholds.Thresholds().sweep_events
 SWEPT: Final[tuple[Event, ...]] = ()
 
 
@@ -43,11 +43,14 @@ class Store:
         "_log",
         "_log_first",
         "_pending",
+        "_retained",
         "_swept",
         "_swept_events",
         "compact_revision",
+        "counts",
         "digest",
         "index",
+        "pins",
         "revision",
     )
 
@@ -63,6 +66,9 @@ class Store:
         self._swept_events = 0  # of a large revision after `_swept`
         self._pending: list[Event] = []
         self._holds = 0
+        self._retained: list[int] = []
+        self.pins = Pins()
+        self.counts = CountCache()
 
     # --- writing --------------------------------------------------------------------------------
 
@@ -109,7 +115,7 @@ class Store:
     def commit(self) -> list[Event]:
         """Make the writes since the last commit one revision. Without writes, do nothing."""
         events = self._pending
-        if len(events) > steps.STEP:
+        if len(events) > thresholds.current.step_keys:
             return finish(self.commit_in_steps())
         if events:
             self._add_revision(tuple(events), _digest(events, self.digest))
@@ -117,11 +123,10 @@ class Store:
 
     def commit_in_steps(self) -> Steps[list[Event]]:
         """Like `commit`. The revision appears with the last step."""
-        if len(self._pending) <= steps.STEP:
+        if len(self._pending) <= thresholds.current.step_keys:
             return self.commit()
         events, digest = LargeRevision(), self.digest
-        for start in range(0, len(self._pending), steps.STEP):
-            part = self._pending[start : start + steps.STEP]
+        for part in slices(self._pending):
             events += part
             digest = _digest(part, digest)
             yield
@@ -137,6 +142,11 @@ class Store:
         self.digest = digest
 
     # --- reading --------------------------------------------------------------------------------
+
+    @property
+    def working_revision(self) -> int:
+        """The revision of the live pairs, which is the next one while writes await `commit`."""
+        return self.revision + bool(self._pending)
 
     def check_revision(self, revision: int) -> None:
         """Raise Compacted or FutureRevision if `revision` is not readable. 0 is the current one."""
@@ -157,14 +167,14 @@ class Store:
     ) -> RangeResult:
         """The pairs of a range, ordered by key. Raises Compacted, FutureRevision."""
         self.check_revision(revision)
-        if revision and revision < self.revision + bool(self._pending):
+        if revision and revision < self.working_revision:
             kvs, count = self._range_past(key, end, limit, revision, count_only)
         else:
             kvs, count = self._range_now(key, end, limit, count_only)
         if keys_only:
             kvs = [(k, b"", c, m, v, le) for k, _, c, m, v, le in kvs]
         more = not count_only and len(kvs) < count
-        return RangeResult(kvs, count, more, self.revision + bool(self._pending))
+        return RangeResult(kvs, count, more, self.working_revision)
 
     def _range_now(
         self, key: bytes, end: bytes | None, limit: int, count_only: bool
@@ -208,7 +218,8 @@ class Store:
         """
         index = self.index
         live = index.count_live(key, end)
-        if self.changes_since(revision, live) > live:
+        known = index.count_all(key, end) if end else 1
+        if self.changes_since(revision, known) > known:
             keys = index.all_keys(key, end)
             return sum(index.at(each, revision) is not None for each in keys)
         changed: dict[bytes, None] = {}
@@ -228,7 +239,7 @@ class Store:
         """The number of events after a readable revision; any number above `enough` if more."""
         if self.revision - revision > enough:
             return self.revision - revision
-        return sum(map(len, self.events(revision + 1, self.revision + 1)))
+        return len(self._pending) + sum(map(len, self.events(revision + 1, self.revision + 1)))
 
     def events(self, start: int, stop: int) -> Sequence[Sequence[Event]]:
         """The events of the revisions from `start` up to, not including, `stop`.
@@ -263,20 +274,21 @@ class Store:
         """Free memory of some compacted revisions. Returns whether there is more to free."""
         if self._holds:
             return False
-        bound = self.compact_revision
+        compacted = self.compact_revision
+        bound = min(compacted, self.pins.oldest(compacted), *self._retained)
         log, first, prune = self._log, self._log_first, self.index.prune
         revision, left = max(self._swept + 1, first), revisions
         while revision <= bound and left > 0:
             events = log[revision - first]
             if isinstance(events, LargeRevision):
-                if not self._sweep_large(events, left, is_kept=revision == bound):
+                if not self._sweep_large(events, left, bound, is_kept=revision == compacted):
                     break
                 left = 0
             else:
                 for _, pair, _ in events:
                     prune(pair[0], bound)
                 left -= len(events) or 1
-            if revision < bound:
+            if revision < compacted:
                 log[revision - first] = SWEPT
             revision += 1
         self._swept = max(self._swept, min(revision - 1, bound))
@@ -286,7 +298,7 @@ class Store:
             self._log_first += gone
         return self._swept < bound
 
-    def _sweep_large(self, events: LargeRevision, count: int, *, is_kept: bool) -> bool:
+    def _sweep_large(self, events: LargeRevision, count: int, bound: int, *, is_kept: bool) -> bool:
         """Sweep some events of a large revision. Returns whether all are done.
 
         Those of the compacted revision itself stay, without their previous values.
@@ -302,7 +314,7 @@ class Store:
             del events[-count:]
             is_done, self._swept_events = not events, 0
         for _, pair, _ in part:
-            self.index.prune(pair[0], self.compact_revision)
+            self.index.prune(pair[0], bound)
         return is_done
 
     @property
@@ -335,6 +347,15 @@ class Store:
         finally:
             self._holds -= 1
 
+    @contextmanager
+    def retain(self, revision: int) -> Iterator[None]:
+        """Keep the pairs of a revision and all later ones. Unlike `hold`, let older ones go."""
+        self._retained.append(revision)
+        try:
+            yield
+        finally:
+            self._retained.remove(revision)
+
     @classmethod
     def load(
         cls,
@@ -361,7 +382,7 @@ class Store:
         store.revision, store.digest = revision, digest
         store.compact_revision = store._swept = compact_revision
         rest = iter(base)
-        while part := list(islice(rest, steps.STEP)):
+        while part := list(islice(rest, thresholds.current.step_keys)):
             store.index.load(part)
             yield
         count = 0
@@ -369,9 +390,9 @@ class Store:
             events: list[Event] = []
             for pair in pairs:
                 events.append(store._replay(pair))
-                if not (count := count + 1) % steps.STEP:
+                if not (count := count + 1) % thresholds.current.step_keys:
                     yield
-            if len(events) > steps.STEP:
+            if len(events) > thresholds.current.step_keys:
                 store._log.append(large := LargeRevision(events))
                 yield from large.find_runs()
             else:

@@ -14,10 +14,14 @@ from typing import Any, Final
 
 import attrs
 
-from raftkv.errors import KeyNotFound
-from raftkv.mvcc.commands import Command, Kv
+from raftkv.base.kv.commands import Compare, Operation, Put, Txn
+from raftkv.base.kv.results import OperationResult, TxnResult
+from raftkv.errors import Compacted, FutureRevision, KeyNotFound
+from raftkv.mvcc.commands import Kv
 from raftkv.mvcc.leases import LeaseTable
-from raftkv.mvcc.sizes import check_answer
+from raftkv.mvcc.ranges import pairs_at, read_range
+from raftkv.mvcc.sizes import check_answer_in_steps
+from raftkv.mvcc.steps import Steps, finish
 from raftkv.mvcc.store import Store
 
 __all__ = ["Plan", "check_kept", "check_operations", "comparison", "flattened", "holds", "planned"]
@@ -37,18 +41,31 @@ class Plan:
     """The operations that a txn will execute, in order. A nested txn is a Plan of its own."""
 
     succeeded: bool
-    operations: list[Command | Plan]
+    operations: list[Operation | Plan]
 
 
-def planned(store: Store, txn: Command) -> Plan:
+def planned(store: Store, txn: Txn) -> Plan:
     """Evaluate the comparisons of a txn and of nested txns, and select their branches."""
+    return finish(plan_in_steps(store, txn, store.revision))
+
+
+def plan_in_steps(store: Store, txn: Txn, revision: int) -> Steps[Plan]:
+    """Run `planned` in steps, on the state at a revision."""
     _, compares, success, failure = txn
-    succeeded = all(holds(store, compare) for compare in compares)
-    operations = success if succeeded else failure
-    return Plan(succeeded, [planned(store, op) if op[0] == "txn" else op for op in operations])
+    succeeded = True
+    for compare in compares:
+        if not (succeeded := (yield from _holds_at(store, compare, revision))):
+            break
+    operations: list[Operation | Plan] = []
+    for operation in success if succeeded else failure:
+        if operation[0] == "txn":
+            operations.append((yield from plan_in_steps(store, operation, revision)))
+        else:
+            operations.append(operation)
+    return Plan(succeeded, operations)
 
 
-def flattened(plan: Plan) -> Iterator[Command]:
+def flattened(plan: Plan) -> Iterator[Operation]:
     """The operations of a plan and its nested plans, in execution order."""
     for operation in plan.operations:
         if isinstance(operation, Plan):
@@ -57,46 +74,92 @@ def flattened(plan: Plan) -> Iterator[Command]:
             yield operation
 
 
-def holds(store: Store, compare: Command) -> bool:
+def holds(store: Store, compare: Compare) -> bool:
     """Whether a comparison is true for the key, or for every key of the range.
 
     For a missing key, all fields except the value are 0. A comparison of its value is always false.
     """
+    return finish(_holds_at(store, compare, store.revision))
+
+
+def _holds_at(store: Store, compare: Compare, revision: int) -> Steps[bool]:
     key, end, target, _, _ = compare
-    test, live = comparison(compare), store.index.live
-    if not end:
-        return test(live[key]) if key in live else target != "value" and test(ABSENT)
-    if not store.index.count_live(key, end):
-        return target != "value" and test(ABSENT)
-    return all(test(live[each]) for each in store.index.live_keys(key, end))
+    test, exists = comparison(compare), False
+    if end:
+        for pairs in pairs_at(store, key, end, revision):
+            if not all(map(test, pairs)):
+                return False
+            exists = exists or bool(pairs)
+            yield
+    elif pair := store.index.at(key, revision):
+        return test(pair)
+    return exists or (target != "value" and test(ABSENT))
 
 
-def comparison(compare: Command) -> Callable[[Kv], bool]:
+def comparison(compare: Compare) -> Callable[[Kv], bool]:
     """Whether a comparison is true for one pair."""
     _, _, target, relation, operand = compare
     field, test = FIELDS[target], OPERATORS[relation]
     return lambda pair: test(pair[field], operand)
 
 
-def check_kept(store: Store, put: Command) -> None:
+def check_kept(store: Store, put: Put) -> None:
     """Raise KeyNotFound if a put should keep the value or lease of a missing key."""
     _, key, value, lease, _ = put
     if (value is None or lease is None) and key not in store.index.live:
         raise KeyNotFound
 
 
-def check_operations(store: Store, leases: LeaseTable, operations: Sequence[Command]) -> None:
+def check_operations(store: Store, leases: LeaseTable, operations: Sequence[Operation]) -> None:
     """Check all operations before the first write.
 
     Raises KeyNotFound, LeaseNotFound, Compacted, FutureRevision, RequestTooLarge. The result does
     not depend on what `sweep` has freed, so it is the same on every replica.
     """
+    finish(check_in_steps(store, leases, operations))
+
+
+def check_in_steps(
+    store: Store, leases: LeaseTable, operations: Sequence[Operation]
+) -> Steps[None]:
+    """Run `check_operations` in steps."""
     for operation in operations:
         if operation[0] == "put":
             check_kept(store, operation)
-            if operation[3]:
-                leases.get(operation[3])
+            _, _, _, lease, _ = operation
+            if lease:
+                leases.get(lease)
+    _check_revisions(operations, store.compact_revision, store.revision)
+    return check_answer_in_steps(store, operations, store.revision)
+
+
+def _check_revisions(operations: Sequence[Operation], oldest: int, newest: int) -> None:
     for operation in operations:
         if operation[0] == "range":
-            store.check_revision(operation[4])
-    check_answer(store, operations)
+            _, _, _, _, revision, _, _ = operation
+            if revision > newest:
+                raise FutureRevision
+            if 0 < revision < oldest:
+                raise Compacted(compact_revision=oldest)
+
+
+def read_only_txn(store: Store, txn: Txn) -> Steps[TxnResult]:
+    """Run a txn without writes on the state at its first step, whatever is applied meanwhile."""
+    oldest, newest = store.compact_revision, store.revision
+    with store.retain(oldest):
+        plan = yield from plan_in_steps(store, txn, newest)
+        operations = list(flattened(plan))
+        _check_revisions(operations, oldest, newest)
+        yield from check_answer_in_steps(store, operations, newest)
+        return (yield from _read_plan(store, plan, newest))
+
+
+def _read_plan(store: Store, plan: Plan, newest: int) -> Steps[TxnResult]:
+    results: list[OperationResult] = []
+    for operation in plan.operations:
+        if isinstance(operation, Plan):
+            results.append((yield from _read_plan(store, operation, newest)))
+        else:
+            assert operation[0] == "range"
+            results.append((yield from read_range(store, operation, newest)))
+    return newest, plan.succeeded, results

@@ -3,20 +3,18 @@
 A watcher is a range of keys and a cursor into the store's event log; events are not copied for it.
 There are two kinds:
 
-- *synced*: it has got everything up to the current revision. `notify` finds the synced watchers of
-an
-  event by hash lookups: exact keys, then prefixes (one lookup per length in use), then other ranges
-  one by one. Watchers of the same range form a group and get the same list object, so a caller can
-  encode it once for all of them.
+- *synced*: it has received everything up to the current revision. `notify` finds the synced
+  watchers of an event by hash lookups: exact keys, then prefixes (one lookup per length in use),
+  then other ranges one by one. Watchers of the same range form a group and get the same list
+  object, so a caller can encode it once for all of them.
 - *behind*: it has to read history first, after its start or after `fall_behind`. `history` returns
-the
-  next piece; at the end the watcher is synced.
+  the next piece; at the end the watcher is synced.
 
 Slow watchers: if the outgoing queue of a watcher is full, the caller uses `fall_behind`. The
 watcher then costs only a cursor, and all of them share one event log. If compaction overtakes the
 cursor, `history` raises Compacted, and the server must end the watch with this error. So a watcher
 gets every event in order, with all events of a revision together, or is told that it has missed
-some. It is told the same if one revision has too many events for it, since those are never split.
+some.
 
 Pure. Only the task that applies the log may use it.
 """
@@ -26,19 +24,18 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from raftkv.base.kv import thresholds
 from raftkv.errors import Compacted
 from raftkv.mvcc.commands import Event, is_prefix
 from raftkv.mvcc.machine import Machine
-from raftkv.mvcc.steps import LargeRevision
+from raftkv.mvcc.steps import LargeRevision, Steps
 from raftkv.mvcc.store import Store, in_range
 
 __all__ = ["HISTORY_REVISIONS", "Watch", "WatchHub"]
 
-HISTORY_REVISIONS: Final = 2000
-"""Revisions that one call of `history` examines, which takes about 0.5 ms."""
-HISTORY_EVENTS: Final = 10_000
-"""It also ends before it has examined more events, unless they are of one revision."""
-REVISION_EVENTS_MAX: Final = 50_000
+HISTORY_REVISIONS: Final = thresholds.Thresholds().history_revisions
+SEARCH_KEYS: Final = 16
+"""Searching a large revision for one range costs about as much as handling this many keys."""
 
 
 class Watch:
@@ -204,11 +201,33 @@ class WatchHub:
             for watch_id, matched in self._match(events[start:stop]).items():
                 told.setdefault(watch_id, []).extend(matched)
             start = stop
-        self.revision = last
-        for watch in [w for w in self._future.values() if w.next_revision <= last + 1]:
+        self._advance_to(last)
+        return dict(told)
+
+    def notify_in_steps(self, events: LargeRevision) -> Steps[dict[int, Sequence[Event]]]:
+        """Run `notify` in steps, for one large revision.
+
+        The result is for the watchers that were synced at the first step, even if they have been
+        removed since. No command may be applied between the steps.
+        """
+        assert events[0][1][3] == self.revision + 1
+        groups = [(group.sample, list(group.watches)) for group in self._groups.values()]
+        self._advance_to(self.revision + 1)
+        found: dict[int, Sequence[Event]] = {}
+        work = 0
+        for sample, watch_ids in groups:
+            if matched := _select(sample, events):
+                found.update(dict.fromkeys(watch_ids, matched))
+            if (work := work + SEARCH_KEYS + len(matched)) >= thresholds.current.step_keys:
+                work = 0
+                yield
+        return found
+
+    def _advance_to(self, revision: int) -> None:
+        self.revision = revision
+        for watch in [w for w in self._future.values() if w.next_revision <= revision + 1]:
             del self._future[watch.id]
             self._join_group(watch)
-        return dict(told)
 
     def _match(self, events: Sequence[Event]) -> dict[int, Sequence[Event]]:
         if not self._groups:
@@ -259,7 +278,7 @@ class WatchHub:
         found: list[Event] = []
         examined = 0
         for events in self._store.events(start, stop):
-            if events and examined and examined + len(events) > HISTORY_EVENTS:
+            if events and examined and examined + len(events) > thresholds.current.history_events:
                 stop = events[0][1][3]
                 break
             examined += len(events)
@@ -273,17 +292,9 @@ class WatchHub:
         return found, watch.synced
 
     def _of_large(self, watch: Watch, events: LargeRevision) -> list[Event]:
-        """A watcher's events of a large revision. Raises Compacted if they are too many."""
-        revision = events[0][1][3]
-        places = [at for at in events.places(watch.key, watch.end) if watch.wants(events[at[0]])]
-        if sum(map(len, places)) > REVISION_EVENTS_MAX:
-            raise Compacted(
-                f"{Compacted.text}: revision {revision} has more than {REVISION_EVENTS_MAX:,} "
-                "events for this watch, which are not sent; read the range again",
-                compact_revision=revision + 1,
-            )
-        found = [event for at in places for event in events[at.start : at.stop]]
-        if revision == self._store.compact_revision:
+        """Return a watcher's events in a large revision, whether or not it has been swept."""
+        found = _select(watch, events)
+        if events[0][1][3] == self._store.compact_revision:
             return [(kind, pair, None) for kind, pair, _ in found]
         return found
 
@@ -344,6 +355,15 @@ class WatchHub:
 
     def _measure_prefixes(self) -> None:
         self._prefix_lengths = sorted({len(prefix) for prefix in self._prefixes})
+
+
+def _select(watch: Watch, events: LargeRevision) -> list[Event]:
+    """Find a watcher's events by binary search, without examining the others."""
+    found: list[Event] = []
+    for run in events.places(watch.key, watch.end):
+        if watch.wants(events[run.start]):
+            found += events[run.start : run.stop]
+    return found
 
 
 def _drop(index: dict[bytes, list[_Group]], key: bytes, group: _Group) -> None:

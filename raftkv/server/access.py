@@ -10,9 +10,8 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from raftkv.errors import AuthError, KvError, Unavailable
-from raftkv.mvcc.commands import Command
 from raftkv.mvcc.machine import Machine
-from raftkv.mvcc.permissions import OPEN, Principal, Rights, check, rights_of
+from raftkv.mvcc.permissions import OPEN, Principal, Request, Rights, check, rights_of
 from raftkv.outbox import Outbox
 from raftkv.server.inbox import Inbox, Proposal, Read, Reader, ReplyTo
 from raftkv.server.tokens import Tokens, voucher_for
@@ -85,13 +84,13 @@ class Access:
         self._rights: dict[Principal, Rights] = {}
         self._rights_revision = 0
 
-    def check(self, caller: ReplyTo, request: Command) -> None:
+    def check(self, caller: ReplyTo, request: Request) -> None:
         """Raise KvError unless the caller may make this well-formed request now."""
         machine = self._machine()
         if machine.auth.enabled and isinstance(caller, Caller) and request[0] not in OPEN:
             check(self._rights_of(caller), machine.leases, request)
 
-    def check_local_read(self, caller: Caller, request: Command) -> None:
+    def check_local_read(self, caller: Caller, request: Request) -> None:
         """Like `check`, for a request that reads keys without asking the leader."""
         if self._is_starting():
             raise Unavailable("etcdserver: this member is still catching up")
@@ -112,7 +111,7 @@ class Access:
                         known[caller] = self._rights_of(caller)
                     check(known[caller], leases, command)
                 except KvError:
-                    inbox.reads.append(Read(caller, request_id, "refused", command))
+                    inbox.reads.append(Read(caller, request_id, "refused", list(command)))
                     continue
             permitted.append(proposal)
         return permitted

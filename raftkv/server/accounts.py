@@ -71,8 +71,8 @@ class Accounts:
         """As the leader of a restored store, replace the secret that its backup left out."""
         table = self._replica.machine.auth
         if table.enabled and not table.secret:
-            command = ["auth_enable", self._rng.randbytes(SECRET_BYTES)]
-            self._replica.inbox.propose([Proposal(IGNORED, 0, command)])
+            secret = self._rng.randbytes(SECRET_BYTES)
+            self._replica.inbox.propose([Proposal(IGNORED, 0, ("auth_enable", secret))])
 
     def take(self, caller: Caller, request_id: int, request: list[Any]) -> None:
         """Begin a login or a change. Raises KvError.
@@ -101,7 +101,7 @@ class Accounts:
 
     def _change(self, caller: Caller, request_id: int, request: list[Any]) -> None:
         def propose(command: list[Any]) -> None:
-            self._replica.inbox.propose([Proposal(caller, request_id, command)])
+            self._replica.inbox.propose([Proposal(caller, request_id, validate(command))])
 
         async def hash_and_propose() -> None:
             hashed = await trio.to_thread.run_sync(

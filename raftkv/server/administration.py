@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import logging
-from typing import Any
 
 import attrs
 import trio
 
+from raftkv.base.kv.commands import MemberChange
 from raftkv.errors import InvalidRequest, KvError
 from raftkv.raft.errors import RaftError
 from raftkv.server.config import ServerConfig
@@ -33,7 +33,7 @@ class Administration:
     versions: Versions
 
     def change_membership(
-        self, session: Session, request_id: int, command: list[Any], listens_for_peers: bool
+        self, session: Session, request_id: int, command: MemberChange, listens_for_peers: bool
     ) -> None:
         replica, proposal = self.replica, Proposal(session.caller, request_id, command)
 

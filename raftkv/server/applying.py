@@ -1,34 +1,37 @@
 """Applies committed entries to the state machine, answers their authors, and notifies watches.
 
 Owns: the index that is applied, and the entries that wait behind a long command. A command that
-deletes many keys is applied in steps, between which the replica goes on with Raft. The state is
-then between two revisions, and no request may see it (`is_within_command`).
+deletes many keys is applied in steps, between which the replica goes on with Raft. Meanwhile
+(`is_within_command`), serializable reads see the previous revision and leases can be renewed.
+Writes and linearizable reads wait, because they are ordered after the command.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from typing import Any
+from functools import cache
+from itertools import chain
+from typing import cast
 
 import trio
 
+from raftkv.base.kv import thresholds
+from raftkv.base.kv.results import CheckResult, Result
 from raftkv.errors import ProposalDropped
-from raftkv.mvcc import steps
 from raftkv.mvcc.auth import CHANGES
-from raftkv.mvcc.commands import Event
+from raftkv.mvcc.commands import Command, Event, unwrapped
 from raftkv.mvcc.machine import IN_STEPS, Machine
 from raftkv.mvcc.sizes import has_pairs
-from raftkv.mvcc.steps import Steps
+from raftkv.mvcc.steps import LargeRevision, Steps
 from raftkv.raft.messages import NORMAL, Entry
 from raftkv.server.corruption import CHECK, CorruptionChecker
-from raftkv.server.inbox import Proposal
+from raftkv.server.inbox import Proposal, Read
 from raftkv.server.leases import LeaseManager
 from raftkv.server.member_changes import apply_special
 from raftkv.server.pending import Pending, fail
 from raftkv.server.reporting import Reporter
 from raftkv.server.watch_streams import WatchStreams
 from raftkv.wire.framing import unpack
-from raftkv.wire.protocol import ONCE
 
 __all__ = ["Applier"]
 
@@ -36,8 +39,6 @@ LEASE_COMMANDS = frozenset({"lease_grant", "lease_revoke", "lease_checkpoint"})
 NOTICED = LEASE_COMMANDS | {CHECK, *CHANGES}
 """Commands whose result is also used by the modules `leases`, `corruption` and `reporting`."""
 SPECIAL = NOTICED | IN_STEPS.keys()
-NEWS_STEPS = 5
-"""Short commands are applied together until they have done the work of so many steps."""
 
 
 class Applier:
@@ -66,6 +67,7 @@ class Applier:
         self._waiting: deque[list[Entry]] = deque()
         self._steps: Steps[None] | None = None
         self._news: list[Event] = []
+        self._current: list[Command] = []  # of the entry that is being applied
 
     @property
     def is_within_command(self) -> bool:
@@ -87,6 +89,39 @@ class Applier:
         for _ in self._steps:
             return
         self._steps = None
+
+    def ready_reads(self, term: int) -> list[Read]:
+        """Take the confirmed reads that can be answered now. `term` is Raft's current term."""
+        if self._steps is None:
+            return self._pending.ready_reads(self.index)
+        # Until a leader has applied an entry of its own, it does not know what else is waiting.
+        return self._take_renewals() if term == self.term else []
+
+    def _take_renewals(self) -> list[Read]:
+        """Take the renewals whose result no waiting command can change."""
+
+        @cache
+        def changing() -> set[int]:
+            return {
+                write[1]
+                for write in map(unwrapped, chain(self._current, self._pending.commands()))
+                if write[0] == "lease_revoke" or write[0] == "lease_checkpoint"
+            }
+
+        def is_independent(read: Read) -> bool:
+            if read.op != "lease_keep_alive":
+                return False
+            (lease,) = read.arguments
+            return lease in self.machine.leases and lease not in changing()
+
+        return self._pending.take_confirmed(is_independent)
+
+    def tick(self, now: float) -> None:
+        """Free compacted history. Commands do that too, but none may follow a compaction."""
+        store = self.machine.store
+        store.pins.expire(now)
+        if not store.swept:
+            store.sweep(thresholds.current.tick_sweep_events)
 
     def replace_machine(self, machine: Machine, index: int) -> None:
         """Go on from a snapshot, which contains all waiting entries."""
@@ -110,7 +145,7 @@ class Applier:
                 if machine.auth.admits(commands[0]):
                     yield from self._apply_commands(commands, None, entry.index)
             elif machine.auth.admits(batch.proposals[0].command):
-                commands = [each[2] for each in batch.proposals]
+                commands = [each.command for each in batch.proposals]
                 yield from self._apply_commands(commands, batch.proposals, entry.index)
             else:
                 fail(batch.proposals, ProposalDropped())
@@ -120,14 +155,14 @@ class Applier:
         self._tell_watches()
 
     def _apply_commands(
-        self, commands: list[Any], proposals: list[Proposal] | None, index: int
+        self, commands: list[Command], proposals: list[Proposal] | None, index: int
     ) -> Steps[None]:
-        apply = self.machine.apply
+        execute, self._current = self.machine.execute, commands
         for place, command in enumerate(commands):
-            if (command[4] if command[0] == ONCE else command)[0] in SPECIAL:
+            if unwrapped(command)[0] in SPECIAL:
                 result = yield from self._apply_special(command, index)
             else:
-                result, events = apply(command)
+                result, events = execute(command)
                 self._news += events
             if proposals is None:
                 continue
@@ -137,29 +172,32 @@ class Applier:
             else:
                 session.reply(request_id, result)
         self.commands += len(commands)
+        self._current = []
 
-    def _apply_special(self, command: list[Any], index: int) -> Steps[list[Any]]:
+    def _apply_special(self, command: Command, index: int) -> Steps[Result]:
         """Apply a command that may be long, or that other parts have to know of."""
         machine = self.machine
-        write = command[4] if command[0] == ONCE else command
-        is_new = write is command or machine.sessions.is_new(command[1], command[2])
-        if len(self._news) > NEWS_STEPS * steps.STEP:  # An entry can hold a thousand deletions.
+        write, is_new = unwrapped(command), machine.is_new(command)
+        if len(self._news) > thresholds.current.apply_events:  # An entry can hold many deletions.
             self._tell_watches()
             yield
         if is_new and machine.is_long(write):
             self._tell_watches()
-            result, _ = yield from machine.apply_in_steps(command)
-            self._watches.replace_machine(machine)  # They read so many events from the history.
+            result, events = yield from machine.execute_in_steps(command)
         else:
-            result, events = machine.apply(command)
-            self._news += events
+            result, events = machine.execute(command)
         if is_new and result[0] != "error":
             if write[0] == CHECK:
-                self._comparing.applied(index, write, result)
+                self._comparing.applied(index, write, cast("CheckResult", result))
             elif write[0] in CHANGES:
                 self._reporter.changed_users(write)
             elif write[0] in LEASE_COMMANDS:
                 self._leasing.applied(write, trio.current_time())
+        if isinstance(events, LargeRevision):
+            self._tell_watches()
+            yield from self._watches.notify_in_steps(events)
+        else:
+            self._news += events
         return result
 
     def _tell_watches(self) -> None:

@@ -43,7 +43,7 @@ class Compactor(ReplyTo):
         else:
             oldest = self._samples[0] if len(self._samples) > SAMPLES else 0
         if leads and oldest > max(machine.compact_revision, 1):
-            self._inbox.propose([Proposal(self, 0, ["compact", oldest])])
+            self._inbox.propose([Proposal(self, 0, ("compact", oldest))])
 
     def reply(self, request_id: int, result: Any) -> None:
         """Ignore the result: a compaction that failed is made up for in the next period."""

@@ -18,11 +18,13 @@ import contextlib
 import errno
 import logging
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
 import trio
 
 from raftkv.base.host import Listener, Tls
+from raftkv.base.kv import thresholds
+from raftkv.base.kv.commands import MemberChange, SessionOpen
 from raftkv.base.polling import Poller
 from raftkv.base.streams import GONE, Flusher, secured
 from raftkv.base.tls import certified_name
@@ -61,7 +63,6 @@ SESSIONS_MAX = 4_096
 DIRECT_SESSIONS_MAX = 32_768
 EVENT_BYTES = 64
 """What an event takes besides its key and values."""
-PUSH_BYTES = 4 * 1024 * 1024
 HELLO_SECONDS = 10.0
 FAREWELL_SECONDS = 1.0
 ACCOUNTS = ("authenticate", *CHANGES)
@@ -111,7 +112,9 @@ class Service(Protocol):
     def status(self) -> dict[str, Any]: ...
     def members(self) -> list[Any]: ...
     def move_leader(self, session: Session, request_id: int, to: int) -> None: ...
-    def change_membership(self, session: Session, request_id: int, command: list[Any]) -> None: ...
+    def change_membership(
+        self, session: Session, request_id: int, command: MemberChange
+    ) -> None: ...
 
 
 class Session(Replies):
@@ -151,11 +154,11 @@ class DirectSession(Session):
         return await self.outbox.take()
 
     def push(self, watches: list[int], events: Sequence[Event], prev_kv: bool) -> None:
-        """Add events, in messages of whole revisions that end after about `PUSH_BYTES`."""
+        """Add events, in messages of whole revisions that end after about `message_bytes`."""
         rows: list[Event] = []
         size = 0
         for kind, pair, previous in events:
-            if size >= PUSH_BYTES and pair[3] != rows[-1][1][3]:
+            if size >= thresholds.current.message_bytes and pair[3] != rows[-1][1][3]:
                 self.outbox.add([0, watches, EVENTS, rows[-1][1][3], rows], size)
                 rows, size = [], 0
             size += EVENT_BYTES + len(pair[0]) + len(pair[1])
@@ -346,8 +349,6 @@ class Sessions:
                     validate(write)
                     if refusal is not None:
                         raise refusal
-                    if write[0] == "txn" and self._effort:
-                        self._effort.check_txn(command)
                     if write[0] == "txn" and is_read_only(write):
                         inbox.reads.append(Read(session.caller, request_id, "txn", write))
                         inbox.wake()
@@ -400,7 +401,7 @@ class Sessions:
         refusal = self._service.refusal()
         if refusal is not None:
             raise refusal
-        command = ["session_open", self._service.new_id()]
+        command: SessionOpen = ("session_open", self._service.new_id())
         self._service.inbox.propose([Proposal(session.caller, request_id, command)])
 
     def _range(self, session: Session, request_id: int, message: list[Any]) -> None:
@@ -412,7 +413,7 @@ class Sessions:
             if session.backlogged:
                 raise TooManyRequests(SWAMPED)
             read = Read(session, request_id, "range", message[2:])
-            if not (message[5] and self._effort and self._effort.queue_if_long(read)):
+            if not (self._effort and self._effort.queue_if_long(read)):
                 session.reply_packed(request_id, self._service.range_now(message[2:]))
         else:
             self._read(session, request_id, message)
@@ -458,7 +459,7 @@ class Sessions:
                 raise InvalidRequest("member_promote has one argument, a member id")
         else:
             validate(command)
-        self._service.change_membership(session, request_id, command)
+        self._service.change_membership(session, request_id, cast("MemberChange", command))
 
 
 def _are_integers(values: list[Any]) -> bool:

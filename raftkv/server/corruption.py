@@ -12,15 +12,17 @@ Owns: the time of the next comparison.
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
+from raftkv.base.kv.commands import Check
+from raftkv.base.kv.results import CheckResult
 from raftkv.errors import Corrupt
 from raftkv.mvcc.machine import Machine
 from raftkv.server.inbox import Inbox, Proposal, ReplyTo
 
 __all__ = ["CHECK", "CorruptionChecker"]
 
-CHECK = "check"
+CHECK: Final = "check"
 
 
 class CorruptionChecker(ReplyTo):
@@ -38,13 +40,15 @@ class CorruptionChecker(ReplyTo):
         elif now >= self._next:
             self._next = now + self._seconds
             if machine.revision != machine.mark[0]:
-                self._inbox.propose([Proposal(self, 0, [CHECK, *machine.mark])])
+                self._inbox.propose([Proposal(self, 0, (CHECK, *machine.mark))])
 
-    def applied(self, index: int, command: Any, result: list[Any]) -> None:
+    def applied(self, index: int, command: Check, result: CheckResult) -> None:
         """Raise Corrupt if this member's state differs from the leader's."""
-        if index > self._restored_to and not result[1]:
+        _, revision, _ = command
+        _, is_equal = result
+        if index > self._restored_to and not is_equal:
             raise Corrupt(
-                f"{Corrupt.text}: at revision {command[1]} this member holds something else than "
+                f"{Corrupt.text}: at revision {revision} this member holds something else than "
                 "its leader. It stops; when started again, it rebuilds its state from its snapshot "
                 "and log. If this happens again: remove it with `raftkv member remove`, delete its "
                 "data directory, and add it under a new name"

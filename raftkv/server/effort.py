@@ -18,16 +18,19 @@ __all__ = ["Effort"]
 
 @attrs.frozen
 class Effort:
-    """`readable`: the state machine for a local read. It raises KvError if there is none."""
+    """Moves long local reads to the background.
+
+    `readable` returns the state machine for a local read, or raises KvError.
+    """
 
     machine: Callable[[], Machine]
     readable: Callable[[], Machine]
     long_reads: LongReads
 
     def check_txn(self, command: Command) -> None:
-        """Raise RequestTooLarge for too large a txn, unless it only asks for its earlier result."""
+        """Run `check_effort` on a txn, unless the command only asks for its earlier result."""
         machine, txn = self.machine(), unwrapped(command)
-        if txn is command or machine.sessions.is_new(command[1], command[2]):
+        if txn[0] == "txn" and machine.is_new(command):
             check_effort(machine.store, txn)
 
     def queue_if_long(self, read: Read) -> bool:

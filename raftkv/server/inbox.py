@@ -17,6 +17,7 @@ from typing import Any, NamedTuple, Protocol
 
 import trio
 
+from raftkv.base.kv.commands import Command
 from raftkv.base.streams import Wakeup
 from raftkv.raft.messages import AppendEntries, Message
 
@@ -60,7 +61,7 @@ class Proposal(NamedTuple):
 
     session: ReplyTo
     request_id: int
-    command: list[Any]
+    command: Command
 
 
 class Read(NamedTuple):

@@ -2,6 +2,10 @@
 
 Owns: the `Lessor`, and its proposals. Runs in the replica's task. A lease ends only by a committed
 entry, so proposals of a deposed leader have no effect.
+
+Expired leases are revoked in small batches, and the next batch is proposed only when the previous
+one has been applied. Other requests therefore wait for one batch at most. A fixed rate would do
+that too, but would let expired leases pile up when clients grant them faster.
 """
 
 from __future__ import annotations
@@ -10,6 +14,8 @@ from typing import Any
 
 import attrs
 
+from raftkv.base.kv import thresholds
+from raftkv.base.kv.commands import Command, LeaseCommand
 from raftkv.mvcc.leases import Lessor
 from raftkv.mvcc.machine import Machine
 from raftkv.server.inbox import Inbox, Proposal, Read, ReplyTo
@@ -35,21 +41,28 @@ class LeaseManager(ReplyTo):
         self.lessor.replace_table(machine.leases)
 
     def promote(self, now: float) -> None:
+        self.now = now
         self.lessor.promote(now, self.election_seconds)
 
     def demote(self) -> None:
         self.lessor.demote()
 
-    def applied(self, command: list[Any], now: float) -> None:
+    def applied(self, command: Command, now: float) -> None:
         self.lessor.applied(command, now)
+        if command[0] == "lease_revoke":
+            self._revoke_next_batch()
+
+    def _revoke_next_batch(self) -> None:
+        if not self.lessor.is_revoking:
+            for lease_id in self.lessor.due(self.now, thresholds.current.expiry_batch):
+                self._propose(self, lease_id, ("lease_revoke", lease_id))
 
     def tick(self, now: float) -> None:
         """Propose revocations and checkpoints that are due."""
         self.now = now
-        for lease_id in self.lessor.due(now):
-            self._propose(self, lease_id, ["lease_revoke", lease_id])
+        self._revoke_next_batch()
         for lease_id, remaining in self.lessor.checkpoints(now):
-            self._propose(IGNORED, lease_id, ["lease_checkpoint", lease_id, remaining])
+            self._propose(IGNORED, lease_id, ("lease_checkpoint", lease_id, remaining))
 
     def reply(self, request_id: int, result: Any) -> None:
         """The result of a revocation proposed here. `request_id` is the lease id."""
@@ -69,7 +82,7 @@ class LeaseManager(ReplyTo):
         if not self.lessor.must_clear(lease_id):
             return result
         clearing = Clearing(read.session, result)
-        self._propose(clearing, read.request_id, ["lease_checkpoint", lease_id, 0])
+        self._propose(clearing, read.request_id, ("lease_checkpoint", lease_id, 0))
         return None
 
     def time_to_live(self, read: Read, now: float) -> list[Any]:
@@ -80,7 +93,7 @@ class LeaseManager(ReplyTo):
         keys = sorted(lease.keys) if want_keys else []
         return [self.machine.revision, self.lessor.remaining(lease_id, now), lease.ttl, keys]
 
-    def _propose(self, reply_to: ReplyTo, request_id: int, command: list[Any]) -> None:
+    def _propose(self, reply_to: ReplyTo, request_id: int, command: LeaseCommand) -> None:
         self.inbox.propose([Proposal(reply_to, request_id, command)])
 
 

@@ -8,6 +8,7 @@ from typing import Any
 import trio
 
 from raftkv.base.host import Address, Host
+from raftkv.base.kv.commands import MemberChange
 from raftkv.base.memory import release_memory
 from raftkv.base.polling import Poller
 from raftkv.base.prometheus import Series
@@ -406,8 +407,6 @@ class Server:
     def _readable(self) -> Machine:
         """The state machine, for a read without the leader. Raises Unavailable."""
         self.integrity.require_data()
-        if self.replica.applier.is_within_command:
-            raise Unavailable("etcdserver: this member is applying a large deletion")
         return self.replica.machine
 
     def range_now(self, arguments: list[Any]) -> list[Any]:
@@ -415,6 +414,8 @@ class Server:
 
     def snapshot_open(self, session: Session) -> list[Any]:
         machine = self._readable()
+        if self.replica.applier.is_within_command:
+            raise Unavailable("etcdserver: this member is applying a large deletion")
         self.access.check_local_read(session.caller, ["snapshot_open"])
         return self._backups.open(session.number, machine, trio.current_time())
 
@@ -455,7 +456,7 @@ class Server:
     def account_request(self, caller: Caller, request_id: int, request: list[Any]) -> None:
         self._accounts.take(caller, request_id, request)
 
-    def change_membership(self, session: Session, request_id: int, command: list[Any]) -> None:
+    def change_membership(self, session: Session, request_id: int, command: MemberChange) -> None:
         self._administration.change_membership(session, request_id, command, self.listens_for_peers)
 
     def move_leader(self, session: Session, request_id: int, to: int) -> None:

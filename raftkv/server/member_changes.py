@@ -10,10 +10,12 @@ from __future__ import annotations
 
 import contextlib
 import logging
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple, cast
 
 import trio
 
+from raftkv.base.kv.commands import MemberChange
+from raftkv.base.kv.results import Result
 from raftkv.errors import KvError, ProposalDropped, TooManyRequests
 from raftkv.mvcc.machine import Machine
 from raftkv.raft.effects import Role
@@ -105,9 +107,10 @@ class MemberChanges:
                 return False
             raise ProposalDropped("etcdserver: this member is behind; try again")
         self._access.check(proposal.session, proposal.command)
-        self._roster.check(proposal.command, node.configuration, machine.members, request.listening)
+        command = cast("MemberChange", proposal.command)
+        self._roster.check(command, node.configuration, machine.members, request.listening)
         try:
-            index, term = node.propose_membership(change_of(proposal.command), request.probed)
+            index, term = node.propose_membership(change_of(command), request.probed)
         except RaftError as error:
             if may_wait and isinstance(error, QuorumAtRisk | LearnerBehind):
                 return False
@@ -118,10 +121,10 @@ class MemberChanges:
 
 def apply_special(machine: Machine, entry: Entry, batch: Batch | None) -> None:
     """Apply a new leader's empty entry, or a membership change."""
-    result: list[Any] = [machine.revision]
+    result: Result = (machine.revision,)
     command = context_of(entry) if entry.kind == MEMBERSHIP else None
     if command is not None:
-        result = machine.apply(command)[0]
+        result, _ = machine.execute(command)
         log.info("membership changed %s", command)
     if batch is not None:
         for session, request_id, _ in batch.proposals:

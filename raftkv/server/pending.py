@@ -11,8 +11,10 @@ sessions get that answer at once, since their clients can safely ask the next le
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
+from raftkv.base.kv.commands import Command
 from raftkv.errors import KvError, LeaderChanged, NoSpace, ProposalDropped
 from raftkv.mvcc.sessions import SessionTable
 from raftkv.server.entries import grows
@@ -30,12 +32,13 @@ class Batch(NamedTuple):
 
 
 class Pending:
-    __slots__ = ("_batches", "_deadline", "_reads", "_reads_waiting")
+    __slots__ = ("_batches", "_deadline", "_offered", "_reads", "_reads_waiting")
 
     def __init__(self) -> None:
         self._batches: dict[int, Batch] = {}
         self._reads: dict[int, list[Read]] = {}  # read id -> reads, not confirmed yet
         self._reads_waiting: list[tuple[int, list[Read]]] = []  # (index, reads), confirmed
+        self._offered = 0  # how many of those `take_confirmed` has seen
         self._deadline: float | None = None
 
     @property
@@ -63,6 +66,10 @@ class Pending:
             return batch
         fail(batch.proposals, ProposalDropped())
         return None
+
+    def commands(self) -> Iterator[Command]:
+        """Yield the commands of all proposed entries that have not been taken yet."""
+        return (each.command for batch in self._batches.values() for each in batch.proposals)
 
     def covered(self, index: int) -> None:
         """A snapshot replaced the state up to `index`: the outcome of these entries is unknown."""
@@ -105,7 +112,22 @@ class Pending:
             return []
         ready = [read for index, reads in self._reads_waiting if index <= applied for read in reads]
         self._reads_waiting = [each for each in self._reads_waiting if each[0] > applied]
+        self._offered = 0
         return ready
+
+    def take_confirmed(self, is_wanted: Callable[[Read], bool]) -> list[Read]:
+        """Remove and return selected confirmed reads, although their index is not applied yet.
+
+        Each read is offered only once, so that a long queue is not searched again and again.
+        """
+        taken: list[Read] = []
+        for _, reads in self._reads_waiting[self._offered :]:
+            kept: list[Read] = []
+            for read in reads:
+                (taken if is_wanted(read) else kept).append(read)
+            reads[:] = kept
+        self._offered = len(self._reads_waiting)
+        return taken
 
     def fail_reads(self, read_id: int, error: KvError) -> None:
         fail(self._reads.pop(read_id, []), error)

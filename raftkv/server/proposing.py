@@ -33,7 +33,7 @@ class Proposer:
                 fail(proposals, ProposalDropped())
                 return
             proposals = self.access.permitted_writes(proposals, self.inbox)
-            head = [Proposal(IGNORED, 0, [AUTHORIZED, machine.auth.revision])]
+            head = [Proposal(IGNORED, 0, (AUTHORIZED, machine.auth.revision))]
         if machine.size > self.quota_bytes:
             proposals = refuse_growth(proposals, machine.sessions, self.quota_bytes)
         for data, part in entries_of(proposals, head):

@@ -5,18 +5,23 @@ Owns: the table of read operations. Synchronous; runs in the replica's task.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Callable, Sequence
+from typing import Any, cast
 
 import trio
 
-from raftkv.errors import InvalidRequest, KvError, ProposalDropped, TooManyRequests
+from raftkv.base.kv import thresholds
+from raftkv.base.kv.commands import Range, Txn
+from raftkv.errors import EmptyKey, InvalidRequest, KvError, ProposalDropped, TooManyRequests
 from raftkv.mvcc.auth import CHANGES
 from raftkv.mvcc.commands import RangeResult
 from raftkv.mvcc.machine import Machine
-from raftkv.mvcc.scans import is_long, scan
+from raftkv.mvcc.ranges import read_range
+from raftkv.mvcc.scans import is_long, is_long_txn
 from raftkv.mvcc.sizes import fitting
-from raftkv.mvcc.steps import Steps
+from raftkv.mvcc.steps import Steps, finish
+from raftkv.mvcc.store import Store
+from raftkv.mvcc.txn import read_only_txn
 from raftkv.server.inbox import Read
 from raftkv.server.leases import LeaseManager
 from raftkv.server.steps import LongReads
@@ -26,64 +31,70 @@ __all__ = ["SHAPES", "SWAMPED", "answer_reads", "queue_if_long", "range_result"]
 
 LARGE = frozenset({"range", "txn", "lease_time_to_live"})
 """Operations whose results may be large."""
-PAGE_PAIRS = 10_000
-"""The most pairs in one response to a range, which then takes about 10 ms to make."""
 SWAMPED = "etcdserver: too many bytes wait on this connection to be read; read them, then ask again"
 
 
 def range_result(machine: Machine, arguments: list[Any]) -> list[Any]:
-    """`[kvs, count, more, revision]`, truncated to the size limit of a response.
+    """Read one page of a range at once, and return `[kvs, count, more, revision]`.
 
     Raises EmptyKey, Compacted, FutureRevision.
     """
+    store = machine.store
+    key, end, _, revision, options = arguments
+    if not key:
+        raise EmptyKey
+    if end or revision or options & (KEYS_ONLY | COUNT_ONLY):
+        return list(finish(_read_page(store, arguments)))
+    pair = store.index.at(key, store.revision)  # Most reads are plain gets.
+    return [[pair], 1, False, store.revision] if pair else [[], 0, False, store.revision]
+
+
+def _read_page(store: Store, arguments: list[Any]) -> Steps[RangeResult]:
+    """Read one page from committed revisions, so a command that is half applied stays hidden."""
     key, end, limit, revision, options = arguments
-    found = machine.range(
-        key,
-        end,
-        limit=min(limit or PAGE_PAIRS, PAGE_PAIRS),
-        revision=revision,
-        keys_only=bool(options & KEYS_ONLY),
-        count_only=bool(options & COUNT_ONLY),
-    )
-    return _truncated(found) if end else list(found)
-
-
-def _truncated(found: RangeResult) -> list[Any]:
+    is_first = not options & UNCOUNTED
+    if is_first or revision not in store.pins:
+        store.check_revision(revision)
+    revision, page = revision or store.revision, thresholds.current.page_pairs
+    keys_only, count_only = bool(options & KEYS_ONLY), bool(options & COUNT_ONLY)
+    read: Range = ("range", key, end, min(limit or page, page), revision, keys_only, count_only)
+    with store.retain(revision):
+        found = yield from read_range(store, read, store.revision, counts=is_first)
     if (room := fitting(found.kvs)) < len(found.kvs):
         found = found._replace(kvs=found.kvs[:room], more=True)
-    return list(found)
+    is_last = not found.more or len(found.kvs) == limit
+    if not (is_first and is_last):
+        store.pins.page_read(revision, is_first=is_first, is_last=is_last)
+    return found
 
 
 def queue_if_long(read: Read, machine: Machine, long_reads: LongReads) -> bool:
-    """Leave a range to `long_reads` if it would examine many keys. Raises TooManyRequests."""
-    key, end, _, revision, _ = read.arguments
-    if not is_long(machine.store, key, end, revision):
-        return False
-    long_reads.ask(read.session, read.request_id, _range_in_steps(machine, read.arguments))
-    return True
+    """Leave a read to `long_reads` if it would examine many keys. Raises TooManyRequests."""
+    store = machine.store
+    if read.op == "range":
+        key, end, _, revision, _ = read.arguments
+        if end and is_long(store, key, end, revision):
+            long_reads.ask(read.session, read.request_id, _read_page(store, read.arguments))
+            return True
+    elif read.op == "txn" and is_long_txn(store, _txn_of(read)):
+        long_reads.ask(read.session, read.request_id, read_only_txn(store, _txn_of(read)))
+        return True
+    return False
 
 
-def _range_in_steps(machine: Machine, arguments: list[Any]) -> Steps[list[Any]]:
-    key, end, limit, revision, options = arguments
-    limit = 0 if options & COUNT_ONLY else min(limit or PAGE_PAIRS, PAGE_PAIRS)
-    found = yield from scan(
-        machine.store, key, end, revision, limit, counts=not options & UNCOUNTED
-    )
-    if options & KEYS_ONLY:
-        found = found._replace(kvs=[(pair[0], b"", *pair[2:]) for pair in found.kvs])
-    return _truncated(found._replace(more=found.more and limit > 0))
+def _txn_of(read: Read) -> Txn:
+    return cast("Txn", read.arguments)
 
 
 def answer_reads(
     reads: list[Read], machine: Machine, leasing: LeaseManager, long_reads: LongReads | None = None
 ) -> None:
-    """Without `long_reads`, each read is answered at once, however long it takes."""
+    """Answer reads. Without `long_reads`, each is answered at once, however long it takes."""
     for read in reads:
         try:
             if read.op in LARGE and read.session.backlogged:
                 raise TooManyRequests(SWAMPED)
-            is_past_range = read.op == "range" and read.arguments[3]
-            if is_past_range and long_reads and queue_if_long(read, machine, long_reads):
+            if long_reads and queue_if_long(read, machine, long_reads):
                 continue
             result = READS[read.op](read, machine, leasing)
         except KvError as error:
@@ -127,9 +138,9 @@ def _proceed(read: Read, machine: Machine, leasing: LeaseManager) -> Any:
     return read.arguments[0]()
 
 
-READS: dict[str, Callable[[Read, Machine, LeaseManager], list[Any] | None]] = {
+READS: dict[str, Callable[[Read, Machine, LeaseManager], Sequence[object] | None]] = {
     "range": lambda read, machine, _: range_result(machine, read.arguments),
-    "txn": lambda read, machine, _: machine.apply(read.arguments)[0],  # it writes nothing
+    "txn": lambda read, machine, _: finish(read_only_txn(machine.store, _txn_of(read))),
     "revision": lambda read, machine, _: [machine.revision],
     **dict.fromkeys(("members", "member_update", "authenticate", *CHANGES), _proceed),
     "refused": _refused,

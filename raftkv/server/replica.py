@@ -68,7 +68,6 @@ __all__ = ["Replica"]
 log = logging.getLogger(__name__)
 
 SYNC_BOUNDS = tuple(0.001 * 2**power for power in range(14))
-TICK_SWEEP_REVISIONS = 2_048
 
 
 class Replica:
@@ -276,7 +275,7 @@ class Replica:
         applier = self.applier
         self._flusher.hold()
         applier.advance(committed)
-        if not applier.is_within_command and (reads := self.pending.ready_reads(applier.index)):
+        if reads := applier.ready_reads(self.node.term):
             if self.machine.auth.enabled:
                 reads = self._access.permitted_reads(reads)
             answer_reads(reads, self.machine, self.leasing, self.long_reads)
@@ -396,8 +395,7 @@ class Replica:
         now = trio.current_time()
         self.pending.expire(now)
         self.watches.tick()
-        if not self.machine.store.swept:  # commands sweep too, but none may follow a compaction
-            self.machine.store.sweep(TICK_SWEEP_REVISIONS)
+        self.applier.tick(now)
         since = self._leaderless_since
         if since is not None and now - since > 3 * self._election_seconds:
             self.watches.no_leader()

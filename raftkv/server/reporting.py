@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import logging
-from typing import Any, Final
+from typing import Final
 
+from raftkv.base.kv.commands import Command
 from raftkv.base.reports import report
 from raftkv.mvcc.machine import Machine
 from raftkv.raft.effects import Role
@@ -54,13 +55,14 @@ class Reporter:
                 "checksum", applied=entry.index, revision=machine.revision, digest=machine.digest
             )
 
-    def changed_users(self, command: list[Any]) -> None:
+    def changed_users(self, command: Command) -> None:
         """Log a change of users or roles, without its hash of a password or its secret."""
         if command[0] == "auth_disable":
             log.warning("users are switched off: every client may do everything")
             return
-        shown = command[: 1 + SHOWN_ARGUMENTS.get(command[0], len(command))]
-        log.info("users changed: %s", " ".join([shown[0], *(f"{a!r:.100}" for a in shown[1:])]))
+        name, *arguments = command
+        shown = arguments[: SHOWN_ARGUMENTS.get(name)]
+        log.info("users changed: %s", " ".join([name, *(f"{each!r:.100}" for each in shown)]))
 
     def _log_election(self) -> None:
         """Log why an election began: once, however often the member asks for votes."""

@@ -20,6 +20,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from raftkv.base.host import Address, parse_address
+from raftkv.base.kv.commands import MemberChange, MemberPublish
 from raftkv.errors import (
     InvalidRequest,
     KvError,
@@ -137,9 +138,9 @@ class Roster(ReplyTo):
         """A `member_info` command was applied, or failed and will be proposed again."""
         self._publishing.discard(request_id)
 
-    def unpublished(self, members: Sequence[int], table: MemberTable) -> list[list[Any]]:
+    def unpublished(self, members: Sequence[int], table: MemberTable) -> list[MemberPublish]:
         """The commands that bring the member table up to date with the announcements."""
-        commands: list[list[Any]] = []
+        commands: list[MemberPublish] = []
         for member in members:
             known = table.get(member)
             now = self.describe(member, table)
@@ -154,7 +155,7 @@ class Roster(ReplyTo):
                 and now.peer_address != table.superseded[member]
             )
             if table.with_move(now) != known or has_moved:
-                commands.append(["member_info", *now[:5]])
+                commands.append(("member_info", *now[:5]))
         return commands
 
     def future_voters(self, node: RaftNode, table: MemberTable) -> list[int]:
@@ -174,22 +175,28 @@ class Roster(ReplyTo):
                 log.info("learner becomes a voter member=%d", member)
 
     def check(
-        self, command: list[Any], configuration: Configuration, table: MemberTable, listening: bool
+        self,
+        command: MemberChange,
+        configuration: Configuration,
+        table: MemberTable,
+        listening: bool,
     ) -> None:
         """Raise KvError if the leader refuses a change. The Raft core makes further checks."""
-        kind, member = command[0], command[1]
-        if kind == "member_add":
-            _check_address(command[3], listening)
+        member = command[1]
+        if command[0] == "member_add":
+            _, _, name, address, _ = command
+            _check_address(address, listening)
             known = MemberTable.load(table.dump())
             for id_ in configuration.members:
                 known.update(self.describe(id_, table))
-            known.check_new(member, command[2], command[3])
+            known.check_new(member, name, address)
             if len(configuration.learners) >= self._config.learners_max:
                 raise TooManyLearners
         elif member not in configuration.members:
             raise MemberNotFound(f"{MemberNotFound.text}: no member has id {member}")
-        elif kind == "member_update":
-            _check_address(command[2], listening)
+        elif command[0] == "member_update":
+            _, _, address = command
+            _check_address(address, listening)
             if any(table.get(each) is None for each in configuration.members):
                 raise ProposalDropped("etcdserver: the addresses are not published yet; try again")
 
@@ -206,7 +213,7 @@ def _check_address(address: str, listening: bool) -> None:
         raise InvalidRequest(f"etcdserver: the peer address {error}") from error
 
 
-def change_of(command: list[Any]) -> Change:
+def change_of(command: MemberChange) -> Change:
     """The Raft core's change for a command. `member_promote` does not change the member table."""
     member = command[1]
     if command[0] == "member_add":
@@ -216,12 +223,12 @@ def change_of(command: list[Any]) -> Change:
     return Change(ChangeKind.ADD_VOTER, member)
 
 
-def context_of(entry: Entry) -> list[Any] | None:
+def context_of(entry: Entry) -> MemberChange | None:
     """The member table's command in a MEMBERSHIP entry, if any."""
     context = decode(entry.data)[1]
     if not context:
         return None
-    command: list[Any] = unpack(context)
+    command: MemberChange = unpack(context)
     return command
 
 

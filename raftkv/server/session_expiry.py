@@ -25,4 +25,4 @@ class SessionExpiry:
             self._due = now + self._seconds
         elif now >= self._due:  # the ticks of an idle leader come late, which must not add up
             self._due = max(self._due + self._seconds, now + self._seconds / 2)
-            self._inbox.propose([Proposal(IGNORED, 0, ["session_sweep"])])
+            self._inbox.propose([Proposal(IGNORED, 0, ("session_sweep",))])

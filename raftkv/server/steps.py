@@ -33,7 +33,10 @@ async def finish_steps(steps: Generator[None, None, T]) -> T:
 
 
 class LongReads:
-    """A queue of reads, and the task that answers them in order. `what` names them in refusals."""
+    """A queue of reads, and the task that runs one step of each in turn.
+
+    `what` names the reads in the error for a full queue.
+    """
 
     def __init__(self, what: str) -> None:
         self._what = what
@@ -52,9 +55,14 @@ class LongReads:
     async def run(self) -> None:
         while True:
             while self._queue:
-                session, request_id, steps = self._queue.popleft()
+                session, request_id, steps = read = self._queue.popleft()
                 try:
-                    session.reply_packed(request_id, list(await finish_steps(steps)))
+                    next(steps)
+                except StopIteration as end:
+                    session.reply_packed(request_id, list(end.value))
                 except KvError as error:
                     session.reply(request_id, error_result(error))
+                else:
+                    self._queue.append(read)
+                await trio.lowlevel.checkpoint()
             await self._wakeup.wait()

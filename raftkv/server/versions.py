@@ -30,7 +30,7 @@ class Versions:
             self._propose()
 
     def _propose(self) -> None:
-        self._replica.inbox.propose([Proposal(IGNORED, 0, ["store_version", STORE_VERSION])])
+        self._replica.inbox.propose([Proposal(IGNORED, 0, ("store_version", STORE_VERSION))])
 
     def require_latest(self) -> None:
         """Raise KvError unless the commands of the latest version may be proposed."""

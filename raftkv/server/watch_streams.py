@@ -13,7 +13,8 @@ progress. So a progress notification never precedes the events that it covers.
 
 If the outbox of a connection is crowded, its watches fall behind. They then need only a cursor, and
 read history when there is room again. If that history has been compacted, they end with Compacted.
-No event is ever skipped.
+No event is ever skipped. A large revision is encoded in steps before the next command is applied,
+so its size alone never makes a watch fall behind.
 """
 
 from __future__ import annotations
@@ -25,12 +26,15 @@ from typing import Any
 import attrs
 import trio
 
+from raftkv.base.kv import thresholds
 from raftkv.base.streams import Wakeup
 from raftkv.errors import Compacted, InvalidRequest, KvError, NoLeader, TooManyRequests
 from raftkv.mvcc.commands import Event
 from raftkv.mvcc.machine import Machine
+from raftkv.mvcc.steps import LargeRevision, Steps, slices
 from raftkv.mvcc.watchers import Watch, WatchHub
 from raftkv.server.connections import DirectSession, Session
+from raftkv.server.steps import finish_steps
 from raftkv.wire.framing import pack, pack_array_header
 from raftkv.wire.protocol import (
     ALL_WATCHES,
@@ -49,8 +53,7 @@ __all__ = ["WatchStreams"]
 log = logging.getLogger(__name__)
 
 WATCHES_PER_SESSION_MAX = 10_000
-FEW_WATCHES = 8
-"""Up to so many watches get their events at once, with the replies. An API server has one."""
+REFERENCE_BYTES = 8
 RECEIVER_SECONDS = 0.0001
 """The pause after a round, per connection written to: 100 ms for a thousand."""
 PUSH_HEAD = b"\x95\x00"  # an array of 5 whose first item is 0
@@ -69,7 +72,13 @@ class Stream:
     active: bool = False  # got events since the last progress notification was due
 
 
+Pushes = dict[tuple[Session, int, bool], tuple[Sequence[Event], list[Stream]]]
+"""(connection, identity of the event list, prev_kv) -> the events and the watches that get them."""
+
+
 class WatchStreams:
+    """Serves the watches of all clients of one member."""
+
     def __init__(self, machine: Machine) -> None:
         self.hub = WatchHub(machine)
         self._streams: dict[int, Stream] = {}
@@ -78,6 +87,7 @@ class WatchStreams:
         self._progress_asked: dict[int, None] = {}
         self._common_asked: dict[Session, None] = {}
         self._news: list[Event] = []  # applied, but not sent yet
+        self._is_notifying = False  # The hub is ahead of what was sent, so progress must wait.
         self._news_came = Wakeup()
         self._wakeup = Wakeup()
 
@@ -149,7 +159,7 @@ class WatchStreams:
     def notify(self, events: Sequence[Event]) -> None:
         """Add new events after applying them. Revisions are complete and in order."""
         self._news += events
-        if len(self._streams) > FEW_WATCHES:
+        if len(self._streams) > thresholds.current.few_watches:
             self._news_came.set()
         else:
             self._tell()
@@ -166,23 +176,11 @@ class WatchStreams:
         if not self._news:
             return 0
         news, self._news = self._news, []
-        pushes: dict[tuple[Session, int, bool], tuple[Sequence[Event], list[int]]] = {}
-        for watch_id, matched in self.hub.notify(news).items():
-            stream = self._streams[watch_id]
-            if stream.session.outbox.crowded:
-                self.hub.fall_behind(watch_id, matched[0][1][3])
-                self._lag(watch_id)
-                continue
-            stream.active = True
-            place = (stream.session, id(matched), stream.prev_kv)
-            push = pushes.get(place)
-            if push is None:
-                pushes[place] = (matched, [stream.client_id])
-            else:
-                push[1].append(stream.client_id)
+        pushes = self._route(self.hub.notify(news))
         packed: dict[tuple[int, bool], bytes] = {}
         singles: dict[tuple[int, bool], bytes] = {}
-        for (session, identity, prev_kv), (matched, client_ids) in pushes.items():
+        for (session, identity, prev_kv), (matched, streams) in pushes.items():
+            client_ids = [stream.client_id for stream in streams]
             if isinstance(session, DirectSession):
                 session.push(client_ids, matched, prev_kv)
                 continue
@@ -191,6 +189,54 @@ class WatchStreams:
                 body = packed[identity, prev_kv] = _pack_events(matched, prev_kv, singles)
             session.outbox.add_packed(_push(client_ids, body))
         return len(pushes)
+
+    def _route(self, matches: dict[int, Sequence[Event]]) -> Pushes:
+        """Group watches that get the same message. Those of crowded connections fall behind."""
+        pushes: Pushes = {}
+        for watch_id, matched in matches.items():
+            stream = self._streams.get(watch_id)
+            if stream is None:
+                continue
+            if stream.session.outbox.crowded:
+                self.hub.fall_behind(watch_id, matched[0][1][3])
+                self._lag(watch_id)
+                continue
+            stream.active = True
+            place = (stream.session, id(matched), stream.prev_kv)
+            push = pushes.get(place)
+            if push is None:
+                pushes[place] = (matched, [stream])
+            else:
+                push[1].append(stream)
+        return pushes
+
+    def notify_in_steps(self, events: LargeRevision) -> Steps[None]:
+        """Send a large revision. No command may be applied between the steps."""
+        self._tell()
+        self._is_notifying = True
+        yield from self._send_in_steps(self._route((yield from self.hub.notify_in_steps(events))))
+        self._is_notifying = False
+        self._answer_askers()
+
+    def _send_in_steps(self, pushes: Pushes) -> Steps[None]:
+        """Send long lists of events, except to watches that are cancelled between the steps."""
+        stripped: dict[int, list[Event]] = {}
+        packed: dict[int, bytes] = {}
+        for (session, identity, prev_kv), (matched, streams) in pushes.items():
+            if not prev_kv and identity not in stripped:
+                stripped[identity] = yield from _without_previous(matched)
+            rows = matched if prev_kv else stripped[identity]
+            if not isinstance(session, DirectSession) and id(rows) not in packed:
+                packed[id(rows)] = yield from _pack_in_steps(rows)
+            client_ids = [each.client_id for each in streams if each.watch.id in self._streams]
+            if not client_ids:
+                continue
+            if isinstance(session, DirectSession):  # The rows only refer to the store's pairs.
+                message = [0, client_ids, EVENTS, rows[-1][1][3], rows]
+                session.outbox.add(message, REFERENCE_BYTES * len(rows))
+            else:
+                session.outbox.add_packed(_push(client_ids, packed[id(rows)]))
+                yield
 
     def replace_machine(self, machine: Machine) -> None:
         """A snapshot was installed: watches continue in the new state at their revision."""
@@ -210,19 +256,24 @@ class WatchStreams:
             while self._behind and moved:
                 moved = False
                 for watch_id in list(self._behind):
-                    if watch_id in self._behind and self._step(watch_id):
+                    if watch_id in self._behind and await finish_steps(self._step(watch_id)):
                         moved = True
                         await trio.lowlevel.checkpoint()
 
-    def _step(self, watch_id: int) -> bool:
+    def _step(self, watch_id: int) -> Steps[bool]:
         """Send one piece of history to a watch. False if its connection has no room."""
         stream = self._streams[watch_id]
         if stream.session.outbox.crowded:
             return False
         try:
-            events, synced = self.hub.history(watch_id)
+            events, synced = self.hub.history(watch_id, thresholds.current.history_revisions)
         except Compacted as error:
             self._end(watch_id, error)
+            return True
+        if len(events) > thresholds.current.history_events:
+            # The watch stays behind, so that newer events cannot overtake these.
+            self.hub.fall_behind(watch_id, stream.watch.next_revision)
+            yield from self._send_in_steps(self._route({watch_id: events}))
             return True
         if events:
             stream.active = True
@@ -247,7 +298,7 @@ class WatchStreams:
     def _send_progress(self, watch_id: int) -> bool:
         """Send a watch's progress. False if it is behind, so that events are still missing."""
         revision = self.hub.progress((watch_id,))
-        if revision is None:
+        if revision is None or self._is_notifying:
             return False
         stream = self._streams[watch_id]
         stream.session.outbox.add([0, stream.client_id, PROGRESS_PUSH, revision])
@@ -256,7 +307,7 @@ class WatchStreams:
     def _send_common_progress(self, session: Session) -> bool:
         """Send the common progress of all watches of a connection. False if any of them is behind.
         A watch that starts at a future revision cannot miss events by it."""
-        if any(watch_id in self._behind for watch_id in session.watches.values()):
+        if self._is_notifying or any(each in self._behind for each in session.watches.values()):
             return False
         session.outbox.add([0, ALL_WATCHES, PROGRESS_PUSH, self.hub.revision])
         return True
@@ -299,6 +350,24 @@ class WatchStreams:
 def _push(client_ids: list[int], body: bytes) -> bytes:
     """A message with events for one watch, or for several of the same connection."""
     return PUSH_HEAD + pack(client_ids if client_ids[1:] else client_ids[0]) + PACKED_EVENTS + body
+
+
+def _without_previous(events: Sequence[Event]) -> Steps[list[Event]]:
+    rows: list[Event] = []
+    for part in slices(events):
+        if rows:
+            yield
+        rows += [(kind, pair, None) for kind, pair, _ in part]
+    return rows
+
+
+def _pack_in_steps(events: Sequence[Event]) -> Steps[bytes]:
+    """Encode events in steps, in the format of `_pack_events`."""
+    parts = [pack(events[-1][1][3]), pack_array_header(len(events))]
+    for part in slices(events):
+        parts.append(b"".join(map(pack, part)))
+        yield
+    return b"".join(parts)
 
 
 def _pack_events(

@@ -153,7 +153,8 @@ KEYS_ONLY: Final = 1
 COUNT_ONLY: Final = 2
 SERIALIZABLE: Final = 4
 UNCOUNTED: Final = 8
-"""For the further pages of a range: `count` may be too low, which saves examining all keys."""
+"""Marks the later pages of a range. `count` may be too low, which saves examining all keys, and
+the member that sent the first page serves them even if their revision has just been compacted."""
 
 # options of `watch`
 PREV_KV: Final = 1
@@ -185,7 +186,7 @@ def error_result(error: KvError) -> list[Any]:
 
 
 def is_error(result: Any) -> bool:
-    return type(result) is list and len(result) >= 3 and result[0] == "error"
+    return type(result) in (list, tuple) and len(result) >= 3 and result[0] == "error"
 
 
 def error_of(result: list[Any]) -> KvError:

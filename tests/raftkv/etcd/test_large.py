@@ -10,18 +10,20 @@ import pytest
 import trio
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.client import compare, put_op
-from raftkv.errors import Compacted, RequestTooLarge
-from raftkv.etcd import lists, member
+from raftkv.base.kv import thresholds
+from raftkv.client import compare, get_op, put_op
+from raftkv.etcd import member
 from raftkv.etcd.ranges import Arrangement, arranged
-from raftkv.mvcc import scans, steps, watchers
+from raftkv.mvcc import scans
 from raftkv.mvcc.commands import unwrapped
+from raftkv.mvcc.paging import Pins
 from raftkv.mvcc.store import Store
 from raftkv.server import reading
-from raftkv.server.applying import NEWS_STEPS, Applier
+from raftkv.server.applying import Applier
 from tests.raftkv.etcd.client import Refused
 from tests.raftkv.etcd.support import in_thread, open_fronts
 from tests.raftkv.server.support import client_of, open_cluster
+from tests.raftkv.thresholds import shrink
 from tests.waiting import until
 
 KEYS = [b"k/%03d" % number for number in range(300)]
@@ -30,8 +32,7 @@ ALL = {"key": b"k/", "range_end": b"k0"}
 
 @pytest.fixture(autouse=True)
 def small_limits(monkeypatch):
-    monkeypatch.setattr(steps, "STEP", 3)
-    monkeypatch.setattr(reading, "PAGE_PAIRS", 40)
+    shrink(monkeypatch, step_keys=3, short_read_keys=30, apply_events=15, page_pairs=40)
 
 
 async def fill(kv, lease=0):
@@ -70,29 +71,30 @@ async def test_raft_goes_on_within_a_deletion_and_nobody_sees_half_of_it(tmp_pat
             nursery.start_soon(kv.delete, b"k/", b"k0")
             await until(lambda: all(each.applier.is_within_command for each in replicas))
             committed = max(each.node.status().commit for each in replicas)
-            nursery.start_soon(count, True)
+            before = await kv.range(b"k/", b"k0", serializable=True)
+            assert ([each.key for each in before.kvs], before.count) == (KEYS, len(KEYS))
+            assert await kv.get(KEYS[0], serializable=True)
+            assert await kv.lease_keep_alive(lease) == 1
             nursery.start_soon(count, False)
             nursery.start_soon(kv.put, b"meanwhile", b"")
             await until(lambda: all(each.node.status().commit > committed for each in replicas))
             await trio.sleep(1.5)  # longer than the lease
             assert not counts
             may_end.set()
-        assert counts == [0, 0]
+        assert counts == [0]
         assert await kv.leases() == [lease]
         await cluster.wait_applied()
         assert len({each.machine.digest for each in replicas}) == 1
 
 
-async def test_watches_and_earlier_revisions_after_a_lease_took_many_keys(tmp_path, monkeypatch):
-    monkeypatch.setattr(watchers, "REVISION_EVENTS_MAX", 100)
+async def test_watches_and_earlier_revisions_after_a_lease_took_many_keys(tmp_path):
     async with open_cluster(tmp_path, 1) as cluster, client_of(cluster) as kv:
         lease = await kv.lease_grant(100)
         before = await fill(kv, lease)
         async with kv.watch(b"k/1", b"k/2") as some, kv.watch(b"k/", b"k0") as every:
             await kv.lease_revoke(lease)
             assert [each.kv.key for each in (await anext(some)).events] == KEYS[100:200]
-            with pytest.raises(Compacted, match="more than 100 events"):
-                await anext(every)
+            assert [each.kv.key for each in (await anext(every)).events] == KEYS
             await kv.put(b"k/1", b"")
             assert (await anext(some)).revision == before + 2
         for serializable in (False, True):
@@ -102,16 +104,19 @@ async def test_watches_and_earlier_revisions_after_a_lease_took_many_keys(tmp_pa
         assert (len(found.kvs), found.count, found.more, found.kvs[0].value) == (50, 300, True, b"")
 
 
-async def test_a_transaction_over_too_many_keys_is_refused_without_effect(tmp_path, monkeypatch):
+async def test_a_transaction_over_many_keys_is_served(tmp_path, monkeypatch):
     monkeypatch.setattr(scans, "TXN_KEYS_MAX", 100)
     async with open_cluster(tmp_path, 1) as cluster, client_of(cluster) as kv:
         revision = await fill(kv)
-        with pytest.raises(RequestTooLarge, match="at most 100 keys"):
-            await kv.txn([[b"k/", b"k0", *compare(b"k/", "mod", ">", 0)[2:]]], [put_op(b"a", b"")])
-        assert await kv.current_revision() == revision
+        all_exist = [compare(b"k/", "mod", ">", 0, end=b"k0")]
+        for writes in ([], [put_op(b"a", b"")]):
+            found = await kv.txn(all_exist, [get_op(b"k/", b"k0"), *writes])
+            assert (found.succeeded, found.revision) == (True, revision + len(writes))
+            assert [each.key for each in found.results[0].kvs] == KEYS
+        assert not (await kv.txn([compare(b"k/", "mod", "<", revision, end=b"k0")])).succeeded
 
 
-async def test_a_list_in_pages_is_one_response_or_a_refusal_with_the_limit(tmp_path, monkeypatch):
+async def test_a_list_in_pages_is_one_response(tmp_path, monkeypatch):
     async with open_fronts(tmp_path, 2) as fronts, client_of(fronts.cluster) as kv:
         await fill(kv)
         for number in (1, 2):
@@ -124,26 +129,34 @@ async def test_a_list_in_pages_is_one_response_or_a_refusal_with_the_limit(tmp_p
         assert [base64.b64decode(each["key"]) for each in answer["kvs"]] == KEYS
         assert list(answer) == ["header", "kvs", "count"]
 
-        monkeypatch.setattr(lists, "SORTED_PAIRS_MAX", 100)
         found = await fronts.call("KV/Range", **ALL, sort_order=2, limit=50)
         assert ([each.key for each in found.kvs], found.more) == (KEYS[:-51:-1], True)
-        with pytest.raises(Refused, match="at most 100 keys are sorted"):
-            await fronts.call("KV/Range", **ALL, sort_order=2)
-        monkeypatch.setattr(lists, "LARGE_BYTES", 0)
-        monkeypatch.setattr(lists, "ALL_LARGE_BYTES_MAX", 2000)
-        with pytest.raises(Refused, match="MiB together; read it in pages"):
-            await fronts.call("KV/Range", **ALL)
-        for _ in range(3):  # Neither a refused response nor a sent one counts any longer.
-            assert len((await fronts.call("KV/Range", **ALL, limit=50)).kvs) == 50
+        found = await fronts.call("KV/Range", **ALL, sort_order=2)
+        assert [each.key for each in found.kvs] == KEYS[::-1]
+
+        async def list_all():
+            assert len((await fronts.call("KV/Range", **ALL)).kvs) == len(KEYS)
+
+        shrink(monkeypatch, large_response_bytes=0, response_memory_bytes=2000)
+        async with trio.open_nursery() as nursery:
+            for _ in range(3):
+                nursery.start_soon(list_all)
 
 
-async def test_a_list_of_the_newest_revision_survives_a_compaction(tmp_path, monkeypatch):
-    range_result, compactions = reading.range_result, iter([True, False, True])
+@pytest.mark.parametrize("loses_pin", [False, True])
+async def test_a_list_of_the_newest_revision_survives_a_compaction(
+    tmp_path, monkeypatch, loses_pin
+):
+    """With its pin, a list needs one attempt. Without it, as after a failover, it starts again."""
+    attempts = [*4 * [True], False] if loses_pin else [True]
+    range_result, compactions = reading.range_result, iter(2 * attempts)
 
     def compacting(machine, arguments):
-        if not arguments[3] and next(compactions, False):
+        if not arguments[3] and next(compactions):
             result = range_result(machine, arguments)
-            machine.apply(["put", b"other", b"", 0, False])
+            if loses_pin:
+                machine.store.pins = Pins()
+            machine.apply(["put", KEYS[-1], b"", 0, False])
             machine.apply(["compact", machine.revision])
             return result
         return range_result(machine, arguments)
@@ -226,4 +239,4 @@ async def test_many_short_deletions_in_one_entry_leave_turns_to_raft(tmp_path, m
             while len(told) < len(KEYS):
                 told += [each.kv.key for each in (await anext(watch)).events]
     assert (sorted(told), sum(deleted)) == (KEYS, len(KEYS))
-    assert max(deleted) <= (NEWS_STEPS + 1) * steps.STEP
+    assert max(deleted) <= thresholds.current.apply_events + thresholds.current.step_keys

@@ -4,12 +4,12 @@ import random
 
 import pytest
 
-from raftkv.errors import Compacted, RequestTooLarge
-from raftkv.mvcc import scans, snapshot, steps, watchers
+from raftkv.errors import RequestTooLarge
+from raftkv.mvcc import scans
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.steps import LargeRevision, finish
-from raftkv.mvcc.store import Store
 from raftkv.mvcc.watchers import WatchHub
+from tests.raftkv.thresholds import TINY, shrink
 
 KEYS = [b"%02d" % number for number in range(24)]
 EVERYTHING = (b"\0", b"\0")
@@ -92,10 +92,7 @@ def test_steps_change_nothing_that_can_be_seen(seed, monkeypatch):
             return end.value[0]
 
     at_once = play(seed, lambda machine, command: machine.apply(command)[0])
-    monkeypatch.setattr(steps, "STEP", 2)
-    monkeypatch.setattr(snapshot, "PIECE_BYTES", 5)
-    monkeypatch.setattr(watchers, "HISTORY_EVENTS", 3)
-    monkeypatch.setattr(Store.sweep, "__defaults__", (1,))
+    shrink(monkeypatch, **TINY)
     assert play(seed, in_steps) == at_once
     assert taken
 
@@ -103,7 +100,7 @@ def test_steps_change_nothing_that_can_be_seen(seed, monkeypatch):
 @pytest.fixture
 def emptied(monkeypatch):
     """All keys were written, and then deleted in the last revision."""
-    monkeypatch.setattr(steps, "STEP", 2)
+    shrink(monkeypatch, step_keys=2, short_read_keys=20)
     machine = Machine()
     for key in KEYS:
         machine.apply(["put", key, b"v", 0, False])
@@ -121,13 +118,10 @@ def test_a_compaction_at_a_large_revision_frees_it_bit_by_bit(emptied):
     assert {previous for _, _, previous in events} == {None}
 
 
-def test_a_watch_with_too_many_events_in_a_revision_is_told_to_read_again(emptied, monkeypatch):
-    monkeypatch.setattr(watchers, "REVISION_EVENTS_MAX", 10)
+def test_a_watch_gets_all_its_events_of_a_large_revision(emptied):
     assert len(told(emptied, emptied.revision, b"00", b"10")) == 10
     assert told(emptied, emptied.revision, *EVERYTHING, no_delete=True) == []
-    with pytest.raises(Compacted, match="more than 10 events") as caught:
-        told(emptied, emptied.revision, b"00", b"11")
-    assert caught.value.compact_revision == emptied.revision + 1
+    assert [pair[0] for _, pair, _ in told(emptied, emptied.revision, *EVERYTHING)] == KEYS
 
 
 @pytest.mark.parametrize("limit", [0, 1, 5, 24, 30])
@@ -142,7 +136,7 @@ def test_a_scan_equals_a_range_also_if_its_revision_is_compacted_meanwhile(empti
     assert finish(scanning)[:2] == wanted[:2]
 
 
-def test_a_transaction_that_would_examine_too_many_keys_is_refused(monkeypatch):
+def test_check_effort_refuses_a_transaction_that_would_examine_too_many_keys(monkeypatch):
     monkeypatch.setattr(scans, "TXN_KEYS_MAX", 10)
     machine = Machine()
     for key in KEYS:

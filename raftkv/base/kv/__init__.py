@@ -1,0 +1,1 @@
+"""Definitions that all layers of the store share: commands, results and size thresholds."""

@@ -1,0 +1,61 @@
+"""The sizes at which the store splits work into steps, pages, batches and messages. Pure.
+
+A threshold changes what a request costs, never its result, so members with different thresholds
+can form one cluster. The tests check this by replacing `current` with tiny values, which send
+ordinary random requests down the paths meant for large ones. Always read a threshold as
+`thresholds.current.NAME`, at the time of use.
+
+Limits that refuse a request or belong to a stored format are not thresholds. They are constants
+in the modules that enforce them.
+"""
+
+from __future__ import annotations
+
+import attrs
+
+MIB = 1024 * 1024
+
+
+@attrs.frozen(kw_only=True)
+class Thresholds:
+    """All size thresholds. The defaults keep uninterrupted work to about ten milliseconds."""
+
+    step_keys: int = 1_000
+    """Keys or events that a long operation handles before it lets other tasks run."""
+    short_read_keys: int = 10_000
+    """A read that examines more keys than this runs in steps, in the background."""
+    page_pairs: int = 10_000
+    """Key-value pairs in one page of a range. Clients fetch the remaining pages themselves."""
+    sweep_events: int = 128
+    """Compacted events whose memory is freed after each command."""
+    tick_sweep_events: int = 2_048
+    """Compacted events whose memory is freed at each tick."""
+    tuple_versions: int = 8
+    """A key with more old versions than this keeps them in a list instead of a tuple."""
+    snapshot_piece_bytes: int = MIB
+    """Bytes of a snapshot that are encoded or decoded in one step."""
+
+    entry_commands: int = 1_024
+    """Commands in one log entry."""
+    entry_bytes: int = MIB
+    """Size of a log entry with several commands."""
+    apply_events: int = 5_000
+    """Events that short deletions may produce before Raft gets a turn."""
+    expiry_batch: int = 256
+    """Expired leases plus their keys that are revoked together."""
+
+    few_watches: int = 8
+    """With more watches than this, a member sends events in rounds instead of immediately."""
+    history_revisions: int = 2_000
+    """Revisions that a lagging watch catches up on in one step."""
+    history_events: int = 10_000
+    """Events examined in such a step, unless they all belong to one revision."""
+    message_bytes: int = 3 * MIB // 2
+    """Size of a watch response. gRPC clients accept at most 4 MiB by default."""
+    large_response_bytes: int = 16 * MIB
+    """A larger range response counts against `response_memory_bytes`."""
+    response_memory_bytes: int = 512 * MIB
+    """When large responses take more memory than this, newer ones wait for older ones."""
+
+
+current = Thresholds()
