@@ -383,9 +383,10 @@ async def open_client(
 ) -> AsyncIterator[KvClient]:
     """Open a client of the cluster whose members listen at `endpoints`. One that answers is enough.
 
-    It connects when the first request is made, so the cluster need not run yet. After twice
-    `quiet_seconds` without an answer from a member, it asks the others whether another one leads,
-    and tries a new connection. After `silence_seconds` it closes the connection in any case.
+    It connects when the first request is made, so the cluster need not run yet. Members announce
+    each new leader, and pending requests follow at once, so list all members. As a fallback, after
+    twice `quiet_seconds` without an answer from a member, it asks the others whether another one
+    leads, and tries a new connection. After `silence_seconds` it closes the connection in any case.
     `connect_seconds` limits each attempt to connect. While only watches wait, a longer
     `idle_seconds` replaces the first `quiet_seconds`.
 

@@ -12,11 +12,12 @@ a longer time. TCP alone might need minutes to detect a partition.
 
 from __future__ import annotations
 
+import enum
 import logging
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from math import inf
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 import outcome  # a dependency of trio
 import trio
@@ -34,9 +35,11 @@ from raftkv.wire.framing import FrameReader, ProtocolError
 from raftkv.wire.protocol import (
     CANCELED,
     EVENTS,
+    LEADER_PUSH,
     MAX_FRAME_FROM_MEMBER,
     PROGRESS_PUSH,
     VERSION,
+    WATCH_LEADER,
     error_of,
     is_error,
 )
@@ -76,6 +79,22 @@ class ConnectionLost(Exception):
 
 class NotSent(ConnectionLost):
     """The request was never received, so it was certainly not executed."""
+
+
+class Recipient(enum.Enum):
+    """Says which members can answer a request, and so whether it may be sent to another one."""
+
+    THIS_MEMBER = enum.auto()
+    LEADER = enum.auto()
+    ANY_MEMBER = enum.auto()
+
+
+class Announcement(NamedTuple):
+    """A member's report of who has won an election. The leader's `address` may be empty."""
+
+    term: int
+    leader: int
+    address: str
 
 
 class PushTarget(Protocol):
@@ -120,11 +139,16 @@ class Connection:
         self.epoch: int | None = None
         self.watches: dict[int, PushTarget] = {}
         self.alive = True
+        self.closed = trio.Event()
+        self.announced_term = 0
+        """The term of the last leader that the member has announced; 0 before the first."""
+        self._can_announce = False
+        self._on_announcement: Callable[[Connection, Announcement], None] | None = None
         self._stream = stream
         self._poller = shared[0] if shared else None
         self._outbox = Outbox(shared[1] if shared else None)
         self._frames = FrameReader(MAX_FRAME_FROM_MEMBER)
-        self._waiting: dict[int, trio.lowlevel.Task] = {}
+        self._waiting: dict[int, tuple[trio.lowlevel.Task, Recipient]] = {}
         self._submitted: dict[int, Callable[[Any], None]] = {}
         self._requests = 0
         self._token: str | None = None  # the last one that was sent
@@ -194,12 +218,12 @@ class Connection:
         self._outbox.add([self._requests, *request])
         return self._requests
 
-    async def call(self, *request: Any) -> Any:
+    async def call(self, *request: Any, to: Recipient = Recipient.THIS_MEMBER) -> Any:
         """Send a request and return its result, which may be an error. Raises ConnectionLost."""
         if not self.alive:
             raise NotSent(f"the connection to {self.address} is closed")
         number = self._request(request)
-        self._waiting[number] = trio.lowlevel.current_task()
+        self._waiting[number] = trio.lowlevel.current_task(), to
 
         def abort(_: object) -> trio.lowlevel.Abort:
             del self._waiting[number]
@@ -213,8 +237,36 @@ class Connection:
         return self.alive and self.member != 0 and len(self._submitted) < SUBMITTED_MAX
 
     def submit(self, request: tuple[Any, ...], done: Callable[[Any], None]) -> None:
-        """Like `call`, without a task: `done` gets the result, or a ConnectionLost."""
+        """Send a repeatable request for the leader. `done` gets the result or a ConnectionLost."""
         self._submitted[self._request(request)] = done
+
+    def watch_leader(self, callback: Callable[[Connection, Announcement], None]) -> None:
+        """Subscribe to the member's announcements. Releases up to 1.2 make none."""
+        if self._can_announce:
+            self._on_announcement = callback
+            self.post(WATCH_LEADER)
+
+    def recall(self, recipient: Recipient) -> None:
+        """Fail the requests for this recipient with ConnectionLost, so that they are retried.
+
+        Watches count as requests for any member. The connection stays open, because other requests
+        cannot be retried and may still be answered. The recalled responses remain due, so the
+        connection is closed later if it stays silent.
+        """
+        words = f"{self.address} had not answered when another member was elected"
+        if recipient is Recipient.LEADER:
+            submitted, self._submitted = self._submitted, dict.fromkeys(self._submitted, _discard)
+            for done in submitted.values():
+                done(ConnectionLost(words))
+        else:
+            for watch_id in list(self.watches):
+                self.submit(("watch_cancel", watch_id), _discard)
+                self.watches.pop(watch_id).connection_lost()
+        for number, (task, to) in list(self._waiting.items()):
+            if to is recipient:
+                del self._waiting[number]
+                self._submitted[number] = _discard
+                trio.lowlevel.reschedule(task, outcome.Error(ConnectionLost(words)))
 
     def abort(self) -> None:
         """End `run`, and with it the connection."""
@@ -223,11 +275,12 @@ class Connection:
     def close(self) -> None:
         """End the connection, and inform its callers and watches. `run` closes the stream."""
         self.alive = False
+        self.closed.set()
         waiting, self._waiting = self._waiting, {}
         kind = NotSent if self._refused else ConnectionLost
         reason = self._reason or ("" if self.greeted else UNANSWERED)
         words = f"the connection to {self.address} was lost" + (f": {reason}" if reason else "")
-        for task in waiting.values():
+        for task, _ in waiting.values():
             lost = kind(words)
             trio.lowlevel.reschedule(task, outcome.Error(lost))
         submitted, self._submitted = self._submitted, {}
@@ -294,13 +347,14 @@ class Connection:
         for message in messages:
             number = message[0]
             if number:
-                task = waiting.pop(number, None)
-                if task is not None and len(message) > 1:
-                    trio.lowlevel.reschedule(task, outcome.Value(message[1]))
+                waiter = waiting.pop(number, None)
+                if waiter is not None and len(message) > 1:
+                    trio.lowlevel.reschedule(waiter[0], outcome.Value(message[1]))
                 elif number in self._submitted and len(message) > 1:
                     self._submitted.pop(number)(message[1])
                 elif number == HELLO and not is_error(message[1]):
                     self.member = message[1][1]
+                    self._can_announce = WATCH_LEADER in message[1][5:]
             elif len(message) >= 4:
                 self._pushed(message)
             else:
@@ -322,6 +376,10 @@ class Connection:
             error = error_of(content)
             for watch in watches:
                 watch.canceled(error)
+        elif kind == LEADER_PUSH and self._on_announcement is not None:
+            announcement = Announcement(*content[:3])
+            self.announced_term = announcement.term
+            self._on_announcement(self, announcement)
 
     async def _guard(self, checks: Sequence[Check], usual_silence: float) -> None:
         """Close a connection that has become silent."""
@@ -363,3 +421,7 @@ class Connection:
             while self._heard_at < since:
                 await trio.sleep(LOOK_AGAIN_SECONDS)
             nursery.cancel_scope.cancel()
+
+
+def _discard(result: object) -> None:
+    """Ignore the response to a request that was recalled."""

@@ -81,6 +81,11 @@ class Recognition:
         self.epoch = 0
         """Grows with each forced quorum and restore, after which connections are checked again."""
 
+    @property
+    def is_bound(self) -> bool:
+        """Whether a member has answered, and so has decided which store is the client's."""
+        return self._cluster is not None
+
     async def check(self, connection: Connection, token: str | None, *, is_binding: bool) -> None:
         """Raise NotOurs or ConnectionLost unless requests may be sent on the connection.
 

@@ -15,7 +15,7 @@ from collections import deque
 import trio
 
 from raftkv.base.streams import Wakeup
-from raftkv.client.connection import Connection, ConnectionLost
+from raftkv.client.connection import Connection, ConnectionLost, Recipient
 from raftkv.client.router import Router
 from raftkv.client.types import WatchBatch
 from raftkv.errors import Compacted, KvError, LeaderChanged, NotApplied
@@ -85,7 +85,7 @@ class Watch:
             self._connection, self._id = connection, watch_id
             try:
                 request = ("watch", watch_id, self._key, self._end, self._next, self._options)
-                result = await self._client.call(connection, request)
+                result = await self._client.call(connection, request, Recipient.ANY_MEMBER)
             except ConnectionLost:
                 continue
             except trio.Cancelled:

@@ -27,7 +27,16 @@ from raftkv.mvcc.leases import LeaseTable
 __all__ = ["OPEN", "Principal", "Rights", "check", "rights_of"]
 
 OPEN: Final = frozenset(
-    {"hello", "token", "authenticate", "leader", "revision", "watch_cancel", "watch_progress"}
+    {
+        "hello",
+        "token",
+        "authenticate",
+        "leader",
+        "revision",
+        "watch_cancel",
+        "watch_progress",
+        "watch_leader",
+    }
 )
 """The operations that need no user. They tell no more than redirects and the health check do."""
 Request = Sequence[Any]

@@ -40,6 +40,7 @@ from raftkv.mvcc.auth import CHANGES
 from raftkv.mvcc.commands import Event, check_once, is_read_only, validate
 from raftkv.outbox import DirectOutbox, Outbox
 from raftkv.server.access import Access, Caller, Replies
+from raftkv.server.announcements import Announcements
 from raftkv.server.effort import Effort
 from raftkv.server.inbox import Inbox, Proposal, Read
 from raftkv.server.reading import SHAPES, SWAMPED, check_arguments
@@ -51,6 +52,7 @@ from raftkv.wire.protocol import (
     ONCE,
     SERIALIZABLE,
     VERSION,
+    WATCH_LEADER,
     WRITES,
 )
 
@@ -177,9 +179,11 @@ class Sessions:
         flusher: Flusher,
         poller: Poller,
         effort: Effort | None = None,
+        announcements: Announcements | None = None,
     ) -> None:
         self._service = service
         self._effort = effort
+        self._announcements = announcements or Announcements()
         self._tls = tls
         self._flusher = flusher
         self._poller = poller
@@ -196,6 +200,7 @@ class Sessions:
             "token": self._token,
             "check_root": lambda session, rid, _: session.reply(rid, []),
             "leader": self._leader,
+            WATCH_LEADER: self._watch_leader,
             "watch": self._watch,
             "watch_cancel": service.watch_cancel,
             "watch_progress": service.watch_progress,
@@ -286,6 +291,7 @@ class Sessions:
                 nursery.cancel_scope.cancel()
         finally:
             self._count -= 1
+            self._announcements.unsubscribe(session.outbox)
             self._service.forget(session)
             await trio.aclose_forcefully(session.stream)
 
@@ -387,6 +393,10 @@ class Sessions:
     def _leader(self, session: Session, request_id: int, message: list[Any]) -> None:
         rows = [[row[0], "", "", *row[3:]] for row in self._service.members() if row[4]]
         session.reply(request_id, rows)
+
+    def _watch_leader(self, session: Session, request_id: int, message: list[Any]) -> None:
+        session.reply(request_id, [])
+        self._announcements.subscribe(session.outbox)
 
     def _watch(self, session: Session, request_id: int, message: list[Any]) -> None:
         if len(message) != 7:

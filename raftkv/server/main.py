@@ -49,7 +49,7 @@ from raftkv.server.versions import Versions
 from raftkv.storage.ancestors import read_ancestors
 from raftkv.storage.replay import Recovered
 from raftkv.storage.wal import Wal
-from raftkv.wire.protocol import OTHER_LOG, SESSIONS
+from raftkv.wire.protocol import OTHER_LOG, SESSIONS, WATCH_LEADER
 
 __all__ = ["Server"]
 
@@ -145,7 +145,9 @@ class Server:
         self._backups = Backups()
         self._hashes = Hashes()
         effort = Effort(lambda: self.replica.machine, self._readable, self.replica.long_reads)
-        self.sessions: Sessions = Sessions(self, config.tls, flusher, self._poller, effort)
+        self.sessions: Sessions = Sessions(
+            self, config.tls, flusher, self._poller, effort, self.replica.announcements
+        )
         self.identities: Identities = Identities(
             me, incarnations, self.replica, recovered.hard_state.commit, read_ancestors(disk)
         )
@@ -392,7 +394,7 @@ class Server:
 
     def hello(self) -> list[Any]:
         config, identity = self.config, self.identities.own().to_wire()
-        return [config.cluster, config.id, config.display_name, SESSIONS, identity]
+        return [config.cluster, config.id, config.display_name, SESSIONS, identity, WATCH_LEADER]
 
     def refusal(self) -> KvError | None:
         if self.integrity.data_lost:

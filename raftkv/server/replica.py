@@ -42,6 +42,7 @@ from raftkv.raft.messages import (
 )
 from raftkv.raft.node import RaftNode
 from raftkv.server.access import Access
+from raftkv.server.announcements import Announcements
 from raftkv.server.applying import Applier
 from raftkv.server.arrivals import Arrival
 from raftkv.server.batching import Batching, CommitNotifier
@@ -98,6 +99,7 @@ class Replica:
         self.machine = machine
         self.inbox = Inbox()
         self.pending = Pending()
+        self.announcements = Announcements()
         self._batching = Batching()
         self.watches = WatchStreams(machine)
         self.leasing = LeaseManager(machine, self.inbox, election_seconds)
@@ -368,6 +370,8 @@ class Replica:
             log.info("leader=%d term=%d", node.leader, node.term)
             self.leader_changes += node.leader != 0
             self._leaderless_since = None if node.leader else now
+            address = self._leader_address(node.leader) if node.leader else ""
+            self.announcements.leader_changed(node.term, node.leader, address)
         self._role, self._leader = node.role, node.leader
 
     # --- time -----------------------------------------------------------------------------------

@@ -7,7 +7,7 @@ unique among its requests in flight; any number may be in flight, and replies co
 
 | op | arguments | result |
 |---|---|---|
-| `hello` | version | `[cluster, member id, member name, "sessions", identity]`; sent first |
+| `hello` | version | `[cluster, member id, member name, "sessions", identity, "watch_leader"]` |
 | `put` | key, value, lease, want_prev | `[revision, previous kv or nil]` |
 | `delete` | key, end, want_prev | `[revision, deleted, previous kvs]` |
 | `txn` | compares, success ops, failure ops | `[revision, succeeded, results]` |
@@ -36,6 +36,7 @@ id -1: when all watches of this connection are |
 | `member_promote` | id | `[revision]`: the learner is a voter now |
 | `member_update` | id, peer address | `[revision]` |
 | `leader` | | the leader's row of `members`, with only its id and client address |
+| `watch_leader` | | `[]`; a push follows for the current leader and for each new one |
 | `token` | token | none is sent; see below |
 | `authenticate` | user, password | `[token]` |
 | `check_root` | | `[]` if the caller has the role root |
@@ -60,7 +61,8 @@ requests the rest, from after the last key and at the same revision.
 number; a repetition gets the first result. `floor`, at most `serial`, is the lowest number that the
 client may still repeat. Members without "sessions" in their `hello` lack both operations.
 
-`identity` is that of the store (`raftkv.base.identity`). Releases up to 1.1 send none.
+`identity` is that of the store (`raftkv.base.identity`). Releases up to 1.1 send none, and releases
+up to 1.2 lack "watch_leader". `hello` must be the first request on a connection.
 
 **Member to client**: `[id, result]`, where an error is `["error", code, message, details]`
 (codes: `raftkv.errors`), and pushes, whose id is 0:
@@ -70,6 +72,7 @@ client may still repeat. Members without "sessions" in their `hello` lack both o
 | `[0, watch id, "events", revision, events]` | all its events up to `revision`, see below |
 | `[0, watch id, "progress", revision]` | every event up to `revision` was sent before this |
 | `[0, watch id, "canceled", error]` | the watch is over |
+| `[0, 0, "leader", [term, member id, client address]]` | that member has won an election |
 
 An event is `[type, kv, previous kv or nil]`, type "put" or "delete". The events of one revision are
 never split over two pushes. If several watches of a connection get the same events, an array of
@@ -138,6 +141,7 @@ STORE_VERSION: Final = 2
 """The commands that this program can apply: 1 are those of release 1.0, 2 those of 1.1."""
 SESSIONS: Final = "sessions"
 ONCE: Final = "once"
+WATCH_LEADER: Final = "watch_leader"
 
 MAX_REQUEST_BYTES: Final = 1536 * 1024
 """The largest single request; etcd's default."""
@@ -178,6 +182,7 @@ OTHER_STORE: Final = "store"
 EVENTS: Final = "events"
 PROGRESS_PUSH: Final = "progress"
 CANCELED: Final = "canceled"
+LEADER_PUSH: Final = "leader"
 
 
 def error_result(error: KvError) -> list[Any]:
