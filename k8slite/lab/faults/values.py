@@ -30,6 +30,7 @@ from k8slite.lab.targets.notation import (
 )
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import Flow, Hit, NoTarget, Resolver, Snapshot
+from k8slite.lab.faults.search_profile import SearchProfile, draw_delay
 
 __all__ = [
     "EvidenceWords",
@@ -87,6 +88,12 @@ class Fault(abc.ABC):
     """The flags that are not named after their options."""
     for_help: ClassVar[str] = "heal it after this time (default: only by `k8slite chaos heal`)"
     evidence: ClassVar[EvidenceWords] = EvidenceWords("effects seen", "hit", "no effect was seen")
+    search_profile: ClassVar[SearchProfile | None] = None
+    """How `chaos search` injects a built-in fault at random times, or None if it does not."""
+    limits_throughput: ClassVar[bool] = False
+    """Whether the target keeps working, but slowly. `chaos matrix` then allows it more time."""
+    matrix_options: ClassVar[Mapping[str, Any]] = {}
+    """The options that `chaos matrix` uses instead of `example`."""
 
     seconds: float | None = option(LIFETIME, "how long it lasts", None, key="for")
 

@@ -28,8 +28,6 @@ _KINDS: Final = {
 FAULTS: Final = (*_KINDS, "partition-store")
 """Each kind of fault that can be simulated, with its defaults. `partition-store` cuts an API server
 off from the store only."""
-_OPTIONS: Final[Mapping[str, Mapping[str, Any]]] = {"bandwidth": {"rate": "1mbit"}}
-"""Options that replace a fault's example. No promise holds on a link narrower than its load."""
 REPLICAS: Final = 2
 CONTROL_PLANE: Final = ("raft", "apiserver", "scheduler", "controller-manager")
 
@@ -76,7 +74,7 @@ class Case(NamedTuple):
             return {"partition": {"target": hit, "peers": "raft-all"}}
         kind = _KINDS[self.fault]
         target = [each for each in hit if not kind.roles or each.startswith("raft")]
-        return {self.fault: {**_OPTIONS.get(self.fault, kind.example), "target": target}}
+        return {self.fault: {**(kind.matrix_options or kind.example), "target": target}}
 
     def scenario(self, hit: Sequence[str], delay: float, *, long: bool) -> dict[str, Any]:
         """The `spec` of its scenario, whose fault begins after `delay` seconds."""
@@ -122,7 +120,7 @@ class Case(NamedTuple):
     @property
     def is_slow(self) -> bool:
         """Whether the fault slows each request down, instead of making a component fail."""
-        return self.fault in ("drop", "bandwidth", "slow-disk")
+        return self.fault in _KINDS and _KINDS[self.fault].limits_throughput
 
     @property
     def table(self) -> Timings:

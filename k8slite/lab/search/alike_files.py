@@ -1,4 +1,4 @@
-"""Makes one point of many files that a program treats alike. Pure."""
+"""Merges the crash points of many files that a program handles in the same way. Pure."""
 
 from __future__ import annotations
 
@@ -13,13 +13,15 @@ from k8slite.lab.base.path_patterns import matches
 from k8slite.lab.faults.points import Point
 
 ALIKE_MIN: Final = 8
+"""The smallest number of similar files that are merged."""
 
 
 def merged(points: Collection[Point]) -> dict[Point, list[Point]]:
-    """The points of one trace, each with those that it stands for.
+    """Merge the points of one trace, and map each resulting point to those that it represents.
 
-    Files are alike if they have the same directory, extension and calls. So are all files that a
-    program syncs without having changed them, as some do with all their data when they recover.
+    Files are similar if they have the same directory, extension and syscalls. Files that are synced
+    without having been changed are also merged, because some programs sync all their data during
+    recovery.
     """
     calls = defaultdict[str, set[str]](set)
     for point in points:
@@ -28,9 +30,8 @@ def merged(points: Collection[Point]) -> dict[Point, list[Point]]:
     families = defaultdict[object, list[Point]](list)
     for point in points:
         is_swept = point in sweep and len(sweep) >= ALIKE_MIN
-        families["sweep" if is_swept else (_widened(point), *sorted(calls[point.path]))].append(
-            point
-        )
+        key = "sweep" if is_swept else (_widened(point), *sorted(calls[point.path]))
+        families[key].append(point)
     found: dict[Point, list[Point]] = {}
     for family in families.values():
         if len(family) >= ALIKE_MIN:
@@ -48,7 +49,10 @@ def _widened(point: Point) -> Point:
 
 
 def _standing_for(family: list[Point], points: Collection[Point]) -> Point:
-    """A pattern for just these files, or else one of them, so that no fault hits another file."""
+    """Return a point whose pattern matches exactly these files.
+
+    If the pattern would also match another file, return one member of the family instead.
+    """
     wide = _widened(family[0])
     matched = {e.path for e in points if e.call == wide.call and matches(wide.path, e.path)}
     return wide if matched == {each.path for each in family} else sorted(family)[len(family) // 2]

@@ -1,8 +1,10 @@
-"""The schedules that the shrinker tries in place of one that has failed. Pure.
+"""Builds the schedules that the shrinker tries instead of a failing schedule. Pure.
 
-A guess has fewer faults and less time. It is quick, but its pass proves nothing.
-A control lacks one fault, and all else stays the same. Its passes show that the fault is needed.
-A refinement has the same faults in a simpler form.
+A *guess* has fewer faults and is shorter. It runs quickly, but if it passes, that proves nothing.
+
+A *control* omits one fault and changes nothing else. If it keeps passing, the fault is needed.
+
+A *refinement* has the same faults in a simpler form.
 """
 
 from __future__ import annotations
@@ -13,12 +15,13 @@ from typing import Final
 
 import attrs
 
-from k8slite.lab.search.generator import kind_of
-from k8slite.lab.search.planned import SHAPES, PlannedFault, Stage
-from k8slite.lab.search.point_map import Place
+from k8slite.lab.search.planned_fault import SHAPES, PlannedFault, Stage
+from k8slite.lab.search.point_map import Site
 from k8slite.lab.search.schedule import Schedule
 from k8slite.lab.search.trials import Trial
 from k8slite.lab.worlds.simulation.shrinking import removals
+from k8slite.lab.search.fault_kinds import CRASHES
+from k8slite.lab.search.fault_kinds import profile_of
 
 NARROWER: Final = {
     "all": "leader",
@@ -27,23 +30,27 @@ NARROWER: Final = {
     "minority": "leader",
     **dict.fromkeys(SHAPES, "leader"),
 }
-"""For a role, the single member that is tried in its place."""
-LASTING_NAME: Final = re.compile(r".*-\d{1,3}")
-"""The name of a StatefulSet's pod or of a component, which is the same in the next run."""
+"""Maps a role that covers several members to the single member to try instead."""
+STABLE_NAME: Final = re.compile(r".*-\d{1,3}")
+"""Matches the names of StatefulSet pods and components, which are the same in every run."""
 SAVED_SECONDS_MIN: Final = 1.5
+"""Shorter times are only worth a run if they save at least this much."""
 OUTAGE_SECONDS: Final = 5.0
 
 
 def size_of(schedule: Schedule) -> int:
-    """The number of all that is done to the system, with provocations and restarts."""
+    """Count the disruptions in a schedule: its faults, their prerequisites and their restarts."""
     faults = schedule.faults
-    provoked = [each for each in faults if each.provocation]
+    provoked = [each for each in faults if each.prerequisite]
     restarting = [each for each in faults if each.then]
     return len(faults) + len(provoked) + len(restarting)
 
 
 def load_seconds(run: Trial) -> float:
-    """For how long a control must have load. Once an outage lasts, more load changes nothing."""
+    """Return how long the load of a control must run to be comparable with this run.
+
+    Load during a permanent outage changes nothing, so only the start of an outage counts.
+    """
     steps = run.phases.steps or run.schedule.seconds
     if run.kinds and run.kinds[0].is_about_recovery:
         return max(steps, run.at) + OUTAGE_SECONDS
@@ -51,16 +58,20 @@ def load_seconds(run: Trial) -> float:
 
 
 def without_faults(run: Trial) -> Schedule:
-    """The control that has only the load of a run."""
+    """Return the control that has the load of this run but no faults."""
     return Schedule(round(load_seconds(run) + 0.5, 1))
 
 
 def guesses(run: Trial, at_points: Sequence[Schedule] = ()) -> Iterator[Schedule]:
-    """Schedules with fewer faults, the most promising first. See `pinpointed` for `at_points`."""
+    """Yield schedules with fewer faults, starting with the most likely to fail.
+
+    The first keep a growing window of faults around the violation. The rest remove ever smaller
+    chunks, as in delta debugging. `at_points` is passed to `pinpointed`.
+    """
     schedule, ids = run.schedule, [each.id for each in run.schedule.faults]
     working = [(i, seen) for i, seen in zip(ids, run.seen, strict=False) if seen.took_effect]
     effective = [id_ for id_, _ in working]
-    # A violation is mostly dated to the fault that caused it, or to just before.
+    # A violation is usually timestamped during, or just before, the fault that caused it.
     near = next((n for n, (_, seen) in enumerate(working) if seen.end >= run.at), len(working) - 1)
 
     def keeping(kept: Collection[int]) -> Iterator[Schedule]:
@@ -80,8 +91,11 @@ def guesses(run: Trial, at_points: Sequence[Schedule] = ()) -> Iterator[Schedule
 
 
 def pinpointed(fault: PlannedFault, at_points: Sequence[Schedule]) -> list[Schedule]:
-    """For a crash at a random time, which may have met a point by luck: the crashes at points."""
-    if fault.moment or fault.kind not in ("kill", "power-loss"):
+    """Select the crash point schedules that could replace a crash at a random time.
+
+    The random crash may have hit one of these points by luck.
+    """
+    if fault.moment or fault.kind not in CRASHES:
         return []
     crashes = ((each, each.faults[0]) for each in at_points)
     return [
@@ -90,10 +104,10 @@ def pinpointed(fault: PlannedFault, at_points: Sequence[Schedule]) -> list[Sched
 
 
 def controls(run: Trial) -> Iterator[Schedule]:
-    """For each fault, the run without it: as long, and with the other faults at their times.
+    """Yield the run's schedule without each fault in turn, keeping all other timing.
 
-    Without one fault, other pods may have the roles at which the rest is aimed. So there is a
-    control that keeps the roles, and one that keeps the pods.
+    Removing a fault can change which pod has which role. So one control aims the remaining faults
+    at the same roles, and another aims them at the same pods.
     """
     schedule = run.schedule
     if schedule.faults:
@@ -110,7 +124,7 @@ def controls(run: Trial) -> Iterator[Schedule]:
 
 
 def _seconds_of(run: Trial, index: int) -> float:
-    """The time from the step of a fault to that of the next, as it was in the run."""
+    """Return the time between this fault's step and the next one, as measured in the run."""
     planned = run.schedule.faults[index].seconds
     if index >= len(run.seen):
         return planned
@@ -119,8 +133,8 @@ def _seconds_of(run: Trial, index: int) -> float:
 
 
 def _parts_of(fault: PlannedFault) -> Iterator[PlannedFault]:
-    """What is left of a fault at a point without its provocation, its crash or its error."""
-    if fault.moment and (cause := fault.provocation):
+    """Yield the parts of a compound fault, such as its prerequisite alone or its crash alone."""
+    if fault.moment and (cause := fault.prerequisite):
         yield cause
         if not fault.then and fault.kind != cause.kind:
             yield attrs.evolve(fault, moment=None)
@@ -129,7 +143,7 @@ def _parts_of(fault: PlannedFault) -> Iterator[PlannedFault]:
 
 
 def _delayed(schedules: Iterator[Schedule], run: Trial, index: int) -> Iterator[Schedule]:
-    """The schedules with a wait for the time that the fault at `index` has waited for its point."""
+    """Insert a wait as long as the fault at `index` waited for its crash point in the run."""
     fault = run.schedule.faults[index]
     has_waited = fault.stage is Stage.LOAD and index < len(run.seen)
     seconds = run.seen[index].armed + fault.hold if has_waited else 0.0
@@ -139,42 +153,43 @@ def _delayed(schedules: Iterator[Schedule], run: Trial, index: int) -> Iterator[
 
 
 def by_name(run: Trial) -> Schedule:
-    """The schedule of a run, aimed at the very pods that it has hit."""
+    """Return the run's schedule with its faults aimed by name at the pods that they hit."""
     pinned = (
         attrs.evolve(fault, members=seen.members)
         for fault, seen in zip(run.schedule.faults, run.seen, strict=False)
         if fault.aim not in ("all", *SHAPES) and "target" not in dict(fault.options)
-        if seen.members and all(map(LASTING_NAME.fullmatch, seen.members))
+        if seen.members and all(map(STABLE_NAME.fullmatch, seen.members))
     )
     return run.schedule.replacing(*pinned)
 
 
 def by_role(schedule: Schedule) -> Schedule:
+    """Return the schedule with its faults aimed at roles instead of named pods."""
     return schedule.replacing(*(attrs.evolve(each, members=()) for each in schedule.faults))
 
 
 def at_each_leader(schedule: Schedule) -> Schedule:
-    """The schedule by roles, with the present leader in place of one that was hit before.
+    """Aim faults that hit a former leader again at the current leader instead.
 
-    Other faults may be needed only to make that pod lead again.
+    This can make faults unnecessary whose only effect was to get that pod re-elected.
     """
     schedule = by_role(schedule)
     # Unfair faults stay with their pod, so that they spare a majority.
-    leaders = (e for e in schedule.faults if e.role == "leader" and kind_of(e.kind).is_fair)
+    leaders = (e for e in schedule.faults if e.role == "leader" and profile_of(e.kind).is_fair)
     return schedule.replacing(*(attrs.evolve(each, same_as=0) for each in leaders))
 
 
 def refinements(
-    run: Trial, elects: Callable[[str], bool], may_kill: bool, places: Mapping[Place, float]
+    run: Trial, elects: Callable[[str], bool], may_kill: bool, sites: Mapping[Site, float]
 ) -> Iterator[Schedule]:
-    """The schedule with one fault in a simpler form, and last with shorter times."""
+    """Yield variants that simplify one fault each, and finally a variant with shorter times."""
     schedule, sizes = run.schedule, dict(run.pods)
     for index, fault in enumerate(schedule.faults):
         if fault.point and not fault.then and fault.stage is Stage.LOAD:
             at_any_time = schedule.replacing(attrs.evolve(fault, moment=None))
             yield attrs.evolve(at_any_time, lead=schedule.lead if index else schedule.lead + 1)
-        yield from map(schedule.replacing, _under_load(fault, places))
-        yield from map(schedule.replacing, _before_replacement(fault, places))
+        yield from map(schedule.replacing, _under_load(fault, sites))
+        yield from map(schedule.replacing, _before_replacement(fault, sites))
         if may_kill and fault.point and fault.kind == "power-loss":
             yield schedule.replacing(attrs.evolve(fault, kind="kill"))
         if may_kill and fault.then == "power-loss":
@@ -188,26 +203,26 @@ def refinements(
         yield _halved(schedule)
 
 
-def _under_load(fault: PlannedFault, places: Mapping[Place, float]) -> Iterator[PlannedFault]:
-    """The fault without its occasion, if the load alone leads to its point too."""
+def _under_load(fault: PlannedFault, sites: Mapping[Site, float]) -> Iterator[PlannedFault]:
+    """Yield the fault without its prerequisite, if the load alone also reaches its point."""
     moment, point = fault.moment, fault.point
     if moment is None or point is None or fault.stage is Stage.LOAD:
         return
-    for (_, known, occasion), seconds in places.items():
+    for (_, known, occasion), seconds in sites.items():
         if occasion.stage is Stage.LOAD and point in (known, attrs.evolve(known, following="")):
             wait = round(moment.wait + 2 * seconds)
             yield attrs.evolve(fault, moment=attrs.evolve(moment, occasion=occasion, wait=wait))
             return
 
 
-def _before_replacement(fault: PlannedFault, places: Collection[Place]) -> Iterator[PlannedFault]:
-    """For a crash after a file has gone: the crash before the rename that brings it back.
+def _before_replacement(fault: PlannedFault, sites: Collection[Site]) -> Iterator[PlannedFault]:
+    """Move a crash from after a file's removal to before the rename that replaces the file.
 
-    A fix usually drops the first of these calls, and its test must still reach its point.
+    A fix usually drops the removal, and the regression test must still reach its crash point.
     """
     moment, point = fault.moment, fault.point
     if moment and point and moment.is_after and point.call in ("delete", "rename"):
-        for rename in sorted({each.point for each in places if each.point.to == point.path}):
+        for rename in sorted({each.point for each in sites if each.point.to == point.path}):
             yield attrs.evolve(fault, moment=attrs.evolve(moment, point=rename, is_after=False))
 
 
@@ -217,7 +232,7 @@ def _can_narrow(fault: PlannedFault) -> bool:
 
 
 def _halved(schedule: Schedule) -> Schedule:
-    """The schedule with half of what each time has beyond a second."""
+    """Shorten all times in the schedule by halving the part that exceeds one second."""
 
     def half(seconds: float) -> float:
         return round((seconds + 1) / 2, 1) if seconds > 1 else seconds

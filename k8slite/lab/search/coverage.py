@@ -1,4 +1,4 @@
-"""How much of the table of points and faults a search has tried, and how long the rest takes."""
+"""Measures crash point coverage, and estimates how long the rest will take."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from typing import Any, NamedTuple
 
 import attrs
 
-from k8slite.lab.search.planned import Stage
-from k8slite.lab.search.point_map import Cell, PointMap
+from k8slite.lab.search.planned_fault import Stage
+from k8slite.lab.search.point_map import CoverageItem, PointMap
 from k8slite.lab.search.point_schedules import seconds_at
 from k8slite.lab.search.scope import Scope
-from k8slite.lab.search.surveys import open_surveys
+from k8slite.lab.search.surveys import remaining_surveys
 from k8slite.lab.search.trials import Trial
 
 
@@ -25,28 +25,29 @@ class Share(NamedTuple):
 
 @attrs.frozen
 class Coverage:
-    """The cells of all applications by their states, and the stages whose points are unknown."""
+    """The combinations of crash point and failure mode, grouped by whether they were tried."""
 
-    tried: Sequence[Cell]
-    unreachable: Sequence[Cell]
-    """The cells whose faults have waited in vain each time, also in a fresh application."""
-    open: Sequence[Cell]
+    tried: Sequence[CoverageItem]
+    unreachable: Sequence[CoverageItem]
+    """Items whose faults never fired, even in a fresh application."""
+    open: Sequence[CoverageItem]
     unsurveyed: Sequence[str]
+    """The occasions whose crash points have not been discovered yet."""
 
     @classmethod
     def of(cls, points: PointMap, scope: Scope, shard: tuple[int, int] = (1, 1)) -> Coverage:
-        tried, unreachable, open_ = list[Cell](), list[Cell](), list[Cell]()
-        for cell in (e for group in scope.groups for e in points.cells(group) if e.is_of(shard)):
-            if points.outcome(cell.places, cell.treatment):
-                tried.append(cell)
-            elif points.is_unreachable(cell):
-                unreachable.append(cell)
+        tried, unreachable, open_ = list[CoverageItem](), list[CoverageItem](), list[CoverageItem]()
+        for item in (e for group in scope.groups for e in points.items(group) if e.is_of(shard)):
+            if points.outcome(item.sites, item.mode):
+                tried.append(item)
+            elif points.is_unreachable(item):
+                unreachable.append(item)
             else:
-                open_.append(cell)
+                open_.append(item)
         return cls(tried, unreachable, open_, list(dict.fromkeys(_unsurveyed(points, scope))))
 
     @property
-    def cells(self) -> list[Cell]:
+    def items(self) -> list[CoverageItem]:
         return [*self.tried, *self.unreachable, *self.open]
 
     @property
@@ -55,15 +56,15 @@ class Coverage:
 
     @property
     def crashes(self) -> Share:
-        return Share(*(sum(e.treatment.is_crash for e in of) for of in (self.tried, self.cells)))
+        return Share(*(sum(e.mode.is_crash for e in of) for of in (self.tried, self.items)))
 
     @property
     def failed_calls(self) -> Share:
-        return Share(len(self.tried) - self.crashes.tried, len(self.cells) - self.crashes.possible)
+        return Share(len(self.tried) - self.crashes.tried, len(self.items) - self.crashes.possible)
 
     def __str__(self) -> str:
         """Such as "tried 3 of 8 crashes and 0 of 4 failed calls at points"; "" without points."""
-        if not self.cells:
+        if not self.items:
             return "no points are known yet" if self.unsurveyed else ""
         words = f"tried {self.crashes} crashes and {self.failed_calls} failed calls at points"
         remarks = [f"{len(self.unreachable):,} could not be reached"] if self.unreachable else []
@@ -81,20 +82,20 @@ class Coverage:
         }
 
     def progress(self, points: PointMap, trials: Sequence[Trial], width: int) -> str:
-        """The share that is done, and the time for the rest if `width` trials run at once."""
-        percent = 100 * (len(self.cells) - len(self.open)) // max(1, len(self.cells))
+        """Format the percentage done and the remaining time, with `width` parallel trials."""
+        percent = 100 * (len(self.items) - len(self.open)) // max(1, len(self.items))
         if not (self.open and self.tried):
             return f"{percent}% done: {self}"
         minutes = max(1, round(self._seconds_left(points, trials) / width / 60))
         return f"{percent}% done, about {minutes} min to go: {self}"
 
     def _seconds_left(self, points: PointMap, trials: Sequence[Trial]) -> float:
-        """The planned time of the open cells, corrected by how long the tried ones have taken."""
+        """Estimate the time for the open items, scaled by how long the tried items really took."""
         overhead = min(each.seconds for each in trials)
 
-        def planned(cell: Cell) -> float:
-            place = cell.places[0]
-            return seconds_at(points, place) + (overhead if points.comes_once(place) else 0.0)
+        def planned(item: CoverageItem) -> float:
+            site = item.sites[0]
+            return seconds_at(points, site) + (overhead if points.comes_once(site) else 0.0)
 
         spent = sum(e.seconds for e in trials if any(f.point for f in e.schedule.faults))
         return spent * sum(map(planned, self.open)) / sum(map(planned, self.tried))
@@ -102,7 +103,7 @@ class Coverage:
 
 def _unsurveyed(points: PointMap, scope: Scope) -> Iterator[str]:
     for group in scope.groups:
-        for _, survey in open_surveys(group, points, scope):
+        for _, survey in remaining_surveys(group, points, scope):
             for occasion in (each.moment.occasion for each in survey.faults if each.moment):
                 is_longer = (
                     occasion.stage is Stage.LOAD and (group.name, occasion) in points.surveyed

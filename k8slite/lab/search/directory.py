@@ -1,4 +1,4 @@
-"""The directory of a search: its state in `search.json`, and the reports that are made from it."""
+"""Reads and writes a search's directory: the state in `search.json`, and the reports."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ JOURNALS_BYTES_MAX: Final = 100 << 20
 
 @contextlib.contextmanager
 def locked(directory: Path) -> Iterator[None]:
-    """Keep other searches out of a directory during the block. Raises Invalid and OSError."""
+    """Lock the directory against other searches. Raises Invalid and OSError."""
     handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         try:
@@ -52,7 +52,7 @@ def locked(directory: Path) -> Iterator[None]:
                 f"another search is using {directory}: wait, or choose another --report"
             ) from None
         except OSError:
-            pass  # NFS locks no directories
+            pass  # NFS cannot lock directories
         yield
     finally:
         os.close(handle)
@@ -68,7 +68,7 @@ def clear(directory: Path, finding: str = "") -> None:
 
 
 def keep_journal(directory: Path, name: str, journal: bytes) -> None:
-    """Keep the journal of a trial, and delete the oldest ones if all take too much space."""
+    """Save a trial's journal, and delete the oldest journals beyond JOURNALS_BYTES_MAX."""
     files, total = report_files(directory / TRIALS), 0
     files.write(f"{name}.jsonl", journal)
     for path in sorted(files.directory.glob("*.jsonl"), key=os.path.getmtime, reverse=True):
@@ -78,7 +78,7 @@ def keep_journal(directory: Path, name: str, journal: bytes) -> None:
 
 
 def save_part(part: Part, directory: Path) -> None:
-    """Replace the state as a whole. Raises OSError."""
+    """Write the state of a search to `search.json`. Raises OSError."""
     state = {"kind": "Search", "version": FORMAT, "k8slite": VERSION, **attrs.asdict(part)}
     report_files(directory).write(STATE, json.dumps(state, separators=(",", ":")) + "\n")
 
@@ -118,7 +118,7 @@ _hints_of: Final = functools.cache(get_type_hints)
 
 
 def _read(hint: Any, value: Any) -> Any:
-    """The value of this type that `attrs.asdict` has turned into JSON."""
+    """Rebuild a value of type `hint` from the JSON form that `attrs.asdict` gave it."""
     if isinstance(hint, types.UnionType):
         return None if value is None else _read(get_args(hint)[0], value)
     if attrs.has(hint):
@@ -136,14 +136,14 @@ def _read(hint: Any, value: Any) -> Any:
 
 
 def parts_in(path: Path) -> list[Path]:
-    """The directory of a search, or else those directly in it."""
+    """Return `path` if it holds a search, or else its subdirectories that do."""
     if path.name == STATE or (path / STATE).exists():
         return [path.parent if path.name == STATE else path]
     return sorted(each.parent for each in path.glob(f"*/{STATE}"))
 
 
 def merge(directories: Iterable[Path]) -> SearchResult:
-    """The verdict on these parts of one search. Raises BadFile."""
+    """Combine the shards in these directories into one result. Raises BadFile."""
     found: dict[int, tuple[Part, Path]] = {}
     for directory in {os.path.realpath(each): each for each in directories}.values():
         part = read_part(directory)

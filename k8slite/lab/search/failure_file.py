@@ -1,4 +1,4 @@
-"""The text of `failure.yaml`: a reference to the scenario, and the steps that break it. Pure."""
+"""Renders `failure.yaml`, which extends the user's scenario with the failing steps. Pure."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ __all__ = ["failure_file", "secret_parameters"]
 
 
 def secret_parameters(scenario: Scenario) -> list[str]:
-    """The names of the parameters that were set to a password, which must not be written down."""
+    """Return the names of parameters that hold passwords, whose values must not be saved."""
     shown = dict(shown_parameters(scenario))
     return [name for name, value in scenario.parameters if shown[name] != value]
 
@@ -28,9 +28,9 @@ def secret_parameters(scenario: Scenario) -> list[str]:
 def failure_file(
     scenario: Scenario, base: str | list[str], failure: Failure, sentence: str, cut: bool
 ) -> str:
-    """The text of a scenario that extends the file `base` with the steps of a failure.
+    """Render a scenario that extends the file `base` with the steps of a failure.
 
-    `cut` says that the search has left out some of the scenario's `expect`.
+    Pass `cut` if the search skipped some of the scenario's `expect` entries.
     """
     best = failure.proven().best
     return trial_file(scenario, base, best, "failure", [f"{sentence}.", best.reason], cut)
@@ -44,7 +44,7 @@ def trial_file(
     notes: Sequence[str],
     cut: bool,
 ) -> str:
-    """The text of a scenario that repeats a trial. `notes` become its first lines."""
+    """Render a scenario that reproduces a trial, with `notes` as a comment at the top."""
     secret = secret_parameters(scenario)
     with extended(scenario.extensions):
         document = mapping_of(attrs.evolve(scenario, steps=trial.schedule.steps()))

@@ -1,4 +1,4 @@
-"""Puts a failure into words, and tells whether two failures are the same. Pure."""
+"""Describes failures for the user, and detects duplicates. Pure."""
 
 from __future__ import annotations
 
@@ -6,15 +6,16 @@ from collections.abc import Iterable, Sequence
 
 from k8slite.lab.experiments.progress import several
 from k8slite.lab.search.candidates import size_of, without_faults
-from k8slite.lab.search.planned import PlannedFault
-from k8slite.lab.search.point_map import CRASHES, Treatment
+from k8slite.lab.search.planned_fault import PlannedFault
+from k8slite.lab.search.point_map import FailureMode
 from k8slite.lab.search.schedule import WORDS_FAULTS_MAX
 from k8slite.lab.search.shrinker import Failure
 from k8slite.lab.search.trials import Trial
+from k8slite.lab.search.fault_kinds import CRASHES
 
 
 def finding_words(subject: str, failure: Failure, is_simulated: bool) -> str:
-    """What goes wrong under which faults, how often, and what was not shown."""
+    """Describe what fails under which faults, how often, and what is still unconfirmed."""
     failure = failure.proven()
     kind, best = failure.first.kinds[0], failure.best
     who = "k8slite's control plane" if kind.is_ours else subject
@@ -28,16 +29,16 @@ def finding_words(subject: str, failure: Failure, is_simulated: bool) -> str:
     if count and not best.had_data:
         when += ". No data had been acknowledged yet"
     often = "The simulation repeats this exactly" if is_simulated else _rate_words(failure)
-    return f"{who} {kind.words} {when}. {often}{_doubt_words(failure)}"
+    return f"{who} {kind.words} {when}. {often}{_caveat(failure)}"
 
 
 def fate_of_last_call(run: Trial) -> str:
-    """What a fault has done to the last of a run's `calls`."""
+    """Describe what the fault did to the last syscall in `run.calls`."""
     pairs = zip(run.schedule.faults, run.seen, strict=False)
-    treatment = Treatment.of([each for each, seen in pairs if seen.reached][-1])
-    if not treatment.is_crash:
-        return str(treatment)
-    return f"{treatment} it" if treatment.is_after else f"never made: {treatment} it"
+    mode = FailureMode.of([each for each, seen in pairs if seen.reached][-1])
+    if not mode.is_crash:
+        return str(mode)
+    return f"{mode} it" if mode.is_after else f"never made: {mode} it"
 
 
 def _rate_words(failure: Failure) -> str:
@@ -52,7 +53,7 @@ def _rate_words(failure: Failure) -> str:
     return words
 
 
-def _doubt_words(failure: Failure) -> str:
+def _caveat(failure: Failure) -> str:
     size = size_of(failure.best.schedule)
     if failure.is_minimal or not size:
         return ""
@@ -67,7 +68,7 @@ def _doubt_words(failure: Failure) -> str:
 
 
 def is_distinct(failure: Failure, earlier: Sequence[Failure]) -> bool:
-    """Whether a failure whose shrinking is over was shown to be none of the earlier ones."""
+    """Whether there is evidence that a shrunk failure differs from all earlier failures."""
     has_come_again = any(map(failure.repeats, failure.attempts))
     is_new_kind = all(each.first.kinds[0] != failure.first.kinds[0] for each in earlier)
     is_telling = has_come_again or failure.first.error or len(failure.first.schedule.faults) == 1
@@ -75,9 +76,10 @@ def is_distinct(failure: Failure, earlier: Sequence[Failure]) -> bool:
 
 
 def is_known(run: Trial, failures: Iterable[Failure]) -> bool:
-    """Whether a run shows a failure that was found before.
+    """Whether a run shows a failure that was already found.
 
-    That takes the same violation, and the same error of the program or else alike faults.
+    The violation must be the same. If the program exited with an error in both runs, the errors
+    must match. Otherwise the faults must be similar.
     """
     for known in failures:
         best = known.proven().best
@@ -94,7 +96,7 @@ def is_known(run: Trial, failures: Iterable[Failure]) -> bool:
 
 
 def _are_alike(one: PlannedFault, other: PlannedFault) -> bool:
-    """Whether two faults are of one sort, and their points on one file and one occasion."""
+    """Whether two faults are of a similar kind, and hit the same file in the same stage."""
     if one.point is None or other.point is None:
         return (one.kind, one.task, one.point) == (other.kind, other.task, other.point)
     files = {one.point.path, one.point.to} & {other.point.path, other.point.to} - {""}

@@ -1,4 +1,4 @@
-"""The loop of a search: runs trial after trial, shrinks each failure, and saves each step."""
+"""The main loop: runs trials, shrinks each failure, and saves the state after every run."""
 
 from __future__ import annotations
 
@@ -34,19 +34,18 @@ from k8slite.lab.search.directory import (
 )
 from k8slite.lab.search.failure_file import failure_file, trial_file
 from k8slite.lab.search.findings import is_distinct, is_known
-from k8slite.lab.search.generator import Experience, Group
-from k8slite.lab.search.performing import perform
-from k8slite.lab.search.planner import Planner, Sort
+from k8slite.lab.search.trial_runner import run_trial
+from k8slite.lab.search.planner import Planner, ScheduleType
 from k8slite.lab.search.point_schedules import single_crashes
-from k8slite.lab.search.private_files import keep_private_files, place_of
+from k8slite.lab.search.private_files import keep_private_files, directory_of
 from k8slite.lab.search.results import Part, SearchResult, finding_name, finding_words
 from k8slite.lab.search.schedule import WORDS_FAULTS_MAX, Schedule
 from k8slite.lab.search.shrinker import CONFIRMATIONS, Failure, Purpose, Shrinker
 from k8slite.lab.search.subject import (
-    Subject,
+    SystemUnderTest,
     limits_of,
     skipped,
-    unlearnt,
+    survey_gaps,
     without_disks,
     without_refused_traces,
 )
@@ -54,10 +53,12 @@ from k8slite.lab.search.surveys import untraced
 from k8slite.lab.search.trials import Trial, Use
 from k8slite.lab.search.workers import Workers
 from k8slite.lab.worlds.processes.series import Series
+from k8slite.lab.search.trial_stats import TrialStats
+from k8slite.lab.search.space import Group
 
 NO_FAULTS: Final = Schedule(3.0)
-TROUBLES_MAX: Final = 3
-"""How many trials in a row may fail to run before that ends the search."""
+ERRORS_IN_A_ROW_MAX: Final = 3
+"""The search stops after this many consecutive trials that could not be run."""
 STATES_MAX: Final = 20_000
 
 
@@ -65,15 +66,15 @@ class Progress:
     """Receives the progress of a search. This base class shows nothing."""
 
     def say(self, text: str) -> None:
-        """Something has happened."""
+        """Report an event, such as the result of a trial."""
 
     def waiting(self, runs: Sequence[str]) -> None:
-        """These runs go on. It is called about twice a second."""
+        """Report what each running trial is doing. Called about twice a second."""
 
 
 @attrs.define
 class _Shrinking:
-    """Starts the runs that a shrinker asks for. They have the number of the trial that failed."""
+    """Starts the runs that a shrinker asks for, under the number and seed of the failed trial."""
 
     shrinker: Shrinker
     _workers: Workers
@@ -85,12 +86,12 @@ class _Shrinking:
 
     @property
     def only_waits(self) -> bool:
-        """Whether all that is left is the run with the whole recoveryTimeout."""
+        """Whether the only pending run is the confirmation with the full recoveryTimeout."""
         own = (each.schedule for each in self._workers.pending if self.owns(each))
         return {self._purposes[each, each.short_wait] for each in own} == {Purpose.FULL_WAIT}
 
     def start_runs(self, failure: Failure | None) -> bool:
-        """Give free workers the runs that a failure needs. Returns whether more is to come."""
+        """Start shrinking runs on free workers, and return whether shrinking is still going on."""
         workers = self._workers
         while True:
             pending = [each.schedule for each in workers.pending if self.owns(each)]
@@ -113,29 +114,30 @@ class _Shrinking:
 
 @attrs.define(kw_only=True)
 class Search:
-    """A search that was checked against its world, and is ready to run. Made by `plan_search`."""
+    """A validated search that is ready to run. Create it with `plan_search`."""
 
     experiment: Experiment
-    subject: Subject
+    subject: SystemUnderTest
     base: str
-    """The whole path of the user's scenario, or the name of a shipped one."""
+    """The absolute path of the user's scenario, or the name of a built-in scenario."""
     has_cut_expect: bool
+    """Whether some `expect` entries are skipped because they assume particular faults."""
     jobs: tuple[int, int]
-    """How many trials run at once, at least and at most."""
+    """The minimum and maximum number of parallel trials."""
     directory: Path
     part: Part
     keep_going: bool = False
     _progress: Progress = attrs.field(factory=Progress, init=False)
-    _experience: Experience = attrs.field(factory=Experience, init=False)
+    _stats: TrialStats = attrs.field(factory=TrialStats, init=False)
     _states: set[int] = attrs.field(factory=set, init=False)
     _journal: bytes = attrs.field(default=b"", init=False)
-    """The journal of the latest run, unless that has passed."""
+    """The journal of the latest run, or empty if that run passed."""
     _postponed: list[tuple[Trial, bytes]] = attrs.field(factory=list, init=False)
-    """The trials that have failed while another was shrunk, with their journals."""
+    """Trials that failed while another failure was being shrunk, with their journals."""
     _scratch: Path = attrs.field(factory=Path, init=False)
     """Where workers leave the volumes and logs of runs that have failed."""
     _has_lost_time: bool = attrs.field(default=False, init=False)
-    """Whether a run has shown that the machine cannot do something."""
+    """Whether a run was wasted on finding out that the host lacks a feature."""
     _share_done: str = attrs.field(default="", init=False)
 
     @property
@@ -145,7 +147,7 @@ class Search:
     @property
     def _groups(self) -> list[Group]:
         """The groups with the sizes that trials have seen."""
-        sizes = self._experience.sizes
+        sizes = self._stats.sizes
         return [attrs.evolve(e, size=sizes.get(e.name, e.size)) for e in self.subject.space.groups]
 
     def run(
@@ -224,7 +226,7 @@ class Search:
         return bool(workers.pending)
 
     def _next(self, pending: Sequence[Trial], seconds: float, most: float) -> Trial | None:
-        """The trial to run beside the pending ones, or None if no other may begin."""
+        """Plan the next trial, or return None if none should start now."""
         part, (shard, shards) = self.part, self.part.shard
         runs = [*part.trials, *pending, *(each for each, _ in self._postponed)]
         counted = runs[part.earlier_runs :]
@@ -245,7 +247,7 @@ class Search:
         rng, others = random.Random(f"search {part.seed} {number}"), [e.schedule for e in pending]
         planner = Planner(
             self.subject.space,
-            self._experience,
+            self._stats,
             part.trials,
             others,
             part.findings,
@@ -253,7 +255,7 @@ class Search:
             part.repeated,
             part.scope,
         )
-        if schedule := planner.next(rng) if is_proven else planner.first_look(rng):
+        if schedule := planner.next(rng) if is_proven else planner.next_discovery_run(rng):
             if Use.of(schedule) is Use.SURVEY:
                 number = 1 + max((e.number for e in runs if e.use is Use.SURVEY), default=0)
             return _planned(number, rng, schedule)
@@ -262,7 +264,7 @@ class Search:
         return None
 
     def _add(self, trial: Trial, workers: Workers) -> None:
-        """Learn from a trial of the search, and keep what the user needs to examine it."""
+        """Record a finished trial, and save its scenario and journal for the user."""
         if trial.lack_of_disks and (workers.disks or trial.use is not Use.TRIAL):
             if workers.disks:
                 workers.disks = False
@@ -272,7 +274,7 @@ class Search:
         done = (*self.part.trials, trial)
         self._go_on_with(without_refused_traces(self.subject, done))
         self._save(attrs.evolve(self.part, trials=done, problem=_problem(done)))
-        self._tell_coverage(trial, workers.width)
+        self._report_coverage(trial, workers.width)
         name = f"survey-{trial.number}" if trial.use is Use.SURVEY else str(trial.number)
         base = self._base_from(self.directory / TRIALS)
         notes = [f"{trial.name.capitalize()} of a search: {trial.result.value}.", trial.reason]
@@ -281,14 +283,14 @@ class Search:
         if self._journal and trial.result is not Result.FAIL:
             keep_journal(self.directory, name, self._journal)
 
-    def _go_on_with(self, subject: Subject) -> None:
-        """Leave out what the machine has turned out not to allow."""
+    def _go_on_with(self, subject: SystemUnderTest) -> None:
+        """Continue with a reduced search space, after the host turned out to lack a feature."""
         if subject is not self.subject:
             self.subject, self._has_lost_time = subject, True
             self._progress.say(f"going on without {subject.left_out[0]}")
 
-    def _tell_coverage(self, trial: Trial, width: int) -> None:
-        if Sort.of(trial.schedule) not in (Sort.SURVEY, Sort.POINTS):
+    def _report_coverage(self, trial: Trial, width: int) -> None:
+        if ScheduleType.of(trial.schedule) not in (ScheduleType.SURVEY, ScheduleType.POINTS):
             return
         result = self.result
         points = result.points()
@@ -302,16 +304,16 @@ class Search:
             self._share_done = words
 
     def _learn(self, trial: Trial) -> None:
-        if Sort.of(trial.schedule) is Sort.TIMES:
-            self._experience.learn(trial)
+        if ScheduleType.of(trial.schedule) is ScheduleType.RANDOM:
+            self._stats.learn(trial)
         else:
-            self._experience.learn_times(trial)
+            self._stats.learn_times(trial)
         self._states.update(trial.states[: max(0, STATES_MAX - len(self._states))])
 
     # Shrinking
 
     def _shrink(self, workers: Workers, seconds: float, start_trials: Callable[[], bool]) -> None:
-        """Shrink the latest finding. It is dropped if it turns out to be an earlier one."""
+        """Shrink the latest finding, and drop it if it turns out to be a duplicate."""
         if not self.part.findings:
             return
         *earlier, failure = self.part.findings
@@ -346,18 +348,18 @@ class Search:
 
     def _make_shrinker(self, seconds: float) -> Shrinker:
         groups = {group.name: group for group in self.subject.space.groups}
-        points, experience = self.result.points(), self._experience
+        points, stats = self.result.points(), self._stats
         crashes = (
-            single_crashes(group, points, experience.settle_seconds) for group in self._groups
+            single_crashes(group, points, stats.settle_seconds) for group in self._groups
         )
         return Shrinker(
             seconds,
             elects=lambda name: groups[name].has_leader,
             confirmations=1 if self.part.is_simulated else CONFIRMATIONS,
-            short_wait=0.0 if self.part.is_simulated else self._experience.short_wait,
+            short_wait=0.0 if self.part.is_simulated else self._stats.short_wait,
             may_kill=all("kill" in group.kinds for group in groups.values()),
             at_points=[each for some in crashes for each in some],
-            places=points.places,
+            places=points.sites,
         )
 
     # Running
@@ -365,7 +367,7 @@ class Search:
     def _wait(
         self, workers: Workers, label: Callable[[Trial], str], start_more: Callable[[], object]
     ) -> Trial:
-        """The next run that ends. Raises Invalid for a mistake in the scenario."""
+        """Wait for the next run to finish, and report it. Raises Invalid for a bad scenario."""
         width = workers.width
 
         def tick() -> None:
@@ -379,7 +381,7 @@ class Search:
             )
 
         if all(self._journal is not journal for _, journal in self._postponed):
-            shutil.rmtree(place_of(self._journal, self._scratch), ignore_errors=True)
+            shutil.rmtree(directory_of(self._journal, self._scratch), ignore_errors=True)
         trial, self._journal = workers.wait(tick)
         verb = {"pass": "passes", "fail": "fails"}.get(trial.result, "shows nothing")
         if trial.is_suspect:
@@ -393,7 +395,7 @@ class Search:
         if occasions := dict.fromkeys(str(each.occasion) for each in trial.traced):
             return f"learning the points of {', '.join(occasions)}"
         if len(faults) <= WORDS_FAULTS_MAX and sum(bool(each.point) for each in faults) < 2:
-            return trial.schedule.words(self._experience.sizes.items(), trial.seen)
+            return trial.schedule.words(self._stats.sizes.items(), trial.seen)
         faults = faults[: len(trial.seen) or None]
         kinds = ", ".join(dict.fromkeys(each.task or each.kind for each in faults))
         where = " at points" if faults[0].point else ""
@@ -402,10 +404,10 @@ class Search:
     def _perform(
         self, series: Series, planned: Trial, known: frozenset[int]
     ) -> tuple[Trial, bytes]:
-        """In a worker: the trial, and its journal unless it has passed."""
+        """Run a trial. This is called in a worker process."""
         if not series.cluster_for(self.experiment.scenario):
             self.experiment = self.experiment.with_seed(planned.seed)  # a new cluster, a new name
-        return perform(self.experiment, series, planned, known, self._scratch)
+        return run_trial(self.experiment, series, planned, known, self._scratch)
 
     # Saving
 
@@ -419,7 +421,10 @@ class Search:
         self._save(attrs.evolve(self.part, failure=findings[0], further=further, file=FILE))
 
     def _base_from(self, directory: Path) -> str | list[str]:
-        """The value of `extends` for a file in a directory, also if it is moved to its scenario."""
+        """Return the `extends` value for a file that is written to `directory`.
+
+        The value still works if the user moves the file next to the original scenario.
+        """
         path = Path(self.base)
         if not path.is_absolute():
             return self.base
@@ -429,7 +434,7 @@ class Search:
         )
 
     def _write_run(self) -> None:
-        """Make the latest run the report of the last finding."""
+        """Write the report of the latest run into the directory of the last finding."""
         name = finding_name(len(self.part.findings) - 1)
         header, _, rest = self._journal.partition(b"\n")  # it has the command that repeats the run
         text = header.replace(FILE.encode(), f"{name}.yaml".encode(), 1) + b"\n" + rest
@@ -437,14 +442,14 @@ class Search:
         report_files(place).write(JOURNAL, text)
         write_results(journal, judge(journal, self.experiment.scenario.extensions), place)
         try:
-            keep_private_files(place_of(self._journal, self._scratch), place)
+            keep_private_files(directory_of(self._journal, self._scratch), place)
         except OSError as error:  # the finding holds without them
             self._progress.say(f"warning: the pods' files cannot be kept: {error}")
 
     def _save(self, part: Part) -> None:
-        experience = self._experience
-        learnt = [*limits_of(self.subject.space, experience.sizes), *unlearnt(part.trials)]
-        learnt += [f"{kind} on {of}: {why}" for (kind, of), why in experience.futile().items()]
+        stats = self._stats
+        learnt = [*limits_of(self.subject.space, stats.sizes), *survey_gaps(part.trials)]
+        learnt += [f"{kind} on {of}: {why}" for (kind, of), why in stats.futile().items()]
         left_out = dict.fromkeys(
             [*learnt, *skipped(part.scope, part.trials), *self.subject.left_out]
         )
@@ -458,7 +463,7 @@ def _planned(number: int, rng: random.Random, schedule: Schedule) -> Trial:
 
 
 def _problem(trials: Sequence[Trial]) -> str:
-    """Why further trials would be in vain, or ""."""
+    """Return the reason why the search cannot continue, or "" if it can."""
     last = trials[-1]
     if last.result is Result.FAIL:
         return ""
@@ -466,7 +471,7 @@ def _problem(trials: Sequence[Trial]) -> str:
         return f"a task of maintenance fails without any fault: {last.task_error}"
     if last.is_unfit and not last.schedule.faults:
         return f"it does not work even without faults: {last.reason}"
-    troubles = [e for e in trials[-TROUBLES_MAX:] if e.is_unfit or e.result is Result.ERROR]
-    if len(troubles) == TROUBLES_MAX:
-        return f"{TROUBLES_MAX} trials in a row could not be run: {last.reason}"
+    troubles = [e for e in trials[-ERRORS_IN_A_ROW_MAX:] if e.is_unfit or e.result is Result.ERROR]
+    if len(troubles) == ERRORS_IN_A_ROW_MAX:
+        return f"{ERRORS_IN_A_ROW_MAX} trials in a row could not be run: {last.reason}"
     return ""

@@ -1,4 +1,4 @@
-"""The page of a search: findings, points, attempts at shrinking, trials, and the coverage."""
+"""Renders the HTML report of a search: findings, crash points, shrinking, trials and coverage."""
 
 from __future__ import annotations
 
@@ -10,24 +10,24 @@ from k8slite.lab.experiments.progress import several
 from k8slite.lab.journal.verdict import Result, seconds
 from k8slite.lab.report.views import asset
 from k8slite.lab.search.findings import fate_of_last_call
-from k8slite.lab.search.generator import kind_of
-from k8slite.lab.search.point_map import TREATMENTS, Cell, Place, PointMap, Treatment
+from k8slite.lab.search.point_map import FAILURE_MODES, CoverageItem, Site, PointMap, FailureMode
 from k8slite.lab.search.private_files import private_words
 from k8slite.lab.search.results import ROLE_ORDER, Finding, SearchResult
 from k8slite.lab.search.shrinker import Failure
 from k8slite.lab.search.trials import Trial
 from raftkv.base.page import Child, Html, badge, banner, code, command, facts, page, section, tag
 from raftkv.base.page import table as plain_table
+from k8slite.lab.search.fault_kinds import profile_of
 
 __all__ = ["search_page"]
 
 FAMILIES: Final = {"maintenance": "task", "trace": "trace", "io-error": "damage"}
 ROWS_OPEN_MAX: Final = 30
-"""With more points, only the tables that have a failure are open."""
+"""With more crash points than this, tables without a failure are collapsed."""
 LANE: Final = 19
 """The height of a row of faults, in pixels."""
 LETTER_SHARE: Final = 0.0072
-"""The width of a letter of a label, as a share of the time axis."""
+"""The width of one character in a label, as a fraction of the time axis."""
 
 
 def search_page(
@@ -36,9 +36,10 @@ def search_page(
     link: str | None = None,
     further: Sequence[tuple[str, str | None]] = (),
 ) -> str:
-    """One HTML document. `scenario` is the text of `failure.yaml`, and `link` leads to its run.
+    """Render the report as one HTML document.
 
-    `further` has these two for each later finding.
+    `scenario` is the text of `failure.yaml`, and `link` is the path of that run's report. `further`
+    holds the same pair for each later finding.
     """
     unit, points, findings = result.parts[0].unit, result.points(), result.findings
     with_files = enumerate(zip(findings, [(scenario, link), *further], strict=False), 1)
@@ -95,7 +96,7 @@ def _finding(number: int, finding: Finding, scenario: str, link: str | None) -> 
 
 
 def _crash(run: Trial) -> Html:
-    """The calls that led to the point, beside what the program logged afterwards."""
+    """Render the syscalls before the crash point next to what the program logged afterwards."""
     rows: list[list[Child]] = [
         [
             f"{1000 * each.time:,.1f} ms",
@@ -117,17 +118,17 @@ def _crash(run: Trial) -> Html:
 
 
 def _points(points: PointMap, group: str) -> Html:
-    """A table for each occasion, with the points that are tried on it first."""
-    known, by_occasion = points.points(group), dict[str, list[list[Place]]]()
-    for places in known.values():
-        by_occasion.setdefault(str(places[0].occasion), []).append(places)
+    """Render one table per occasion. Each crash point is listed under its first occasion."""
+    known, by_occasion = points.points(group), dict[str, list[list[Site]]]()
+    for sites in known.values():
+        by_occasion.setdefault(str(sites[0].occasion), []).append(sites)
     tables = []
     for occasion, rows in by_occasion.items():
-        failed = [e for e in rows if Result.FAIL in (points.outcome(e, t) for t in TREATMENTS)]
+        failed = [e for e in rows if Result.FAIL in (points.outcome(e, t) for t in FAILURE_MODES)]
         crashed = sum(map(points.was_crashed, rows))
         words = f"{occasion}: crashed at {crashed} of {several(len(rows), 'point')} "
         ordered = (_point_row(points, e) for e in sorted(rows, key=lambda e: e not in failed))
-        table = plain_table(["Point", "Also during", *map(str, TREATMENTS)], ordered)
+        table = plain_table(["Point", "Also during", *map(str, FAILURE_MODES)], ordered)
         title = tag("summary", words, badge("fail") if failed else None)
         tables.append(
             tag("details", title, table, open=bool(failed) or len(known) <= ROWS_OPEN_MAX)
@@ -139,20 +140,20 @@ def _points(points: PointMap, group: str) -> Html:
     return section(f"Points of {group}", tag("div", tables, class_="points"), note=note)
 
 
-def _point_row(points: PointMap, places: Sequence[Place]) -> list[Child]:
-    point, files = places[0].point, points.files[places[0]]
+def _point_row(points: PointMap, sites: Sequence[Site]) -> list[Child]:
+    point, files = sites[0].point, points.files[sites[0]]
 
-    def cell(treatment: Treatment) -> Child:
-        if outcome := points.outcome(places, treatment):
+    def cell(mode: FailureMode) -> Child:
+        if outcome := points.outcome(sites, mode):
             return badge(outcome.value)
-        if point.call not in treatment.depths:
+        if point.call not in mode.tiers:
             return ""
-        is_missed = points.is_unreachable(Cell(point, treatment, places))
+        is_missed = points.is_unreachable(CoverageItem(point, mode, sites))
         return tag("span", "not reached" if is_missed else "·", class_="muted")
 
     alike = tag("span", f" for {files} files", class_="muted") if files > 1 else None
-    others = ", ".join(dict.fromkeys(str(each.occasion) for each in places[1:]))
-    return [[tag("code", str(point)), alike], others, *map(cell, TREATMENTS)]
+    others = ", ".join(dict.fromkeys(str(each.occasion) for each in sites[1:]))
+    return [[tag("code", str(point)), alike], others, *map(cell, FAILURE_MODES)]
 
 
 def _shrinking(number: int, failure: Failure) -> Html:
@@ -204,7 +205,7 @@ def _axis(span: float) -> Html:
 
 
 def _timeline(trial: Trial, span: float) -> Html | None:
-    """A bar for each fault, in as few rows as keep their labels apart, and the violation."""
+    """Draw a bar for each fault and a line for the violation, adding rows where labels collide."""
     if not trial.seen:
         return None
     ends: list[float] = []
@@ -223,7 +224,7 @@ def _timeline(trial: Trial, span: float) -> Html | None:
                 tag("title", f"{fault.words(True)}: {times}"),
                 tag("rect", x=f"{left:.2%}", y=lane * LANE, width=f"{width:.2%}", height=17, rx=3),
                 tag("text", label, x=f"{text_x:.2%}", dx=5, y=lane * LANE + 12.5),
-                class_=FAMILIES.get(fault.kind, kind_of(fault.kind).family)
+                class_=FAMILIES.get(fault.kind, profile_of(fault.kind).family)
                 if seen.took_effect
                 else "idle",
             )

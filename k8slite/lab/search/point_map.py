@@ -1,4 +1,4 @@
-"""The points that a search has learnt, and what it has tried at each. Pure."""
+"""Tracks the crash points that a search has discovered, and the results at each. Pure."""
 
 from __future__ import annotations
 
@@ -13,25 +13,26 @@ from k8slite.lab.base.path_patterns import patterns_of
 from k8slite.lab.faults.points import Point
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.search.alike_files import merged
-from k8slite.lab.search.generator import Group
-from k8slite.lab.search.planned import IO_ERROR, Occasion, PlannedFault, Stage
-from k8slite.lab.search.run_summary import Survey
+from k8slite.lab.search.planned_fault import Occasion, PlannedFault, Stage
+from k8slite.lab.search.run_summary import TraceResult
 from k8slite.lab.search.scope import Scope
 from k8slite.lab.search.trials import Trial
 from k8slite.lab.search.weights import WEIGHTS
+from k8slite.lab.search.fault_kinds import CRASHES
+from k8slite.lab.search.fault_kinds import IO_ERROR
+from k8slite.lab.search.space import Group
 
 FREQUENT_SECONDS: Final = 0.5
-"""A point that the load passes at least this often is a part of serving requests."""
+"""A point that the load reaches at least this often is taken to be on the request path."""
 MISSES_MAX: Final = 2
-"""A place is given up when it was awaited in vain so often in a row."""
+"""A site counts as unreachable after this many faults have waited for it without firing."""
 UNCLEAR_MAX: Final = 3
-"""An attempt is given up when so many of its trials have not passed."""
+"""A failure mode is abandoned at a site after this many trials with it have not passed."""
 EVERYTHING: Final = Scope()
-CRASHES: Final[tuple[str, ...]] = ("kill", "power-loss")
 
 
-class Treatment(NamedTuple):
-    """What is done to a program at a point."""
+class FailureMode(NamedTuple):
+    """What is injected at a crash point: a crash before or after the syscall, or an I/O error."""
 
     kind: str
     is_after: bool = False
@@ -42,94 +43,100 @@ class Treatment(NamedTuple):
         return (self.error or f"{self.kind} {side}").replace("-", " ")
 
     @classmethod
-    def of(cls, fault: PlannedFault) -> Treatment:
+    def of(cls, fault: PlannedFault) -> FailureMode:
         is_after = bool(fault.moment and fault.moment.is_after)
         return cls(fault.kind, is_after, dict(fault.options).get("error", ""))
 
     @staticmethod
-    def fitting(call: str, group: Group) -> list[Treatment]:
-        return [e for e in TREATMENTS if e.kind in group.point_kinds and call in e.depths]
+    def fitting(call: str, group: Group) -> list[FailureMode]:
+        """List the failure modes that apply to this syscall and are allowed on this group."""
+        return [e for e in FAILURE_MODES if e.kind in group.point_kinds and call in e.tiers]
 
     @property
-    def depths(self) -> Mapping[str, int]:
-        return WEIGHTS.depths[str(self)]
+    def tiers(self) -> Mapping[str, int]:
+        """The priority of this mode for each syscall that it applies to. Tier 0 is tried first."""
+        return WEIGHTS.tiers[str(self)]
 
     @property
     def is_crash(self) -> bool:
         return self.kind in CRASHES
 
     @property
-    def always_strikes(self) -> bool:
-        """False if a call can pass unharmed: it fails by itself, or is too small to be cut."""
+    def always_fires(self) -> bool:
+        """Whether reaching the syscall is enough for the fault to fire.
+
+        A crash after a syscall needs it to succeed, and a short write needs enough bytes to cut.
+        """
         return not self.is_after and self.error != "short-write"
 
 
-TREATMENTS: Final = (
-    *(Treatment(kind, is_after) for kind in CRASHES for is_after in (False, True)),
-    *(Treatment(IO_ERROR, error=error) for error in ("EIO", "ENOSPC", "short-write")),
+FAILURE_MODES: Final = (
+    *(FailureMode(kind, is_after) for kind in CRASHES for is_after in (False, True)),
+    *(FailureMode(IO_ERROR, error=error) for error in ("EIO", "ENOSPC", "short-write")),
 )
 
 
-class Place(NamedTuple):
-    """A point of an application, on one occasion."""
+class Site(NamedTuple):
+    """An injection site: a crash point of one application, on one occasion."""
 
     group: str
     point: Point
     occasion: Occasion
 
 
-class Cell(NamedTuple):
-    """A treatment that fits a point. It is covered once it was tried at any of the places."""
+class CoverageItem(NamedTuple):
+    """A failure mode at a crash point. It is covered once it was tried at any of its sites."""
 
     point: Point
-    treatment: Treatment
-    places: Sequence[Place]
+    mode: FailureMode
+    sites: Sequence[Site]
 
     def is_of(self, shard: tuple[int, int]) -> bool:
-        return zlib.crc32(f"{self.point} {self.treatment}".encode()) % shard[1] == shard[0] - 1
+        """Whether this item is assigned to shard K of N."""
+        return zlib.crc32(f"{self.point} {self.mode}".encode()) % shard[1] == shard[0] - 1
 
 
 @attrs.define
 class PointMap:
-    """All that is known of the points of a search's applications."""
+    """The known injection sites and their results, derived from the trials by `PointMap.of`."""
 
-    places: dict[Place, float] = attrs.Factory(dict)
-    """For each place, the seconds that it usually takes to get there."""
-    once: set[Place] = attrs.Factory(set)
-    """The places that only the first run of a task has reached, as those of an upgrade."""
+    sites: dict[Site, float] = attrs.Factory(dict)
+    """The typical number of seconds until each site is reached."""
+    once: set[Site] = attrs.Factory(set)
+    """Sites that only the first run of a task reached, as in an upgrade."""
     surveyed: dict[tuple[str, Occasion], float] = attrs.Factory(dict)
     """The duration of the longest trace of each application and occasion."""
     unseen: dict[str, set[str]] = attrs.Factory(dict)
-    """By application, how it writes without a call that can be seen."""
-    passed: Counter[tuple[Place, Treatment]] = attrs.Factory(Counter)
-    unclear: Counter[tuple[Place, Treatment]] = attrs.Factory(Counter)
-    """The treatments of trials that failed or showed nothing, perhaps because of another fault."""
-    failed: set[tuple[Place, Treatment]] = attrs.Factory(set)
-    missed: Counter[Place] = attrs.Factory(Counter)
-    """How often in a row each place was awaited in vain."""
-    misses: Counter[tuple[Place, Treatment]] = attrs.Factory(Counter)
-    """How often in all each treatment has waited in vain."""
-    reached: set[Place] = attrs.Factory(set)
-    early: set[Place] = attrs.Factory(set)
-    """The places that a fault has missed, perhaps because only a fresh application passes them."""
-    files: dict[Place, int] = attrs.Factory(dict)
-    """For how many files that are treated alike each place stands."""
-    _variants: dict[Place, list[Place]] = attrs.Factory(dict)
+    """Each application's ways of writing that cannot be traced, such as mmap."""
+    passed: Counter[tuple[Site, FailureMode]] = attrs.Factory(Counter)
+    unclear: Counter[tuple[Site, FailureMode]] = attrs.Factory(Counter)
+    """Tries in failed or inconclusive trials, where another fault may have been the cause."""
+    failed: set[tuple[Site, FailureMode]] = attrs.Factory(set)
+    missed: Counter[Site] = attrs.Factory(Counter)
+    """The number of consecutive faults that did not reach each site."""
+    misses: Counter[tuple[Site, FailureMode]] = attrs.Factory(Counter)
+    """The total number of times that each failure mode did not fire at each site."""
+    reached: set[Site] = attrs.Factory(set)
+    early: set[Site] = attrs.Factory(set)
+    """Sites that a fault has missed, perhaps because only a fresh application reaches them."""
+    files: dict[Site, int] = attrs.Factory(dict)
+    """The number of similar files that each site represents."""
+    _variants: dict[Site, list[Site]] = attrs.Factory(dict)
 
     @classmethod
     def of(
         cls, trials: Iterable[Trial], causes: Iterable[PlannedFault] = (), scope: Scope = EVERYTHING
     ) -> PointMap:
-        """What these trials have shown. `causes` are the faults of the findings."""
+        """Build the map from finished trials. `causes` are the faults of the findings."""
         points, trials = cls(), list(trials)
-        points._learn_places([each for trial in trials for each in trial.traced], scope)
+        points._learn_sites([each for trial in trials for each in trial.traced], scope)
         for trial in trials:
             points._learn_results(trial)
         for fault in causes:
-            points.failed.update((place, Treatment.of(fault)) for place in points.places_of(fault))
+            points.failed.update((site, FailureMode.of(fault)) for site in points.sites_of(fault))
         return points
 
-    def _learn_places(self, traces: Sequence[Survey], scope: Scope) -> None:
+    def _learn_sites(self, traces: Sequence[TraceResult], scope: Scope) -> None:
         for group in dict.fromkeys(each.group for each in traces):
             own = [each for each in traces if each.group == group]
             self.unseen[group] = {way for each in own for way in each.unseen}
@@ -137,137 +144,138 @@ class PointMap:
             general = patterns_of(frozenset(path for each in seen for path in (each.path, each.to)))
             for trace in own:
                 self._learn_trace(trace, _counted(trace, general), scope)
-        # The load goes on during all other occasions.
-        frequent = {place[:2] for place in self.places if self.is_frequent(place)}
-        self.places = {
-            place: seconds
-            for place, seconds in self.places.items()
-            if place.occasion.stage is Stage.LOAD or place[:2] not in frequent
-            if scope.has_occasion(place.occasion)
+        # The load also runs during other occasions. Attribute its points only to the load.
+        frequent = {site[:2] for site in self.sites if self.is_frequent(site)}
+        self.sites = {
+            site: seconds
+            for site, seconds in self.sites.items()
+            if site.occasion.stage is Stage.LOAD or site[:2] not in frequent
+            if scope.has_occasion(site.occasion)
         }
-        for place in self.places:
-            self._variants.setdefault(_without_order(place), []).append(place)
+        for site in self.sites:
+            self._variants.setdefault(_without_order(site), []).append(site)
 
-    def _learn_trace(self, trace: Survey, counts: Counter[Point], scope: Scope) -> None:
+    def _learn_trace(self, trace: TraceResult, counts: Counter[Point], scope: Scope) -> None:
         group, occasion = key = trace.group, trace.occasion
         self.surveyed[key] = max(self.surveyed.get(key, 0.0), trace.seconds)
         found = merged([each for each in counts if scope.has_point(each)])
         if occasion.stage is Stage.TASK:
-            known = (each for each in self.places if (each.group, each.occasion) == key)
+            known = (each for each in self.sites if (each.group, each.occasion) == key)
             self.once.update(e for e in known if e.point not in found and e.point not in counts)
         for point, alike in found.items():
-            place, count = (
-                Place(group, point, occasion),
-                counts[point] or sum(counts[e] for e in alike),
-            )
+            site = Site(group, point, occasion)
+            count = counts[point] or sum(counts[e] for e in alike)
             seconds = trace.seconds / count if occasion.stage is Stage.LOAD else trace.seconds
-            self.places[place] = max(self.places.get(place, 0.0), seconds)
-            self.files[place] = len(alike)
+            self.sites[site] = max(self.sites.get(site, 0.0), seconds)
+            self.files[site] = len(alike)
 
     def _learn_results(self, trial: Trial) -> None:
         for index, fault in enumerate(trial.schedule.faults[: max(1, len(trial.seen))]):
-            for place in self.places_of(fault):
+            for site in self.sites_of(fault):
                 if index < len(trial.seen) and not trial.seen[index].took_effect:
-                    self._learn_miss(place, Treatment.of(fault), is_fresh=index == 0)
+                    self._learn_miss(site, FailureMode.of(fault), is_fresh=index == 0)
                     continue
-                self.missed[place] = 0
-                self.reached.add(place)
+                self.missed[site] = 0
+                self.reached.add(site)
                 if trial.result is Result.FAIL and len(trial.schedule.faults) == 1:
-                    self.failed.add((place, Treatment.of(fault)))
+                    self.failed.add((site, FailureMode.of(fault)))
                 results = self.passed if trial.result is Result.PASS else self.unclear
-                results[place, Treatment.of(fault)] += 1
+                results[site, FailureMode.of(fault)] += 1
 
-    def _learn_miss(self, place: Place, treatment: Treatment, is_fresh: bool) -> None:
-        self.misses[place, treatment] += 1
-        if treatment.always_strikes:
-            self.early.add(place)
-            # Only a miss in a fresh application shows that a place cannot be reached.
-            self.missed[place] = self.missed[place] + 1 if is_fresh else max(1, self.missed[place])
+    def _learn_miss(self, site: Site, mode: FailureMode, is_fresh: bool) -> None:
+        self.misses[site, mode] += 1
+        if mode.always_fires:
+            self.early.add(site)
+            # Only a miss in a fresh application shows that a site cannot be reached.
+            self.missed[site] = self.missed[site] + 1 if is_fresh else max(1, self.missed[site])
 
-    def places_of(self, fault: PlannedFault) -> list[Place]:
-        """The known place at which a fault is aimed; none if it has no point."""
+    def sites_of(self, fault: PlannedFault) -> list[Site]:
+        """Return a list with the known site that a fault is aimed at, or an empty list."""
         if not (fault.moment and fault.point):
             return []
-        wanted = Place(fault.group, fault.point, fault.moment.occasion)
-        if wanted in self.places:
+        wanted = Site(fault.group, fault.point, fault.moment.occasion)
+        if wanted in self.sites:
             return [wanted]
         return self.variants_of(wanted)[:1]
 
-    def variants_of(self, place: Place) -> list[Place]:
-        """The places that differ from this one at most in the call that they follow."""
-        return self._variants.get(_without_order(place), [])
+    def variants_of(self, site: Site) -> list[Site]:
+        """List the sites that equal this site except for the preceding syscall."""
+        return self._variants.get(_without_order(site), [])
 
-    def is_frequent(self, place: Place) -> bool:
-        return place.occasion.stage is Stage.LOAD and self.places[place] < FREQUENT_SECONDS
+    def is_frequent(self, site: Site) -> bool:
+        return site.occasion.stage is Stage.LOAD and self.sites[site] < FREQUENT_SECONDS
 
-    def comes_once(self, place: Place) -> bool:
-        """Whether a place comes only once in the life of an application."""
-        return place.occasion.stage is Stage.FIRST_START or place in self.once
+    def comes_once(self, site: Site) -> bool:
+        """Whether an application reaches this site only once in its lifetime."""
+        return site.occasion.stage is Stage.FIRST_START or site in self.once
 
-    def needs_fresh_start(self, place: Place, treatment: Treatment) -> bool:
-        return self.comes_once(place) or self._was_missed(place, treatment)
+    def needs_fresh_start(self, site: Site, mode: FailureMode) -> bool:
+        return self.comes_once(site) or self._was_missed(site, mode)
 
-    def _was_missed(self, place: Place, treatment: Treatment) -> bool:
-        return place in self.early or self.misses[place, treatment] > 0
+    def _was_missed(self, site: Site, mode: FailureMode) -> bool:
+        return site in self.early or self.misses[site, mode] > 0
 
-    def effort(self, place: Place, treatment: Treatment) -> tuple[bool, bool, int, float]:
-        """Orders the places of one point: the surest first, then by stage, then the quickest."""
-        stage = place.occasion.stage
-        is_missed, order = self._was_missed(place, treatment), list(Stage).index(stage)
-        return stage is Stage.FIRST_START, is_missed, order, self.places[place]
+    def effort(self, site: Site, mode: FailureMode) -> tuple[bool, bool, int, float]:
+        """Return a sort key for a point's sites: most reliable first, then by stage and speed."""
+        stage = site.occasion.stage
+        is_missed, order = self._was_missed(site, mode), list(Stage).index(stage)
+        return stage is Stage.FIRST_START, is_missed, order, self.sites[site]
 
-    def cells(self, group: Group) -> Iterator[Cell]:
-        for point, places in self.points(group.name).items():
-            yield from (Cell(point, each, places) for each in Treatment.fitting(point.call, group))
+    def items(self, group: Group) -> Iterator[CoverageItem]:
+        for point, sites in self.points(group.name).items():
+            yield from (CoverageItem(point, each, sites) for each in FailureMode.fitting(point.call, group))
 
-    def open_places(self, cell: Cell) -> list[Place]:
-        """The places at which a cell is worth another try."""
-        reachable = (each for each in cell.places if self._can_reach(each, cell.treatment))
-        return [each for each in reachable if self.unclear[each, cell.treatment] < UNCLEAR_MAX]
+    def open_sites(self, item: CoverageItem) -> list[Site]:
+        """List the sites at which an item is worth another try."""
+        reachable = (each for each in item.sites if self._can_reach(each, item.mode))
+        return [each for each in reachable if self.unclear[each, item.mode] < UNCLEAR_MAX]
 
-    def is_unreachable(self, cell: Cell) -> bool:
-        return not any(self._can_reach(each, cell.treatment) for each in cell.places)
+    def is_unreachable(self, item: CoverageItem) -> bool:
+        return not any(self._can_reach(each, item.mode) for each in item.sites)
 
-    def _can_reach(self, place: Place, treatment: Treatment) -> bool:
-        return max(self.missed[place], self.misses[place, treatment]) < MISSES_MAX
+    def _can_reach(self, site: Site, mode: FailureMode) -> bool:
+        return max(self.missed[site], self.misses[site, mode]) < MISSES_MAX
 
-    def points(self, group: str) -> dict[Point, list[Place]]:
-        """The points of an application, each with its places in the order of the stages."""
-        found = defaultdict[Point, list[Place]](list)
-        for place in sorted(self.places, key=lambda each: list(Stage).index(each.occasion.stage)):
-            if place.group == group:
-                found[place.point].append(place)
+    def points(self, group: str) -> dict[Point, list[Site]]:
+        """Map each crash point of an application to its sites, ordered by stage."""
+        found = defaultdict[Point, list[Site]](list)
+        for site in sorted(self.sites, key=lambda each: list(Stage).index(each.occasion.stage)):
+            if site.group == group:
+                found[site.point].append(site)
         return found
 
     @property
     def groups(self) -> list[str]:
-        return list(dict.fromkeys(place.group for place in self.places))
+        return list(dict.fromkeys(site.group for site in self.sites))
 
-    def outcome(self, places: Sequence[Place], treatment: Treatment) -> Result | None:
-        """What a treatment has led to at a point; None if it was not tried with a result."""
-        if any((place, treatment) in self.failed for place in places):
+    def outcome(self, sites: Sequence[Site], mode: FailureMode) -> Result | None:
+        """Return the result of a failure mode at a point, or None if there is none yet."""
+        if any((site, mode) in self.failed for site in sites):
             return Result.FAIL
-        return Result.PASS if any(self.passed[place, treatment] for place in places) else None
+        return Result.PASS if any(self.passed[site, mode] for site in sites) else None
 
     def coverage(self, group: str) -> tuple[str, list[str]]:
-        """A sentence on how many points an application was crashed at, and the other points."""
+        """Return a summary of how many points have had a crash, and a list of the others."""
         points, others = self.points(group), []
-        for point, places in points.items():
-            if not self.was_crashed(places):
-                remark = "; not reached again" if any(self.missed[each] for each in places) else ""
-                others.append(f"{point} ({places[0].occasion}{remark})")
+        for point, sites in points.items():
+            if not self.was_crashed(sites):
+                remark = "; not reached again" if any(self.missed[each] for each in sites) else ""
+                others.append(f"{point} ({sites[0].occasion}{remark})")
         return f"crashed {group} at {len(points) - len(others)} of its {len(points)} points", others
 
-    def was_crashed(self, places: Sequence[Place]) -> bool:
-        return any(self.outcome(places, each) for each in TREATMENTS if each.is_crash)
+    def was_crashed(self, sites: Sequence[Site]) -> bool:
+        return any(self.outcome(sites, each) for each in FAILURE_MODES if each.is_crash)
 
 
-def _without_order(place: Place) -> Place:
-    return place._replace(point=attrs.evolve(place.point, following=""))
+def _without_order(site: Site) -> Site:
+    return site._replace(point=attrs.evolve(site.point, following=""))
 
 
-def _counted(trace: Survey, general: Mapping[str, str]) -> Counter[Point]:
-    """The points of a trace with their counts. Only writes and syncs differ by what they follow."""
+def _counted(trace: TraceResult, general: Mapping[str, str]) -> Counter[Point]:
+    """Count the points of a trace, with paths replaced by the patterns in `general`.
+
+    Only writes and syncs are distinguished by the preceding syscall.
+    """
     counts = Counter[Point]()
     for seen in trace.points:
         point = seen.point

@@ -1,7 +1,7 @@
-"""Keeps the volumes and logs of a failing run's pods, for their owner alone.
+"""Saves the volumes and logs of a failing run's pods, readable only by their owner.
 
 A worker collects them in its cluster's directory, and moves them to the search's scratch directory
-if the run fails. From there, those of a finding go to its report.
+if the run fails. If the run becomes a finding, they are copied to its report.
 """
 
 from __future__ import annotations
@@ -23,20 +23,20 @@ from k8slite.lab.injection.processes.pods.requests import CopyVolumes
 from k8slite.lab.injection.processes.pods.volume_copies import Copies, copies_of, copy_data
 from k8slite.lab.journal import AppState, FaultStarted, Journal, PodEvent, Record, Run
 from k8slite.lab.report.directory import report_files
-from k8slite.lab.search.planned import Stage
+from k8slite.lab.search.planned_fault import Stage
 from k8slite.lab.search.results import LOGS, VOLUMES, Finding
 from k8slite.lab.search.schedule import WORDS_FAULTS_MAX, Schedule
 
 VOLUMES_BYTES_MAX: Final = 256 << 20
-"""For all copies of a run together."""
+"""The size limit for all volume copies of one run."""
 QUICK_BYTES_MAX: Final = 2 << 20
-"""A long schedule copies only volumes that are so small that it takes no time."""
+"""The size limit per copy in a long schedule, so that copying does not slow the run down."""
 LOG_BYTES_MAX: Final = 10 << 20
 AT_THE_END: Final = "at-the-end"
 
 
-def place_of(journal: bytes, scratch: Path) -> Path:
-    """Where the files of the run with this journal wait."""
+def directory_of(journal: bytes, scratch: Path) -> Path:
+    """Return the scratch directory for the files of the run that wrote this journal."""
     return scratch / hashlib.sha256(journal).hexdigest()
 
 
@@ -46,12 +46,12 @@ def private_words(finding: Finding) -> str:
 
 
 class Collector:
-    """Collects the files of one run. No error of its own fails the run."""
+    """Collects the volumes and logs of one run. Errors in doing so never fail the run."""
 
     def __init__(self, layout: Layout, schedule: Schedule) -> None:
         self._layout, self._directory = layout, copies_of(layout)
         self._crashes = sum(
-            2 if each.provocation and each.stage is not Stage.TASK else 1
+            2 if each.prerequisite and each.stage is not Stage.TASK else 1
             for each in schedule.faults
         )
         """How many crashes the run has at most."""
@@ -90,7 +90,7 @@ class Collector:
         return Copies(self._directory, VOLUMES_BYTES_MAX // max(1, self._crashes))
 
     def _link_logs(self) -> None:
-        """Give each log a second name, since kubelets delete those of earlier containers."""
+        """Hard-link each log, because kubelets delete the logs of earlier containers."""
         with contextlib.suppress(OSError):
             for logs in (Paths(node).logs for node in self._layout.nodes.iterdir()):
                 for log in logs.glob("*/*/*.log"):
@@ -121,7 +121,7 @@ def keep_private_files(source: Path, report: Path) -> None:
         name, status = path.relative_to(source).as_posix(), path.stat()
         if path.is_dir():
             (report / name).mkdir(mode=0o700, exist_ok=True)
-        elif 512 * status.st_blocks < status.st_size:
+        elif 512 * status.st_blocks < status.st_size:  # a sparse file
             with path.open("rb") as sparse, files.open(name) as copy:
                 copy_data(sparse, copy)
         else:

@@ -1,4 +1,4 @@
-"""The one order in which faults at points are tried. Pure."""
+"""Decides the order in which faults at crash points are tried. Pure."""
 
 from __future__ import annotations
 
@@ -8,90 +8,90 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from k8slite.lab.faults.points import Point
-from k8slite.lab.search.generator import Group
-from k8slite.lab.search.planned import Stage
-from k8slite.lab.search.point_map import Cell, Place, PointMap, Treatment
+from k8slite.lab.search.planned_fault import Stage
+from k8slite.lab.search.point_map import CoverageItem, Site, PointMap, FailureMode
 from k8slite.lab.search.schedule import Schedule
+from k8slite.lab.search.space import Group
 
 
 class Rank(NamedTuple):
-    """The lowest rank is tried first. Each field decides only among equals in those before it."""
+    """The sort key of a fault. Fields are compared in order, and the lowest key goes first."""
 
     repeats: int
-    """How often its cell was tried or is being tried, here or by another shard."""
+    """The number of finished and running tries, plus one if it belongs to another shard."""
     is_first_start: bool
-    """No data exists then, and each attempt needs a trial of its own."""
-    depth: int
-    """0 for the first crash at a point, and for the likeliest bugs at the points of the load."""
-    is_beside_data: bool
-    """Whether neither requests nor tasks change its file, as with a file of process ids."""
-    is_plain: bool
-    """False for a kill before a file is whole or while it is put in place, where most bugs are."""
-    lot: float
+    """Faults at the first start come late: there is no data yet, and each needs a whole trial."""
+    tier: int
+    """0 for a point's most promising crash, and for the other likely faults under load."""
+    is_auxiliary_file: bool
+    """Whether neither requests nor tasks change the file, as with a PID file."""
+    is_low_risk: bool
+    """False for a kill at a file's first write or at a rename, where most bugs are."""
+    tiebreak: float
     """A random number."""
 
     @property
     def round(self) -> tuple[int, bool, int]:
-        """The attempts of one round are about equally urgent."""
-        return self.repeats, self.is_first_start, self.depth
+        """The leading fields. Faults that agree on them may share a trial."""
+        return self.repeats, self.is_first_start, self.tier
 
 
-class Attempt(NamedTuple):
-    """A treatment at a place."""
+class RankedFault(NamedTuple):
+    """A failure mode at an injection site, with its priority."""
 
     rank: Rank
-    place: Place
-    treatment: Treatment
+    site: Site
+    mode: FailureMode
 
 
-def attempts(
+def ranked_faults(
     group: Group,
     points: PointMap,
     pending: Sequence[Schedule],
     shard: tuple[int, int],
     rng: random.Random,
-) -> list[Attempt]:
-    """An attempt for each cell of a group that can still be tried, the most urgent first."""
+) -> list[RankedFault]:
+    """List one fault for each coverage item that can still be tried, most urgent first."""
     running = Counter(
-        (place, Treatment.of(fault))
+        (site, FailureMode.of(fault))
         for schedule in pending
         for fault in schedule.faults
-        for place in points.places_of(fault)
+        for site in points.sites_of(fault)
     )
     tries, data_files = points.passed + running, set(_data_files(group, points))
-    broken = {place.point for place, _ in points.failed if place.group == group.name}
+    broken = {site.point for site, _ in points.failed if site.group == group.name}
     found = []
-    for cell in points.cells(group):
-        point, treatment = cell.point, cell.treatment
-        if point in broken or not (places := points.open_places(cell)):
+    for item in points.items(group):
+        point, mode = item.point, item.mode
+        if point in broken or not (sites := points.open_sites(item)):
             continue
-        place = min(places, key=lambda e: (tries[e, treatment], points.effort(e, treatment)))
+        site = min(sites, key=lambda e: (tries[e, mode], points.effort(e, mode)))
         rank = Rank(
-            repeats=sum(tries[each, treatment] for each in cell.places) + (not cell.is_of(shard)),
-            is_first_start=place.occasion.stage is Stage.FIRST_START,
-            depth=_depth(cell, group, place),
-            is_beside_data=not data_files & {point.path, point.to},
-            is_plain=not (treatment.kind == "kill" and _is_edge(point)),
-            lot=rng.random(),
+            repeats=sum(tries[each, mode] for each in item.sites) + (not item.is_of(shard)),
+            is_first_start=site.occasion.stage is Stage.FIRST_START,
+            tier=_tier(item, group, site),
+            is_auxiliary_file=not data_files & {point.path, point.to},
+            is_low_risk=not (mode.kind == "kill" and _is_high_risk(point)),
+            tiebreak=rng.random(),
         )
-        found.append(Attempt(rank, place, treatment))
+        found.append(RankedFault(rank, site, mode))
     return sorted(found, key=lambda each: each.rank)
 
 
 def _data_files(group: Group, points: PointMap) -> Iterator[str]:
-    for name, point, occasion in points.places:
+    for name, point, occasion in points.sites:
         if name == group.name and occasion.stage in (Stage.LOAD, Stage.TASK, Stage.CATCH_UP):
             yield from filter(None, (point.path, point.to))
 
 
-def _depth(cell: Cell, group: Group, place: Place) -> int:
-    call = cell.point.call
-    crashes = (each for each in Treatment.fitting(call, group) if each.is_crash)
-    if cell.treatment == min(crashes, key=lambda each: each.depths[call], default=None):
+def _tier(item: CoverageItem, group: Group, site: Site) -> int:
+    call = item.point.call
+    crashes = (each for each in FailureMode.fitting(call, group) if each.is_crash)
+    if item.mode == min(crashes, key=lambda each: each.tiers[call], default=None):
         return 0
-    return max(cell.treatment.depths[call], 0 if place.occasion.stage is Stage.LOAD else 1)
+    return max(item.mode.tiers[call], 0 if site.occasion.stage is Stage.LOAD else 1)
 
 
-def _is_edge(point: Point) -> bool:
+def _is_high_risk(point: Point) -> bool:
     is_first_write = point.call == "write" and point.following in ("create", "truncate")
     return is_first_write or point.call == "rename"

@@ -1,4 +1,4 @@
-"""The state of a search, and the verdict on one or several of its parts."""
+"""Holds the saved state of a search, and computes the verdict over one or more shards."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from k8slite.lab.experiments.progress import several
 from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict, Violation
 from k8slite.lab.search.coverage import Coverage
 from k8slite.lab.search.findings import finding_words, is_known
-from k8slite.lab.search.generator import KINDS
-from k8slite.lab.search.planned import PlannedFault
-from k8slite.lab.search.point_map import TREATMENTS, PointMap
+from k8slite.lab.search.planned_fault import PlannedFault
+from k8slite.lab.search.point_map import FAILURE_MODES, PointMap
 from k8slite.lab.search.scope import Scope
 from k8slite.lab.search.shrinker import Failure
 from k8slite.lab.search.trials import Trial, Use
 from raftkv.base.version import VERSION
+from k8slite.lab.search.fault_kinds import KINDS
 
 __all__ = ["Part", "SearchResult", "finding_words"]
 
@@ -35,18 +35,18 @@ ROLE_ORDER: Final = (
 
 @attrs.frozen(kw_only=True)
 class Part:
-    """What one process has searched: a whole search, one of its shards, or a shard of seeds."""
+    """The state that one process saves in `search.json`: a whole search, or one shard."""
 
     name: str
     identity: str
-    """A digest of the scenario and the flags. Only parts with the same one belong together."""
+    """A digest of the scenario and flags. Only parts with the same digest can be merged."""
     seed: int = 0
     shard: tuple[int, int] = (1, 1)
     unit: str = "trial"
     """`seed` for `chaos run --seeds`, whose trials have no schedules."""
     is_simulated: bool = False
     subject: str = "k8slite's control plane"
-    """What is under test, as a sentence names it."""
+    """The name of the system under test, for messages."""
     left_out: tuple[str, ...] = ()
     """What was not tried or not checked, each with the reason."""
     trials: tuple[Trial, ...] = ()
@@ -54,19 +54,19 @@ class Part:
     file: str = ""
     """The name of the scenario that repeats the failure, in the part's directory."""
     flags: str = ""
-    """What `chaos run` needs besides that file."""
+    """The flags that `chaos run` needs to run `file`."""
     problem: str = ""
     """Why the search could not go on."""
     is_finished: bool = False
     further: tuple[Failure, ...] = ()
     """The failures that `--keep-going` has found after the first."""
     repeated: tuple[PlannedFault, ...] = ()
-    """The faults that have brought about one of the failures once more."""
+    """Faults that reproduced a failure which was already known."""
     scope: Scope = attrs.Factory(Scope)
     sequel: str = ""
-    """The command that goes on until all points are covered."""
+    """The command that continues the search until all crash points are covered."""
     earlier_runs: int = 0
-    """How many of the trials are from a search that had ended. Limits do not count them."""
+    """The number of runs inherited from a finished search. They do not count towards limits."""
 
     @property
     def findings(self) -> tuple[Failure, ...]:
@@ -74,12 +74,12 @@ class Part:
 
 
 def finding_name(index: int) -> str:
-    """The name of a finding's directory, and with `.yaml` of its scenario."""
+    """Return the name of a finding's directory, which is also the stem of its scenario file."""
     return f"failure-{index + 1}" if index else "failure"
 
 
 class Finding(NamedTuple):
-    """A failure, or without one a failing seed, with its part and its directory."""
+    """A failure and the location of its files. For `chaos run --seeds`, `failure` is None."""
 
     part: Part
     place: str
@@ -93,7 +93,7 @@ class Finding(NamedTuple):
 
     @property
     def private_files(self) -> list[str]:
-        """The directories with its pods' volumes and logs, as far as they were kept."""
+        """The directories that hold the saved volumes and logs of its pods."""
         places = (f"{self.file.removesuffix('.yaml')}/{name}" for name in (VOLUMES, LOGS))
         return [each for each in places if self.file and os.path.isdir(each)]
 
@@ -112,7 +112,7 @@ class Finding(NamedTuple):
 
 @attrs.frozen(slots=False)
 class SearchResult:
-    """The verdict on a search. It is true if the search was whole and found nothing."""
+    """The result of a search. It is truthy if the search finished and found no failure."""
 
     parts: tuple[Part, ...]
     places: tuple[str, ...]
@@ -133,7 +133,7 @@ class SearchResult:
 
     @property
     def trials(self) -> list[Trial]:
-        """The trials of all parts by their numbers, without surveys and runs with no fault."""
+        """The trials of all shards in numerical order, excluding surveys and baseline runs."""
         trials = (trial for part in self.parts for trial in part.trials)
         is_seeds = self.parts[0].unit == "seed"
         return sorted(
@@ -183,25 +183,25 @@ class SearchResult:
 
     @property
     def missing(self) -> list[int]:
-        """The shards of which there is no directory."""
+        """The numbers of the shards whose results are missing."""
         present = {part.shard[0] for part in self.parts}
         return [n for n in range(1, self.parts[0].shard[1] + 1) if n not in present]
 
     @property
     def result(self) -> Result:
-        """`FAIL` for a finding, `PASS` for a whole search without, else inconclusive or error."""
+        """FAIL for a finding, PASS for a finished search with none, else INCONCLUSIVE or ERROR."""
         if self.failing:
             return Result.FAIL
         if any(part.problem and part.trials[-1].result is Result.ERROR for part in self.parts):
             return Result.ERROR
-        return Result.INCONCLUSIVE if next(self._doubts(), "") else Result.PASS
+        return Result.INCONCLUSIVE if next(self._inconclusive_reasons(), "") else Result.PASS
 
     @property
     def exit_code(self) -> int:
         """The exit code of `k8slite chaos search` for this result."""
         return self.result.exit_code
 
-    def _doubts(self) -> Iterator[str]:
+    def _inconclusive_reasons(self) -> Iterator[str]:
         total, unit = self.parts[0].shard[1], self.parts[0].unit
         yield from (part.problem for part in self.parts if part.problem)
         if self.missing and not self.is_one_shard:
@@ -212,10 +212,11 @@ class SearchResult:
                 which = f"shard {part.shard[0]}" if total > 1 else "the search"
                 yield f"{which} was interrupted; its command continues it"
         unclear = [trial for trial in self.trials if trial.result is not Result.PASS]
-        if self.counts[Result.PASS]:  # the coverage tells of points that were not reached
+        if self.counts[Result.PASS]:  # unreached points are reported as coverage instead
             unclear = [trial for trial in unclear if not trial.has_missed_points]
+        is_mostly_unclear = len(unclear) > len(self.trials) / 2
         # Each seed is a scenario that the user wrote, so each must pass.
-        if unclear and (unit == "seed" or 2 * len(unclear) > len(self.trials)):
+        if unclear and (unit == "seed" or is_mostly_unclear):
             count = f"{len(unclear):,} of {several(len(self.trials), unit)}"
             last = unclear[-1]
             yield f"{count} showed nothing, such as {unit} {last.number}: {last.reason}"
@@ -235,7 +236,7 @@ class SearchResult:
             return self.findings[0].headline
         passed, others = self.counts[Result.PASS], len(self.trials) - self.counts[Result.PASS]
         text = f"no failure in {several(passed, self.parts[0].unit)}"
-        if doubt := next(self._doubts(), ""):
+        if doubt := next(self._inconclusive_reasons(), ""):
             text = f"{text}, but {doubt}" if passed else doubt
         elif others:
             text += f"; {others:,} more showed nothing"
@@ -245,7 +246,7 @@ class SearchResult:
 
     @cached_property
     def coverage(self) -> Coverage:
-        """Which faults at points were tried, of those that are possible."""
+        """Which of the possible faults at crash points were tried."""
         first = self.parts[0]
         return Coverage.of(self.points(), first.scope, first.shard if self.is_one_shard else (1, 1))
 
@@ -257,7 +258,7 @@ class SearchResult:
         return "; ".join(part.sequel for part in self.parts if part.sequel and not part.problem)
 
     def covered(self) -> dict[str, dict[str, int]]:
-        """By kind and role, how many faults took effect in trials that passed or failed."""
+        """Count the faults that took effect in conclusive trials, by kind and role."""
         counts: Counter[tuple[str, str]] = Counter()
         for trial in self.trials:
             if trial.result in (Result.PASS, Result.FAIL):
@@ -269,7 +270,7 @@ class SearchResult:
         return covered
 
     def points(self) -> PointMap:
-        """The points of the applications, and what was done at each."""
+        """Return the applications' crash points with the results at each."""
         failures = (each.proven() for part in self.parts for each in part.findings)
         schedules = [each.best.schedule for each in failures if each.best is not each.first]
         causes = [fault for each in schedules for fault in each.faults]
@@ -289,7 +290,7 @@ class SearchResult:
 
     @property
     def seconds(self) -> float:
-        """How long the parts have searched in all, without shrinking."""
+        """The total search time of all shards, excluding shrinking."""
         return sum(trial.elapsed for part in self.parts for trial in part.trials)
 
     @property
@@ -298,7 +299,7 @@ class SearchResult:
         return 60 * len(self.trials) / (sum(each.elapsed for each in self.trials) or 1.0)
 
     def verdict(self) -> Verdict:
-        """The search as the verdict of one run, for JUnit. Only the whole can be inconclusive."""
+        """Convert the result to a `Verdict` for JUnit. Inconclusive trials appear as skipped."""
         unit = self.parts[0].unit
         violation = Violation(0.0, self.headline, repeat=self.command) if self.failing else None
         checks = [Check("search", self.result, self.headline, (), violation, subject=Subject.RUN)]
@@ -316,7 +317,7 @@ class SearchResult:
         return Verdict(self.name, checks, (), self.seconds, world, self.parts[0].seed)
 
     def to_json(self) -> dict[str, Any]:
-        """What `-o json` prints."""
+        """Return the document that `-o json` prints."""
         failure = self.failing[0].failure if self.failing else None
         return {
             "k8slite": VERSION,
@@ -351,21 +352,21 @@ class SearchResult:
 
 
 def _labels(trial: Trial) -> Sequence[str]:
-    # The faults of a plug-in cannot be read without it.
+    # A plugin's fault cannot be parsed unless the plugin is loaded.
     faults = trial.schedule.faults
     return [e.step().fault.label() if e.kind in KINDS or e.point else e.label for e in faults]
 
 
 def _points_json(points: PointMap) -> Iterator[dict[str, Any]]:
     for group in points.groups:
-        for point, places in points.points(group).items():
-            outcomes = ((each, points.outcome(places, each)) for each in TREATMENTS)
+        for point, sites in points.points(group).items():
+            outcomes = ((each, points.outcome(sites, each)) for each in FAILURE_MODES)
             yield {
                 "app": group,
                 **attrs.asdict(point),
-                "occasions": [str(each.occasion) for each in places],
-                "files": points.files[places[0]],
-                "crashed": points.was_crashed(places),
+                "occasions": [str(each.occasion) for each in sites],
+                "files": points.files[sites[0]],
+                "crashed": points.was_crashed(sites),
                 "faults": {str(each): result.value for each, result in outcomes if result},
             }
 

@@ -1,4 +1,4 @@
-"""Checks a search against its scenario and its directory, and runs it."""
+"""The entry points of the search: validates the options, then starts or resumes a search."""
 
 from __future__ import annotations
 
@@ -25,7 +25,6 @@ from k8slite.lab.scenario.passwords import passwords_of
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.search.directory import FILE, RUN, STATE, read_part
 from k8slite.lab.search.failure_file import secret_parameters
-from k8slite.lab.search.generator import KINDS
 from k8slite.lab.search.loop import Progress, Search
 from k8slite.lab.search.results import Part, SearchResult
 from k8slite.lab.search.scope import Scope
@@ -35,18 +34,19 @@ from k8slite.lab.search.subject import (
     jobs_of,
     subject_of,
 )
+from k8slite.lab.search.fault_kinds import KINDS
 
 __all__ = ["Progress", "Search", "identity_of", "plan_search", "search_scenario"]
 
 USUAL_SECONDS: Final = 600.0
-"""The default for `seconds`. Its identity tells it from a limit that was given."""
+"""The default for `seconds`. It is compared with `is`, to tell it from an explicit 600."""
 OWN_STEPS: Final = (
     "the scenario's steps: the search makes its own, and runs the tasks of `maintenance`"
 )
 
 
 def identity_of(scenario: Scenario, *flags: object) -> str:
-    """A digest of what is searched. It is the same in any directory, and reveals no password."""
+    """Hash the scenario and flags, leaving out passwords and the scenario's location."""
     document = mapping_of(attrs.evolve(scenario, plugins=(), seed=None))
     text = json.dumps(
         [passwords_of(scenario).hide_document(document), flags], sort_keys=True, default=str
@@ -72,7 +72,7 @@ def plan_search(
     skip_stages: Sequence[str] = (),
     skip_paths: Sequence[str] = (),
 ) -> Search:
-    """Check a search without starting anything. It continues one that was interrupted.
+    """Validate a search without starting it, and load the state of an interrupted search.
 
     Raises BadFile, Invalid, NoSuchCluster and OSError.
     """
@@ -108,7 +108,8 @@ def plan_search(
         seed = scenario.seed
     flags = ["--simulate"] if simulate else ["--name", name] if name else []
     flags += [word for each in secret_parameters(scenario) for word in ("--set", f"{each}=...")]
-    # What release 1.0 lacked counts only if it was named, so that its searches can be continued.
+    # Fault kinds added after 1.0 affect the identity only if named explicitly, so that a search
+    # begun by 1.0 can still be resumed.
     timed = [kind for kind in kinds if kind in KINDS]
     newer = [kind for kind in kinds if kind in faults and kind not in KINDS]
     if not points:
@@ -135,7 +136,7 @@ def plan_search(
         "--skip-paths": ",".join(skip_paths),
     }
     part = attrs.evolve(
-        part, scope=scope.with_groups(subject.space.groups), sequel=_sequel(file, scenario, given)
+        part, scope=scope.with_groups(subject.space.groups), sequel=_resume_command(file, scenario, given)
     )
     path = find_file(file)
     if path.resolve().parent == directory.resolve() and path.match("failure*.yaml"):
@@ -155,12 +156,10 @@ def plan_search(
     )
 
 
-def _sequel(file: str | Path, scenario: Scenario, flags: Mapping[str, object]) -> str:
-    """The command that goes on with a search, with those of the flags that have a true value."""
-    words, secret = (
-        ["k8slite", "chaos", "search", str(file), "--until-covered"],
-        secret_parameters(scenario),
-    )
+def _resume_command(file: str | Path, scenario: Scenario, flags: Mapping[str, object]) -> str:
+    """Build the `--until-covered` command for a search, omitting flags with a false value."""
+    words = ["k8slite", "chaos", "search", str(file), "--until-covered"]
+    secret = secret_parameters(scenario)
     for flag, value in flags.items():
         if value:
             words += [flag] if value is True else [flag, str(value)]
@@ -170,7 +169,7 @@ def _sequel(file: str | Path, scenario: Scenario, flags: Mapping[str, object]) -
 
 
 def _continued(part: Part, directory: Path, any_seed: bool, loads: Sequence[str]) -> Part:
-    """The search in the directory that is to go on, or else `part`. Raises BadFile and OSError."""
+    """Return the saved state if it should be resumed, or else `part`. Raises BadFile, OSError."""
     directory.mkdir(parents=True, exist_ok=True)
     report_files(directory).check(STATE, FILE, "report.html", "junit.xml")
     check_report(directory / RUN, loads)

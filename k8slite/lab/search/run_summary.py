@@ -1,4 +1,4 @@
-"""Reads from a journal what became of a schedule's faults, and where the time went. Pure."""
+"""Extracts the outcome of each fault, and the timing of a run, from its journal. Pure."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from k8slite.lab.journal import (
     WorkloadState,
 )
 from k8slite.lab.journal.fault_records import CallsTraced, EmptyDirLost
-from k8slite.lab.search.planned import Occasion, PlannedFault, Seen, Stage
+from k8slite.lab.search.planned_fault import Occasion, PlannedFault, Seen, Stage
 from k8slite.lab.search.schedule import Schedule
 
 LOG_LINES_MAX: Final = 20
@@ -29,7 +29,7 @@ SKIPPED: Final = "..."
 
 @attrs.frozen
 class Phases:
-    """The seconds that each part of a run has taken."""
+    """The duration of each phase of a run, in seconds."""
 
     setup: float = 0.0
     steps: float = 0.0
@@ -46,8 +46,8 @@ class Phases:
 
 
 @attrs.frozen
-class Survey:
-    """The points that an application has passed on one occasion, in so many seconds."""
+class TraceResult:
+    """The crash points that one trace observed, with its occasion and duration."""
 
     group: str
     occasion: Occasion
@@ -57,7 +57,7 @@ class Survey:
 
 
 class RunSummary:
-    """The journal of a schedule. Its times count from the first step."""
+    """Matches a journal to the schedule that produced it. Times count from the first step."""
 
     def __init__(self, schedule: Schedule, journal: Journal) -> None:
         self._faults, self._journal = schedule.faults, journal
@@ -71,7 +71,7 @@ class RunSummary:
         self._successes = sorted(op.sent for op in self._ops if op.outcome == "ok")
 
     def seen(self) -> Iterator[Seen]:
-        """What became of each fault, up to the last one that was started."""
+        """Yield the outcome of each fault that was started."""
         previous = 0.0
         for fault in self._faults:
             span, calls = self._span_of(fault), self._calls.get(fault.name)
@@ -102,29 +102,29 @@ class RunSummary:
             lost_volumes=tuple(dict.fromkeys(lost)),
         )
 
-    def traced(self) -> Iterator[Survey]:
-        """What the traces of the schedule have seen."""
+    def traced(self) -> Iterator[TraceResult]:
+        """Yield the result of each trace in the schedule."""
         for fault in self._faults:
             if fault.moment and not fault.point and (calls := self._calls.get(fault.name)):
                 points = tuple(SeenPoint(Point(*each[:4]), each[4]) for each in calls.points)
                 seconds, occasion = round(calls.end - calls.t, 1), fault.moment.occasion
-                yield Survey(fault.group, occasion, seconds, points, tuple(calls.unseen))
+                yield TraceResult(fault.group, occasion, seconds, points, tuple(calls.unseen))
 
     def tasks(self) -> Iterator[tuple[str, str, float]]:
         """The group, name and duration of each task that has run."""
         for fault in self._faults:
-            task = (fault.provocation or fault).task
+            task = (fault.prerequisite or fault).task
             span = self._spans.get(f"{fault.name}-cause") or self._spans.get(fault.name)
             if task and span and any(each.effective for each in span.evidence):
                 yield fault.group, task, round(span.end - span.start, 2)
 
     def settling_seconds(self) -> float:
-        """The longest time from the end of an awaited fault to the next request that succeeded."""
+        """Return the longest time from the end of a fault with `settle` to the next success."""
         awaited = (self._span_of(each) for each in self._faults if each.settle)
         return round(max((self._next_success(e.end) - e.end for e in awaited if e), default=0.0), 1)
 
     def recovery_seconds(self) -> float:
-        """For how long after the last healing a workload was not ready or a request failed."""
+        """Return how long pods stayed unready, or requests failed, after the last fault healed."""
         healed = self._journal.phase("recovery") or 0.0
         times = [healed, *(op.sent for op in self._ops if op.outcome != "ok")]
         unready = set[str]()
@@ -138,7 +138,7 @@ class RunSummary:
         return round(max([max(times) - healed, *(self.begin - e.end for e in early if e)]), 1)
 
     def last_crash(self) -> tuple[tuple[SeenCall, ...], tuple[str, ...]]:
-        """The calls that led to the last point that was reached, and that pod's log from then."""
+        """Return the syscalls before the last crash point reached, and that pod's later log."""
         reached = [each for each in self._calls.values() if each.reached]
         if not reached:
             return (), ()
@@ -173,6 +173,6 @@ class RunSummary:
 
 
 def _requests_to_subject(journal: Journal) -> Sequence[Op]:
-    """The requests of the application's loads, or of all if it has none."""
+    """Return the requests to the application, or all requests if no load names one."""
     loads = [each.load for each in journal.of(LoadStarted) if each.app] or list(journal.ops)
     return [op for load in loads for op in journal.ops.get(load, ())]

@@ -1,4 +1,4 @@
-"""A schedule: the faults of one trial with their times, and the steps that it stands for. Pure."""
+"""Defines a schedule, the timed faults of one trial, and converts it to scenario steps. Pure."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Final
 import attrs
 
 from k8slite.lab.scenario import steps as s
-from k8slite.lab.search.planned import (
+from k8slite.lab.search.planned_fault import (
     CONTROL_GROUPS,
     SHAPES,
     SINGLE_ROLES,
@@ -18,6 +18,7 @@ from k8slite.lab.search.planned import (
     Seen,
     Stage,
 )
+from k8slite.lab.search.fault_kinds import profile_of
 
 __all__ = ["CONTROL_GROUPS", "SHAPES", "WORDS_FAULTS_MAX", "Link", "PlannedFault", "Schedule"]
 
@@ -34,7 +35,7 @@ class Schedule:
     lead: float
     faults: tuple[PlannedFault, ...] = ()
     short_wait: float = attrs.field(default=0.0, eq=False)
-    """If not 0: the recovery is awaited only so long, and not for the scenario's timeout."""
+    """If nonzero, a recovery timeout that replaces the scenario's longer one."""
 
     @property
     def seconds(self) -> float:
@@ -42,7 +43,7 @@ class Schedule:
         return self.lead + sum(each.seconds for each in self.faults)
 
     def steps(self, *, named: bool = False) -> tuple[s.Step, ...]:
-        """The steps of an ordinary scenario. Unless `named`, faults have names only if needed."""
+        """Convert the schedule to scenario steps. With `named`, every fault's step gets a name."""
         referred = {each.same_as for each in self.faults}
         is_at_first_start = self.faults and self.faults[0].stage is Stage.FIRST_START
         steps: list[s.Step] = [] if is_at_first_start else [s.Wait(self.lead)]
@@ -59,14 +60,15 @@ class Schedule:
         return (*steps, *_healing_all(to_heal))
 
     def without(self, ids: Collection[int], *, keep_lead: bool = False) -> Schedule:
-        """The schedule without these faults.
+        """Return a copy without these faults.
 
-        The others keep their distances, except for long idle times. With `keep_lead`, the first
-        that is left also keeps its time, for failures that need a certain amount of data.
+        The other faults keep their spacing, but long pauses are shortened. With `keep_lead`, the
+        first remaining fault also keeps its start time, for failures that need a certain amount of
+        data.
         """
         kept: list[PlannedFault] = []
         lead = self.lead
-        for each in _with_heirs(self.faults, ids):
+        for each in _relinked(self.faults, ids):
             if each.id not in ids:
                 kept.append(each)
             elif kept and not kept[-1].settle:
@@ -78,7 +80,7 @@ class Schedule:
         return Schedule(lead, tuple(kept)).with_tail()
 
     def with_tail(self) -> Schedule:
-        """The schedule with the usual time of load after the end of its last fault."""
+        """Return a copy whose load continues for TAIL_SECONDS after the last fault ends."""
         if not self.faults:
             return self
         last = self.faults[-1]
@@ -86,28 +88,28 @@ class Schedule:
         return Schedule(self.lead, (*self.faults[:-1], attrs.evolve(last, gap=gap)))
 
     def with_wait_for(self, fault: PlannedFault, seconds: float) -> Schedule:
-        """The schedule with a wait in the place of one fault. All other times stay."""
+        """Return a copy with one fault replaced by a wait, and all other timing unchanged."""
         index = [each.id for each in self.faults].index(fault.id)
-        faults = _with_heirs(self.faults, [fault.id])
+        faults = _relinked(self.faults, [fault.id])
         before = Schedule(self.lead, tuple(faults[:index])).prolonged(seconds)
         return Schedule(before.lead, (*before.faults, *faults[index + 1 :]))
 
     def prolonged(self, seconds: float) -> Schedule:
-        """The schedule with so much more load after its last fault."""
+        """Return a copy whose load runs `seconds` longer after the last fault."""
         if not self.faults:
             return Schedule(round(self.lead + seconds, 1))
         last = self.faults[-1]
         return self.replacing(attrs.evolve(last, gap=round(last.gap + seconds, 1)))
 
     def replacing(self, *others: PlannedFault) -> Schedule:
-        """The schedule with these faults in place of those that have their ids."""
+        """Return a copy in which these faults replace the faults with the same IDs."""
         by_id = {each.id: each for each in others}
         return Schedule(self.lead, tuple(by_id.get(each.id, each) for each in self.faults))
 
     def words(self, pods: Iterable[tuple[str, int]] = (), seen: Sequence[Seen] = ()) -> str:
-        """Its faults as a clause, such as "a follower is paused, and then the leader is killed".
+        """Describe the faults, as in "a follower is paused, and then the leader is killed".
 
-        `pods` says how many each application has, and `seen` what became of the faults in a run.
+        `pods` gives each application's number of pods, and `seen` the faults' outcomes in a run.
         """
         alone = [app for app, count in pods if count == 1]
         clauses = [self._clause(index, alone, seen) for index in range(len(self.faults))]
@@ -138,7 +140,7 @@ class Schedule:
         return clause
 
     def _earlier_target(self, index: int) -> str:
-        """Words for the pods of an earlier fault; "" if the fault just before has hit them too."""
+        """Name the earlier fault whose pods are hit, or return "" if "that pod" is unambiguous."""
         fault, before = self.faults[index], self.faults[index - 1]
         if fault.same_as in (before.id, before.same_as):
             return ""
@@ -149,7 +151,7 @@ class Schedule:
         return f"the {noun} of fault {position + 1}"
 
     def _hits_new_leader(self, index: int, seen: Sequence[Seen]) -> bool:
-        """Whether a fault has met another leader than the last fault that was aimed at one."""
+        """Whether the leader has changed since the previous fault that was aimed at a leader."""
         leaders = [
             own.members
             for fault, own in zip(self.faults[: index + 1], seen, strict=False)
@@ -160,7 +162,7 @@ class Schedule:
 
 
 def _steps_of(fault: PlannedFault, name: str, to_heal: dict[str, float]) -> Iterator[s.Step]:
-    """The steps of a fault without a point. One that a step must heal is added to `to_heal`."""
+    """Yield the steps of a timed fault, adding it to `to_heal` if it needs a heal step."""
     yield fault.starting(name)
     if fault.patience:
         yield s.WaitUntil(s.FailedOver(fault.group), fault.patience, required=False)
@@ -172,16 +174,17 @@ def _steps_of(fault: PlannedFault, name: str, to_heal: dict[str, float]) -> Iter
         yield fault.until_served()
 
 
-def _with_heirs(faults: Sequence[PlannedFault], leaving: Collection[int]) -> list[PlannedFault]:
-    """The faults, of which none refers to one that is leaving.
+def _relinked(faults: Sequence[PlannedFault], leaving: Collection[int]) -> list[PlannedFault]:
+    """Redirect `same_as` references away from the faults that are being removed.
 
-    Of those that did, the first draws the pods for the others.
+    The first fault that referred to a removed fault now chooses the pods, and the others refer to
+    it.
     """
-    heirs, changed = dict[int, int](), []
+    successors, changed = dict[int, int](), []
     for each in faults:
         if each.same_as in leaving and each.id not in leaving:
-            changed.append(_without_shape(attrs.evolve(each, same_as=heirs.get(each.same_as, 0))))
-            heirs.setdefault(each.same_as, each.id)
+            changed.append(_without_shape(attrs.evolve(each, same_as=successors.get(each.same_as, 0))))
+            successors.setdefault(each.same_as, each.id)
         else:
             changed.append(each)
     return changed
@@ -192,8 +195,8 @@ def _healing_all(to_heal: dict[str, float]) -> Iterator[s.Step]:
 
 
 def _without_shape(fault: PlannedFault) -> PlannedFault:
-    """The fault, aimed at a minority if it has inherited a shape, which only partitions have."""
-    is_misfit = fault.aim in SHAPES and fault.kind != "partition"
+    """Aim the fault at a minority if it inherited a partition shape that it cannot have."""
+    is_misfit = fault.aim in SHAPES and not profile_of(fault.kind).has_shapes
     return attrs.evolve(fault, role="minority") if is_misfit else fault
 
 

@@ -1,4 +1,4 @@
-"""Which points a search is to cover. Pure."""
+"""Selects the crash points that a search must cover. Pure."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ import attrs
 from k8slite.grammar.fields import Invalid, unknown
 from k8slite.lab.base.path_patterns import matches
 from k8slite.lab.faults.points import Point
-from k8slite.lab.search.generator import Group
-from k8slite.lab.search.planned import Occasion, Stage
+from k8slite.lab.search.planned_fault import Occasion, Stage
+from k8slite.lab.search.space import Group
 
 
 def _word_of(stage: Stage) -> str:
@@ -19,17 +19,17 @@ def _word_of(stage: Stage) -> str:
 
 @attrs.frozen
 class Scope:
-    """The applications that get faults at points, and what the user has left out."""
+    """The applications whose crash points are tested, and the user's exclusions."""
 
     groups: tuple[Group, ...] = ()
     skipped_stages: tuple[str, ...] = ()
     """Stages, and names of tasks."""
     skipped_paths: tuple[str, ...] = ()
     until_covered: bool = False
-    """Whether the search ends when all of this is covered, and is inconclusive before."""
+    """Whether the search runs until coverage is complete, and is inconclusive if cut short."""
 
     def with_groups(self, groups: Sequence[Group]) -> Scope:
-        # The options of plug-ins play no part at points, and could not be saved.
+        # Plugin options are not used at crash points, and may not be serializable.
         traced = (attrs.evolve(each, options=()) for each in groups if each.point_kinds)
         return attrs.evolve(self, groups=tuple(traced))
 
@@ -50,7 +50,7 @@ class Scope:
 
 
 def skips(pattern: str, point: Point) -> bool:
-    """Whether a pattern names a file of a point, or a directory above it."""
+    """Whether a pattern matches a point's file or one of its parent directories."""
     pattern = pattern.rstrip("/")
     paths = filter(None, (point.path, point.to))
     return any(matches(pattern, path) or matches(f"{pattern}/*", path) for path in paths)

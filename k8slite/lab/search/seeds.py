@@ -1,4 +1,4 @@
-"""`chaos run --seeds --shard`: one part of a sweep, in a directory that `chaos report` merges."""
+"""Runs one shard of `chaos run --seeds`, and saves it in a form that `chaos report` can merge."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def run_shard(
     report: Path,
     as_json: bool,
 ) -> Result:
-    """Simulate every Nth of the seeds, from the Kth on. Raises BadFile and OSError."""
+    """Simulate every Nth seed, starting with the Kth. Raises BadFile and OSError."""
     (scenario, document), *others = read_scenarios(file, settings=settings)
     if others:
         raise BadFile(f"{file}: the file has {len(others) + 1} scenarios, and --shard needs one")

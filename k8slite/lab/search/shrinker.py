@@ -1,7 +1,8 @@
-"""Shrinks a failing schedule although its runs are not repeatable. Pure.
+"""Shrinks a failing schedule whose runs are not deterministic. Pure.
 
-One failure of the same kind accepts a smaller schedule, but one pass proves little. So each control
-(see `candidates.py`) is run as often as the rate of failures requires.
+One failure is enough to accept a smaller schedule, but one pass proves little. So controls are
+repeated until their passes are unlikely to be luck. The package docstring explains the steps, and
+`candidates.py` builds the schedules.
 """
 
 from __future__ import annotations
@@ -16,31 +17,35 @@ import attrs
 
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.search import candidates
-from k8slite.lab.search.point_map import Place
+from k8slite.lab.search.point_map import Site
 from k8slite.lab.search.schedule import Schedule
 from k8slite.lab.search.trials import Trial
+from k8slite.lab.search.trial_stats import RECOVERY_MARGIN
 
 __all__ = ["Failure", "Shrinker", "tries_needed"]
 
 CONFIRMATIONS: Final = 5
-"""How many runs of the smallest schedule measure how often it fails."""
+"""The number of runs that measure the failure rate of the smallest schedule."""
 CONFIRMING_SHARE: Final = 0.35
-"""At most this share of the time is kept for them."""
+"""The largest fraction of the time budget that is reserved for measuring the failure rate."""
 MISS_CHANCE: Final = 0.05
-"""How likely a schedule that fails as often as the best one may be to pass all its tries."""
+"""The accepted probability that a control passes all its runs by luck."""
 TRIES_MAX: Final = 12
 UNCLEAR_MAX: Final = 3
-"""A schedule is given up when so many of its runs have shown nothing."""
+"""A schedule is abandoned after this many inconclusive runs."""
 LATER_SECONDS: Final = 1.5
-"""How much later a guess without a result is repeated, so that it meets other file contents."""
+"""An inconclusive guess is retried this much later, so that the files' contents differ."""
 REFINING_FAILURES: Final = 2
+"""The consecutive failures needed to accept a simpler form of the same faults."""
 AIMING_FAILURES: Final = 4
-"""How often in a row a simpler schedule, or one with other targets, must fail to be preferred."""
+"""The consecutive failures needed to accept the same faults with different targets."""
 FULL_WAITS_MAX: Final = 2
+SAFETY_WAIT_FACTOR: Final = 3
+"""How much longer the short recovery timeout is while a safety violation is being shrunk."""
 
 
 class Purpose(enum.Enum):
-    """Why a schedule is run, in the words of the progress."""
+    """The reason for a shrinking run. The values appear in progress lines."""
 
     GUESS = "a try"
     CONTROL = "a control"
@@ -50,7 +55,7 @@ class Purpose(enum.Enum):
 
 
 class Tally(NamedTuple):
-    """What the runs of one schedule have shown."""
+    """The number of runs of one schedule, by result."""
 
     failed: int
     passed: int
@@ -62,21 +67,21 @@ class Tally(NamedTuple):
         return sum(self)
 
     def lacks(self, runs: int) -> bool:
-        """Whether another run is needed to get so many with a result."""
+        """Whether another run must be started to get this many conclusive results."""
         return self.failed + self.passed + self.pending < runs and self.unclear < UNCLEAR_MAX
 
 
 @attrs.frozen
 class Failure:
-    """A finding, and how far it is shrunk."""
+    """A failing trial, and the progress of shrinking it."""
 
     first: Trial
     best: Trial
-    """The run whose failure made its schedule the smallest."""
+    """The failing run of the smallest schedule so far."""
     attempts: tuple[Trial, ...] = ()
     """All runs after the first, in order."""
     is_minimal: bool = False
-    """Whether each control has passed as often as the rate of failures requires."""
+    """Whether the controls have confirmed that every fault is needed."""
     picked_after: int = 0
     """How many of the attempts had ended when `best` was picked."""
 
@@ -92,14 +97,14 @@ class Failure:
 
     @property
     def later_runs(self) -> list[Trial]:
-        """The runs of the best schedule that were not picked for having failed."""
+        """The runs of the best schedule since it was picked, which are an unbiased sample."""
         start = self.picked_after
         if not start and self.best.schedule != self.first.schedule and self.best in self.attempts:
             start = self.attempts.index(self.best) + 1  # a search of release 1.0 did not note it
         return [each for each in self.attempts[start:] if each.schedule == self.best.schedule]
 
     def rate(self, schedule: Schedule | None = None) -> tuple[int, int]:
-        """The numbers of failed and of all conclusive runs of a schedule, by default the best."""
+        """Return (failed runs, conclusive runs) for a schedule, by default the best."""
         if schedule in (None, self.best.schedule):
             tally = self.tally(self.later_runs)
         else:
@@ -107,64 +112,65 @@ class Failure:
         return tally.failed, tally.failed + tally.passed
 
     def runs_of(self, control: Schedule) -> list[Trial]:
-        """The runs of a control. For the one without faults, any that was as long will do."""
+        """List a control's runs. If it has no faults, any long enough fault-free run counts."""
         if control.faults:
             return [each for each in self.attempts if each.schedule == control]
         empty = (each for each in self.attempts if not each.schedule.faults)
         return [e for e in empty if e.schedule.lead + e.phases.recovery >= control.lead]
 
     def has_passed(self, control: Schedule) -> bool:
-        """Whether a control has passed as often as the rate of failures requires."""
+        """Whether a control has passed so often that luck is an unlikely explanation."""
         passed = self.tally(self.runs_of(control)).passed
         return miss_chance(*self.rate(), passed) <= MISS_CHANCE
 
     @property
     def proof(self) -> Trial | None:
-        """A failing run of the best schedule that had all the time to recover."""
+        """A failing run of the best schedule that does not rely on a shortened timeout."""
         runs = (self.best, *self.later_runs)
         return next((e for e in runs if self.repeats(e) and e.result is Result.FAIL), None)
 
     def proven(self) -> Failure:
-        """The failure as it may be reported: what only short waits have shown is left out."""
+        """Return the failure to report: the shrunk one if it has a `proof`, else the original."""
         return self if self.proof else Failure(self.first, self.first, self.attempts)
 
 
 def miss_chance(failed: int, runs: int, passes: int) -> float:
-    """How likely so many passes in a row are, for a schedule that fails like one with this record.
+    """Return the probability of `passes` passes in a row, after `failed` failures in `runs`.
 
-    The true rate is unknown, so this is Laplace's rule of succession: five failures in five runs
-    still leave a chance of one in seven that the next run passes.
+    The true failure rate is unknown. By Laplace's rule of succession, after p passes in n runs the
+    next run passes with probability (p + 1) / (n + 2). So five failures in five runs still leave a
+    chance of 1 in 7. Each further pass adds one to both p and n.
     """
     return math.prod((runs - failed + 1 + each) / (runs + 2 + each) for each in range(passes))
 
 
 def tries_needed(failed: int, runs: int) -> int:
-    """How many passes show that a schedule does not fail like one with this record."""
+    """Return how many passes a control needs, after `failed` failures in `runs` runs."""
     enough = (n for n in range(1, TRIES_MAX) if miss_chance(failed, runs, n) <= MISS_CHANCE)
     return next(enough, TRIES_MAX)
 
 
 @attrs.frozen
 class Shrinker:
-    """Decides which schedule to run next, and what a run means. Several may run at once."""
+    """Chooses the next shrinking run, and interprets its result. Runs may overlap."""
 
     seconds: float
-    """The time for all runs."""
+    """The time budget for all runs."""
     elects: Callable[[str], bool] = lambda group: True
     """Whether a group has a leader."""
     confirmations: int = CONFIRMATIONS
-    """With 1, runs are taken to repeat exactly, as those of a simulation do."""
+    """The runs that measure the failure rate. 1 means deterministic, as in a simulation."""
     short_wait: float = 0.0
-    """If not 0: for how long the runs that only guide the shrinking wait for a recovery."""
+    """If nonzero, the shortened recovery timeout for exploratory runs."""
     may_kill: bool = False
     """Whether a kill may be tried in place of a power loss."""
     at_points: Sequence[Schedule] = ()
     """Single crashes at the points of the load, to try in place of a crash at a random time."""
-    places: Mapping[Place, float] = attrs.Factory(dict)
-    """The known places, as in `PointMap`."""
+    places: Mapping[Site, float] = attrs.Factory(dict)
+    """The known injection sites, as in `PointMap.sites`."""
 
     def next(self, failure: Failure, pending: Sequence[Schedule], width: int) -> Schedule | None:
-        """What to run beside the `pending` schedules, if `width` run at once. None: nothing."""
+        """Return a schedule to run besides the `pending` ones on `width` workers, or None."""
         chosen = self.choose(failure, pending, width)
         return chosen[1] if chosen else None
 
@@ -174,7 +180,7 @@ class Shrinker:
         """Like `next`, with the reason for the run."""
         is_over = sum(each.elapsed for each in failure.attempts) >= self.seconds
         for purpose, schedule in () if is_over else self._wanted(failure, pending):
-            if purpose is Purpose.FULL_WAIT:  # without it, all shrinking would be in vain
+            if purpose is Purpose.FULL_WAIT:  # the shrunk schedule cannot be reported without it
                 return purpose, attrs.evolve(schedule, short_wait=0.0)
             if self._has_time(failure, purpose, schedule, width):
                 return purpose, attrs.evolve(schedule, short_wait=self._wait_for(failure))
@@ -183,13 +189,13 @@ class Shrinker:
         return None
 
     def after(self, failure: Failure, trial: Trial) -> Failure:
-        """The failure with one more run, which may become the best."""
+        """Return the failure updated with a finished run, which may become the new best."""
         failure = attrs.evolve(failure, attempts=(*failure.attempts, trial))
         if self._was_too_short(failure, failure.best):
-            # The application was only slow, so the short waits have led astray.
+            # The application was only slow, so discard what the short timeouts suggested.
             sound = (each for each in failure.attempts if not self._was_too_short(failure, each))
             return Failure(failure.first, failure.first, tuple(sound))
-        if _is_graver(failure, trial):
+        if _is_more_severe(failure, trial):
             first = attrs.evolve(trial, use=failure.first.use)
             failure = Failure(first, trial, failure.attempts, picked_after=len(failure.attempts))
         elif self._is_better(failure, trial):
@@ -214,24 +220,24 @@ class Shrinker:
         return all(map(failure.has_passed, controls))
 
     def _was_too_short(self, failure: Failure, run: Trial) -> bool:
-        """Whether a run gave up sooner than another has needed to recover."""
+        """Whether a run's shortened timeout was less than another run needed to recover."""
         return run.is_suspect and run.schedule.short_wait < _slowest_recovery(failure, is_full=True)
 
     def _wait_for(self, failure: Failure) -> float:
-        """For how long the runs that guide the shrinking wait for a recovery; 0: the whole time."""
+        """Return the recovery timeout for exploratory runs, or 0 for the full timeout."""
         if not self.short_wait:
             return 0.0
-        seconds = max(self.short_wait, 1.5 * _slowest_recovery(failure, is_full=False))
+        seconds = max(self.short_wait, RECOVERY_MARGIN * _slowest_recovery(failure, is_full=False))
         # Faults that lose data rarely keep a program down, so waiting longer costs little there.
         is_outage = any(kind.is_about_recovery for kind in failure.first.kinds)
-        return seconds if is_outage else 3 * seconds
+        return seconds if is_outage else SAFETY_WAIT_FACTOR * seconds
 
     # What to run
 
     def _wanted(
         self, failure: Failure, pending: Sequence[Schedule]
     ) -> Iterator[tuple[Purpose, Schedule]]:
-        """The schedules that need another run, the most urgent first."""
+        """Yield the schedules that need another run, most urgent first."""
         best = failure.best.schedule
         for each in _untried_guesses(failure, pending, self.at_points):
             yield Purpose.GUESS if each.faults else Purpose.CONTROL, each
@@ -248,7 +254,7 @@ class Shrinker:
                 yield Purpose.CONTROL, each
 
     def _passes_wanted(self, failure: Failure, pending: Sequence[Schedule]) -> int:
-        """How often each control must pass, supposing that the pending runs of the best fail."""
+        """Return the passes needed per control, if the best schedule's pending runs all fail."""
         failed, runs = failure.rate()
         hoped = pending.count(failure.best.schedule)
         if self.confirmations == 1 or not failed:
@@ -256,7 +262,7 @@ class Shrinker:
         return tries_needed(failed + hoped, runs + hoped)
 
     def _refinements(self, failure: Failure) -> Iterator[tuple[Schedule, int]]:
-        """Each schedule that would be preferred to the best, with how often it must fail."""
+        """Yield each schedule that could replace the best, with the failures that it needs."""
         best = failure.best
         for each in candidates.refinements(best, self.elects, self.may_kill, self.places):
             yield each, min(REFINING_FAILURES, self.confirmations)
@@ -281,12 +287,16 @@ class Shrinker:
     def _lacks_proof(self, failure: Failure, pending: Sequence[Schedule]) -> bool:
         is_running = any(e == failure.best.schedule and not e.short_wait for e in pending)
         full = [each for each in failure.later_runs if not each.schedule.short_wait]
-        # A run that recovers is brief, but one that shows nothing may have taken all the time.
+        # Passing runs are quick, but each inconclusive run may take the full timeout.
         tally = failure.tally(full)
         has_given_up = tally.unclear >= FULL_WAITS_MAX or tally.passed >= CONFIRMATIONS
         return not (failure.proof or is_running or has_given_up)
 
     def _has_time(self, failure: Failure, purpose: Purpose, schedule: Schedule, width: int) -> bool:
+        """Whether at least half of a run's expected duration fits into the remaining budget.
+
+        Time for measuring the failure rate is set aside first.
+        """
         best = failure.best
         if best.schedule.faults and not (schedule.faults or failure.runs_of(schedule)):
             return True  # no cause may be named without this control
@@ -303,13 +313,14 @@ class Shrinker:
         if purpose is Purpose.GUESS:  # it also saves the waits for the faults that it lacks
             share = 1 - len(schedule.faults) / len(best.schedule.faults)
             saved = max(saved, share * best.phases.steps)
-        return left > max(usual - saved, 0.0) / 2
+        expected = max(usual - saved, 0.0)
+        return left > expected / 2
 
 
-def _is_graver(failure: Failure, trial: Trial) -> bool:
-    """Whether a run that is no larger violates safety, where the failure was one to recover.
+def _is_more_severe(failure: Failure, trial: Trial) -> bool:
+    """Whether a run that is no larger violates safety, while the failure was only an outage.
 
-    Damaged files often do either, by chance. Such a run must not count as a pass.
+    Damaged files can cause either, by chance. Such a run must not count as a pass.
     """
     if trial.result is not Result.FAIL or any(each.is_about_recovery for each in trial.kinds):
         return False
@@ -318,7 +329,7 @@ def _is_graver(failure: Failure, trial: Trial) -> bool:
 
 
 def _slowest_recovery(failure: Failure, *, is_full: bool) -> float:
-    """The longest recovery among the runs that had one, or among those without a short wait."""
+    """Return the longest observed recovery. With `is_full`, only full-timeout runs count."""
     recovered = [
         run
         for run in (failure.first, *failure.attempts)
@@ -333,7 +344,7 @@ def _slowest_recovery(failure: Failure, *, is_full: bool) -> float:
 def _untried_guesses(
     failure: Failure, pending: Sequence[Schedule], at_points: Sequence[Schedule]
 ) -> Iterator[Schedule]:
-    """The guesses whose faults have no run with a result yet, at whatever times."""
+    """Yield the guesses whose set of faults has no conclusive run yet, regardless of timing."""
 
     def key(schedule: Schedule) -> object:
         return tuple((each.id, each.moment) for each in schedule.faults)

@@ -1,4 +1,4 @@
-"""Finds out what a search can do to a scenario, and says what it leaves out."""
+"""Works out which faults a scenario and its cluster allow, and why the others are skipped."""
 
 from __future__ import annotations
 
@@ -14,20 +14,27 @@ from k8slite.lab.faults.vocabulary import FAULTS
 from k8slite.lab.scenario.format import mapping_of
 from k8slite.lab.scenario.steps import Inject, Manifests, Run
 from k8slite.lab.scenario.values import Scenario, holds_under_any_faults
-from k8slite.lab.search.generator import FAIR, KINDS, Group, Space, roles_of
-from k8slite.lab.search.planned import IO_ERROR, TRACE, Stage
-from k8slite.lab.search.point_map import CRASHES
+from k8slite.lab.search.planned_fault import Stage
 from k8slite.lab.search.schedule import PlannedFault
 from k8slite.lab.search.scope import Scope, skips
 from k8slite.lab.search.trials import Trial
 from k8slite.lab.targets.tasks import CLUSTER_TASKS, KUBERNETES_TASKS
 from k8slite.lab.worlds.processes import clusters
 from k8slite.lab.worlds.simulation.workers import cores
+from k8slite.lab.search.fault_kinds import CRASHES
+from k8slite.lab.search.fault_kinds import IO_ERROR
+from k8slite.lab.search.fault_kinds import FAIR
+from k8slite.lab.search.fault_kinds import TRACE
+from k8slite.lab.search.space import Group
+from k8slite.lab.search.space import Space
+from k8slite.lab.search.fault_kinds import KINDS
+from k8slite.lab.search.space import roles_of
+from k8slite.lab.search.fault_kinds import DISK_KINDS
 
-__all__ = ["Subject", "holds_under_any_faults", "jobs_of", "limits_of", "subject_of"]
+__all__ = ["SystemUnderTest", "holds_under_any_faults", "jobs_of", "limits_of", "subject_of"]
 
 JOBS_MAX: Final = 4
-"""Each cluster takes about half a gigabyte, so more are the user's decision."""
+"""The default limit on parallel trials. Each cluster needs about 500 MB of memory."""
 SHARED: Final = ("hostPath", "hostPort", "hostNetwork")
 DATA_VOLUMES: Final = (
     "volumeClaimTemplates",
@@ -39,26 +46,25 @@ DATA_VOLUMES: Final = (
     "nfs",
 )
 ALSO_FAIR: Final = (IO_ERROR, *KUBERNETES_TASKS, *CLUSTER_TASKS)
-"""What `--faults fair` has besides the kinds that strike at random times."""
-DISK_KINDS: Final = ("power-loss", "slow-disk")
+"""What `--faults fair` includes besides the faults at random times."""
 PLAIN_PROCESSES: Final = (
     "all that needs containers: pods are plain processes here, which share this machine's files "
     "and ports; `k8slite doctor` tells how to get containers"
 )
 
 
-class Subject(NamedTuple):
-    """What a search works on."""
+class SystemUnderTest(NamedTuple):
+    """The system that a search tests, with the possible faults and the reasons for any gaps."""
 
     space: Space
     name: str
-    """For sentences, such as `db`."""
+    """The name used in messages, such as `db`."""
     needs_disks: bool
     left_out: tuple[str, ...]
 
 
 def asked_kinds(words: Sequence[str]) -> list[str]:
-    """The kinds of faults and the tasks that the words of `--faults` stand for. Raises Invalid."""
+    """Expand the values of `--faults` to fault kinds and tasks. Raises Invalid."""
     plug_ins = [kind for kind, cls in FAULTS.items() if not is_ours(cls)]
     known = dict.fromkeys([*KINDS, *ALSO_FAIR, *plug_ins])
     for word in words:
@@ -70,8 +76,8 @@ def asked_kinds(words: Sequence[str]) -> list[str]:
 
 def subject_of(
     experiment: Experiment, kinds: Sequence[str], spares_majority: bool, points: bool = True
-) -> Subject:
-    """The groups of a scenario, each with those of the `kinds` that its cluster can do to it."""
+) -> SystemUnderTest:
+    """Build the search space from a scenario and those `kinds` that its cluster supports."""
     scenario, abilities = experiment.scenario, _Abilities(experiment, kinds)
     groups = [abilities.with_tasks(abilities.with_faults(each)) for each in _groups(experiment)]
     if points and scenario.apps:
@@ -88,19 +94,19 @@ def subject_of(
         left_out.append(PLAIN_PROCESSES)
     loaded = [app.name for app in scenario.apps if _is_loaded(scenario, app.name)]
     name = " and ".join(loaded or [app.name for app in scenario.apps]) or "the application"
-    return Subject(Space(tuple(groups), spares_majority), name, needs_disks, tuple(left_out))
+    return SystemUnderTest(Space(tuple(groups), spares_majority), name, needs_disks, tuple(left_out))
 
 
-def without_disks(subject: Subject, why: str) -> Subject:
-    """What is left of a subject on a machine that turns out to allow no disks."""
+def without_disks(subject: SystemUnderTest, why: str) -> SystemUnderTest:
+    """Remove the disk faults, after the host turned out not to support them."""
     groups = subject.space.groups
     lost = [kind for kind in DISK_KINDS if any(kind in group.kinds for group in groups)]
     subject = subject._replace(needs_disks=False)
     return _reduced(subject, [each.without(lost) for each in groups], f"{', '.join(lost)}: {why}")
 
 
-def without_refused_traces(subject: Subject, trials: Sequence[Trial]) -> Subject:
-    """What is left of a subject if the first trace of an application was refused."""
+def without_refused_traces(subject: SystemUnderTest, trials: Sequence[Trial]) -> SystemUnderTest:
+    """Remove the crash point faults of each application that could not be traced."""
     groups = {group.name: group for group in subject.space.groups}
     traced = {trace.group for trial in trials for trace in trial.traced if trace.points}
     for fault, seen in ((e.schedule.faults[0], e.seen[0]) for e in trials if e.seen):
@@ -113,19 +119,19 @@ def without_refused_traces(subject: Subject, trials: Sequence[Trial]) -> Subject
     return subject
 
 
-def _reduced(subject: Subject, groups: Sequence[Group], why: str) -> Subject:
+def _reduced(subject: SystemUnderTest, groups: Sequence[Group], why: str) -> SystemUnderTest:
     space = attrs.evolve(subject.space, groups=tuple(groups))
     return subject._replace(space=space, left_out=(why, *subject.left_out))
 
 
 @attrs.define
 class _Abilities:
-    """Finds out which of the kinds of faults and tasks the cluster of an experiment allows."""
+    """Checks which of the requested faults and tasks an experiment's cluster supports."""
 
     _experiment: Experiment
     _asked: Sequence[str]
     refused: dict[str, str] = attrs.Factory(dict)
-    """Why each of the others is impossible."""
+    """The reason for each fault or task that is not supported."""
     needs_disks: bool = False
 
     def with_faults(self, group: Group) -> Group:
@@ -182,7 +188,7 @@ def _is_plug_in(kind: str) -> bool:
 
 
 def _options_of(kind: str) -> tuple[tuple[str, Any], ...]:
-    """The options that a fault needs. They have a `target` if it cannot be aimed at a group."""
+    """Return a fault's required options, including `target` if it cannot be aimed at a group."""
     cls, options = FAULTS[kind], dict(FAULTS[kind].example)
     if "target" not in attrs.fields_dict(cls):
         options["target"] = None
@@ -192,7 +198,7 @@ def _options_of(kind: str) -> tuple[tuple[str, Any], ...]:
 
 
 def _may_have_volumes(experiment: Experiment) -> bool:
-    """False if manifests make all pods, and give them no volume for data."""
+    """Whether any pod may have a data volume. Only plain manifests can rule that out."""
     setup = experiment.scenario.setup
     objects = [obj for each in setup if isinstance(each, Manifests) for obj in each.objects]
     has_others = not experiment.is_new or any(isinstance(each, Run) for each in setup)
@@ -212,8 +218,8 @@ def _mentions(data: object, words: Sequence[str]) -> bool:
     return isinstance(data, str) and any(word in data for word in words)
 
 
-def unlearnt(trials: Sequence[Trial]) -> Iterator[str]:
-    """What the first looks at an application could not see or do, with the reason."""
+def survey_gaps(trials: Sequence[Trial]) -> Iterator[str]:
+    """Describe what surveys could not observe, and which tasks had no effect."""
     for trial in trials:
         for trace in trial.traced:
             for way in trace.unseen:
@@ -228,7 +234,7 @@ def unlearnt(trials: Sequence[Trial]) -> Iterator[str]:
 
 
 def skipped(scope: Scope, trials: Sequence[Trial]) -> Iterator[str]:
-    """What the user's flags leave out."""
+    """Describe what the user's flags exclude."""
     if scope.until_covered:
         yield "long schedules at random times, also with tasks: --until-covered works on the points"
     if scope.skipped_stages:
@@ -240,7 +246,7 @@ def skipped(scope: Scope, trials: Sequence[Trial]) -> Iterator[str]:
 
 
 def jobs_of(experiment: Experiment) -> int:
-    """How many trials may run at once. One, if they could meet in this machine's files or ports."""
+    """Return the limit on parallel trials, which is 1 if they could share host files or ports."""
     spec, scenario = experiment.spec, experiment.scenario
     if spec is None or not experiment.is_new or spec.publish or spec.etcd_servers:
         return 1
@@ -255,7 +261,7 @@ def jobs_of(experiment: Experiment) -> int:
 
 
 def limits_of(space: Space, sizes: dict[str, int]) -> Iterator[str]:
-    """What cannot be tried because a group is too small, or its leader is unknown."""
+    """Describe what cannot be tried because a group is too small or its leader is unknown."""
     for group in space.groups:
         sized = attrs.evolve(group, size=sizes.get(group.name, group.size))
         if spared := [k for k in group.kinds if not roles_of(k, sized, space.spares_majority)]:

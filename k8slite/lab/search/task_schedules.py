@@ -1,4 +1,4 @@
-"""Makes the schedules in which faults meet tasks of maintenance. Pure."""
+"""Builds schedules that combine maintenance tasks with faults. Pure."""
 
 from __future__ import annotations
 
@@ -11,20 +11,25 @@ from typing import Final
 import attrs
 
 from k8slite.lab.journal.fault_records import MAINTENANCE
-from k8slite.lab.search.generator import Experience, Group, Space, draw_fault, kind_of
-from k8slite.lab.search.planned import PlannedFault
+from k8slite.lab.search.generator import draw_fault
+from k8slite.lab.search.planned_fault import PlannedFault
 from k8slite.lab.search.schedule import Schedule
 from k8slite.lab.search.trials import Trial
 from k8slite.lab.search.weights import WEIGHTS
 from k8slite.lab.targets.tasks import EVICT, RESCHEDULE
+from k8slite.lab.search.trial_stats import TrialStats
+from k8slite.lab.search.fault_kinds import profile_of
+from k8slite.lab.search.space import Group
+from k8slite.lab.search.space import Space
+from k8slite.lab.search.planned_fault import OUTAGE_ROLES
 
 TRIAL_SECONDS: Final = 25.0
 COVERED_SECONDS_MAX: Final = 8.0
 GAP_SECONDS: Final = 0.5
 
 
-class Meeting(enum.Enum):
-    """How a fault meets a task."""
+class Timing(enum.Enum):
+    """How a fault is timed relative to a task. Each task cycles through these."""
 
     FAULT_DURING_TASK = enum.auto()
     FAULT_AFTER_TASK = enum.auto()
@@ -32,7 +37,7 @@ class Meeting(enum.Enum):
 
 
 def durations(group: Group, trials: Sequence[Trial]) -> dict[str, float]:
-    """How long each task of a group took when it first ran, which it did alone."""
+    """Return how long each of a group's tasks took in its first run, which had no faults."""
     found: dict[str, float] = {}
     for trial in trials:
         for name, task, seconds in trial.tasks:
@@ -42,7 +47,7 @@ def durations(group: Group, trials: Sequence[Trial]) -> dict[str, float]:
 
 
 def alone(group: Group, task: str, settle: float, rng: random.Random) -> Schedule:
-    """A schedule with only one task."""
+    """Build a schedule with one task and no faults."""
     return Schedule(2.0, (attrs.evolve(_task(group, task, rng), id=1, settle=settle),))
 
 
@@ -50,25 +55,28 @@ def with_faults(
     group: Group,
     seconds: Mapping[str, float],
     earlier: Sequence[Schedule],
-    experience: Experience,
+    stats: TrialStats,
     rng: random.Random,
 ) -> Schedule:
-    """A schedule in which each of some tasks meets a fault. `seconds` has the possible tasks."""
-    kinds = [kind for kind in group.kinds if kind_of(kind).is_fair]
+    """Build a schedule that pairs the least-tried tasks with one fault each.
+
+    `seconds` maps the available tasks to their durations.
+    """
+    kinds = [kind for kind in group.kinds if profile_of(kind).is_fair]
     tried = Counter(each.task for schedule in earlier for each in schedule.faults)
     faults: list[PlannedFault] = []
     seconds = dict(seconds)
     while seconds and sum(each.hold + 1 for each in faults) < TRIAL_SECONDS:
-        # The user's own tasks are what the user wants to know about.
-        costs = {task: 1 if task in group.tasks else 1 / WEIGHTS.routine for task in seconds}
+        # Built-in tasks run less often than the tasks that the user has declared.
+        costs = {task: 1 if task in group.tasks else 1 / WEIGHTS.low_priority for task in seconds}
         name = min(seconds, key=lambda task: ((1 + tried[task]) * costs[task], rng.random()))
         task = attrs.evolve(_task(group, name, rng), hold=round(max(seconds[name], 0.1), 1))
-        pair = [attrs.evolve(task, settle=experience.settle_seconds)]
+        pair = [attrs.evolve(task, settle=stats.settle_seconds)]
         if kinds:
-            kind = rng.choices(kinds, [kind_of(each).weight for each in kinds])[0]
-            fault = draw_fault(kind, group, (), Space((group,)), experience, rng)
-            meeting = list(Meeting)[tried[name] % len(Meeting)]
-            pair = _met(task, fault, meeting, experience.settle_seconds, rng)
+            kind = rng.choices(kinds, [profile_of(each).weight for each in kinds])[0]
+            fault = draw_fault(kind, group, (), Space((group,)), stats, rng)
+            timing = list(Timing)[tried[name] % len(Timing)]
+            pair = _combined(task, fault, timing, stats.settle_seconds, rng)
         tried[name] += 1
         if name not in group.tasks_in_pods:  # a second upgrade would do nothing
             del seconds[name]
@@ -83,14 +91,14 @@ def _task(group: Group, name: str, rng: random.Random) -> PlannedFault:
     return PlannedFault(id=0, kind=MAINTENANCE, group=group.name, role=role, task=name)
 
 
-def _met(
-    task: PlannedFault, fault: PlannedFault, meeting: Meeting, settle: float, rng: random.Random
+def _combined(
+    task: PlannedFault, fault: PlannedFault, timing: Timing, settle: float, rng: random.Random
 ) -> list[PlannedFault]:
     last = attrs.evolve(fault, settle=settle, gap=GAP_SECONDS)
-    stops_all = fault.role in ("all", "majority", "followers")
-    if meeting is Meeting.FAULT_AFTER_TASK:
+    stops_all = fault.role in OUTAGE_ROLES
+    if timing is Timing.FAULT_AFTER_TASK:
         return [attrs.evolve(task, settle=settle, gap=round(rng.uniform(0.0, 1.5), 1)), last]
-    if meeting is Meeting.TASK_DURING_FAULT and not stops_all:
+    if timing is Timing.TASK_DURING_FAULT and not stops_all:
         gap = round(rng.uniform(1.0, 2.5), 1)
         hold = round(gap + min(task.hold, COVERED_SECONDS_MAX) + 1, 1)
         first = attrs.evolve(fault, patience=0.0, hold=hold, gap=gap)

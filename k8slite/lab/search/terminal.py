@@ -1,4 +1,4 @@
-"""Shows a search on the terminal: a line for each trial, and the verdict."""
+"""Prints the progress and the verdict of a search."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ CALLS_SHOWN: Final = 5
 LINE_CHARS_MAX: Final = 200
 LINES_SHOWN: Final = 5
 QUIET_SECONDS: Final = 30.0
-"""In a log, the runs that go on get a line after so long without any."""
+"""When stderr is not a terminal, a status line is printed after this much silence."""
 
 
 class TerminalProgress(Progress):
-    """Writes to standard error. On a terminal, the last line has the time and the current runs."""
+    """Prints progress to stderr, with a live status line if that is a terminal."""
 
     def __init__(self) -> None:
         self._began = self._said = time.monotonic()
@@ -51,9 +51,9 @@ class TerminalProgress(Progress):
 
 
 def summary(result: SearchResult, page: Path | None = None) -> str:
-    """What was covered and left out, and at the end the result with its headline.
+    """Format the coverage or the findings, the report's path `page`, and the verdict.
 
-    The path of the report, `page`, comes before that, since logs often show only the last line.
+    The verdict comes last, because CI logs often show only the last line.
     """
     report = [f"Report: {page}"] if page else []
     word, name = colour(result.result.upper(), COLOURS[result.result]), printable(result.name)
@@ -89,7 +89,7 @@ def _coverage(result: SearchResult) -> Iterator[str]:
 
 
 def _evidence(finding: Finding) -> Iterator[str]:
-    """For a finding at a point, the calls before it and the log after it; else the violation."""
+    """Yield the violation and, for a crash point, the syscalls before it and the log after it."""
     if finding.failure is None or (run := finding.failure.proven().proof) is None:
         return
     if run.calls:

@@ -1,4 +1,4 @@
-"""What a search keeps of one run: its result, what took effect, and the states it reached. Pure."""
+"""Condenses a run into a `Trial`: its result, its faults' outcomes, and any new states. Pure."""
 
 from __future__ import annotations
 
@@ -16,14 +16,15 @@ from k8slite.lab.faults.points import SeenCall
 from k8slite.lab.journal import AppState, Call, Journal, LogLine, ProcessorTime, RoleChanged, Step
 from k8slite.lab.journal.fault_records import MAINTENANCE
 from k8slite.lab.journal.verdict import Cause, Check, Result, Subject, Verdict
-from k8slite.lab.search.planned import TRACE, Seen
-from k8slite.lab.search.run_summary import Phases, RunSummary, Survey
+from k8slite.lab.search.planned_fault import Seen
+from k8slite.lab.search.run_summary import Phases, RunSummary, TraceResult
 from k8slite.lab.search.schedule import Schedule
+from k8slite.lab.search.fault_kinds import TRACE
 
-__all__ = ["Kind", "Seen", "Trial", "trial_of"]
+__all__ = ["ViolationKind", "Seen", "Trial", "trial_of"]
 
 STATES_MAX: Final = 50
-"""The most new states kept of one trial. A program that logs data would fill the memory."""
+"""The limit on new states per trial. A program that logs its data would otherwise fill memory."""
 LOG_WORDS: Final = 6
 NOT_RECOVERED: Final = "recovery"
 VARIABLE: Final = re.compile(r"\S*\d\S*")
@@ -43,17 +44,17 @@ _OUTCOMES: Final = {
 
 
 @attrs.frozen
-class Kind:
-    """A kind of violation. Shrinking keeps it."""
+class ViolationKind:
+    """The failed check and its cause. A run reproduces a failure if these are the same."""
 
     check: str
-    """The name of the check, or NOT_RECOVERED for all that are about the time after healing."""
+    """The name of the check, or NOT_RECOVERED for any check of the recovery."""
     cause: str = ""
     is_ours: bool = False
     """Whether it is about k8slite's control plane."""
 
     @classmethod
-    def of(cls, check: Check) -> Kind:
+    def of(cls, check: Check) -> ViolationKind:
         is_ours = check.subject is Subject.CONTROL_PLANE
         if check.timed:
             return cls(NOT_RECOVERED, "", is_ours)
@@ -65,7 +66,7 @@ class Kind:
 
     @property
     def words(self) -> str:
-        """What the subject does, such as "loses writes"."""
+        """The violation as a verb phrase, such as "loses writes"."""
         if self.is_about_recovery:
             return "does not recover"
         known = (words for cause, words in _OUTCOMES.items() if cause == self.cause)
@@ -73,7 +74,7 @@ class Kind:
 
 
 class Use(enum.StrEnum):
-    """What a run is for. Surveys and trials are numbered separately."""
+    """The purpose of a run. Surveys and trials are numbered separately."""
 
     BASELINE = "baseline"
     SURVEY = "survey"
@@ -82,7 +83,7 @@ class Use(enum.StrEnum):
 
     @classmethod
     def of(cls, schedule: Schedule) -> Use:
-        """The use of a schedule that the planner has made."""
+        """Classify a schedule from the planner."""
         if not schedule.faults:
             return cls.BASELINE
         return cls.SURVEY if schedule.faults[0].kind == TRACE else cls.TRIAL
@@ -96,19 +97,20 @@ class Trial:
     seed: int
     schedule: Schedule
     result: Result
-    """`FAIL` only for a finding: a violation of safety, or no recovery after the healing."""
+    """FAIL only for a safety violation, or for no recovery after all faults were healed."""
     reason: str = ""
     seconds: float = 0.0
     """How long it took, with its setup."""
     elapsed: float = 0.0
-    """The time since the run before it ended. Runs overlap, so only these times add up."""
+    """The time since the previous run ended. Unlike `seconds`, it adds up across parallel runs."""
     starved: float = 0.0
-    """The share of its time after the setup in which it lacked processors."""
-    kinds: tuple[Kind, ...] = ()
-    """Its violations in the order of their times, but a failure to recover last."""
+    """The fraction of the time after setup in which the run was starved of CPU."""
+    kinds: tuple[ViolationKind, ...] = ()
+    """The violations in chronological order, except that a failure to recover comes last."""
     at: float = 0.0
-    """The time of the first of them."""
+    """The time of the first violation."""
     seen: tuple[Seen, ...] = ()
+    """The outcome of each fault that was started."""
     failovers: tuple[tuple[str, float], ...] = ()
     """The role and the duration of each failover."""
     pods: tuple[tuple[str, int], ...] = ()
@@ -116,30 +118,30 @@ class Trial:
     states: tuple[int, ...] = ()
     """Digests of the states that no earlier trial had reached."""
     is_unfit: bool = False
-    """Whether the system did not work before the first fault, for a reason that would stay."""
+    """Whether the system was broken before the first fault, other than by CPU starvation."""
     phases: Phases = attrs.Factory(Phases)
     recovery_seconds: float = 0.0
-    """How long after the last healing it worked again."""
+    """The time from healing the last fault until the system worked again."""
     settling_seconds: float = 0.0
     """The longest time from the end of a fault until a request succeeded."""
-    traced: tuple[Survey, ...] = ()
+    traced: tuple[TraceResult, ...] = ()
     tasks: tuple[tuple[str, str, float], ...] = ()
-    """The group, name and duration of each task of maintenance that has run."""
+    """The group, name and duration of each maintenance task that ran."""
     task_error: str = ""
     """The task that has failed without any fault, with its output."""
     error: str = ""
-    """For a failure to recover: the program's own error, without its numbers."""
+    """The error with which the program exited if it did not recover, with numbers removed."""
     calls: tuple[SeenCall, ...] = ()
-    """For a failure: the calls up to the last point that was hit. Times count from that."""
+    """A failing run's syscalls up to its last crash point, with times relative to that point."""
     logged: tuple[str, ...] = ()
-    """What the pod of these calls has logged from then on."""
+    """What that pod logged after the crash point."""
     has_missed_points: bool = False
     """Whether it is inconclusive only because none of its points was reached."""
     use: Use = attrs.Factory(lambda self: Use.of(self.schedule), takes_self=True)
     had_data: bool = True
     """False if no write had been acknowledged when its last fault ended."""
     lack_of_disks: str = ""
-    """Why the machine could not give its volumes disks, so that it has not run."""
+    """The reason, if the trial could not run because the host does not support disk faults."""
 
     @property
     def name(self) -> str:
@@ -147,24 +149,27 @@ class Trial:
 
     @classmethod
     def planned(cls, number: int, seed: int, schedule: Schedule) -> Trial:
-        """A trial that has not run yet. It is an error if nothing more becomes known of it."""
+        """Create a trial that has not run yet. Its result is ERROR until a run replaces it."""
         return cls(number=number, seed=seed, schedule=schedule, result=Result.ERROR)
 
     @property
     def has_answer(self) -> bool:
-        """Whether it tells if its schedule brings a failure about."""
+        """Whether the run shows conclusively if its schedule causes a failure."""
         return self.result in (Result.PASS, Result.FAIL) or self.has_missed_points
 
     @property
     def is_suspect(self) -> bool:
-        """Whether it had not recovered when a wait ended that was shorter than the scenario's."""
+        """Whether the run exceeded a shortened recovery timeout, which does not prove a failure."""
         return self.result is Result.INCONCLUSIVE and bool(self.kinds)
 
 
 def trial_of(
     planned: Trial, journal: Journal, verdict: Verdict, known: Container[int] = ()
 ) -> Trial:
-    """The planned trial with what its run has shown. `known`: the states of earlier trials."""
+    """Fill in a planned trial from its journal and verdict.
+
+    `known` holds the digests of the states that earlier trials reached.
+    """
     summary = RunSummary(planned.schedule, journal)
     begin, seen = summary.begin, list(summary.seen())
     new = _new_states(journal, [begin + each.start for each in seen], known)
@@ -180,7 +185,7 @@ def trial_of(
         starved=round(sum(starved) / max(1, len(starved)), 2),
         result=result,
         reason=reason,
-        kinds=tuple(dict.fromkeys(map(Kind.of, failed))),
+        kinds=tuple(dict.fromkeys(map(ViolationKind.of, failed))),
         at=round(_time_of(failed[0], journal) - begin, 2) if failed else 0.0,
         seen=tuple(seen),
         failovers=tuple(
@@ -204,7 +209,7 @@ def trial_of(
 
 
 def _new_states(journal: Journal, starts: list[float], known: Container[int]) -> dict[int, int]:
-    """The digests of the states that are not known, each with the index of the fault before it."""
+    """Map the digest of each new state to the index of the fault that preceded it."""
     new: dict[int, int] = {}
     for t, state in _states(journal) if starts else ():
         digest = zlib.crc32(state.encode(errors="replace"))
@@ -227,15 +232,15 @@ def _is_unfit(journal: Journal, verdict: Verdict) -> bool:
 
 
 def _error_of(journal: Journal) -> str:
-    """What tells one failure to recover from another: the error with which a pod exits, if any."""
+    """Return the first pod's exit error, which distinguishes one outage from another."""
     errors = [each.error for each in journal.derived(crashes)]
     return " ".join(VARIABLE.sub("", errors[0]).split()) if errors else ""
 
 
 def _time_of(check: Check, journal: Journal) -> float:
-    """When a violation happened. The final read shows it much later, so the writes tell that best.
+    """Estimate when a violation happened, as the end of the last affected write.
 
-    A loss reaches far back, and is dated by its last write.
+    The final read, which detects the violation, can be much later.
     """
     label = "proof" if check.cause is Cause.DUPLICATED else "lost"
     marked = {(mark.load, mark.invoked) for mark in check.marks if mark.label == label}
@@ -256,7 +261,7 @@ def _result(verdict: Verdict, failed: list[Check], any_took_effect: bool) -> tup
 
 
 def _states(journal: Journal) -> Iterator[tuple[float, str]]:
-    """What the system went through, without the names and numbers that differ in each run."""
+    """Yield the states that the system passed through, without run-specific names and numbers."""
 
     def faults_at(t: float) -> list[str]:
         return sorted(span.fault.kind for span in journal.faults if span.start <= t <= span.end)

@@ -1,6 +1,8 @@
-"""The numbers that decide what a search tries first. Pure.
+"""The tunable weights that decide what a search tries first. Pure.
 
-`python -m tests.k8slite.lab.search.rules` shows on model services what each rule is worth.
+`python -m tests.k8slite.lab.search.rules SEEDS` disables one rule at a time, and measures how much
+longer it then takes to find the bugs in model services. The weight of each kind of fault is in the
+`search_profile` of its class.
 """
 
 from __future__ import annotations
@@ -9,27 +11,28 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 
-class Links(NamedTuple):
-    """How often a fault begins while the one before lasts, just after its healing, or later."""
+class LinkWeights(NamedTuple):
+    """The relative frequency of each `Link` between consecutive faults."""
 
     overlap: float
-    back: float
+    return_: float
     rest: float
 
 
 class Weights(NamedTuple):
-    """All preferences of the planner. Durations and limits stand where they are used."""
+    """The planner's preferences. Durations and limits are defined where they are used."""
 
-    # The proportions in which the sorts of schedules get time.
+    # The relative time shares of the types of schedules
     random_times: float = 1.5
     points: float = 6.0
     tasks: float = 2.0
-    routine: float = 0.25
-    """The factor for points once all were tried, for tasks that the user has not declared, and for
-    random times in a search that is to cover the points."""
+    low_priority: float = 0.25
+    """Scales down the share of repeated crash points and built-in tasks, and of random schedules
+    under `--until-covered`.
+    """
 
     # Faults at points
-    depths: Mapping[str, Mapping[str, int]] = {
+    tiers: Mapping[str, Mapping[str, int]] = {
         "kill before":
             {"create": 1, "write": 0, "sync": 1, "truncate": 0, "rename": 0, "delete": 0},
         "kill after":
@@ -42,40 +45,38 @@ class Weights(NamedTuple):
         "ENOSPC": {"create": 2, "write": 1},
         "short write": {"write": 1},
     }  # fmt: skip
-    """For each treatment the calls that it fits; 0 is tried first. A crash after one call mostly
-    leaves the files as one before the next does, and only a sync changes what a power loss leaves.
+    """The priority of each failure mode for each syscall that it applies to; 0 is tried first.
+
+    A crash after one syscall usually leaves the same files as a crash before the next, and only a
+    sync changes what survives a power loss.
     """
 
     # Faults at random times
-    kinds: Mapping[str, float] = {
-        "kill": 4, "restart": 1, "pause": 3, "partition": 4, "delay": 1, "power-loss": 3,
-        "slow-disk": 0.7,
-    }  # fmt: skip
     strong_kind: float = 3
-    """The weight of all other kinds. Each schedule may use a kind that weighs at least this."""
+    """Each schedule's subset of fault kinds includes a kind with at least this weight."""
     certain_kind: float = 5
-    """A schedule may use a kind with the chance of its weight divided by this."""
+    """A kind joins a schedule's subset with the probability `weight / certain_kind`."""
     roles: Mapping[str, float] = {
         "leader": 3.5, "follower": 4, "any": 4, "same": 2, "all": 2.5, "majority": 1,
         "followers": 0.8, "minority": 1, "halves": 0.7, "bridge": 0.8, "ring": 0.7,
     }  # fmt: skip
-    links: Links = Links(4, 3, 2)
-    links_after_outage: Links = Links(0.2, 0.6, 9)
-    """After a fault that leaves no quorum, the next should mostly meet a system that serves."""
+    links: LinkWeights = LinkWeights(4, 3, 2)
+    links_after_outage: LinkWeights = LinkWeights(0.2, 0.6, 9)
+    """After a loss of quorum, the next fault should usually wait until the system serves again."""
     draws: int = 8
-    """Each fault is the most promising of so many."""
-    suspect: float = 2.5
-    """The factor for a pair of faults in which replication tends to go wrong."""
+    """The number of candidates drawn for each fault."""
+    risky_pair: float = 2.5
+    """The score multiplier for the pairs in `trial_stats.RISKY_PAIRS`."""
     awaits_failover: float = 0.7
-    """The chance that a leader is kept away until another pod leads."""
+    """The probability that a fault on the leader lasts until a new leader is elected."""
     returns_at_once: float = 0.4
-    """The chance that a pod which has crashed comes back before any timeout."""
+    """The probability that a crashed pod restarts before its peers time out."""
     stays_long: float = 0.12
-    """The chance that a fault of a brisk schedule lasts long enough for timeouts."""
+    """The probability that a fault in a dense schedule is not shortened."""
     leader: float = 1.2
-    """The factor for a fault that is aimed at the leader."""
+    """The score multiplier for a fault on the leader."""
     damping: float = 0.25
-    """The exponent with which the weights of its kind and role count for a fault's promise."""
+    """The exponent on the kind and role weights in a score, small so that novelty dominates."""
 
 
 WEIGHTS: Final = Weights()

@@ -1,6 +1,6 @@
-"""Runs trials at the same time, each in a process that keeps a cluster of its own.
+"""Runs trials in parallel, each in a worker process that has its own cluster.
 
-A trial mostly waits for timeouts and elections, so even two processors have room for several.
+A trial mostly waits for timeouts and elections, so even two CPUs can run several.
 """
 
 from __future__ import annotations
@@ -36,29 +36,28 @@ Perform = Callable[[Series, Trial, frozenset[int]], tuple[Trial, bytes]]
 """Runs a planned trial, given the known states. Returns the trial and its journal."""
 
 TICK_SECONDS: Final = 0.5
-CALM: Final = 0.25
-CROWDED: Final = 0.4
-"""Limits for `Trial.starved`. After a trial below CALM, one more trial may run at once. After one
-above CROWDED, one fewer."""
+STARVED_LOW: Final = 0.25
+STARVED_HIGH: Final = 0.4
+"""Thresholds for `Trial.starved`: a worker is added below the low, and removed above the high."""
 IDLE_SECONDS: Final = 5.0
-"""One more may also run if the processors had room for it for so long."""
+"""The sampling interval for idle CPU time. A worker is added if there is room for it."""
 NARROWED_SECONDS: Final = 20.0
-"""For how long after a reduction idle processors are not trusted, since a quota may hold."""
+"""Idle CPUs are ignored for this long after removing a worker, as a CPU quota may apply."""
 
 ACTIVITY_CHARS_MAX: Final = 120
 
 _parent: ContextVar[Connection | None] = ContextVar("parent", default=None)
 
 
-def tell_activity(text: str) -> None:
-    """In a worker: say what its trial waits for. That becomes the `reason` of the pending trial."""
+def report_activity(text: str) -> None:
+    """Send a worker's progress text to the parent, where it becomes the pending `reason`."""
     if parent := _parent.get():
         with contextlib.suppress(OSError):  # the trial was given up
             parent.send(text[:ACTIVITY_CHARS_MAX])
 
 
 def _idle_seconds() -> float:
-    """For how long the processors that we may use have been idle, together."""
+    """Return the total idle time of the CPUs that this process may use."""
     ours = {f"cpu{number}" for number in os.sched_getaffinity(0)}
     with open("/proc/stat") as file:
         ticks = sum(int(row[4]) for row in map(str.split, file) if row[0] in ours)
@@ -67,10 +66,11 @@ def _idle_seconds() -> float:
 
 @attrs.define
 class Workers:
-    """Starts trials and returns them as they end. The caller closes it.
+    """A pool of processes that run trials. The caller must close it.
 
-    Between `least` and `most` run at once, as many as the machine bears. If `is_simulated`, each
-    gets a new process, and they are returned in order, so that the whole search is repeatable.
+    Between `least` and `most` trials run in parallel, depending on the CPU load. If `is_simulated`,
+    each trial gets a new process and results are returned in order, so that the search is
+    deterministic.
     """
 
     perform: Perform
@@ -79,7 +79,7 @@ class Workers:
     disks: bool = False
     is_simulated: bool = False
     width: int = attrs.field(default=attrs.Factory(lambda self: self.least, takes_self=True))
-    """How many may run at once now."""
+    """The current limit on parallel trials."""
     _processes: dict[Connection, BaseProcess] = attrs.Factory(dict)
     _busy: dict[Connection, tuple[Trial, float]] = attrs.Factory(dict)
     """The planned trial of each worker that has one, and when it began."""
@@ -88,7 +88,7 @@ class Workers:
     _narrowed: float = 0.0
     """When `width` was last reduced."""
     _sample: tuple[float, float] = attrs.Factory(lambda: (time.monotonic(), _idle_seconds()))
-    """When the idle time of the processors was last read, and its value."""
+    """The time of the last sample of idle CPU time, and its value."""
 
     @property
     def pending(self) -> list[Trial]:
@@ -96,6 +96,7 @@ class Workers:
         return [planned for planned, _ in self._busy.values()]
 
     def start(self, planned: Trial, known: frozenset[int]) -> None:
+        """Send a trial to an idle worker, forking a new worker if necessary."""
         idle = (each for each in self._processes if each not in self._busy)
         connection = next(idle, None) or self._fork()
         self._busy[connection] = planned, time.monotonic()
@@ -103,9 +104,10 @@ class Workers:
             connection.send((planned, known))
 
     def wait(self, tick: Callable[[], None]) -> tuple[Trial, bytes]:
-        """The next trial that ends, and its journal. Raises Invalid for a mistake in the scenario.
+        """Wait for a trial to finish, and return it with its journal.
 
-        Meanwhile it calls `tick` now and then, which may start trials if `width` has grown.
+        Calls `tick` periodically, which may start more trials if `width` has grown. Raises Invalid
+        for a bad scenario.
         """
         connection, answer = self._next_answer(tick)
         _, began = self._busy.pop(connection)
@@ -124,25 +126,26 @@ class Workers:
         return attrs.evolve(trial, seconds=seconds, elapsed=elapsed), journal
 
     def _adapt_width(self, trial: Trial, began: float) -> None:
-        if trial.result is Result.ERROR or trial.is_unfit or trial.starved > CROWDED:
-            if began > self._narrowed:  # or else it tells of a crowding that has been answered
+        if trial.result is Result.ERROR or trial.is_unfit or trial.starved > STARVED_HIGH:
+            if began > self._narrowed:  # an older trial reflects the previous width
                 self.width, self._narrowed = max(self.least, self.width - 1), time.monotonic()
         # A survey, or the run without faults, needs much less than a trial.
         elif (
-            trial.starved < CALM
+            trial.starved < STARVED_LOW
             and trial.use in (Use.TRIAL, Use.SHRINKING)
             and len(self._busy) + 1 >= self.width
         ):
             self.width = min(self.most, self.width + 1)
 
     def _widen_if_idle(self) -> None:
-        """Use the processors that are left while trials wait, which they can do for minutes."""
+        """Add a worker if CPUs are idle, without waiting minutes for a trial to finish."""
         now, (then, before) = time.monotonic(), self._sample
         if now - then < IDLE_SECONDS:
             return
         self._sample = now, _idle_seconds()
         idle = (self._sample[1] - before) / (now - then)
-        has_room = idle >= (cores() - idle) / len(self._busy)
+        cpus_per_trial = (cores() - idle) / len(self._busy)
+        has_room = idle >= cpus_per_trial
         if has_room and len(self._busy) >= self.width and now > self._narrowed + NARROWED_SECONDS:
             self.width = min(self.most, self.width + 1)
 
@@ -165,7 +168,7 @@ class Workers:
             tick()
 
     def cancel(self) -> None:
-        """Give up the trials that are running."""
+        """Interrupt the running trials."""
         for connection in list(self._busy):
             if (process := self._processes[connection]).pid and process.is_alive():
                 os.kill(process.pid, signal.SIGINT)
@@ -181,7 +184,7 @@ class Workers:
 
     @contextlib.contextmanager
     def closing(self) -> Iterator[None]:
-        """Close it after the block, in which the signals that end a run act like Ctrl-C."""
+        """Close the pool after the block. Within it, termination signals act like Ctrl-C."""
         with contextlib.closing(self), contextlib.ExitStack() as stack:
             for number in ending_signals():
                 former = signal.signal(number, signal.default_int_handler)
@@ -206,7 +209,7 @@ class Workers:
         return ours
 
     def _serve(self, parent: Connection) -> None:
-        """The life of a worker. It ends when its connection is closed, or it is interrupted."""
+        """Run a worker's main loop, until its connection is closed or it is interrupted."""
         os.setsid()  # Ctrl-C must arrive only once, as a second one would abort the cleanup
         signal.signal(signal.SIGINT, signal.default_int_handler)
         signal.signal(signal.SIGPIPE, signal.SIG_IGN)
@@ -232,5 +235,5 @@ class Workers:
             return error
         except NoDisks as error:
             return attrs.evolve(planned, reason=str(error), lack_of_disks=str(error)), b""
-        except Exception as error:  # a night's search must outlast one cluster that fails
+        except Exception as error:  # one broken cluster must not end a long search
             return attrs.evolve(planned, reason=problem_of(error)), b""

@@ -12,6 +12,7 @@ from k8slite.lab.faults.effects import ClockOffset
 from k8slite.lab.faults.options import OFFSET
 from k8slite.lab.faults.values import EvidenceWords, Platform, TargetedFault
 from k8slite.lab.targets.pods import Pods
+from k8slite.lab.faults.search_profile import SearchProfile, draw_delay
 
 __all__ = ["Skew"]
 
@@ -39,6 +40,7 @@ class Skew(TargetedFault):
     on_pods = True
     example: ClassVar[Mapping[str, Any]] = {"by": "30s"}
     evidence = EvidenceWords("clocks skewed", "skewed", "no running component has confirmed it")
+    search_profile = SearchProfile(order=8, family="clock", phrase="get{s} a wrong clock", is_fair=False, draw_options=lambda rng: {"by": rng.choice(["", "-"]) + rng.choice(["2s", "30s", "5m"])})
 
     by: float = option(OFFSET, "how far ahead; negative for back")
 

@@ -14,6 +14,7 @@ from k8slite.grammar.fields import TEXT, Invalid, integer, option
 from k8slite.lab.faults.file_changes import FileChange, PodFiles
 from k8slite.lab.faults.kinds.disks import NO_VOLUMES
 from k8slite.lab.faults.values import Platform, TargetedFault
+from k8slite.lab.faults.search_profile import SearchProfile, draw_delay
 
 __all__ = ["Corrupt"]
 
@@ -83,6 +84,7 @@ class Corrupt(TargetedFault):
     roles = ("pods",)
     unavailable: ClassVar[Mapping[str, str]] = {"simulation": NO_VOLUMES}
     for_help = "start the containers again after this time (default: at once)"
+    search_profile = SearchProfile(order=9, family="damage", phrase="get{s} damaged files", is_fair=False, draw_options=lambda rng: {"truncate": 100} if rng.random() < 0.5 else {})
 
     files: str = option(TEXT, "their path in the container, or its end; * is a wildcard", "*")
     count: int = option(integer(1, FILES_MAX), "at most so many files of each pod", FILES_MAX)

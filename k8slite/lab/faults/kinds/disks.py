@@ -13,6 +13,7 @@ from k8slite.lab.faults.options import DELAY
 from k8slite.lab.faults.values import EvidenceWords, Platform, Resolved, TargetedFault
 from k8slite.lab.targets.notation import Host, Named, Role
 from k8slite.lab.targets.resolution import Hit, NoTarget, Resolver
+from k8slite.lab.faults.search_profile import SearchProfile, draw_delay
 
 __all__ = ["NO_VOLUMES", "DiskFault", "Fill", "HangDisk", "LoseDisk", "PrepareDisks", "SlowDisk"]
 
@@ -48,6 +49,8 @@ class SlowDisk(DiskFault):
 
     kind = "slow-disk"
     evidence = EvidenceWords("syncs delayed", "delayed", "nothing was synced")
+    search_profile = SearchProfile(order=7, family="slowness", phrase="get{s} a slow disk", weight=0.7, needs_disks=True, draw_options=draw_delay)
+    limits_throughput = True
 
     by: float = option(DELAY, "added to each sync", 0.1)
 
@@ -105,6 +108,7 @@ class LoseDisk(DiskFault):
     ends_leaders = True
     for_help = "replace it after this time (default: at once)"
     evidence = EvidenceWords("disks lost", "erased", "the disk was empty")
+    search_profile = SearchProfile(order=10, family="damage", phrase="lose{s} a disk", is_fair=False)
 
     def why_not(self, platform: Platform) -> str:
         on_programs = all(isinstance(each, Host) for each in self.targets())

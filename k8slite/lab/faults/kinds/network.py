@@ -17,6 +17,7 @@ from k8slite.lab.faults.values import EvidenceWords, Resolved, TargetedFault, re
 from k8slite.lab.targets.notation import TARGET, Pods, Role, Target, parts_of
 from k8slite.lab.targets.pods import PERCENTAGE, PodInfo
 from k8slite.lab.targets.resolution import OTHERS, Flow, Hit, NoTarget, Resolver, Snapshot, between
+from k8slite.lab.faults.search_profile import SearchProfile, draw_delay
 
 __all__ = ["Bandwidth", "Delay", "Drop", "NetworkFault", "Partition", "Reset"]
 
@@ -92,6 +93,7 @@ class Partition(NetworkFault):
     effect = LinkState(loss=1.0)
     flags: ClassVar[Mapping[str, str]] = {"groups": "group"}
     evidence = EvidenceWords("packets dropped", "dropped", "no packet was sent on these links")
+    search_profile = SearchProfile(order=4, family="silence", phrase="{be} cut off", weight=4, is_network=True, has_shapes=True)
 
     target: Target = option(TARGET, "what is cut off, or divided", EVERY_MEMBER)
     groups: tuple[Target, ...] = option(list_of(TARGET), "groups that do not reach each other", ())
@@ -165,6 +167,7 @@ class Drop(NetworkFault):
     kind = "drop"
     aliases = ("loss",)
     evidence = EvidenceWords("packets dropped", "dropped", "no packet was dropped")
+    limits_throughput = True
 
     percent: float = option(PERCENTAGE, "share of packets to lose", 20.0)
 
@@ -185,6 +188,7 @@ class Delay(NetworkFault):
 
     kind = "delay"
     evidence = EvidenceWords("bytes delayed", "delayed", "nothing was sent on these links")
+    search_profile = SearchProfile(order=5, family="slowness", phrase="get{s} a slow network", weight=1, is_network=True, draw_options=draw_delay)
 
     by: float = option(DELAY, "delay in each direction", 0.1)
     jitter: float = option(
@@ -224,6 +228,9 @@ class Bandwidth(NetworkFault):
     kind = "bandwidth"
     example: ClassVar[Mapping[str, Any]] = {"rate": "100kbit"}
     evidence = EvidenceWords("bytes throttled", "throttled", "nothing was sent on these links")
+    limits_throughput = True
+    # The matrix's own load needs more bandwidth than the example leaves.
+    matrix_options: ClassVar[Mapping[str, Any]] = {"rate": "1mbit"}
 
     rate: float = option(RATE, "in each direction, such as 1mbit or 50kB/s")
 

@@ -14,6 +14,7 @@ from k8slite.lab.faults.points import StoppedAtPoint
 from k8slite.lab.faults.values import EvidenceWords, Platform, TargetedFault
 from k8slite.lab.targets.apps import AppPods
 from k8slite.lab.targets.notation import LeaseHolder, Named, Pods, Role, Zone
+from k8slite.lab.faults.search_profile import SearchProfile, draw_delay
 
 __all__ = ["NO_SHUTDOWN", "ONLY_SIMULATED", "Kill", "Pause", "PowerLoss", "Restart"]
 
@@ -38,6 +39,7 @@ class Kill(TriggeredFault):
         "restart it after this time: 20s, 2m, 0, or inf (default: 20s, or 8s with `up --fast`)"
     )
     evidence = EvidenceWords("processes killed", "killed", "it was not running")
+    search_profile = SearchProfile(order=1, family="crash", phrase="{be} killed", weight=4, crashes_at_points=True)
 
     @property
     def effect(self) -> Killed | StoppedAtPoint:
@@ -57,6 +59,7 @@ class Pause(TriggeredFault):
     kind = "pause"
     on_pods = True
     evidence = EvidenceWords("processes stopped", "paused", "it was not running")
+    search_profile = SearchProfile(order=3, family="silence", phrase="{be} paused")
 
     @property
     def effect(self) -> Paused | StoppedAtPoint:
@@ -79,6 +82,7 @@ class Restart(TargetedFault):
     on_pods = ends_leaders = True
     for_help = "start it again after this time (default: at once)"
     evidence = EvidenceWords("processes shut down", "stopped", "it was not running")
+    search_profile = SearchProfile(order=2, family="crash", phrase="{be} restarted", weight=1, is_graceful=True)
 
     def why_not(self, platform: Platform) -> str:
         names_pods = any(isinstance(each, Pods | AppPods) for each in self.targets())
@@ -103,6 +107,7 @@ class PowerLoss(TriggeredFault):
     on_pods = True
     for_help = "switch it on again after this time (default: as for kill)"
     evidence = EvidenceWords("machines powered off", "powered off", "it was not running")
+    search_profile = SearchProfile(order=6, family="power", phrase="lose{s} power", crashes_at_points=True, needs_disks=True)
 
     keep: float = option(PERCENT, "the share of unsynced data that survives, by the seed", 0.0)
 

@@ -7,12 +7,12 @@ import attrs
 
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.scenario.steps import planned_seconds
-from k8slite.lab.search.generator import FAIR, Experience, Group, Space, generate
+from k8slite.lab.search.generator import FAIR, TrialStats, Group, Space, generate
 from k8slite.lab.search.shrinker import Failure, Shrinker
-from k8slite.lab.search.trials import Kind, Seen, Trial
+from k8slite.lab.search.trials import ViolationKind, Seen, Trial
 
 DB = Space((Group("db", FAIR, 3, has_leader=True),))
-LOST = Kind("set", "lost")
+LOST = ViolationKind("set", "lost")
 SETUP_SECONDS = 8
 
 
@@ -39,11 +39,11 @@ def trial(schedule, fails=False, number=1, kind=LOST, at=0.0):
 
 def trials(seed, count, space=DB):
     """So many passing trials of a search."""
-    experience, found = Experience(), []
+    stats, found = TrialStats(), []
     for number in range(1, count + 1):
-        schedule = generate(space, experience, random.Random(f"{seed} {number}"))
+        schedule = generate(space, stats, random.Random(f"{seed} {number}"))
         found.append(attrs.evolve(trial(schedule, number=number), pods=()))
-        experience.learn(found[-1])
+        stats.learn(found[-1])
     return found
 
 

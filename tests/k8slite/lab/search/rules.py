@@ -14,11 +14,11 @@ import attrs
 
 from k8slite.lab.faults.points import Point, SeenPoint
 from k8slite.lab.search import generator, ranking
-from k8slite.lab.search.generator import FAIR, Experience, Group
-from k8slite.lab.search.planned import Occasion, Stage
-from k8slite.lab.search.point_map import PointMap, Treatment
+from k8slite.lab.search.generator import FAIR, TrialStats, Group
+from k8slite.lab.search.planned_fault import Occasion, Stage
+from k8slite.lab.search.point_map import PointMap, FailureMode
 from k8slite.lab.search.point_schedules import aimed_schedule, seconds_at
-from k8slite.lab.search.run_summary import Survey
+from k8slite.lab.search.run_summary import TraceResult
 from k8slite.lab.search.schedule import Schedule
 from k8slite.lab.search.weights import WEIGHTS
 from tests.k8slite.lab.search import test_generator
@@ -28,7 +28,7 @@ from tests.k8slite.lab.search.services import BUGS, Bug, play
 SECONDS_MAX = 400
 WITHOUT = {
     "draws": 1,
-    "suspect": 1,
+    "risky_pair": 1,
     "roles": dict.fromkeys(WEIGHTS.roles, 1),
     "stays_long": 1,
     "awaits_failover": 0,
@@ -52,12 +52,12 @@ SHAPES = {
 
 def at_random_times(seed):
     """The seconds until each bug of a replicated service is found."""
-    experience, rng, now = Experience(), random.Random(seed), 0.0
+    stats, rng, now = TrialStats(), random.Random(seed), 0.0
     bugs = {name: bug for name, bug in BUGS.items() if bug.kinds}
     found = {}
     while now < SECONDS_MAX:
-        schedule = generator.generate(DB, experience, rng)
-        experience.learn(done := play(schedule, Bug(), rng))
+        schedule = generator.generate(DB, stats, rng)
+        stats.learn(done := play(schedule, Bug(), rng))
         now += SETUP_SECONDS + done.phases.steps + done.phases.recovery
         hit = [name for name, is_in in SHAPES.items() if is_in(schedule)]
         hit += [
@@ -77,7 +77,7 @@ def replacing(*names):
 
 
 def survey(stage, by, seconds, points, count=1):
-    return Survey("db", Occasion(stage, by), seconds, tuple(SeenPoint(e, count) for e in points))
+    return TraceResult("db", Occasion(stage, by), seconds, tuple(SeenPoint(e, count) for e in points))
 
 
 APPEND, SYNC = Point("write", "/d/log.#", "", "sync"), Point("sync", "/d/log.#", "", "write")
@@ -101,7 +101,7 @@ AT_POINTS = {
     "has a gap after a snapshot": (Point("rename", "/d/snap.new", "/d/snap"), "kill after"),
     "repairs its log in place": (REPAIR, "kill after"),
 }
-"""Bugs like those of docs/findings.md, each with its point and the treatments that show it."""
+"""Bugs like those of docs/findings.md, each with its point and the modes that show it."""
 
 
 def at_points(seed):
@@ -110,13 +110,13 @@ def at_points(seed):
     points = PointMap.of([attrs.evolve(trial(Schedule(0)), traced=SURVEYS)])
     rng, now, found = random.Random(seed), 0.0, {}
     while len(found) < len(AT_POINTS) and now < 5 * SECONDS_MAX:
-        ranked = ranking.attempts(group, points, (), (1, 1), rng)
+        ranked = ranking.ranked_faults(group, points, (), (1, 1), rng)
         faults = aimed_schedule(group, points, ranked, 1.0, rng).faults
-        tried = [(points.places_of(each)[0], Treatment.of(each)) for each in faults]
+        tried = [(points.sites_of(each)[0], FailureMode.of(each)) for each in faults]
         points.passed.update(tried)
-        now += SETUP_SECONDS + sum(seconds_at(points, place) for place, _ in tried)
-        for name, (point, *treatments) in AT_POINTS.items():
-            if any(place.point == point and str(each) in treatments for place, each in tried):
+        now += SETUP_SECONDS + sum(seconds_at(points, site) for site, _ in tried)
+        for name, (point, *modes) in AT_POINTS.items():
+            if any(site.point == point and str(each) in modes for site, each in tried):
                 found.setdefault(name, now)
     return dict.fromkeys(AT_POINTS, 5 * SECONDS_MAX) | found
 
@@ -145,6 +145,6 @@ def compare(search, switch_off, names, seeds):
 
 
 if __name__ == "__main__":
-    # Without `repeats` no search would get on, and `lot` is no preference.
+    # Without `repeats` no search would get on, and `tiebreak` is no preference.
     compare(at_points, without_field, ranking.Rank._fields[1:-1], max(2, int(sys.argv[1]) // 5))
     compare(at_random_times, without_weight, WITHOUT, int(sys.argv[1]))

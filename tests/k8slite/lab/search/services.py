@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import attrs
 
-from k8slite.lab.search.generator import Experience, generate
+from k8slite.lab.search.generator import TrialStats, generate
 from k8slite.lab.search.run_summary import Phases
 from k8slite.lab.search.trials import Seen
 from tests.k8slite.lab.search.models import DB, shrunk, trial
@@ -97,12 +97,12 @@ BUGS = {
 
 def search(bug, seed):
     """The shrunk failure of a search, or None."""
-    experience, rng = Experience(), random.Random(seed)
+    stats, rng = TrialStats(), random.Random(seed)
     for _ in range(TRIALS_MAX if bug != Bug() else 4):
-        done = play(generate(DB, experience, rng), bug, rng)
+        done = play(generate(DB, stats, rng), bug, rng)
         if done.kinds:
             return shrunk(done, lambda each: play(each, bug, rng), width=1 + seed % 3)
-        experience.learn(done)
+        stats.learn(done)
     return None
 
 

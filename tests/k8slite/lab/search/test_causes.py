@@ -11,7 +11,7 @@ from k8slite.lab.search.generator import Group, Space
 from k8slite.lab.search.results import finding_words
 from k8slite.lab.search.schedule import PlannedFault, Schedule
 from k8slite.lab.search.shrinker import Failure, Shrinker, miss_chance
-from k8slite.lab.search.trials import NOT_RECOVERED, Kind, Seen
+from k8slite.lab.search.trials import NOT_RECOVERED, ViolationKind, Seen
 from tests.k8slite.lab.search import services
 from tests.k8slite.lab.search.models import trial, trials
 
@@ -85,7 +85,7 @@ def test_short_waits_guide_the_shrinking_and_only_a_whole_one_proves(slow_second
         kinds = [each.kind for each in schedule.faults if each.kind != "delay"]
         needs = {("pause", "kill"): 1e9, ("kill",): slow_seconds}.get(tuple(kinds), 0)
         done = trial(
-            schedule, needs > (schedule.short_wait or 120), kind=Kind(NOT_RECOVERED), at=99
+            schedule, needs > (schedule.short_wait or 120), kind=ViolationKind(NOT_RECOVERED), at=99
         )
         if done.kinds and schedule.short_wait:
             return attrs.evolve(done, result=Result.INCONCLUSIVE)
@@ -109,7 +109,7 @@ def test_a_loss_is_shrunk_although_its_fault_can_also_keep_the_program_down():
         is_damaged = "kill" in [each.kind for each in schedule.faults]
         is_early = is_damaged and schedule.faults[0].kind == "kill" and schedule.lead < 3
         if 0 < schedule.short_wait < 20 or is_early:
-            down = trial(schedule, True, kind=Kind(NOT_RECOVERED))
+            down = trial(schedule, True, kind=ViolationKind(NOT_RECOVERED))
             return attrs.evolve(down, result=Result.INCONCLUSIVE) if schedule.short_wait else down
         return attrs.evolve(trial(schedule, is_damaged), recovery_seconds=20)
 

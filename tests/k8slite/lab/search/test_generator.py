@@ -10,7 +10,7 @@ import pytest
 
 from k8slite.lab.scenario import steps as s
 from k8slite.lab.scenario.format import mapping_of, scenario_from
-from k8slite.lab.search.generator import FAIR, KINDS, Experience, Group, Space, generate
+from k8slite.lab.search.generator import FAIR, KINDS, TrialStats, Group, Space, generate
 from k8slite.lab.search.schedule import PlannedFault, Schedule
 from k8slite.lab.search.trials import Seen
 from tests.k8slite.lab.runner.test_leaders import APP, scenario
@@ -92,7 +92,7 @@ def test_later_trials_prefer_what_was_not_tried():
         }
 
     guided = sum(len(pairs(each.schedule for each in search[4:])) for search in searches())
-    blind = Experience(trials=9, failovers={"db": [2.0]})
+    blind = TrialStats(trials=9, failovers={"db": [2.0]})
     unguided = sum(
         len(pairs(generate(DB, blind, random.Random(f"{seed} {n}")) for n in range(5, 13)))
         for seed in range(len(searches()))
@@ -104,37 +104,37 @@ def test_a_fault_that_has_led_to_new_states_is_drawn_more_often():
     fault = PlannedFault(id=1, kind="pause", group="db", role="all")
 
     def drawn_after(new_states):
-        experience = Experience(trials=9)
+        stats = TrialStats(trials=9)
         for _ in range(10):
             seen = (Seen(0, 1, True, new_states=new_states),)
-            experience.learn(attrs.evolve(trial(Schedule(1, (fault,))), seen=seen))
-        schedules = (generate(DB, experience, random.Random(n)) for n in range(30))
+            stats.learn(attrs.evolve(trial(Schedule(1, (fault,))), seen=seen))
+        schedules = (generate(DB, stats, random.Random(n)) for n in range(30))
         return Counter((f.kind, f.aim) for each in schedules for f in each.faults)
 
     assert drawn_after(3)["pause", "all"] > drawn_after(0)["pause", "all"]
 
 
 def test_a_kind_that_never_takes_effect_is_given_up():
-    experience, fault = (
-        Experience(trials=9),
+    stats, fault = (
+        TrialStats(trials=9),
         PlannedFault(id=1, kind="kill", group="db", role="all"),
     )
     for _ in range(3):
         idle = (Seen(0, 0, False, "it has no volume"),)
-        experience.learn(attrs.evolve(trial(Schedule(1, (fault,))), seen=idle))
-    assert experience.futile() == {("kill", "db"): "it has no volume"}
-    schedules = [generate(DB, experience, random.Random(n)) for n in range(20)]
+        stats.learn(attrs.evolve(trial(Schedule(1, (fault,))), seen=idle))
+    assert stats.futile() == {("kill", "db"): "it has no volume"}
+    schedules = [generate(DB, stats, random.Random(n)) for n in range(20)]
     assert not any(fault.kind == "kill" for each in schedules for fault in each.faults)
 
 
 @pytest.mark.parametrize(("size", "is_limited"), [(1, True), (3, False)])
 def test_a_single_pod_with_little_traffic_is_cut_off_once_in_a_schedule(size, is_limited):
-    space, experience = Space((Group("db", FAIR, size),)), Experience(trials=9)
+    space, stats = Space((Group("db", FAIR, size),)), TrialStats(trials=9)
     cut = Schedule(1, (PlannedFault(id=1, kind="partition", group="db", role="all"),))
     for met_packets in (True, False):
         seen = (Seen(0, 0, met_packets),)
-        experience.learn(attrs.evolve(trial(cut), seen=seen, pods=(("db", size),)))
-    schedules = [generate(space, experience, random.Random(n)) for n in range(20)]
+        stats.learn(attrs.evolve(trial(cut), seen=seen, pods=(("db", size),)))
+    schedules = [generate(space, stats, random.Random(n)) for n in range(20)]
     most = max(sum(fault.kind == "partition" for fault in each.faults) for each in schedules)
     assert most == 1 if is_limited else most > 5
     assert all(len(each.faults) > 5 for each in schedules)

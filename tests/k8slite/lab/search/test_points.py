@@ -19,11 +19,11 @@ from k8slite.lab.faults.points import Point, SeenPoint
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.scenario.files import read_scenario
 from k8slite.lab.search import directory, loop, subject
-from k8slite.lab.search.planned import Seen, Stage
+from k8slite.lab.search.planned_fault import Seen, Stage
 from k8slite.lab.search.run import Progress, plan_search
-from k8slite.lab.search.run_summary import Survey
+from k8slite.lab.search.run_summary import TraceResult
 from k8slite.lab.search.terminal import summary
-from k8slite.lab.search.trials import NOT_RECOVERED, Kind, Use
+from k8slite.lab.search.trials import NOT_RECOVERED, ViolationKind, Use
 from tests.k8slite.lab.search.models import VirtualWorkers, trial
 
 HEADER = "apiVersion: k8slite.io/v1\nkind: Scenario\n"
@@ -58,8 +58,8 @@ def played(planned, breaks):
     for each in faults:
         if each.kind == "trace":
             points = (SeenPoint(*pair) for pair in (SERVING | POINTS.get(each.stage, {})).items())
-            surveys.append(Survey("db", each.moment.occasion, each.hold + 1, tuple(points)))
-        if task := (each.provocation or each).task:
+            surveys.append(TraceResult("db", each.moment.occasion, each.hold + 1, tuple(points)))
+        if task := (each.prerequisite or each).task:
             tasks.append(("db", task, 1.0))
     done = trial(planned.schedule, any(map(breaks, faults)), planned.number)
     return attrs.evolve(done, pods=(("db", 1),), traced=tuple(surveys), tasks=tuple(tasks))
@@ -128,7 +128,7 @@ def test_keep_going_searches_on_while_a_finding_gets_its_whole_timeout(search):
     def never_recovers(done):
         if not done.kinds:
             return done
-        done = attrs.evolve(done, kinds=(Kind(NOT_RECOVERED),))
+        done = attrs.evolve(done, kinds=(ViolationKind(NOT_RECOVERED),))
         if done.schedule.short_wait:
             return attrs.evolve(done, result=Result.INCONCLUSIVE)
         return attrs.evolve(done, seconds=600 if len(done.schedule.faults) == 1 else 30)

@@ -10,7 +10,7 @@ from k8slite.lab.journal.verdict import Result
 from k8slite.lab.search.results import finding_words
 from k8slite.lab.search.schedule import PlannedFault, Schedule
 from k8slite.lab.search.shrinker import tries_needed
-from k8slite.lab.search.trials import NOT_RECOVERED, Kind
+from k8slite.lab.search.trials import NOT_RECOVERED, ViolationKind
 from tests.k8slite.lab.search import models
 from tests.k8slite.lab.search.models import in_order, trial, trials
 
@@ -60,14 +60,14 @@ def test_another_kind_of_violation_does_not_count():
 
     def run(schedule):
         return trial(
-            schedule, True, kind=first.kinds[0] if in_order(schedule, *NEEDS) else Kind("x")
+            schedule, True, kind=first.kinds[0] if in_order(schedule, *NEEDS) else ViolationKind("x")
         )
 
     assert in_order(models.shrunk(first, run).best.schedule, *NEEDS)
 
 
 def test_a_loss_in_a_shorter_schedule_replaces_a_failure_to_recover():
-    first = trial(failing()[0], True, kind=Kind(NOT_RECOVERED))
+    first = trial(failing()[0], True, kind=ViolationKind(NOT_RECOVERED))
     failure = models.shrunk(first, lambda each: trial(each, in_order(each, *NEEDS)))
     assert finding_words("db", failure, False).startswith("db loses writes if ")
     assert (len(failure.best.schedule.faults), failure.rate()) == (2, (5, 5))

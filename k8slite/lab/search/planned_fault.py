@@ -1,4 +1,4 @@
-"""One fault of a schedule, and the steps that it stands for. Pure."""
+"""Defines one fault of a schedule, and converts it to scenario steps and to text. Pure."""
 
 from __future__ import annotations
 
@@ -15,20 +15,24 @@ from k8slite.lab.journal.fault_records import MAINTENANCE
 from k8slite.lab.scenario import steps as s
 from k8slite.lab.targets import tasks
 from k8slite.lab.targets.notation import parse_target
+from k8slite.lab.search.fault_kinds import profile_of
+from k8slite.lab.search.fault_kinds import IO_ERROR
+from k8slite.lab.search.fault_kinds import TRACE
 
 Link = Literal["overlap", "return", "rest"]
-"""When a fault begins: while the one before lasts, just after its healing, or later."""
+"""When a fault starts: during the previous fault, just after that is healed, or after a pause."""
 
 CONTROL_GROUPS: Final = ("raft", "apiserver", "scheduler", "controller-manager")
 SHAPES: Final = ("halves", "bridge", "ring")
 SINGLE_ROLES: Final = ("leader", "follower", "any")
-TRACE, IO_ERROR = "trace", "io-error"
+OUTAGE_ROLES: Final = ("all", "majority", "followers")
+"""A fault on one of these roles leaves the group without a quorum."""
 RETURN_SECONDS: Final = 1.25
-"""For how long after its healing a target counts as having just come back."""
+"""A target counts as having just returned for this long after its fault is healed."""
 TAIL_SECONDS: Final = 1.0
 TASK_MARGIN_SECONDS: Final = 15.0
 ABSENCE_SECONDS: Final = 6.0
-"""For how long a pod is kept away, so that it has to catch up."""
+"""How long a pod is kept down so that it has to catch up."""
 
 _WHO: Final = {
     "leader": "the leader{of}",
@@ -46,19 +50,6 @@ _OURS: Final = {
     "controller-manager": "the controller managers",
 }
 _SPLIT: Final = {"halves": "in halves", "bridge": "around a bridge", "ring": "into a ring"}
-_WHAT: Final = {
-    "kill": "{be} killed",
-    "pause": "{be} paused",
-    "restart": "{be} restarted",
-    "partition": "{be} cut off",
-    "power-loss": "lose{s} power",
-    "delay": "get{s} a slow network",
-    "slow-disk": "get{s} a slow disk",
-    "skew": "get{s} a wrong clock",
-    "lose-disk": "lose{s} a disk",
-    "corrupt": "get{s} damaged files",
-    TRACE: "{be} traced",
-}
 _TASKS: Final = {
     tasks.ROLLING_RESTART: "{group} gets a rolling restart",
     tasks.EVICT: "{who} is evicted",
@@ -70,7 +61,7 @@ _TASKS: Final = {
 
 
 class Stage(enum.StrEnum):
-    """The part of a program's life in which it passes a point."""
+    """The phase of a program's lifecycle in which it reaches a crash point."""
 
     LOAD = "load"
     TASK = "task"
@@ -82,7 +73,7 @@ class Stage(enum.StrEnum):
 
 @attrs.frozen
 class Occasion:
-    """What brings a program to a point."""
+    """What a program is doing when it reaches a crash point: a stage, and what starts it."""
 
     stage: Stage
     by: str = ""
@@ -93,19 +84,22 @@ class Occasion:
 
 
 @attrs.frozen(kw_only=True)
-class Moment:
-    """The point for which a planned fault waits. A trace has only an occasion."""
+class PlannedTrigger:
+    """The crash point that a planned fault waits for, and how to get the program there.
+
+    For a trace, only `occasion` is set.
+    """
 
     occasion: Occasion
     point: Point | None = None
     is_after: bool = False
     nth: int = 1
     hold: float = 0.0
-    """For how long the calling thread is held first."""
+    """How long the calling thread is blocked before the fault fires."""
     stall: bool = False
-    """Whether other threads cannot change files meanwhile."""
+    """Whether file writes by other threads are also blocked during `hold`."""
     wait: float = 0.0
-    """For how long the point is awaited."""
+    """How long to wait for the program to reach the point."""
     task_seconds: float = 0.0
     """The usual duration of the occasion's task."""
 
@@ -117,6 +111,7 @@ class Moment:
         return "next" if self.occasion.stage in (Stage.RECOVERY, Stage.CATCH_UP) else ""
 
     def trigger(self, point: Point) -> Trigger:
+        """Build the fault's `at` option."""
         trigger = Trigger(
             before="" if self.is_after else point.call,
             after=point.call if self.is_after else "",
@@ -128,36 +123,40 @@ class Moment:
             hold=self.hold,
             stall=self.stall,
         )
-        # A task works on one pod at a time, so it would be in vain to wait for the others.
+        # A task works on one pod at a time, so the other pods would never reach the point.
         return attrs.evolve(trigger, together=0.0) if self.occasion.stage is Stage.TASK else trigger
 
 
 @attrs.frozen(kw_only=True)
 class PlannedFault:
-    """One fault of a schedule. Its times count from its start, or from the failover it awaits."""
+    """One fault or maintenance task in a schedule.
+
+    `hold` and `gap` count from its start or, if `patience` is set, from the failover.
+    """
 
     id: int
     kind: str
     group: str
     """The name of an application, or one of CONTROL_GROUPS."""
     role: str
-    """Whom of the group it hits, such as `leader` or `all`, or one of SHAPES."""
+    """The target within the group, such as `leader` or `all`, or one of SHAPES."""
     same_as: int = 0
-    """The id of an earlier fault, whose pods it hits again. `role` is then that fault's."""
+    """The ID of an earlier fault whose pods are hit again, or 0. `role` is copied from it."""
     options: tuple[tuple[str, Any], ...] = ()
     hold: float = 0.0
     """The time until it is healed, or the usual duration of its task."""
     gap: float = TAIL_SECONDS
     """The time until the next fault begins. With `settle`, it counts from the end of that wait."""
     patience: float = 0.0
-    """If not 0: it first lasts until another pod leads, but at most so long."""
+    """If nonzero, the fault waits up to this many seconds for a new leader before `hold` begins."""
     settle: float = 0.0
-    """If not 0: after its end the schedule waits at most so long until the group serves again."""
+    """If nonzero, the schedule then waits up to this many seconds for the group to serve again."""
     members: tuple[str, ...] = ()
-    """The pods or components that it hits by name, whichever roles they have."""
+    """The names of the pods or components to hit. If set, they override `role`."""
     task: str = ""
     """The name of the task, if its kind is MAINTENANCE."""
-    moment: Moment | None = None
+    moment: PlannedTrigger | None = None
+    """The trigger, or None if the fault starts as soon as its step runs."""
 
     @property
     def name(self) -> str:
@@ -180,7 +179,7 @@ class PlannedFault:
 
     @property
     def seconds(self) -> float:
-        """The least time from its start to that of the next fault."""
+        """The minimum time from the start of this fault to the start of the next."""
         return self.hold + self.gap if self.settle else self.gap
 
     @property
@@ -192,8 +191,11 @@ class PlannedFault:
         return self.moment.point if self.moment else None
 
     @property
-    def provocation(self) -> PlannedFault | None:
-        """The plain fault or the task that brings the program to this fault's point."""
+    def prerequisite(self) -> PlannedFault | None:
+        """The fault or task that makes the program reach this fault's crash point, if any.
+
+        For example, a crash during recovery needs a kill first.
+        """
         if self.moment is None or not (by := self.moment.occasion.by):
             return None
         plain = attrs.evolve(self, moment=None, options=(), hold=0.0)
@@ -204,7 +206,7 @@ class PlannedFault:
 
     @property
     def then(self) -> str:
-        """The kind of the crash with which a failed call is healed, or ""."""
+        """The kind of crash that ends an I/O error fault, or ""."""
         return str(dict(self.options).get("then", "")) if self.moment else ""
 
     # Steps
@@ -221,7 +223,7 @@ class PlannedFault:
         return f"app:{self.group}" if role == "all" else f"{role}:{self.group}"
 
     def step(self, name: str = "") -> s.Inject:
-        """The step that starts it, unless it is a task. Raises Invalid."""
+        """Build the step that injects the fault. Not for tasks. Raises Invalid."""
         body = {"target": self._target, **dict(self.options)}
         if body["target"] is None:  # a fault of a plug-in may have none
             del body["target"]
@@ -239,10 +241,11 @@ class PlannedFault:
         return s.Inject(parse_fault(self.kind, body), name)
 
     def starting(self, name: str = "") -> s.Step:
-        """The step that starts the fault or the task."""
+        """Build the step that starts the fault or task."""
         if not self.task:
             return self.step(name)
-        # A rollout never ends if a pod cannot start. A change of our cluster must be finished.
+        # A rollout never ends if a pod cannot start, so it needs a timeout. A control plane change
+        # must not be interrupted.
         has_limit = self.hold and self.group not in CONTROL_GROUPS
         return s.Maintenance(
             self.task,
@@ -254,14 +257,14 @@ class PlannedFault:
         )
 
     def until_served(self) -> s.WaitUntil:
-        """The step that waits for its group. More faults would tell nothing if that stays down."""
+        """Build the step that waits for the group to serve, and ends the run if it stays down."""
         until = s.HEALTHY if self.group in CONTROL_GROUPS else s.Serving(self.group)
         return s.WaitUntil(until, self.settle, or_stop=True)
 
-    def steps_at(self, moment: Moment) -> list[s.Step]:
-        """The steps that arm it, bring the program to its point, and wait for the recovery."""
+    def steps_at(self, moment: PlannedTrigger) -> list[s.Step]:
+        """Build the steps that arm the fault, run its prerequisite, and wait for recovery."""
         steps: list[s.Step] = [self.step(self.name)]
-        if cause := self.provocation:
+        if cause := self.prerequisite:
             if self.role != "all":
                 cause = attrs.evolve(cause, same_as=self.id)
             steps.append(cause.starting(f"{self.name}-cause"))
@@ -277,11 +280,14 @@ class PlannedFault:
     # Words
 
     def words(self, with_group: bool, is_alone: bool = False) -> str:
-        """What happens, such as "the leader is killed". `is_alone`: its group has one member."""
+        """Describe the fault, as in "the leader is killed".
+
+        Pass `is_alone` if the group has only one member.
+        """
         return self.clause(self.who(with_group, is_alone))
 
     def who(self, with_group: bool, is_alone: bool = False) -> str:
-        """Whom it hits, such as "a follower"."""
+        """Describe the target, as in "a follower"."""
         is_ours = self.group in CONTROL_GROUPS
         member = "member" if is_ours else "pod"
         of = f" of {_OURS.get(self.group, self.group)}" if with_group or is_ours else ""
@@ -294,7 +300,7 @@ class PlannedFault:
         return _WHO.get(self.role, _WHO["all"]).format(member=member, of=of)
 
     def clause(self, who: str, caller: str = "it") -> str:
-        """What happens to `who`. `caller` is the one that has reached the point."""
+        """Describe what happens to `who`. `caller` names the pod that reached the crash point."""
         group = _OURS.get(self.group, self.group)
         if self.aim in SHAPES:
             return f"{group} is split {_SPLIT[self.role]}"
@@ -307,7 +313,7 @@ class PlannedFault:
         if self.moment is None:
             return f"{who} {self._verb(self.kind)}"
         if self.point is None:
-            cause = self.provocation
+            cause = self.prerequisite
             return cause.clause(who) if cause else f"{who} {self._verb(TRACE)}{self._when()}"
         call = f"{caller} {self.point.words}"
         if self.kind != IO_ERROR:
@@ -320,7 +326,8 @@ class PlannedFault:
     def _verb(self, kind: str) -> str:
         is_plural = len(self.members) > 1 if self.members else self.aim == "followers"
         forms = {"be": "are", "s": ""} if is_plural else {"be": "is", "s": "s"}
-        return _WHAT.get(kind, f"{{be}} hit by {kind}").format(**forms)
+        phrase = "{be} traced" if kind == TRACE else profile_of(kind).phrase
+        return phrase.format(kind=kind, **forms)
 
     def _when(self) -> str:
         by = self.moment.occasion.by if self.moment else ""
@@ -335,7 +342,7 @@ class PlannedFault:
 
     @property
     def label(self) -> str:
-        """A few words for its bar on a time axis."""
+        """A short label for the report's timeline."""
         if self.moment and self.point:
             side = "after" if self.moment.is_after else "at"
             return f"{self.kind} {side} {self.point.call} {short_name(self.point.path)}"
@@ -350,26 +357,26 @@ def name_of(id_: int) -> str:
 
 @attrs.frozen
 class Seen:
-    """What became of one planned fault. Times count from the first step."""
+    """The observed outcome of one planned fault. Times count from the first step."""
 
     start: float
     end: float
     took_effect: bool
     evidence: str = ""
-    """Why it had no effect."""
+    """The reason why the fault had no effect."""
     new_states: int = 0
     armed: float = 0.0
-    """For how long it waited for its point before `start`."""
+    """How long the fault waited for its crash point before `start`."""
     members: tuple[str, ...] = ()
     """The pods or components that it has hit."""
     reached: int = 0
-    """How many of them had reached its point."""
+    """How many of `members` reached the crash point."""
     lost_volumes: tuple[str, ...] = ()
-    """The volumes of the kind emptyDir that went away with their pods."""
+    """The emptyDir volumes that were deleted along with their pods."""
     was_served: bool = True
-    """Whether a request was sent and succeeded between the onset of the last fault and its own."""
+    """Whether a request succeeded between the start of the previous fault and this one."""
 
     @property
     def began(self) -> float:
-        """When its step was taken."""
+        """When the fault's step ran."""
         return self.start - self.armed

@@ -1,4 +1,4 @@
-"""Runs one planned trial, in a worker."""
+"""Runs one planned trial in a worker process."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from k8slite.lab.journal import FaultStarted, LoadEnded, Note, Phase, Record, Ru
 from k8slite.lab.journal.codec import encode
 from k8slite.lab.journal.fault_records import FaultArmed
 from k8slite.lab.journal.verdict import Result
-from k8slite.lab.search.private_files import Collector, place_of
+from k8slite.lab.search.private_files import Collector, directory_of
 from k8slite.lab.search.trials import Trial, trial_of
-from k8slite.lab.search.workers import tell_activity
+from k8slite.lab.search.workers import report_activity
 from k8slite.lab.worlds.processes.series import Series
 
 ACTIVITIES: Final = {
@@ -26,10 +26,13 @@ ACTIVITIES: Final = {
 }
 
 
-def perform(
+def run_trial(
     experiment: Experiment, series: Series, planned: Trial, known: frozenset[int], scratch: Path
 ) -> tuple[Trial, bytes]:
-    """The trial, and its journal unless it has passed. A failure leaves its files in `scratch`."""
+    """Run a trial and return it with its journal, which is empty if the trial passed.
+
+    A failing trial leaves its pods' volumes and logs in `scratch`.
+    """
     schedule = planned.schedule
     scenario = attrs.evolve(experiment.scenario, steps=schedule.steps(named=True))
     is_short = 0 < schedule.short_wait < scenario.recovery_timeout
@@ -44,7 +47,7 @@ def perform(
         if journal.tell() or isinstance(record, Run):
             journal.write(encode(record))
         if activity := _activity_of(record):
-            tell_activity(activity)
+            report_activity(activity)
         if collector:
             collector.saw_record(record)
 
@@ -56,7 +59,7 @@ def perform(
         if is_short and any(kind.is_about_recovery for kind in trial.kinds):
             trial = attrs.evolve(trial, result=Result.INCONCLUSIVE)
         if collector and trial.result is Result.FAIL:
-            collector.move_to(place_of(journal.getvalue(), scratch), outcome.journal)
+            collector.move_to(directory_of(journal.getvalue(), scratch), outcome.journal)
     finally:
         if collector:
             collector.discard()
@@ -64,7 +67,7 @@ def perform(
 
 
 def _activity_of(record: Record) -> str:
-    """What a run waits for from this record on; "" if that is as before."""
+    """Return the progress text for a journal record, or "" to keep the previous text."""
     match record:
         case Phase():
             return ACTIVITIES[record.name]
