@@ -55,7 +55,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add(
         "--compare",
         choices=(KUBERNETES, STORES),
-        help="alternate with kube-apiserver from the PATH, or run that on raftkv and on etcd",
+        help="kubernetes: compare with kube-apiserver from the PATH; stores: compare "
+        "kube-apiserver on raftkv and on etcd",
     )
     add("--etcd-members", type=int, default=1, metavar="N", help="for kube-apiserver (default: 1)")
     add(
@@ -65,7 +66,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="S",
         help="length of each load (default: 5)",
     )
-    add("--rounds", type=int, default=1, metavar="N", help="report medians of N (default: 1)")
+    add(
+        "--rounds",
+        type=int,
+        default=1,
+        metavar="N",
+        help="report the median of N rounds (default: 1)",
+    )
     add(
         "--only",
         type=names_among(PARTS),
@@ -80,7 +87,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=_rate,
         default=20,
         metavar="N",
-        help="writes a second in the part `events` (default: 20)",
+        help="writes per second in the `events` part (default: 20)",
     )
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
 

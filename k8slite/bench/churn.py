@@ -44,7 +44,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=int,
         default=22_000,
         metavar="N",
-        help="run tests until the store has made this many (default: %(default)s)",
+        help="run tests until the store has this many revisions (default: %(default)s)",
     )
     add(
         "--wait",

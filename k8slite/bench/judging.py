@@ -55,11 +55,11 @@ The lag joins nearly all transactions into one strongly connected component."""
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--operations", type=int, default=1_000_000, metavar="N", help="default: %(default)s")
-    words = "judge histories instead: a set of N operations, and registers of a tenth as many"
+    words = "check histories instead: a set with N operations, and registers with N/10"
     add("--histories", action="store_true", help=words)
-    words = "judge transactions instead: a tenth of N, and then N"
+    words = "check transactions instead: first N/10, then N"
     add("--transactions", action="store_true", help=words)
-    words = "with --transactions, also judge this history of appends"
+    words = "with --transactions, also check this append history"
     add("--file", metavar="FILE", action="append", default=[], help=words)
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
 

@@ -23,8 +23,10 @@ __all__ = ["add_arguments", "measure", "run"]
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--kills", type=int, default=30, help="kills of the leader (default: 30)")
-    parser.add_argument("--rate", type=float, default=200, help="writes a second (default: 200)")
+    parser.add_argument(
+        "--kills", type=int, default=30, help="number of times to kill the leader (default: 30)"
+    )
+    parser.add_argument("--rate", type=float, default=200, help="writes per second (default: 200)")
     parser.add_argument(
         "-o", "--output", choices=("table", "json"), default="table", help="default: table"
     )

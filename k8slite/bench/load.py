@@ -29,14 +29,14 @@ CORES_PER_THOUSAND_MAX: Final = 1 / 3
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
-    add("--load", choices=KINDS, action="append", help="only this kind (repeatable)")
+    add("--load", choices=KINDS, action="append", help="run only this kind of load (repeatable)")
     add("--rate", type=int, default=1000, metavar="N", help="per second (default: %(default)s)")
     add(
         "--seconds",
         type=seconds,
         default=10,
         metavar="N",
-        help="of each kind (default: %(default)s)",
+        help="duration of each load (default: %(default)s)",
     )
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
 

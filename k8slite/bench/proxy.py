@@ -32,8 +32,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--connect",
         default="none,iptables,nftables,userspace",
         metavar="MODE,...",
-        help="modes for the measurement of connections: these or ipvs; none: without a Service; "
-        "'' skips it (default: %(default)s)",
+        help="proxy modes in which to measure connections, including ipvs; none connects without "
+        "a Service; '' skips the measurement (default: %(default)s)",
     )
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
 

@@ -59,8 +59,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--nodes", type=numbers, default="100,1000", metavar="N,...", help="default: %(default)s")
     add("--pods", type=int, default=3000, help="default: %(default)s")
     add("--shape", type=names_among(SHAPES), default="plain", help=f"of pods: {','.join(SHAPES)}")
-    add("--compare", choices=(KUBERNETES,), help="alternate with kube-scheduler from the PATH")
-    add("--rounds", type=int, default=1, metavar="N", help="report medians of N (default: 1)")
+    add("--compare", choices=(KUBERNETES,), help="compare with kube-scheduler from the PATH")
+    add(
+        "--rounds",
+        type=int,
+        default=1,
+        metavar="N",
+        help="report the median of N rounds (default: 1)",
+    )
     add("--connections", type=int, default=16, help="connections that create pods (default: 16)")
     add("--store", choices=("raftkv", "memory"), default="raftkv", help="default: %(default)s")
     add("--decisions-only", action="store_true", help="measure decisions only, without a cluster")

@@ -10,33 +10,35 @@ from typing import Any, Final
 from k8slite.cli.chaos_run import seed_number, setting, shard_of, whole_number
 from k8slite.cli.common import add_command
 from k8slite.cli.output import UsageError, error_message, print_json
+from k8slite.lab.search.fault_kinds import FAIR, IO_ERROR, KINDS
+from k8slite.lab.targets.tasks import KUBERNETES_TASKS
 
 __all__ = ["add_commands"]
 
 DESCRIPTION: Final = """\
-Look for a failure that nobody has scripted: run the scenario's setup and load under ever new
-schedules of faults, and shrink the first that fails. The scenario needs no steps. The faults are
-aimed at its `apps`, or without any at k8slite's control plane. They strike at random times, during
-`maintenance`, and at each point at which a program changes its files.
+Run the scenario's setup and load repeatedly with generated faults, and shrink the first failing
+run to a short scenario. The scenario needs no steps. Faults target its `apps`, or k8slite's
+control plane if it has none. They are injected at random times, during `maintenance` tasks, and
+at crash points: the syscalls with which a program changes its files.
 
-A finding is a violation of safety, such as a lost write, or a system that does not recover. It is
-written to DIR/failure.yaml, an ordinary scenario. The same command continues a search that was
-interrupted. Ctrl-C while shrinking keeps the best so far.
+A failure is a safety violation, such as a lost write, or a system that does not recover. It is
+saved as DIR/failure.yaml, which `k8slite chaos run` replays. To resume an interrupted search, run
+the same command again. Ctrl-C during shrinking keeps the smallest failure so far.
 """
 EPILOG: Final = """\
 examples:
   k8slite chaos search app.yaml --for 10m --report out     then: k8slite chaos run out/failure.yaml
-  k8slite chaos search app.yaml --until-covered            each fault at each point
-  k8slite chaos search app.yaml --keep-going               one failure does not hide the next
+  k8slite chaos search app.yaml --until-covered            try every fault at every crash point
+  k8slite chaos search app.yaml --keep-going               continue after the first failure
   k8slite chaos search app.yaml --faults fair,corrupt
   k8slite chaos search leader-kill --simulate --for 1m     look for bugs in k8slite's own store
   k8slite chaos search app.yaml --shard 2/3 --report out/2 then: k8slite chaos report out
 
-exit codes: 0 nothing found, 1 a finding, 2 bad file or usage, 3 inconclusive, 4 error of the tool
+exit codes: 0 no failure, 1 failure found, 2 bad file or usage, 3 inconclusive, 4 tool error
 """
 INTERRUPTED: Final = 130
 USUAL_SECONDS: Final = 600.0
-"""The default of --for. Its identity tells it from a limit that was given."""
+"""The default of --for. It is compared with `is`, to tell it from an explicit 10m."""
 
 
 def _duration(text: str) -> float:
@@ -57,111 +59,118 @@ def add_commands(actions: Any) -> None:
     parser = add_command(
         actions,
         "search",
-        "look for a schedule of faults that breaks an application",
+        "search for a sequence of faults that breaks an application",
         _run,
         DESCRIPTION,
     )
     parser.epilog = EPILOG
+    fair = ", ".join([*FAIR, IO_ERROR, *KUBERNETES_TASKS])
+    unfair = ", ".join(kind for kind in KINDS if kind not in FAIR)
     add = parser.add_argument
-    add("file", metavar="FILE", help="a scenario file, or the name of a shipped one")
+    add("file", metavar="FILE", help="a scenario file, or the name of a built-in scenario")
     add(
         "--for",
         dest="seconds",
         metavar="TIME",
         type=_duration,
         default=USUAL_SECONDS,
-        help="start no trial after this time (default: 10m, or no limit with --until-covered)",
+        help="stop starting trials after this time (default: 10m; unlimited with --until-covered)",
     )
     add(
         "--until-covered",
         action="store_true",
-        help="run until each point has had each fault that fits it. It goes on with a search "
-        "in DIR that has left some",
+        help="run until every applicable fault was tried at every crash point; continues an "
+        "incomplete search in DIR",
     )
-    add("--trials", metavar="N", type=whole_number, help="stop after so many, if that comes first")
+    add("--trials", metavar="N", type=whole_number, help="stop after at most N trials")
     add(
         "--shrink-for",
         metavar="TIME",
         type=_duration,
         default=300.0,
-        help="how long shrinking may take besides (default: 5m)",
+        help="additional time for shrinking a failure (default: 5m)",
     )
     add(
         "--seed",
         metavar="N",
         type=seed_number,
-        help="decides the schedules (default: the scenario's; else random, or 0 with --shard)",
+        help="random seed (default: the scenario's seed; otherwise random, or 0 with --shard)",
     )
     add(
         "--report",
         metavar="DIR",
         type=Path,
-        help="write failure.yaml, report.html and junit.xml there (default: NAME-search)",
+        help="directory for failure.yaml, report.html and junit.xml (default: NAME-search)",
     )
     add(
         "--faults",
         metavar="A,B",
         type=_words,
         default=["fair"],
-        help="the kinds to use. The default, fair, is kill, restart, pause, partition, delay, "
-        "power-loss, slow-disk, io-error, rolling-restart, evict and reschedule. There are also "
-        "skew, corrupt, lose-disk and those of plug-ins",
+        help="the faults to inject. The default, fair, selects those under which a correct system "
+        f"keeps its data: {fair}. Also available: {unfair}, and plugin faults",
     )
     add(
         "--no-points",
         action="store_true",
-        help="aim no faults at the calls of programs on their files",
+        help="do not inject faults at crash points (syscalls that change files)",
     )
     add(
         "--skip-stages",
         metavar="A,B",
         type=_words,
         action="extend",
-        help="leave out the points of first-start, load, recovery, catch-up, shutdown, of all "
-        "tasks (task) or of one by its name",
+        help="skip the crash points of these stages: first-start, load, recovery, catch-up, "
+        "shutdown, task (all maintenance tasks), or the name of one task",
     )
     add(
         "--skip-paths",
         metavar="A,B",
         type=_words,
         action="extend",
-        help="leave out the points on these files or directories, such as '*.pid,/data/tmp'",
+        help="skip crash points on these files or directories, such as '*.pid,/data/tmp'",
     )
     add(
         "--keep-going",
         action="store_true",
-        help="search on after a finding, and report each distinct failure once",
+        help="keep searching after a failure, and report each distinct failure once",
     )
     add(
         "--spare-none",
         action="store_true",
-        help="let skew, corrupt and lose-disk hit a majority too",
+        help=f"allow destructive faults ({unfair}) to hit a majority of the replicas",
     )
     add(
         "--shard",
         metavar="K/N",
         type=shard_of,
         default=(1, 1),
-        help="run part K of N; `chaos report` merges their directories",
+        help="run shard K of N; merge the shards' directories with `chaos report`",
     )
     add(
         "-j",
         "--jobs",
         metavar="N",
         type=whole_number,
-        help="trials at once, each on its own cluster (default: as many as the machine bears)",
+        help="number of parallel trials, each on its own cluster (default: adapts to CPU load)",
     )
     where = parser.add_mutually_exclusive_group()
-    where.add_argument("--simulate", action="store_true", help="run on virtual time")
+    where.add_argument("--simulate", action="store_true", help="use a simulated cluster")
     where.add_argument("--name", metavar="CLUSTER", help="use this running cluster")
     add(
         "--set",
         metavar="NAME=VALUE",
         type=setting,
         action="append",
-        help="set a parameter of the scenario, or a field of its cluster",
+        help="set a scenario parameter, or a field of the scenario's cluster",
     )
-    add("-o", "--output", choices=("text", "json"), default="text", help="default: text")
+    add(
+        "-o",
+        "--output",
+        choices=("text", "json"),
+        default="text",
+        help="output format (default: text)",
+    )
 
 
 def _run(arguments: argparse.Namespace) -> int:

@@ -14,7 +14,7 @@ from k8slite.grammar.fields import BOOLEAN, Type
 
 __all__ = ["DIRECTORY_HELP", "PLUGIN_DIRECTORIES", "add_flags", "flag_of"]
 
-DIRECTORY_HELP: Final = "keep all files of the cluster here, in a new or empty directory"
+DIRECTORY_HELP: Final = "a new or empty directory for the cluster's files"
 
 
 def flag_of(setting: str) -> str:

@@ -14,7 +14,7 @@ NOT_FIRED: Final = Evidence(False, "no request fired it", {"fired": 0, "hits": 0
 
 
 def evidence_of(state: Mapping[str, Any]) -> Evidence:
-    """The evidence in what an API server says of a fault."""
+    """Convert the fault state that an API server reports into `Evidence`."""
     if not state["fired"]:
         return NOT_FIRED
     hits = state["hits"]

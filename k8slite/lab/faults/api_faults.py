@@ -1,7 +1,7 @@
-"""The faults of the API that are aimed at one identity, as values. Pure.
+"""API faults, which affect the requests of one user or service account. Pure.
 
 Each is something that a real cluster may do to a client. No watch skips or reorders events, and
-only reads that ask for any version (`resourceVersion=0`) get old data.
+only reads that accept any version (`resourceVersion=0`) get stale data.
 """
 
 from __future__ import annotations
@@ -75,14 +75,14 @@ class ApiFault(Fault):
       crash-after-write  commit a write, never answer it, and cut its sender off
       lost-reply         commit a write, but answer 504 or reset the connection
       refusal            answer 429, 500 or 503 without carrying out the request
-      conflict           let somebody else change the object just before a write
+      conflict           have another client change the object just before a write
       lagging-watch      hold back the events of watches, then send them in order
       coalesced-events   hold back events, then end the watches with 410
-      absence            cut it off; it learns what happened only by listing again
+      absence            disconnect the client, so that it must list again
       time-travel        answer reads with resourceVersion=0 from the past
-      broken-watch       end its watches
-      silent-watch       keep its present watches open but silent, then reset them
-      zombie-leader      freeze its requests and watches, then let them continue
+      broken-watch       close the client's watches
+      silent-watch       keep existing watches open but silent, then reset them
+      zombie-leader      freeze requests and watches, then let them continue
 
     The options from `verb` to `nth` describe the request at which the fault
     fires. Without them it fires at once, or at the next request that it can hit.
@@ -93,7 +93,7 @@ class ApiFault(Fault):
     effect = ApiDisturbance()
     positional = ("fault", "identity")
 
-    perturbation: str = option(choice(*PERTURBATIONS), "what happens to it", key="fault")
+    perturbation: str = option(choice(*PERTURBATIONS), "the kind of API fault", key="fault")
     identity: str = option(TEXT, "a user name, or NAMESPACE/NAME of a service account")
     verb: str = option(
         choice("get", "list", "watch", *WRITES, "read", "write"),
@@ -107,18 +107,18 @@ class ApiFault(Fault):
         list_of(TEXT), "... that changes this field, such as status.phase", ()
     )
     effective: bool = option(BOOLEAN, "... that changes the stored object", False)
-    nth: int = option(_COUNT, "fire at the nth such request", 1)
-    times: int = option(_COUNT, "hit so many such requests in a row", 1)
-    lasts: float | None = option(bounded_duration(86400.0), "end so long after it has fired", None)
-    status: int = option(_STATUS, "the answer of a refusal", 503)
+    nth: int = option(_COUNT, "fire at the nth matching request", 1)
+    times: int = option(_COUNT, "number of consecutive matching requests to hit", 1)
+    lasts: float | None = option(bounded_duration(86400.0), "how long it lasts after firing", None)
+    status: int = option(_STATUS, "the HTTP status code for a refusal", 503)
     reset: bool = option(BOOLEAN, "reset the connection instead of answering", False)
     change: str = option(
         choice("label", "finalizer", "remove-finalizer"),
-        f"the other party of a conflict adds or removes {FOREIGN}",
+        f"how the conflicting write adds or removes {FOREIGN}",
         "label",
     )
     watches: str = option(TEXT, "affect only this resource (default: all)", "")
-    revision: int = option(_COUNT, "travel to this one (default: the present)", 0)
+    revision: int = option(_COUNT, "the revision for time-travel (default: the current one)", 0)
 
     def __attrs_post_init__(self) -> None:
         name = self.perturbation

@@ -1,4 +1,4 @@
-"""What an API server records of a request of an identity. Pure."""
+"""The record that an API server keeps of each request by an observed client. Pure."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class ApiRequest:
     """One request and its outcome."""
 
     number: int = 0
-    """Counts the recorded requests of one server, in the order of their answers."""
+    """The sequence number on its server, in the order of the responses."""
     time: float = 0.0
     """When it arrived, in seconds since 1970."""
     user: str = ""

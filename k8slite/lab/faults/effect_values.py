@@ -1,4 +1,4 @@
-"""The effects that need no selection of pods to be described. `effects.py` lists all effects."""
+"""The effects that do not include a pod selector. `effects.py` lists all effects."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ __all__ = [
 
 @attrs.frozen
 class Killed:
-    """Processes end at once and stay down. With `power`, they lose what they have not synced."""
+    """Processes are killed and stay down. With `power`, they also lose unsynced writes."""
 
     power: bool = False
     keep: float = 0.0
-    """The share of the unsynced writes that survives on the volumes of pods."""
+    """The fraction of unsynced writes that survives on pod volumes."""
 
 
 @attrs.frozen
@@ -66,7 +66,7 @@ class Resets:
 
 @attrs.frozen
 class DnsFailure:
-    """The queries of pods for `names`, or for all names if there are none, get `answer`."""
+    """Pod DNS lookups of `names`, or of all names if that is empty, get `answer`."""
 
     answer: str
     names: tuple[str, ...]
@@ -74,7 +74,7 @@ class DnsFailure:
 
 @attrs.frozen
 class DiskState:
-    """A disk. `delay` is added to each sync, and syncs do not return while it `hangs`."""
+    """The faults on a disk. `delay` is added to each sync, and syncs block while it `hangs`."""
 
     delay: float = 0.0
     hangs: bool = False
@@ -83,12 +83,12 @@ class DiskState:
 
 @attrs.frozen
 class DiskLoss:
-    """Store members or pods are killed and lose their data. At the end they start without it."""
+    """Store members or pods are killed, and restart without their data when the fault ends."""
 
 
 @attrs.frozen
 class DiskPreparation:
-    """The volumes of pods move onto disks of their own, which the faults of disks need."""
+    """Pod volumes are moved onto virtual disks, which pod disk faults require."""
 
 
 @attrs.frozen

@@ -1,4 +1,4 @@
-"""The effects that change the files of pods while these are down. Pure, given their `PodFiles`."""
+"""Effects that modify the files of stopped pods. Pure, given their `PodFiles`."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ class PodFiles(Protocol):
 
     @property
     def paths(self) -> Sequence[str]:
-        """All of them, sorted."""
+        """The paths of all files, sorted."""
         ...
 
     def used_bytes(self, path: str) -> int:
-        """The size of a file without the zeros at its end, which logs allocate in advance."""
+        """Return a file's size without trailing zeros, since logs often preallocate space."""
         ...
 
     def read(self, path: str, offset: int, count: int) -> bytes: ...
@@ -40,7 +40,7 @@ class FileChange(abc.ABC):
 
     @abc.abstractmethod
     def why_not(self, files: PodFiles) -> str:
-        """Why `change` would alter none of these files; "" if it would. The pod may still run."""
+        """Return why `change` would modify nothing, or "". The pod may still be running."""
 
     @abc.abstractmethod
     def change(self, files: PodFiles, rng: random.Random) -> dict[str, str]:

@@ -20,11 +20,11 @@ __all__ = ["SCRIPTED", "Evidence", "Injection"]
 
 @attrs.frozen
 class Evidence:
-    """What was observed of a fault so far.
+    """The observed effects of a fault so far.
 
-    `took_effect` is true only if something was seen, such as a process that ended or a packet that
-    was dropped. For most faults that is known only some time after the start, so ask at the end.
-    `text` says it in words, and `counters` in numbers.
+    `took_effect` is true only if something was observed, such as a process exit or a dropped
+    packet. That usually takes some time, so check it when the fault ends. `text` describes the
+    observations, and `counters` has the numbers.
     """
 
     took_effect: bool = False
@@ -37,7 +37,7 @@ class Evidence:
     sides: tuple[tuple[tuple[str, ...], ...], ...] = ()
     """For each part of a fault between pods, the pods at one end and the pods at the other."""
     calls: CallsSeen | None = None
-    """What was seen of the pods' calls, for a fault that traces them."""
+    """The syscalls that were observed, if the fault traces them."""
 
     def with_pods(self, own: Sequence[AffectedPods], peers: Sequence[AffectedPods]) -> Evidence:
         """A copy that lists the pods at both ends. Its text names those that were added later."""
@@ -52,7 +52,7 @@ class Evidence:
 
 
 SCRIPTED: Final = Evidence(False, "known only to the process that has injected it")
-"""What a cluster knows of the evidence of a scripted fault."""
+"""The placeholder evidence that a cluster holds for a scripted fault."""
 
 
 @attrs.frozen(kw_only=True)
@@ -67,19 +67,19 @@ class Injection:
     """The components that were hit, also those of whole nodes."""
     flows: tuple[Flow, ...] = ()
     choices: Mapping[str, tuple[str, ...]] = attrs.field(factory=dict, hash=False)
-    """What each role stood for, such as {"raft-leader": ("raftkv-2",)}."""
+    """The names that each role resolved to, such as {"raft-leader": ("raftkv-2",)}."""
     seconds: float = math.inf
     """How long it lasts from its start, unless it is healed earlier."""
     began: float = 0.0
-    """Its start, in seconds since 1970."""
+    """The start time, as a Unix timestamp."""
     ended: float = 0.0
-    """Its end in the same form; 0 while it is active."""
+    """The end time, as a Unix timestamp, or 0 while the fault is active."""
     active: bool = True
     evidence: Evidence = Evidence()
     notes: tuple[str, ...] = ()
     """Remarks for the user, such as differences from real machines."""
     is_armed: bool = False
-    """Whether it still waits for its point. Its `seconds` count from when it has struck."""
+    """Whether the fault is still waiting for its crash point. `seconds` counts from then."""
 
     def __attrs_post_init__(self) -> None:
         # Only the evidence knows of pods that were hit after the start.

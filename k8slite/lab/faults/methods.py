@@ -25,14 +25,15 @@ from raftkv.base.duration import Duration
 __all__ = ["ActiveFault", "BasicFaultMethods", "FaultMethods"]
 
 Time = Duration
-"""Seconds, or a text such as "200ms"."""
+"""A number of seconds, or a string such as "200ms"."""
 Direction = Literal["both", "to", "from"]
 
 
 class ActiveFault(list[str]):
-    """A fault that has begun. It is the list of the components and pods that were hit.
+    """A handle to an injected fault, and the list of the components and pods that it hit.
 
-    As a `with` block, it lasts until the end of the block, or for its duration if that is shorter.
+    Used as a context manager, it heals the fault when the block ends, unless an explicit duration
+    has ended it earlier.
     """
 
     def __init__(self, cluster: BasicFaultMethods, injection: Injection) -> None:
@@ -43,12 +44,12 @@ class ActiveFault(list[str]):
 
     @property
     def evidence(self) -> Evidence:
-        """What was observed of the fault until now."""
+        """The observed effects of the fault so far."""
         self.injection = self._cluster.inspect_fault(self.injection.id)
         return self.injection.evidence
 
     def heal(self) -> None:
-        """End this fault and no other. Nothing happens if it has ended."""
+        """End this fault. Does nothing if it has already ended."""
         self.injection = self._cluster.end_fault(self.injection.id)
 
     def __enter__(self) -> Self:
@@ -77,7 +78,7 @@ class BasicFaultMethods(abc.ABC):
 
     @abc.abstractmethod
     def inspect_fault(self, id: int) -> Injection:  # noqa: A002
-        """The record of a fault with its current evidence, also after its end."""
+        """Return the record and current evidence of an active or ended fault."""
 
     @abc.abstractmethod
     def hold_fault(self, id: int) -> None:  # noqa: A002
@@ -91,7 +92,7 @@ class BasicFaultMethods(abc.ABC):
         """Make a fault end when this process dies, if the cluster can outlive it."""
 
     def inject(self, fault: Fault | Mapping[str, Any]) -> ActiveFault:
-        """Begin a fault that is given as a value, or as the step of a scenario."""
+        """Start a fault, given as a `Fault` or as a scenario step."""
         value = fault if isinstance(fault, Fault) else parse_step(fault)
         if isinstance(value, ScriptedFault):
             raise Invalid("runs its code in a scenario: pass it to run_scenario", value.kind)
@@ -103,9 +104,11 @@ class BasicFaultMethods(abc.ABC):
     def kill(
         self, target: TargetLike, *, seconds: Time | None = "default", at: TriggerLike | None = None
     ) -> ActiveFault:
-        """Kill the target with SIGKILL. It stays dead for `seconds`, or with None until it is
-        healed. The default is long enough for a standby to take over. With `at`, such as
-        {"before": "rename", "path": "*/db"}, pods are killed when they reach that point.
+        """Kill the target with SIGKILL.
+
+        It stays down for `seconds`, or until it is healed if that is None. The default is long
+        enough for a standby to take over. With `at`, such as {"before": "rename", "path": "*/db"},
+        pods are killed when they reach that crash point.
         """
         return self._inject("kill", target=target, seconds=_dead_for(seconds), at=at)
 
@@ -158,7 +161,7 @@ class FaultMethods(BasicFaultMethods):
         keep: str = "0%",
         at: TriggerLike | None = None,
     ) -> ActiveFault:
-        """Like `kill`, but the target also loses what it has not synced. `keep` spares a share."""
+        """Kill the target, and discard its unsynced writes except for the percentage `keep`."""
         return self._inject(
             "power-loss", target=target, seconds=_dead_for(seconds), keep=keep, at=at
         )
@@ -173,7 +176,7 @@ class FaultMethods(BasicFaultMethods):
         then: Literal["kill", "power-loss"] | None = None,
         seconds: Time | None = None,
     ) -> ActiveFault:
-        """Make a call of pods fail: once, or all such calls for `seconds` after the first."""
+        """Make a file syscall in pods fail once, or keep failing it for `seconds`."""
         options = {"at": at, "error": error, "times": times, "then": then}
         return self._inject("io-error", target=target, **options, seconds=seconds)
 
@@ -184,7 +187,7 @@ class FaultMethods(BasicFaultMethods):
         start: Literal["first", "next"] | None = None,
         seconds: Time | None = None,
     ) -> ActiveFault:
-        """Observe where pods change their files. `evidence.calls.points` lists the points."""
+        """Trace the file syscalls of pods. `evidence.calls.points` lists the crash points."""
         return self._inject("trace", target=target, start=start, seconds=seconds)
 
     # --- the network ----------------------------------------------------------------------------
@@ -199,8 +202,10 @@ class FaultMethods(BasicFaultMethods):
         shape: Literal["majority", "halves", "ring", "bridge"] | None = None,
         seconds: Time | None = None,
     ) -> ActiveFault:
-        """Cut the target off from its peers, by default all others. Or split `groups` from each
-        other, or divide the target (by default the store) in a `shape`.
+        """Isolate the target from its peers, by default from everything else.
+
+        Alternatively, isolate `groups` from each other, or split the target (by default the store)
+        into a `shape`.
         """
         ends = {"target": target, "peers": peers, "direction": direction}
         return self._inject("partition", **ends, groups=groups, shape=shape, seconds=seconds)
@@ -214,7 +219,7 @@ class FaultMethods(BasicFaultMethods):
         direction: Direction = "both",
         seconds: Time | None = None,
     ) -> ActiveFault:
-        """Drop a share of the packets between the target and its peers."""
+        """Drop a percentage of the packets between the target and its peers."""
         ends = {"target": target, "peers": peers, "direction": direction}
         return self._inject("drop", **ends, percent=percent, seconds=seconds)
 
@@ -228,8 +233,9 @@ class FaultMethods(BasicFaultMethods):
         direction: Direction | None = None,
         seconds: Time | None = None,
     ) -> ActiveFault:
-        """Delay each direction between the target and its peers by `by` ± `jitter`. For pods,
-        the default is only the direction "to".
+        """Delay the packets between the target and its peers by `by` ± `jitter`.
+
+        The default direction is "to" for pods, and "both" for other targets.
         """
         ends = {"target": target, "peers": peers, "direction": direction}
         return self._inject("delay", **ends, by=by, jitter=jitter, seconds=seconds)
@@ -290,11 +296,11 @@ class FaultMethods(BasicFaultMethods):
     def slow_disk(
         self, target: TargetLike, *, by: Time = "100ms", seconds: Time | None = None
     ) -> ActiveFault:
-        """Make each sync of a store member or of pods take longer."""
+        """Add latency to every fsync on a store member's disk or on pod volumes."""
         return self._inject("slow-disk", target=target, by=by, seconds=seconds)
 
     def hang_disk(self, target: TargetLike, *, seconds: Time | None = None) -> ActiveFault:
-        """Make the syncs of a store member or of pods hang."""
+        """Block every fsync on a store member's disk or on pod volumes."""
         return self._inject("hang-disk", target=target, seconds=seconds)
 
     def fill(self, target: TargetLike, *, seconds: Time | None = None) -> ActiveFault:
@@ -302,8 +308,10 @@ class FaultMethods(BasicFaultMethods):
         return self._inject("fill", target=target, seconds=seconds)
 
     def lose_disk(self, target: TargetLike, *, seconds: Time | None = None) -> ActiveFault:
-        """Kill a store member and erase its data. An empty member replaces it: at once, or after
-        `seconds`. Pods are killed, and start on empty volumes.
+        """Kill a store member or pods, and erase their data.
+
+        Immediately, or after `seconds`, an empty member replaces the store member, and pods restart
+        with empty volumes.
         """
         return self._inject("lose-disk", target=target, seconds=seconds)
 
@@ -322,7 +330,7 @@ class FaultMethods(BasicFaultMethods):
         return self._inject("corrupt", target=target, **damage, seconds=seconds)
 
     def prepare_disks(self, target: TargetLike, *, seconds: Time | None = None) -> ActiveFault:
-        """Move the volumes of running pods onto disks of their own, as faults of disks need."""
+        """Move the volumes of running pods onto virtual disks, which pod disk faults require."""
         return self._inject("prepare-disks", target=target, seconds=seconds)
 
     def skew(self, target: TargetLike, *, by: Time, seconds: Time | None = None) -> ActiveFault:
@@ -341,8 +349,10 @@ class FaultMethods(BasicFaultMethods):
         container: str | None = None,
         seconds: Time | None = None,
     ) -> ActiveFault:
-        """Take processor time or memory from pods: `cpu` processes compute for a `load` such as
-        "80%" of the time, and one holds `memory`, such as "256Mi" or "50%" of the limit.
+        """Consume CPU or memory in pods.
+
+        `cpu` is the number of workers, and `load` their CPU load, such as "80%". `memory` is a size
+        such as "256Mi", or a percentage of the container's limit.
         """
         taken = {"cpu": cpu, "load": load, "memory": memory}
         return self._inject("stress", target=target, **taken, container=container, seconds=seconds)
@@ -350,7 +360,7 @@ class FaultMethods(BasicFaultMethods):
     def chaos_mesh(
         self, manifest: str | Mapping[str, Any], *, seconds: Time | None = None
     ) -> ActiveFault:
-        """Inject a manifest of Chaos Mesh, given as YAML or as a mapping."""
+        """Inject a Chaos Mesh manifest, given as YAML or as a mapping."""
         return self._inject("chaos-mesh", manifest=manifest, seconds=seconds)
 
 

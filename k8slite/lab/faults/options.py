@@ -1,5 +1,6 @@
-"""The types of values that only faults have, and the options of a fault as the command line and
-Python need them. `fields.py` declares, reads and writes options in general.
+"""Value types for fault options, and their mapping to command-line flags and Python arguments.
+
+The general machinery for declaring and parsing options is in `grammar/fields.py`.
 """
 
 from __future__ import annotations

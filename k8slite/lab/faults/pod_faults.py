@@ -1,6 +1,6 @@
-"""Faults of pods in the form in which they are injected. Pure.
+"""Pod faults in the form that the injector takes. Pure.
 
-Faults with pods as their target and manifests of Chaos Mesh are both translated into these values.
+Both k8slite's own faults and Chaos Mesh manifests are translated into these values.
 """
 
 from __future__ import annotations
@@ -39,9 +39,9 @@ CORRELATION_MAX: Final = 0.99
 
 @attrs.frozen
 class Chance:
-    """The share of packets that something happens to, from 0 to 1.
+    """The fraction of packets that are affected, from 0 to 1.
 
-    `correlation` is the probability that a packet shares the fate of the one before it.
+    `correlation` is the probability that a packet is treated like the previous packet.
     """
 
     share: float = 0.0
@@ -50,7 +50,7 @@ class Chance:
 
 @attrs.frozen
 class Bucket:
-    """A token bucket: `rate` in bytes a second, and the bytes that may pass at once."""
+    """A token bucket, with `rate` in bytes per second and `burst` in bytes."""
 
     rate: float
     burst: int = 0
@@ -58,7 +58,7 @@ class Bucket:
 
 @attrs.frozen(kw_only=True)
 class Shaping:
-    """What happens to packets. A loss of 1 is a partition. Times are in seconds."""
+    """Traffic shaping settings, with times in seconds. A loss of 1 is a partition."""
 
     loss: Chance = Chance()
     corruption: Chance = Chance()
@@ -77,17 +77,17 @@ class Shaping:
 
 @attrs.frozen(kw_only=True)
 class Pressure:
-    """What is taken from a container: processor time, memory, or both."""
+    """The CPU load and memory to consume in a container."""
 
     containers: tuple[str, ...] = ()
-    """The first of each pod if empty."""
+    """The containers to stress. Empty means the first container of each pod."""
     workers: int = 0
-    """How many processes compute."""
+    """The number of CPU worker processes."""
     load: float = 1.0
-    """The share of the time in which each worker computes."""
+    """The CPU load of each worker, from 0 to 1."""
     memory_bytes: int = 0
     memory_share: float = 0.0
-    """Instead of bytes: a share of the container's limit, or else of the machine's free memory."""
+    """Memory as a fraction of the container's limit or, without one, of the host's free memory."""
     oom_score_adj: int = 0
     """The `oom_score_adj` of the process that holds the memory."""
 
@@ -159,14 +159,14 @@ class PodFault:
 
     @property
     def stops_pods(self) -> bool:
-        """Whether it kills the containers to change their volumes. None starts until it ends."""
+        """Whether the containers are kept stopped so that their volumes can be changed."""
         if isinstance(self.effect, Killed):
             return self.effect.power
         return isinstance(self.effect, DiskLoss | DiskPreparation | FileChange)
 
     @property
     def lasts(self) -> bool:
-        """Whether the fault goes on until it is ended, or acts once."""
+        """Whether the fault stays active until it is healed, rather than acting once."""
         return not isinstance(self.effect, KilledOnce | Deleted)
 
     @property

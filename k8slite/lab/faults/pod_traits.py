@@ -1,7 +1,7 @@
-"""What each effect on pods needs, and what its evidence means. Pure.
+"""Declares what each pod effect requires, and how to read its evidence. Pure.
 
-This is the part of a mechanism that is known without a cluster, so that a scenario is refused
-before one starts. The rest is in `lab/injection/processes/pods/mechanisms.py`.
+This needs no cluster, so an unsupported scenario is rejected before a cluster starts. The effects
+are implemented by `lab/injection/processes/pods/mechanisms.py`.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class Need(enum.Flag):
     CGROUPS = enum.auto()
     """A cgroup for each container, which needs root."""
     X86_64 = enum.auto()
-    """An architecture for which there is code that skews clocks: x86-64, or arm64."""
+    """An architecture that supports clock skew. Despite the name, this includes arm64."""
 
 
 class Traits(NamedTuple):
@@ -54,7 +54,7 @@ class Traits(NamedTuple):
     nothing: str = "the pods had no running container"
     """The text of the evidence if the effect's mechanism has counted nothing."""
     holds: bool = False
-    """Whether no container of the pods starts while it lasts."""
+    """Whether the pods' containers are prevented from starting while the fault lasts."""
     proof: str = ""
     """The counter that proves that the fault took effect; empty if any counter does."""
 
@@ -64,14 +64,14 @@ SHUT_DOWN: Final = "containers shut down"
 CALLS_HIT: Final = "calls hit"
 POINTS_SEEN: Final = "points seen"
 _ON_DISKS: Final = Need.VOLUMES | Need.DISKS
-_NO_PACKET: Final = "no packet of the pods was affected: they need traffic while the fault lasts"
-_NO_QUERY: Final = "the pods asked for none of the names while the fault lasted"
+_NO_PACKET: Final = "no packet was affected: the pods need traffic while the fault lasts"
+_NO_QUERY: Final = "the pods looked up none of the names while the fault lasted"
 _NO_SKEW: Final = "no skew could be measured in the pods: they must run, and not be paused"
 _NO_SYNC: Final = "the pods synced nothing on their volumes while the fault lasted"
 
 
 def traits_of(effect: PodEffect) -> Traits:
-    """The table of all effects on pods."""
+    """Return the requirements and evidence rules of a pod effect."""
     match effect:
         # Signals
         case Killed(power=False):  # pods of fake nodes are deleted instead

@@ -37,7 +37,7 @@ def hits_pods(fault: Fault) -> bool:
 
 
 def needs_disks(fault: Fault) -> bool:
-    """Whether a real cluster can have this fault only with volumes on disks of their own."""
+    """Whether this fault requires pod volumes to be on virtual disks."""
     return Need.DISKS in _needs_of(fault)
 
 
@@ -52,12 +52,12 @@ def needs_x86_64(fault: Fault) -> bool:
 
 
 def traces_calls(fault: Fault) -> bool:
-    """Whether this fault follows the system calls of pods."""
+    """Whether this fault traces the syscalls of pods."""
     return isinstance(_effect_on_pods(fault.effect), Traced)
 
 
 def _needs_of(fault: Fault) -> Need:
-    """What a fault requires if it hits pods, which the power loss of a node does too."""
+    """Return what a fault requires of pods. A node's power loss also affects its pods."""
     effect = _effect_on_pods(fault.effect)
     is_power_loss = isinstance(effect, Killed) and effect.power
     if effect is not None and (fault.aims_at_pods or hits_pods(fault) or is_power_loss):
@@ -82,9 +82,9 @@ def _effect_on_pods(effect: Effect) -> PodEffect | None:
 def translate(
     fault: Fault, control_planes: int, pods: Sequence[PodInfo] | None, rng: random.Random
 ) -> list[PodFault]:
-    """The parts that make up a fault whose roles are resolved. Raises NoTarget and NotNow.
+    """Translate a fault whose roles are resolved into `PodFault`s.
 
-    Only the shapes of partitions need `rng` and the running `pods`, if they are known yet.
+    `rng` and the running `pods` are used only for partition shapes. Raises NoTarget and NotNow.
     """
     if isinstance(fault.effect, PodFault):
         return [fault.effect]
@@ -112,25 +112,25 @@ def _are_pods(target: Target | None) -> bool:
 
 def _only_pods(target: Target) -> tuple[Pods, ...]:
     if not _are_pods(target):
-        raise NoTarget(f"{target} mixes pods with other targets: give each a fault of its own")
+        raise NoTarget(f"{target} mixes pods with other targets: use a separate fault for each")
     return _pods_in(target)
 
 
 def _between(
     base: PodFault, near: Target, far: Target | None, direction: str, control_planes: int
 ) -> PodFault:
-    """The fault of the traffic between two ends, of which one must consist of pods."""
+    """Build a network fault between two ends, one of which must consist only of pods."""
     outgoing, incoming = direction != "from", direction != "to"
     if far is not None and _are_pods(far) and not _are_pods(near):
         near, far, outgoing, incoming = far, near, incoming, outgoing
     if not _are_pods(near):
-        raise NoTarget("one end must be only pods: give the other targets a fault of their own")
+        raise NoTarget("one end must be only pods: use a separate fault for the other targets")
     others = [part for part in parts_of(far) if not isinstance(part, Pods | LeaseHolder)]
     nodes = tuple(str(part).removeprefix("host:") for part in others if _is_node(part))
     control = [part for part in others if not _is_node(part)]
     if control and not _are_all_api_servers(control, control_planes):
         raise NoTarget(
-            "of the control plane, pods reach only the address that all API servers share: "
+            "pods reach the control plane only through the address that all API servers share: "
             f"use apiserver-all instead of {control[0]}"
         )
     return attrs.evolve(
@@ -155,7 +155,7 @@ def _are_all_api_servers(targets: Sequence[Target], control_planes: int) -> bool
 
 
 def why_not(fault: Fault, runtime: str, control_planes: int = 1) -> str:
-    """Why a cluster of real processes cannot do this fault of pods, with the remedy; "" if it can.
+    """Return why a real cluster cannot inject this pod fault and what to do, or "" if it can.
 
     `runtime` is oci, cri, process or fake.
     """
@@ -163,11 +163,11 @@ def why_not(fault: Fault, runtime: str, control_planes: int = 1) -> str:
     if runtime == "fake" and Need.VOLUMES in needs:
         return f"{fault.kind} needs volumes, which pods on fake nodes lack: {USE_CONTAINERS}"
     if runtime in ("fake", "process") and Need.CGROUPS in needs:
-        return f"stress needs containers with cgroups of their own, and so root: {USE_CONTAINERS}"
+        return f"stress needs per-container cgroups, which require root: {USE_CONTAINERS}"
     if isinstance(effect, Scripted) or not (hits_pods(fault) or Need.NAME_SERVER in needs):
         return ""
     if zone := next((each for each in fault.targets() if isinstance(each, Zone)), None):
-        return f"a fault of pods cannot name {zone}: name the zone's nodes instead"
+        return f"a pod fault cannot name {zone}: name the zone's nodes instead"
     name = fault.manifest.name if isinstance(fault, ChaosMesh) else f"{fault.kind} of pods"
     try:
         parts = translate(fault, control_planes, None, random.Random(0))

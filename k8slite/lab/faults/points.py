@@ -1,4 +1,4 @@
-"""The points at which a program changes its files, and the effects that wait for one. Pure."""
+"""Crash points, the syscalls at which a program changes its files, and their triggers. Pure."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _DONE: Final = {
 
 @attrs.frozen(order=True)
 class Point:
-    """A kind of call on the files that match a pattern."""
+    """A crash point: one kind of syscall on the files that match a pattern."""
 
     call: str
     path: str
@@ -58,7 +58,7 @@ class Point:
 
 @attrs.frozen
 class SeenPoint:
-    """A point that the pods of a fault have passed so many times."""
+    """A crash point, with the number of times that the traced pods reached it."""
 
     point: Point
     count: int
@@ -66,7 +66,7 @@ class SeenPoint:
 
 @attrs.frozen
 class SeenCall:
-    """One call of a pod. `time` is in seconds since 1970."""
+    """One traced syscall of a pod. `time` is a Unix timestamp."""
 
     time: float
     pod: str
@@ -77,7 +77,7 @@ class SeenCall:
 
 @attrs.frozen
 class CallsSeen:
-    """What the tracers of a fault have seen."""
+    """The syscalls that were traced for one fault."""
 
     reached: float = 0.0
     """When the first pod reached the point, in seconds since 1970; 0 if none has."""
@@ -85,27 +85,27 @@ class CallsSeen:
     """The pods that have reached it."""
     points: tuple[SeenPoint, ...] = ()
     recent: tuple[SeenCall, ...] = ()
-    """The last calls of the first of these pods, up to the one at the point."""
+    """The last syscalls of the first pod to reach the crash point, up to that point."""
     unseen: tuple[str, ...] = ()
-    """How the programs write without a call that can be seen, such as `mmap of /data/db`."""
+    """The programs' writes that cannot be traced, such as `mmap of /data/db`."""
 
 
 @attrs.frozen(kw_only=True)
 class Trigger:
-    """The point in a program for which a fault waits."""
+    """The `at` option of a fault: the crash point at which it fires."""
 
-    before: str = option(CALL, "strike when the program is about to make such a call", "")
-    after: str = option(CALL, "strike when such a call has succeeded", "")
-    path: str = option(TEXT, "a pattern, such as *.wal (default: any file on a volume)", "")
-    to: str = option(TEXT, "for a rename: a pattern of the new name", "")
-    following: str = option(CALL, "the previous call on the same file must be this one", "")
-    nth: int = option(integer(1, 10**9), "strike at the nth such call of a pod (default: 1)", 1)
+    before: str = option(CALL, "fire just before this syscall", "")
+    after: str = option(CALL, "fire just after this syscall has succeeded", "")
+    path: str = option(TEXT, "a path pattern, such as *.wal (default: any file on a volume)", "")
+    to: str = option(TEXT, "for a rename: a pattern for the new name", "")
+    following: str = option(CALL, "require this previous syscall on the same file", "")
+    nth: int = option(integer(1, 10**9), "fire at the nth match in each pod (default: 1)", 1)
     start: str = option(
-        choice("first", "next"), "count from the pod's very first start, or from its next one", ""
+        choice("first", "next"), "count from the pod's first start, or from its next start", ""
     )
-    hold: float = option(HOLD, "first hold the calling thread so long, while others go on", 0.0)
-    stall: bool = option(BOOLEAN, "meanwhile also hold other threads that change files", False)
-    together: float = option(HOLD, "how long one pod is held for the others (default: 3s)", 3.0)
+    hold: float = option(HOLD, "block only the calling thread for this long before firing", 0.0)
+    stall: bool = option(BOOLEAN, "during hold, also block other threads' file writes", False)
+    together: float = option(HOLD, "how long a pod waits for the other pods (default: 3s)", 3.0)
 
     def __attrs_post_init__(self) -> None:
         if self.before and self.after:
@@ -159,11 +159,11 @@ def _read_trigger(value: Any) -> Trigger:
 
 TRIGGER: Final = Type(_read_trigger, _FIELDS.schema, _FIELDS.write)
 TriggerLike = Mapping[str, Any] | str
-AT_HELP: Final = "wait for a call of the pods on a file, such as before=rename,path=*/db"
+AT_HELP: Final = "fire at a crash point (a file syscall), such as before=rename,path=*/db"
 
 
 def similar_points(wanted: Point, seen: Iterable[SeenPoint]) -> list[Point]:
-    """The points that a user may have meant by one that was not reached, the likeliest first."""
+    """Suggest observed crash points for one that was not reached, most similar first."""
 
     def likeness(point: Point) -> float:
         names = (each.rpartition("/")[2] for each in (wanted.path, point.path))
@@ -181,7 +181,7 @@ def similar_points(wanted: Point, seen: Iterable[SeenPoint]) -> list[Point]:
 
 @attrs.frozen
 class Traced:
-    """The calls of pods on their files are observed. The subclasses also act on them."""
+    """The file syscalls of pods are traced. Subclasses also inject a fault at them."""
 
     at: Trigger
 
@@ -193,7 +193,7 @@ class Traced:
 
 @attrs.frozen
 class StoppedAtPoint(Traced):
-    """Pods are held at a point, and there they are `killed`, or else paused."""
+    """Pods are stopped at a crash point, and then killed if `killed` is set, or else paused."""
 
     killed: Killed | None = None
 
@@ -204,7 +204,7 @@ class StoppedAtPoint(Traced):
 
 @attrs.frozen(kw_only=True)
 class FailingCalls(Traced):
-    """Calls fail with an errno, write only a part of their bytes, or begin late."""
+    """Syscalls fail with an errno, write only some of their bytes, or are delayed."""
 
     calls: tuple[str, ...]
     errno: int = 0
@@ -216,8 +216,11 @@ class FailingCalls(Traced):
     then: Killed | None = None
     """How the pods are restarted at the end. They do not start again before that."""
     methods: tuple[str, ...] = ()
-    """For an IOChaos, in place of `calls`: methods of FUSE. As in Chaos Mesh, such a failure never
-    reaches the disk, and only the first container is hit unless the fault names others."""
+    """The FUSE methods of an IOChaos, used instead of `calls`.
+
+    As in Chaos Mesh, such a failure never reaches the disk, and only the first container is hit
+    unless the fault names others.
+    """
     expression: str = ""
     """With `methods`: a regular expression for the paths."""
     seed: int = 0

@@ -29,9 +29,9 @@ class FaultContext(Protocol):
     """What a `ScriptedFault` can do to a real or simulated cluster."""
 
     targets: tuple[str, ...]
-    """What its targets stand for: components, nodes, and pods as NAMESPACE/NAME."""
+    """The resolved targets: components, nodes, and pods as NAMESPACE/NAME."""
     api: Client
-    """An administrator's client."""
+    """An API client with cluster-admin rights."""
 
     def observe(self, text: str) -> None:
         """Record evidence that the fault took effect. Without any, a run is inconclusive."""
@@ -67,7 +67,7 @@ class ScriptedFault(Fault):
 
 @attrs.frozen(kw_only=True)
 class StandIn(Fault):
-    """A scripted fault as it is known to all processes but the one that runs its code."""
+    """Represents a scripted fault in the processes that do not have its code."""
 
     kind = "scripted"
     effect = Scripted()

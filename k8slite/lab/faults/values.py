@@ -1,7 +1,7 @@
-"""`Fault`, the base class of all faults, and `Resolved`, a fault with what it has hit. Pure.
+"""Defines `Fault`, the base class of all faults, and `Resolved`, a fault with its victims. Pure.
 
-A fault is a frozen value. Its class declares its options, its words, where it is available and its
-effect. Its step, command, schema, Python method and menu entry are derived from the class.
+A fault is an immutable value. Its class declares its options, messages, availability and effect.
+The scenario step, command, schema, Python method and menu entry are derived from the class.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ import attrs
 from k8slite.grammar.fields import option, record
 from k8slite.lab.faults.effects import Effect
 from k8slite.lab.faults.options import LIFETIME, Option, options_of
+from k8slite.lab.faults.search_profile import SearchProfile
 from k8slite.lab.targets.notation import (
     TARGET,
     Host,
@@ -30,7 +31,6 @@ from k8slite.lab.targets.notation import (
 )
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import Flow, Hit, NoTarget, Resolver, Snapshot
-from k8slite.lab.faults.search_profile import SearchProfile, draw_delay
 
 __all__ = [
     "EvidenceWords",
@@ -44,7 +44,7 @@ __all__ = [
 
 
 class Platform(NamedTuple):
-    """What a fault must know of a cluster to say whether it is available there."""
+    """The properties of a cluster that decide whether it supports a fault."""
 
     world: Literal["processes", "simulation"]
     store_members: int
@@ -63,30 +63,30 @@ class EvidenceWords(NamedTuple):
 
 @attrs.frozen(kw_only=True)
 class Fault(abc.ABC):
-    """The base of all faults. The docstring of a subclass is its help.
+    """The base class of all faults. A subclass's docstring is shown as its `--help` text.
 
-    `seconds` is how long it lasts: math.inf until it is healed, and None for `default_seconds`.
+    `seconds` is the duration: math.inf means until healed, and None means `default_seconds`.
     """
 
     kind: ClassVar[str]
     aliases: ClassVar[tuple[str, ...]] = ()
     unavailable: ClassVar[Mapping[str, str]] = {}
-    """The worlds that cannot have it (`processes`, `simulation`), each with the reason."""
+    """Maps each unsupported kind of cluster (`processes`, `simulation`) to the reason."""
     on_pods: ClassVar[bool] = False
     """Whether pods can be its target."""
     roles: ClassVar[tuple[str, ...]] = ()
-    """The roles that it is meant for, such as `raftkv`; empty for all."""
+    """The roles that the fault can target, such as `raftkv`. Empty means all."""
     example: ClassVar[Mapping[str, Any]] = {}
     """Values for the options without a default, except for the target."""
     in_menu: ClassVar[bool] = True
-    """Whether the dashboard offers it with one click, also before any of its options is typed."""
+    """Whether the dashboard's menu offers the fault with its default options."""
     ends_leaders: ClassVar[bool] = False
-    """Whether its command waits for the successor of a leader that it has hit."""
+    """Whether the fault's command waits for a new leader after hitting the old one."""
     positional: ClassVar[tuple[str, ...]] = ("target", "peers")
     """The options that are arguments on the command line. All others are flags."""
     flags: ClassVar[Mapping[str, str]] = {}
     """The flags that are not named after their options."""
-    for_help: ClassVar[str] = "heal it after this time (default: only by `k8slite chaos heal`)"
+    for_help: ClassVar[str] = "heal after this time (default: wait for `k8slite chaos heal`)"
     evidence: ClassVar[EvidenceWords] = EvidenceWords("effects seen", "hit", "no effect was seen")
     search_profile: ClassVar[SearchProfile | None] = None
     """How `chaos search` injects a built-in fault at random times, or None if it does not."""
@@ -95,7 +95,7 @@ class Fault(abc.ABC):
     matrix_options: ClassVar[Mapping[str, Any]] = {}
     """The options that `chaos matrix` uses instead of `example`."""
 
-    seconds: float | None = option(LIFETIME, "how long it lasts", None, key="for")
+    seconds: float | None = option(LIFETIME, "how long the fault lasts", None, key="for")
 
     @property
     @abc.abstractmethod
@@ -103,15 +103,15 @@ class Fault(abc.ABC):
         """What a cluster does to the targets while the fault lasts."""
 
     def why_not(self, platform: Platform) -> str:
-        """Why such a cluster can never have this fault; "" if it can."""
+        """Return why this kind of cluster does not support the fault, or "" if it does."""
         return self.unavailable.get(platform.world, "")
 
     def default_seconds(self, takeover_seconds: float) -> float:
-        """How long it lasts without `for`. In `takeover_seconds`, any standby takes over."""
+        """Return the duration if `for` is omitted. A standby takes over in `takeover_seconds`."""
         return math.inf
 
     def duration(self, takeover_seconds: float) -> float:
-        """How long it lasts, unless it is healed earlier."""
+        """Return how long the fault lasts, unless it is healed earlier."""
         return self.default_seconds(takeover_seconds) if self.seconds is None else self.seconds
 
     # Targets
@@ -122,7 +122,7 @@ class Fault(abc.ABC):
         return {name: value for name, value in values.items() if isinstance(value, Target)}
 
     def targets(self) -> list[Target]:
-        """All single targets that it mentions, also as peers or in groups."""
+        """List the fault's individual targets, including peers and group members."""
         ends = (end if isinstance(end, tuple) else [end] for end in self.ends().values())
         return [part for several in ends for end in several for part in parts_of(end)]
 
@@ -136,7 +136,7 @@ class Fault(abc.ABC):
 
     @property
     def aims_at_pods(self) -> bool:
-        """Whether a target stands for pods, or may do so, as the holder of a Lease."""
+        """Whether any target may resolve to pods. The holder of a Lease may be a pod."""
         return not all(
             isinstance(each, Named | Role | Zone | Host)
             or (isinstance(each, LeaseHolder) and each.namespace == "kube-node-lease")
@@ -151,7 +151,7 @@ class Fault(abc.ABC):
 
     @classmethod
     def read(cls, body: Any) -> Self:
-        """Read the value of a step. A text is the target. Raises ValueError."""
+        """Parse the value of a scenario step, where a string is the target. Raises ValueError."""
         fault: Self = record(cls, short=_short_key(cls)).read(body)
         return fault
 
@@ -186,7 +186,7 @@ class Fault(abc.ABC):
         return option.key if written is True else f"{option.key} {text}"
 
     def status_words(self, name: str) -> str:
-        """What `k8slite status` says of a component or node that it has hit."""
+        """Describe an affected component or node for `k8slite status`."""
         return f"{name} is hit by {self.kind}"
 
 
@@ -198,12 +198,12 @@ def _short_key(cls: type[Fault]) -> str:
 class TargetedFault(Fault):
     """A fault that hits components, nodes or pods."""
 
-    target: Target = option(TARGET, "what it hits")
+    target: Target = option(TARGET, "the components, nodes or pods to hit")
 
 
 @attrs.frozen
 class Resolved:
-    """A fault with what its targets stood for when it began."""
+    """A fault with the components, nodes and pods that its targets resolved to at its start."""
 
     fault: Fault
     hit: Hit = attrs.field(factory=Hit)
@@ -212,7 +212,7 @@ class Resolved:
     flows: tuple[Flow, ...] = ()
     """The traffic that a network fault affects."""
     choices: tuple[tuple[str, tuple[str, ...]], ...] = ()
-    """For each target that is not a plain name, its text and what it stood for."""
+    """Each target that is not a plain name, with the names that it resolved to."""
     known_pods: tuple[PodInfo, ...] = attrs.field(default=(), eq=False, repr=False)
     """The pods that the targets were chosen from."""
 
@@ -228,12 +228,12 @@ class Resolved:
 
 
 def duration_of(fault: Fault, takeover_seconds: float) -> float:
-    """How long a fault lasts. An adapter for callers from before `Fault.duration`."""
+    """Return `fault.duration(takeover_seconds)`. Kept for compatibility."""
     return fault.duration(takeover_seconds)
 
 
 def resolve(fault: Fault, snapshot: Snapshot, rng: random.Random) -> Resolved:
-    """Decide what a fault hits. Raises NoTarget, or NotNow if a later snapshot may do."""
+    """Resolve a fault's targets. Raises NoTarget, or NotNow if a retry may succeed."""
     resolver = Resolver(snapshot, rng)
     resolved = fault.resolve(resolver)
     if resolved.hit.pods and not fault.on_pods:

@@ -67,7 +67,7 @@ def help_of(cls: type[Fault]) -> str:
 
 
 def targets_of(fault: Fault) -> list[Target]:
-    """All single targets that a fault mentions, also as peers or in groups."""
+    """List a fault's individual targets, including peers and group members."""
     return fault.targets()
 
 
@@ -83,8 +83,9 @@ def parse_step(step: object) -> Fault:
 
 
 def parse_fault(word: str, body: object) -> Fault:
-    """Parse the key and the value of a step. A text as the value is the target. Raises
-    Invalid, whose path begins with `word`.
+    """Parse the key and value of a scenario step. A string value is the target.
+
+    Raises Invalid, with a path that starts with `word`.
     """
     cls = fault_class(word)
     if cls is None:
@@ -95,9 +96,10 @@ def parse_fault(word: str, body: object) -> Fault:
 
 
 def make_fault(word: str, **values: Any) -> Fault:
-    """Make a fault from arguments of Python or the command line, by the names of its attributes.
+    """Build a fault from Python or command-line arguments, keyed by attribute name.
 
-    Unlike in files, a number is a time in seconds. None is the default. Raises Invalid.
+    Unlike in scenario files, a bare number is accepted as seconds. None selects the default. Raises
+    Invalid.
     """
     options = {each.attribute: each for each in options_of(FAULTS[word])}
     for name in values.keys() - options.keys():
@@ -107,7 +109,7 @@ def make_fault(word: str, **values: Any) -> Fault:
 
 
 def type_of(cls: type[Fault]) -> Type:
-    """How the value of a step with this fault is read, described and written."""
+    """Return the parser, schema and serializer for this fault's scenario step."""
 
     def read(body: Any) -> Fault:
         fault = cls.read(body)
@@ -124,7 +126,7 @@ def _write(fault: Fault) -> dict[str, Any]:
 
 
 def write_step(fault: Fault) -> dict[str, Any]:
-    """The step that `parse_step` reads as this fault. It has only what JSON can hold."""
+    """Serialize a fault as a JSON-compatible step. This is the inverse of `parse_step`."""
     return {fault.kind: _write(fault)}
 
 

@@ -23,13 +23,15 @@ class FaultWorld(World, Protocol):
         ...
 
     async def heal(self, injection: Injection) -> Injection:
-        """End a fault, even if it has ended or its targets are gone, and return it with its
-        evidence. Raises WorldError."""
+        """End a fault, and return it with its evidence.
+
+        This also works if it has already ended or its targets are gone. Raises WorldError.
+        """
         ...
 
     async def faults(self, since: float, evidence: bool = False) -> list[Injection]:
-        """The faults that are active or have ended since a time of `host`, whoever injected them.
+        """List all faults that are active, or that ended after `since` on the clock of `host`.
 
-        `evidence`: whether that of the active ones must be up to date. Raises WorldError.
+        With `evidence`, the evidence of active faults is refreshed first. Raises WorldError.
         """
         ...

@@ -28,7 +28,7 @@ class BranchError(Exception):
 
 
 class Branches(Generic[T]):
-    """Runs forks of a simulation. Enter it around the whole one, to catch a fork's errors."""
+    """Runs forks of a simulation. Wrap the whole simulation in it, to catch errors in forks."""
 
     def __init__(self) -> None:
         self._to_parent: int | None = None

@@ -1,14 +1,14 @@
-"""The cells of the fault matrix, their scenarios and their results. Pure.
+"""Defines the cases of the fault matrix, with their scenarios and results. Pure.
 
-During its fault, a scenario scales a Deployment up, which needs the watches of the controller
-manager, the scheduler and a kubelet. The fault lasts until the new pod runs, every node had the
-time to renew its Lease, and a leader that could not renew would have stopped. A `long` one lasts
-until every Lease that it could endanger would have expired.
+Each scenario scales up a Deployment during its fault, which exercises the watches of the controller
+manager, the scheduler and a kubelet. The fault lasts until the new pod runs, every node has had
+time to renew its Lease, and a leader that could not renew would have stepped down. With `long`, it
+lasts until every Lease at risk would have expired.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 from attrs import frozen
@@ -33,8 +33,10 @@ CONTROL_PLANE: Final = ("raft", "apiserver", "scheduler", "controller-manager")
 
 
 class Target(NamedTuple):
-    """The roles of one control plane that are hit, and whether they are the leaders. An API server
-    is always the one that the components are using."""
+    """The components of one control plane to hit, and whether they are the leaders.
+
+    The API server that is hit is always the one that the other components are using.
+    """
 
     roles: tuple[str, ...]
     leads: bool
@@ -69,7 +71,7 @@ class Case(NamedTuple):
         return not can_hit or ("raftkv" in can_hit and "raft" in roles)
 
     def step(self, hit: Sequence[str]) -> dict[str, Any]:
-        """Its fault on these components, as the step of a scenario."""
+        """Build the scenario step that injects the fault into these components."""
         if self.fault == "partition-store":
             return {"partition": {"target": hit, "peers": "raft-all"}}
         kind = _KINDS[self.fault]
@@ -77,7 +79,7 @@ class Case(NamedTuple):
         return {self.fault: {**(kind.matrix_options or kind.example), "target": target}}
 
     def scenario(self, hit: Sequence[str], delay: float, *, long: bool) -> dict[str, Any]:
-        """The `spec` of its scenario, whose fault begins after `delay` seconds."""
+        """Build the `spec` of the case's scenario, whose fault starts after `delay` seconds."""
         timings, replicas = self.table, REPLICAS + 1
         ready = {"ref": "deployment/web", "jsonPath": ".status.readyReplicas", "equals": replicas}
         scaled = {"until": {"object": ready}, "timeout": f"{self._scaling_seconds:g}s"}
@@ -128,7 +130,7 @@ class Case(NamedTuple):
 
     @property
     def on_request_path(self) -> bool:
-        """Whether requests pass through what is hit."""
+        """Whether API requests pass through the target."""
         return not {"raft", "apiserver"}.isdisjoint(TARGETS[self.target].roles)
 
 
@@ -149,7 +151,7 @@ def cases() -> list[Case]:
 
 @frozen
 class Result:
-    """The outcome of a case: its `checks.longest_wait`, and the texts of checks not passed."""
+    """The outcome of a case: the longest write outage, and the messages of checks not passed."""
 
     case: Case
     gap_seconds: float

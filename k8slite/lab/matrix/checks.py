@@ -1,4 +1,4 @@
-"""The checker of what a single fault must not disturb, and the workload that feeds it."""
+"""Checks that a single fault leaves the rest of the cluster undisturbed."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ NODES: Final = ("node-1", "node-2")
 
 
 class NodeLeases(Workload):
-    """Reads the Leases of the nodes in turn. The value of a request is the time of the renewal."""
+    """Reads each node's Lease in turn, and records when it was last renewed."""
 
     kind = "node-leases"
 
@@ -60,7 +60,7 @@ class Undisturbed(Checker):
     renewal: float = option(DURATION, "the time in which each node must renew its Lease")
 
     def check(self, journal: Journal) -> Iterator[Check]:
-        """Makes one check for each violation, since the matrix prints all of them."""
+        """Yield one check per violation, because the matrix prints them all."""
         hit = {target for span in journal.faults for target in span.fault.targets}
         found = [*_unready(journal), *_deposed(journal, hit), *_unrenewed(journal, self.renewal)]
         pods = {each.name for each in journal.of(Readiness) if each.kind == "pod"}
@@ -74,9 +74,9 @@ class Undisturbed(Checker):
 
 
 def longest_wait(journal: Journal) -> float:
-    """The longest time from a write of the API until it, or a later one of its client, succeeded.
+    """Return the longest time that any client waited for a successful API write.
 
-    Each client prefers another API server, so the success of one says nothing about the others.
+    Each client prefers a different API server, so the clients are measured separately.
     """
     longest, succeeded = 0.0, dict[int, float]()
     for op in reversed(journal.ops.get("api", ())):
@@ -112,9 +112,9 @@ def _deposed(journal: Journal, hit: Collection[str]) -> Iterator[Violation]:
 
 
 def _unrenewed(journal: Journal, seconds: float) -> Iterator[Violation]:
-    """The nodes that did not renew their Lease within so many seconds of a fault's start.
+    """Report the nodes that did not renew their Lease within `seconds` of a fault's start.
 
-    This shows in a few seconds what would make a node NotReady only after its grace period.
+    This is much quicker than waiting out the grace period until the node becomes NotReady.
     """
     reads = [op for op in journal.ops.get(NodeLeases.kind, ()) if op.value is not None]
     for span in journal.faults:

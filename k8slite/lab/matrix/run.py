@@ -32,8 +32,10 @@ def run_case(case: Case, seed: int = 0, *, long: bool = False) -> Result:
 
 
 def run_row(row: Sequence[Case], seed: int = 0, *, long: bool = False) -> list[Result]:
-    """Run cases that differ only in their fault. Each gets a copy of one started cluster, so its
-    result is that of `run_case`."""
+    """Run cases that differ only in their fault, starting the cluster only once.
+
+    Each case gets a fork of the cluster, so its result is the same as with `run_case`.
+    """
     first = row[0]
     assert all(case._replace(fault=first.fault) == first for case in row)
     config = ClusterConfig.like_up(fast=first.timings == "fast")
@@ -78,10 +80,10 @@ async def _run(
 
 
 async def _choose(cluster: SimCluster, case: Case) -> list[str]:
-    """The hosts to hit, after moving leaders to the first control plane or away from it.
+    """Move leaders onto or off the first control plane, and return the hosts to hit.
 
-    The components of that control plane use its API server, and all API servers begin with its
-    member of the store. So it is the worst one to lose.
+    Its components use its API server, and all API servers first connect to its store member, so it
+    is the worst control plane to lose.
     """
     target = TARGETS[case.target]
     if target.roles == ("apiserver",):

@@ -15,13 +15,12 @@ from typing import Final
 
 import attrs
 
+from k8slite.lab.search.fault_kinds import CRASHES, profile_of
 from k8slite.lab.search.planned_fault import SHAPES, PlannedFault, Stage
 from k8slite.lab.search.point_map import Site
 from k8slite.lab.search.schedule import Schedule
 from k8slite.lab.search.trials import Trial
 from k8slite.lab.worlds.simulation.shrinking import removals
-from k8slite.lab.search.fault_kinds import CRASHES
-from k8slite.lab.search.fault_kinds import profile_of
 
 NARROWER: Final = {
     "all": "leader",

@@ -63,10 +63,10 @@ class Coverage:
         return Share(len(self.tried) - self.crashes.tried, len(self.items) - self.crashes.possible)
 
     def __str__(self) -> str:
-        """Such as "tried 3 of 8 crashes and 0 of 4 failed calls at points"; "" without points."""
+        """Such as "tried 3 of 8 crashes and 0 of 4 I/O errors at crash points", or ""."""
         if not self.items:
-            return "no points are known yet" if self.unsurveyed else ""
-        words = f"tried {self.crashes} crashes and {self.failed_calls} failed calls at points"
+            return "no crash points are known yet" if self.unsurveyed else ""
+        words = f"tried {self.crashes} crashes and {self.failed_calls} I/O errors at crash points"
         remarks = [f"{len(self.unreachable):,} could not be reached"] if self.unreachable else []
         if self.unsurveyed:
             remarks.append(f"not surveyed yet: {', '.join(self.unsurveyed)}")
@@ -87,7 +87,7 @@ class Coverage:
         if not (self.open and self.tried):
             return f"{percent}% done: {self}"
         minutes = max(1, round(self._seconds_left(points, trials) / width / 60))
-        return f"{percent}% done, about {minutes} min to go: {self}"
+        return f"{percent}% done, about {minutes} min left: {self}"
 
     def _seconds_left(self, points: PointMap, trials: Sequence[Trial]) -> float:
         """Estimate the time for the open items, scaled by how long the tried items really took."""

@@ -94,8 +94,8 @@ def read_part(directory: Path) -> Part:
     except OSError as error:
         raise BadFile(f"{path} cannot be read: {error.strerror}") from None
     except (ValueError, TypeError, LookupError, RecursionError):
-        raise BadFile(f"{path} is damaged, or not the state of a search") from None
-    raise BadFile(f"{path} has the format {state['version']}: use a newer k8slite")
+        raise BadFile(f"{path} is damaged, or is not a search state file") from None
+    raise BadFile(f"{path} has format version {state['version']}: use a newer k8slite")
 
 
 def _from_format_2(part: Part) -> Part:
@@ -154,7 +154,7 @@ def merge(directories: Iterable[Path]) -> SearchResult:
             first.shard[1],
         ):
             problem = "their scenarios, seeds, flags or numbers of shards differ"
-            raise BadFile(f"{place} and {directory} are not parts of one search: {problem}")
+            raise BadFile(f"{place} and {directory} are not shards of the same search: {problem}")
         if part.shard[0] in found:
             other = found[part.shard[0]][1]
             raise BadFile(f"{other} and {directory} both have shard {part.shard[0]}: leave one out")

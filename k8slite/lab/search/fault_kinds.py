@@ -10,7 +10,9 @@ from k8slite.lab.faults.search_profile import SearchProfile
 from k8slite.lab.faults.vocabulary import BUILT_IN
 
 _PROFILES: Final = {cls.kind: cls.search_profile for cls in BUILT_IN if cls.search_profile}
-KINDS: Final[Mapping[str, SearchProfile]] = dict(sorted(_PROFILES.items(), key=lambda pair: pair[1].order))
+KINDS: Final[Mapping[str, SearchProfile]] = dict(
+    sorted(_PROFILES.items(), key=lambda pair: pair[1].order)
+)
 """The built-in faults that are injected at random times."""
 FAIR: Final = tuple(kind for kind in KINDS if KINDS[kind].is_fair)
 CRASHES: Final = tuple(kind for kind in KINDS if KINDS[kind].crashes_at_points)

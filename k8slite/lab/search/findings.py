@@ -6,12 +6,12 @@ from collections.abc import Iterable, Sequence
 
 from k8slite.lab.experiments.progress import several
 from k8slite.lab.search.candidates import size_of, without_faults
+from k8slite.lab.search.fault_kinds import CRASHES
 from k8slite.lab.search.planned_fault import PlannedFault
 from k8slite.lab.search.point_map import FailureMode
 from k8slite.lab.search.schedule import WORDS_FAULTS_MAX
 from k8slite.lab.search.shrinker import Failure
 from k8slite.lab.search.trials import Trial
-from k8slite.lab.search.fault_kinds import CRASHES
 
 
 def finding_words(subject: str, failure: Failure, is_simulated: bool) -> str:
@@ -38,15 +38,15 @@ def fate_of_last_call(run: Trial) -> str:
     mode = FailureMode.of([each for each, seen in pairs if seen.reached][-1])
     if not mode.is_crash:
         return str(mode)
-    return f"{mode} it" if mode.is_after else f"never made: {mode} it"
+    return f"{mode} it" if mode.is_after else f"not executed: {mode} it"
 
 
 def _rate_words(failure: Failure) -> str:
     failed, runs = failure.rate()
     if not runs:
-        return "This was seen once and not run again"
+        return "This failed once and was not rerun"
     if not failed:
-        return f"This was seen once and in none of {several(runs, 'more run')}, so see its journal"
+        return f"This failed once but not in {several(runs, 'rerun')}, so check its journal"
     words = f"This failed {failed} of {several(runs, 'run')}"
     if short := sum(each.is_suspect and failure.repeats(each) for each in failure.later_runs):
         words += f" ({short} with a shorter recoveryTimeout)"
@@ -61,10 +61,11 @@ def _caveat(failure: Failure) -> str:
     if len(failure.best.schedule.faults) > 1:
         return ", and may need fewer faults" if passed else ", and may need fewer faults or none"
     if passed and size > 1:
-        return ", and too few runs show that it needs this very point"
+        return ". There were too few runs to confirm that it needs this crash point"
     if passed:
-        return f", and 0 of {passed} without the fault, which is too few to be sure"
-    return ", and no run shows that it needs the fault"
+        runs = several(passed, "run")
+        return f". Without the fault, {runs} passed, which is too few to confirm the cause"
+    return ". No run has confirmed that the fault is the cause"
 
 
 def is_distinct(failure: Failure, earlier: Sequence[Failure]) -> bool:

@@ -9,28 +9,22 @@ from __future__ import annotations
 import math
 import random
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
 
 import attrs
 
-from k8slite.lab.faults.options import LIFETIME
-from k8slite.lab.journal.verdict import Result
-from k8slite.lab.search.planned_fault import CONTROL_GROUPS, RETURN_SECONDS, SHAPES, PlannedFault
+from k8slite.lab.search.fault_kinds import FAIR, KINDS, NETWORK_KINDS, profile_of
+from k8slite.lab.search.planned_fault import (
+    CONTROL_GROUPS,
+    OUTAGE_ROLES,
+    RETURN_SECONDS,
+    PlannedFault,
+)
 from k8slite.lab.search.schedule import Schedule
-from k8slite.lab.search.trials import Trial
+from k8slite.lab.search.space import Group, Space, roles_of
+from k8slite.lab.search.trial_stats import TrialStats, features_of, single_feature
 from k8slite.lab.search.weights import WEIGHTS
-from k8slite.lab.search.trial_stats import single_feature
-from k8slite.lab.search.trial_stats import TrialStats
-from k8slite.lab.search.fault_kinds import FAIR
-from k8slite.lab.search.fault_kinds import NETWORK_KINDS
-from k8slite.lab.search.space import Group
-from k8slite.lab.search.fault_kinds import profile_of
-from k8slite.lab.search.space import Space
-from k8slite.lab.search.fault_kinds import KINDS
-from k8slite.lab.search.trial_stats import features_of
-from k8slite.lab.search.space import roles_of
-from k8slite.lab.search.planned_fault import OUTAGE_ROLES
 
 __all__ = ["FAIR", "KINDS", "TrialStats", "Group", "Space", "generate"]
 
@@ -51,6 +45,8 @@ FAILOVER_ALLOWANCE_SECONDS_MAX: Final = 5.0
 """The most time that a fixed duration includes for a failover."""
 COST_SECONDS_MAX: Final = 3.0
 """Caps the score penalty for a failover, so that slow elections are still tested."""
+
+
 def generate(
     space: Space, experience: TrialStats, rng: random.Random, pending: Sequence[Schedule] = ()
 ) -> Schedule:
@@ -91,7 +87,9 @@ class _Draft:
         possible = list(_possible(space, stats))
         usual = (kind for kind, group in possible if not self._has_little_traffic(kind, group))
         swarm = _swarm(dict.fromkeys(usual), self._used, rng)
-        self._possible = [each for each in possible if each[0] in swarm or self._has_little_traffic(*each)]
+        self._possible = [
+            each for each in possible if each[0] in swarm or self._has_little_traffic(*each)
+        ]
 
     @property
     def seconds(self) -> float:
@@ -115,7 +113,9 @@ class _Draft:
         self._count(self.faults[:-1], self.faults[-1])
 
     def _failover_wait(self, fault: PlannedFault) -> float:
-        return min(fault.patience, self._stats.failover_seconds(fault.group) or UNKNOWN_WAIT_SECONDS)
+        return min(
+            fault.patience, self._stats.failover_seconds(fault.group) or UNKNOWN_WAIT_SECONDS
+        )
 
     def _has_little_traffic(self, kind: str, group: Group) -> bool:
         return kind in NETWORK_KINDS and group.name in self._stats.quiet
@@ -137,7 +137,11 @@ class _Draft:
         """Return the faults so far plus a new one, with a random gap before it."""
         linked = [self._with_gap(each) for each in self.faults[-1:]]
         fault = draw_fault(kind, group, self.faults, self._space, self._stats, self._rng)
-        if self._is_dense and group.name not in CONTROL_GROUPS and not self._has_little_traffic(kind, group):
+        if (
+            self._is_dense
+            and group.name not in CONTROL_GROUPS
+            and not self._has_little_traffic(kind, group)
+        ):
             fault = _shortened(fault, self._rng)
         return [*self.faults[:-1], *linked, fault]
 
@@ -152,7 +156,9 @@ class _Draft:
         *earlier, fault = faults
         tried = self._tried
         novelty = sum(worth / (1 + tried[each]) ** 2 for each, worth in features_of(earlier, fault))
-        discovery_rate = self._stats.new_states[single_feature(fault)] / (1 + tried[single_feature(fault)])
+        discovery_rate = self._stats.new_states[single_feature(fault)] / (
+            1 + tried[single_feature(fault)]
+        )
         # A fault that awaits a failover takes the time of several others.
         cost = 1 + min(self._failover_wait(fault), COST_SECONDS_MAX) if self._is_dense else 1.0
         return novelty * (1 + discovery_rate) / math.sqrt(cost)
@@ -179,7 +185,10 @@ class _Draft:
         else:
             gap = hold + rng.uniform(RETURN_SECONDS + 0.1, 3.0)
             if stops_all:  # let the system accept writes again before the next fault
-                gap += min(stats.failover_seconds(fault.group) or USUAL_FAILOVER_SECONDS, FAILOVER_ALLOWANCE_SECONDS_MAX)
+                gap += min(
+                    stats.failover_seconds(fault.group) or USUAL_FAILOVER_SECONDS,
+                    FAILOVER_ALLOWANCE_SECONDS_MAX,
+                )
         return attrs.evolve(fault, gap=round(gap, 1))
 
     def _is_second_outage(self, fault: PlannedFault) -> bool:
@@ -207,7 +216,9 @@ def _swarm(kinds: Iterable[str], used: set[str], rng: random.Random) -> set[str]
     Where possible, it includes a high-weight kind and a kind that has not been `used` yet.
     """
     known = list(kinds)
-    swarm = {kind for kind in known if rng.random() < profile_of(kind).weight / WEIGHTS.certain_kind}
+    swarm = {
+        kind for kind in known if rng.random() < profile_of(kind).weight / WEIGHTS.certain_kind
+    }
     strong = [kind for kind in known if profile_of(kind).weight >= WEIGHTS.strong_kind]
     if not swarm.intersection(strong) and (strong or not swarm):
         swarm.update(rng.sample(strong or known, min(1, len(known))))
@@ -285,5 +296,3 @@ def _shortened(fault: PlannedFault, rng: random.Random) -> PlannedFault:
         return attrs.evolve(fault, hold=0.0)
     longest = 0.6 if stops_service else 1.2
     return attrs.evolve(fault, hold=min(fault.hold, round(rng.uniform(longest / 2, longest), 1)))
-
-

@@ -34,13 +34,13 @@ from k8slite.lab.search.directory import (
 )
 from k8slite.lab.search.failure_file import failure_file, trial_file
 from k8slite.lab.search.findings import is_distinct, is_known
-from k8slite.lab.search.trial_runner import run_trial
 from k8slite.lab.search.planner import Planner, ScheduleType
 from k8slite.lab.search.point_schedules import single_crashes
-from k8slite.lab.search.private_files import keep_private_files, directory_of
+from k8slite.lab.search.private_files import directory_of, keep_private_files
 from k8slite.lab.search.results import Part, SearchResult, finding_name, finding_words
 from k8slite.lab.search.schedule import WORDS_FAULTS_MAX, Schedule
 from k8slite.lab.search.shrinker import CONFIRMATIONS, Failure, Purpose, Shrinker
+from k8slite.lab.search.space import Group
 from k8slite.lab.search.subject import (
     SystemUnderTest,
     limits_of,
@@ -50,11 +50,11 @@ from k8slite.lab.search.subject import (
     without_refused_traces,
 )
 from k8slite.lab.search.surveys import untraced
+from k8slite.lab.search.trial_runner import run_trial
+from k8slite.lab.search.trial_stats import TrialStats
 from k8slite.lab.search.trials import Trial, Use
 from k8slite.lab.search.workers import Workers
 from k8slite.lab.worlds.processes.series import Series
-from k8slite.lab.search.trial_stats import TrialStats
-from k8slite.lab.search.space import Group
 
 NO_FAULTS: Final = Schedule(3.0)
 ERRORS_IN_A_ROW_MAX: Final = 3
@@ -260,7 +260,11 @@ class Search:
                 number = 1 + max((e.number for e in runs if e.use is Use.SURVEY), default=0)
             return _planned(number, rng, schedule)
         if not (pending or self.result.covered()):
-            self._save(attrs.evolve(part, problem="no fault can hit it; see what is left out"))
+            self._save(
+                attrs.evolve(
+                    part, problem="no fault can be injected; see the list under Not tested"
+                )
+            )
         return None
 
     def _add(self, trial: Trial, workers: Workers) -> None:
@@ -287,7 +291,7 @@ class Search:
         """Continue with a reduced search space, after the host turned out to lack a feature."""
         if subject is not self.subject:
             self.subject, self._has_lost_time = subject, True
-            self._progress.say(f"going on without {subject.left_out[0]}")
+            self._progress.say(f"continuing without {subject.left_out[0]}")
 
     def _report_coverage(self, trial: Trial, width: int) -> None:
         if ScheduleType.of(trial.schedule) not in (ScheduleType.SURVEY, ScheduleType.POINTS):
@@ -295,8 +299,8 @@ class Search:
         result = self.result
         points = result.points()
         for group in dict.fromkeys(each.group for each in trial.traced):
-            count = several(len(points.points(group)), "point")
-            self._progress.say(f"{group} has {count} at which it changes its files")
+            count = several(len(points.points(group)), "crash point")
+            self._progress.say(f"{group} has {count}")
         if result.coverage.tried and trial.result is not Result.FAIL:
             words = result.coverage.progress(points, self.part.trials, width)
             if words != self._share_done:
@@ -340,7 +344,7 @@ class Search:
             before, after = (len(e.schedule.faults) for e in (failure.first, failure.proven().best))
             self._progress.say(f"shrinking: {several(before, 'fault')} -> {after}")
             return
-        self._progress.say("nothing tells this failure from one that was found before")
+        self._progress.say("this failure looks like a duplicate of an earlier finding")
         clear(self.directory, finding_name(len(earlier)))
         causes = failure.best.schedule.faults if is_known(failure.best, earlier) else ()
         repeated = (*self.part.repeated, *causes)
@@ -349,9 +353,7 @@ class Search:
     def _make_shrinker(self, seconds: float) -> Shrinker:
         groups = {group.name: group for group in self.subject.space.groups}
         points, stats = self.result.points(), self._stats
-        crashes = (
-            single_crashes(group, points, stats.settle_seconds) for group in self._groups
-        )
+        crashes = (single_crashes(group, points, stats.settle_seconds) for group in self._groups)
         return Shrinker(
             seconds,
             elects=lambda name: groups[name].has_leader,
@@ -383,7 +385,7 @@ class Search:
         if all(self._journal is not journal for _, journal in self._postponed):
             shutil.rmtree(directory_of(self._journal, self._scratch), ignore_errors=True)
         trial, self._journal = workers.wait(tick)
-        verb = {"pass": "passes", "fail": "fails"}.get(trial.result, "shows nothing")
+        verb = {"pass": "passes", "fail": "fails"}.get(trial.result, "is inconclusive")
         if trial.is_suspect:
             verb = f"does not recover within {trial.schedule.short_wait:.0f}s"
         line = f"{label(trial)} {verb}: {trial.reason or self._words_of(trial)}"
@@ -393,12 +395,12 @@ class Search:
     def _words_of(self, trial: Trial) -> str:
         faults = trial.schedule.faults
         if occasions := dict.fromkeys(str(each.occasion) for each in trial.traced):
-            return f"learning the points of {', '.join(occasions)}"
+            return f"discovering crash points during {', '.join(occasions)}"
         if len(faults) <= WORDS_FAULTS_MAX and sum(bool(each.point) for each in faults) < 2:
             return trial.schedule.words(self._stats.sizes.items(), trial.seen)
         faults = faults[: len(trial.seen) or None]
         kinds = ", ".join(dict.fromkeys(each.task or each.kind for each in faults))
-        where = " at points" if faults[0].point else ""
+        where = " at crash points" if faults[0].point else ""
         return f"{several(len(faults), 'fault')}{where} ({kinds})"
 
     def _perform(
@@ -444,7 +446,7 @@ class Search:
         try:
             keep_private_files(directory_of(self._journal, self._scratch), place)
         except OSError as error:  # the finding holds without them
-            self._progress.say(f"warning: the pods' files cannot be kept: {error}")
+            self._progress.say(f"warning: cannot save the pods' volumes and logs: {error}")
 
     def _save(self, part: Part) -> None:
         stats = self._stats
@@ -468,9 +470,9 @@ def _problem(trials: Sequence[Trial]) -> str:
     if last.result is Result.FAIL:
         return ""
     if last.task_error:
-        return f"a task of maintenance fails without any fault: {last.task_error}"
+        return f"a maintenance task fails without any fault: {last.task_error}"
     if last.is_unfit and not last.schedule.faults:
-        return f"it does not work even without faults: {last.reason}"
+        return f"the system does not work even without faults: {last.reason}"
     troubles = [e for e in trials[-ERRORS_IN_A_ROW_MAX:] if e.is_unfit or e.result is Result.ERROR]
     if len(troubles) == ERRORS_IN_A_ROW_MAX:
         return f"{ERRORS_IN_A_ROW_MAX} trials in a row could not be run: {last.reason}"

@@ -9,15 +9,15 @@ from urllib.parse import quote
 from k8slite.lab.experiments.progress import several
 from k8slite.lab.journal.verdict import Result, seconds
 from k8slite.lab.report.views import asset
+from k8slite.lab.search.fault_kinds import profile_of
 from k8slite.lab.search.findings import fate_of_last_call
-from k8slite.lab.search.point_map import FAILURE_MODES, CoverageItem, Site, PointMap, FailureMode
+from k8slite.lab.search.point_map import FAILURE_MODES, CoverageItem, FailureMode, PointMap, Site
 from k8slite.lab.search.private_files import private_words
 from k8slite.lab.search.results import ROLE_ORDER, Finding, SearchResult
 from k8slite.lab.search.shrinker import Failure
 from k8slite.lab.search.trials import Trial
 from raftkv.base.page import Child, Html, badge, banner, code, command, facts, page, section, tag
 from raftkv.base.page import table as plain_table
-from k8slite.lab.search.fault_kinds import profile_of
 
 __all__ = ["search_page"]
 
@@ -61,8 +61,8 @@ def _banner(result: SearchResult) -> Html:
     known = [
         ("Ran on", "virtual time" if first.is_simulated else "real processes"),
         (f"{first.unit.capitalize()}s", f"{len(result.trials):,}"),
-        ("Without a result", f"{counts[Result.INCONCLUSIVE] + counts[Result.ERROR]:,}"),
-        ("Changes of leaders", f"{result.elections:,}"),
+        ("Inconclusive or error", f"{counts[Result.INCONCLUSIVE] + counts[Result.ERROR]:,}"),
+        ("Leader changes", f"{result.elections:,}"),
         ("Searching", seconds(result.seconds)),
     ]
     if shrinking := sum(e.elapsed for p in result.parts for f in p.findings for e in f.attempts):
@@ -111,8 +111,8 @@ def _crash(run: Trial) -> Html:
     logged = code("\n".join(run.logged)) if run.logged else tag("p", "Nothing.", class_="muted")
     return tag(
         "div",
-        tag("div", tag("h3", f"The last calls of {run.calls[0].pod}"), calls),
-        tag("div", tag("h3", "What it logged from then on"), logged),
+        tag("div", tag("h3", f"Last file syscalls of {run.calls[0].pod}"), calls),
+        tag("div", tag("h3", "Pod log after the fault"), logged),
         class_="crash-site",
     )
 
@@ -128,16 +128,16 @@ def _points(points: PointMap, group: str) -> Html:
         crashed = sum(map(points.was_crashed, rows))
         words = f"{occasion}: crashed at {crashed} of {several(len(rows), 'point')} "
         ordered = (_point_row(points, e) for e in sorted(rows, key=lambda e: e not in failed))
-        table = plain_table(["Point", "Also during", *map(str, FAILURE_MODES)], ordered)
+        table = plain_table(["Crash point", "Also during", *map(str, FAILURE_MODES)], ordered)
         title = tag("summary", words, badge("fail") if failed else None)
         tables.append(
             tag("details", title, table, open=bool(failed) or len(known) <= ROWS_OPEN_MAX)
         )
     note = (
-        f"The search {points.coverage(group)[0]}. A dot: not tried. In paths, # stands for a "
-        "number, ? for a random letter, and * for any name."
+        f"The search {points.coverage(group)[0]}. A dot means not tried. In paths, # stands for "
+        "a number, ? for a random letter, and * for any name."
     )
-    return section(f"Points of {group}", tag("div", tables, class_="points"), note=note)
+    return section(f"Crash points of {group}", tag("div", tables, class_="points"), note=note)
 
 
 def _point_row(points: PointMap, sites: Sequence[Site]) -> list[Child]:
@@ -178,11 +178,11 @@ def _trials(heading: str, trials: Sequence[Trial], numbered: bool = False) -> Ht
         number = position if numbered else trial.number
         return [number, result, faults, seconds(trial.seconds)]
 
-    columns = [heading, "Result", "Faults", "Took"]
+    columns = [heading, "Result", "Faults", "Duration"]
     rows = [row(*each) for each in enumerate(trials, 1)]
     if any(trial.seen for trial in trials):
         rows.append(["", "", _axis(span), ""])
-    return tag("div", plain_table(columns, rows, numeric=[heading, "Took"]), class_="trials")
+    return tag("div", plain_table(columns, rows, numeric=[heading, "Duration"]), class_="trials")
 
 
 def _without_faults(trial: Trial) -> Html | None:
@@ -244,7 +244,7 @@ def _coverage(result: SearchResult) -> Html:
     return section(
         "Coverage",
         plain_table(["Fault", *roles], rows, numeric=roles) if covered else None,
-        [tag("h3", "Left out"), left_out] if result.left_out else None,
-        note="The faults that took effect, by whom they hit. Same: the pods of an earlier fault.",
+        [tag("h3", "Not tested"), left_out] if result.left_out else None,
+        note="Faults that took effect, by target. Here, same means an earlier fault's pods.",
         anchor="coverage",
     )

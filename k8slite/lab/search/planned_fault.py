@@ -13,11 +13,9 @@ from k8slite.lab.faults.points import TRIGGER, Point, Trigger
 from k8slite.lab.faults.vocabulary import parse_fault
 from k8slite.lab.journal.fault_records import MAINTENANCE
 from k8slite.lab.scenario import steps as s
+from k8slite.lab.search.fault_kinds import IO_ERROR, TRACE, profile_of
 from k8slite.lab.targets import tasks
 from k8slite.lab.targets.notation import parse_target
-from k8slite.lab.search.fault_kinds import profile_of
-from k8slite.lab.search.fault_kinds import IO_ERROR
-from k8slite.lab.search.fault_kinds import TRACE
 
 Link = Literal["overlap", "return", "rest"]
 """When a fault starts: during the previous fault, just after that is healed, or after a pause."""

@@ -23,12 +23,11 @@ from k8slite.lab.search.ranking import RankedFault, ranked_faults
 from k8slite.lab.search.schedule import Schedule
 from k8slite.lab.search.scope import Scope
 from k8slite.lab.search.shrinker import Failure
+from k8slite.lab.search.space import Group, Space
 from k8slite.lab.search.surveys import SurveyPriority, remaining_surveys, untraced
+from k8slite.lab.search.trial_stats import TrialStats
 from k8slite.lab.search.trials import Trial
 from k8slite.lab.search.weights import WEIGHTS
-from k8slite.lab.search.trial_stats import TrialStats
-from k8slite.lab.search.space import Space
-from k8slite.lab.search.space import Group
 
 TRIES_MAX: Final = 2
 """How many times a survey, or a task without faults, is run if it gives no result."""
@@ -58,6 +57,7 @@ class ScheduleType(enum.Enum):
 
 class _Option(NamedTuple):
     """A way to make the next schedule, with the weight of its share of the time."""
+
     type: ScheduleType
     share: float
     make: Callable[[random.Random], Schedule]
@@ -123,7 +123,9 @@ class Planner:
         options = list(self._options(rng))
         random.Random(len(self.done)).shuffle(options)  # so that applications take turns
         options.sort(key=weighted_seconds)
-        is_random_running = any(ScheduleType.of(each) is ScheduleType.RANDOM for each in self.pending)
+        is_random_running = any(
+            ScheduleType.of(each) is ScheduleType.RANDOM for each in self.pending
+        )
         is_early = self.stats.trials < len(LENGTHS) and not self.scope.until_covered
         if self.pending and not is_random_running and is_early:
             # The first random schedules find the simplest bugs, so they always get a worker.
@@ -133,7 +135,11 @@ class Planner:
 
     def _options(self, rng: random.Random) -> Iterator[_Option]:
         space = attrs.evolve(self.space, groups=tuple(self._groups))
-        others = [each for each in self.pending if each.faults and ScheduleType.of(each) is ScheduleType.RANDOM]
+        others = [
+            each
+            for each in self.pending
+            if each.faults and ScheduleType.of(each) is ScheduleType.RANDOM
+        ]
         if not self.scope.until_covered or self.stats.trials + len(others) < len(LENGTHS):
             make = partial(generate, space, self.stats, pending=others)
             factor = WEIGHTS.low_priority if self.scope.until_covered else 1.0
@@ -154,7 +160,9 @@ class Planner:
         if new or (ranked and not self.scope.until_covered):
             settle = self.stats.settle_seconds
             make = partial(point_schedules.aimed_schedule, group, self._points, ranked, settle)
-            yield _Option(ScheduleType.POINTS, WEIGHTS.points * (1.0 if new else WEIGHTS.low_priority), make)
+            yield _Option(
+                ScheduleType.POINTS, WEIGHTS.points * (1.0 if new else WEIGHTS.low_priority), make
+            )
 
     def _lowest_due_priority(self, new: Sequence[RankedFault]) -> SurveyPriority | None:
         """Return the lowest priority of survey to run now, given the untried faults.
@@ -172,7 +180,9 @@ class Planner:
         if not (group.point_kinds and lowest):
             return None
         surveys = remaining_surveys(group, self._points, self.scope, self.stats.settle_seconds)
-        return next((each for priority, each in surveys if priority <= lowest and self._may_try(each)), None)
+        return next(
+            (each for priority, each in surveys if priority <= lowest and self._may_try(each)), None
+        )
 
     def _with_tasks(self, group: Group, rng: random.Random) -> Schedule:
         """Make a schedule that runs a new built-in task alone, or known tasks with faults."""

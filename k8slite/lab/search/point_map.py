@@ -13,14 +13,13 @@ from k8slite.lab.base.path_patterns import patterns_of
 from k8slite.lab.faults.points import Point
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.search.alike_files import merged
+from k8slite.lab.search.fault_kinds import CRASHES, IO_ERROR
 from k8slite.lab.search.planned_fault import Occasion, PlannedFault, Stage
 from k8slite.lab.search.run_summary import TraceResult
 from k8slite.lab.search.scope import Scope
+from k8slite.lab.search.space import Group
 from k8slite.lab.search.trials import Trial
 from k8slite.lab.search.weights import WEIGHTS
-from k8slite.lab.search.fault_kinds import CRASHES
-from k8slite.lab.search.fault_kinds import IO_ERROR
-from k8slite.lab.search.space import Group
 
 FREQUENT_SECONDS: Final = 0.5
 """A point that the load reaches at least this often is taken to be on the request path."""
@@ -223,7 +222,9 @@ class PointMap:
 
     def items(self, group: Group) -> Iterator[CoverageItem]:
         for point, sites in self.points(group.name).items():
-            yield from (CoverageItem(point, each, sites) for each in FailureMode.fitting(point.call, group))
+            yield from (
+                CoverageItem(point, each, sites) for each in FailureMode.fitting(point.call, group)
+            )
 
     def open_sites(self, item: CoverageItem) -> list[Site]:
         """List the sites at which an item is worth another try."""
@@ -261,7 +262,8 @@ class PointMap:
             if not self.was_crashed(sites):
                 remark = "; not reached again" if any(self.missed[each] for each in sites) else ""
                 others.append(f"{point} ({sites[0].occasion}{remark})")
-        return f"crashed {group} at {len(points) - len(others)} of its {len(points)} points", others
+        crashed = len(points) - len(others)
+        return f"crashed {group} at {crashed} of its {len(points)} crash points", others
 
     def was_crashed(self, sites: Sequence[Site]) -> bool:
         return any(self.outcome(sites, each) for each in FAILURE_MODES if each.is_crash)

@@ -8,13 +8,13 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.lab.search.planned_fault import PlannedTrigger, PlannedFault, Stage
-from k8slite.lab.search.point_map import Site, PointMap, FailureMode
+from k8slite.lab.search.fault_kinds import IO_ERROR
+from k8slite.lab.search.planned_fault import PlannedFault, PlannedTrigger, Stage
+from k8slite.lab.search.point_map import FailureMode, PointMap, Site
 from k8slite.lab.search.ranking import RankedFault
 from k8slite.lab.search.schedule import Schedule
-from k8slite.lab.search.surveys import AFTERMATH_SECONDS, LEAD_SECONDS, usual_role
-from k8slite.lab.search.fault_kinds import IO_ERROR
 from k8slite.lab.search.space import Group
+from k8slite.lab.search.surveys import AFTERMATH_SECONDS, LEAD_SECONDS, usual_role
 
 TRIAL_SECONDS: Final = 30.0
 FAULTS_MIN: Final = 8

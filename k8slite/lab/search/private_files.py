@@ -42,7 +42,7 @@ def directory_of(journal: bytes, scratch: Path) -> Path:
 
 def private_words(finding: Finding) -> str:
     places = " and ".join(finding.private_files)
-    return f"The pods' files are in {places}. They can hold secrets, so only you can read them."
+    return f"Pod files are saved in {places}. They may contain secrets, so only you can read them."
 
 
 class Collector:

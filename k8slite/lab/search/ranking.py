@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from k8slite.lab.faults.points import Point
 from k8slite.lab.search.planned_fault import Stage
-from k8slite.lab.search.point_map import CoverageItem, Site, PointMap, FailureMode
+from k8slite.lab.search.point_map import CoverageItem, FailureMode, PointMap, Site
 from k8slite.lab.search.schedule import Schedule
 from k8slite.lab.search.space import Group
 

@@ -15,6 +15,7 @@ from k8slite.cluster.health.reasons import listed
 from k8slite.lab.experiments.progress import several
 from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict, Violation
 from k8slite.lab.search.coverage import Coverage
+from k8slite.lab.search.fault_kinds import KINDS
 from k8slite.lab.search.findings import finding_words, is_known
 from k8slite.lab.search.planned_fault import PlannedFault
 from k8slite.lab.search.point_map import FAILURE_MODES, PointMap
@@ -22,7 +23,6 @@ from k8slite.lab.search.scope import Scope
 from k8slite.lab.search.shrinker import Failure
 from k8slite.lab.search.trials import Trial, Use
 from raftkv.base.version import VERSION
-from k8slite.lab.search.fault_kinds import KINDS
 
 __all__ = ["Part", "SearchResult", "finding_words"]
 
@@ -210,7 +210,7 @@ class SearchResult:
         for part in self.parts:
             if not part.is_finished:
                 which = f"shard {part.shard[0]}" if total > 1 else "the search"
-                yield f"{which} was interrupted; its command continues it"
+                yield f"{which} was interrupted; rerun its command to resume"
         unclear = [trial for trial in self.trials if trial.result is not Result.PASS]
         if self.counts[Result.PASS]:  # unreached points are reported as coverage instead
             unclear = [trial for trial in unclear if not trial.has_missed_points]
@@ -219,15 +219,15 @@ class SearchResult:
         if unclear and (unit == "seed" or is_mostly_unclear):
             count = f"{len(unclear):,} of {several(len(self.trials), unit)}"
             last = unclear[-1]
-            yield f"{count} showed nothing, such as {unit} {last.number}: {last.reason}"
+            yield f"{count} had no conclusive result, such as {unit} {last.number}: {last.reason}"
         if not self.trials and unit == "trial":
             errors = (e.reason for p in self.parts for e in p.trials if e.result is Result.ERROR)
-            yield f"no fault was tried: {next(errors, 'give --for more time')}"
+            yield f"no fault was tried: {next(errors, 'increase --for')}"
         if any(part.scope.until_covered for part in self.parts):
             if not self.coverage.is_complete:
-                yield "not all points are covered"
+                yield "not all crash points are covered"
             elif not self.coverage.tried:
-                yield "no fault at a point could be tried; see what is left out"
+                yield "no crash point could be tested; see the list under Not tested"
 
     @property
     def headline(self) -> str:
@@ -239,10 +239,10 @@ class SearchResult:
         if doubt := next(self._inconclusive_reasons(), ""):
             text = f"{text}, but {doubt}" if passed else doubt
         elif others:
-            text += f"; {others:,} more showed nothing"
+            text += f"; {others:,} more had no conclusive result"
         if self.trials and str(self.coverage):
             text += f"; {self.coverage}"
-        return f"{text}. To go on: {self.sequel}" if self.trials and self.sequel else text
+        return f"{text}. To continue: {self.sequel}" if self.trials and self.sequel else text
 
     @cached_property
     def coverage(self) -> Coverage:

@@ -25,6 +25,7 @@ from k8slite.lab.scenario.passwords import passwords_of
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.search.directory import FILE, RUN, STATE, read_part
 from k8slite.lab.search.failure_file import secret_parameters
+from k8slite.lab.search.fault_kinds import KINDS
 from k8slite.lab.search.loop import Progress, Search
 from k8slite.lab.search.results import Part, SearchResult
 from k8slite.lab.search.scope import Scope
@@ -34,14 +35,13 @@ from k8slite.lab.search.subject import (
     jobs_of,
     subject_of,
 )
-from k8slite.lab.search.fault_kinds import KINDS
 
 __all__ = ["Progress", "Search", "identity_of", "plan_search", "search_scenario"]
 
 USUAL_SECONDS: Final = 600.0
 """The default for `seconds`. It is compared with `is`, to tell it from an explicit 600."""
 OWN_STEPS: Final = (
-    "the scenario's steps: the search makes its own, and runs the tasks of `maintenance`"
+    "the scenario's steps: the search generates its own, and runs the `maintenance` tasks"
 )
 
 
@@ -77,7 +77,7 @@ def plan_search(
     Raises BadFile, Invalid, NoSuchCluster and OSError.
     """
     if not 1 <= shard[0] <= shard[1]:
-        raise Invalid(f"there is no shard {shard[0]} of {shard[1]}: they count from 1")
+        raise Invalid(f"there is no shard {shard[0]} of {shard[1]}: shards are numbered from 1")
     if jobs is not None and (jobs < 1 or (name and jobs > 1)):
         raise Invalid(f"--jobs must be {'1 with --name' if name else 'at least 1'}, not {jobs}")
     settings = {key: text_of(value) for key, value in (parameters or {}).items()}
@@ -96,13 +96,13 @@ def plan_search(
         raise Invalid(f"none of these faults is possible here. {subject.left_out[0]}")
     if until_covered and (simulate or not points or not scenario.apps):
         raise Invalid(
-            "--until-covered needs the points of `apps`, without --simulate or --no-points"
+            "--until-covered needs `apps`, and cannot be combined with --simulate or --no-points"
         )
     scope = Scope((), tuple(skip_stages), tuple(skip_paths), until_covered)
     scope.check([task.name for app in scenario.apps for task in app.maintenance])
     notes = [OWN_STEPS] if written.steps else []
     if cut := [each.name or each.kind for each in written.expect if each not in expect]:
-        notes.append(f"{', '.join(cut)} of `expect`: limits and windows hold only for known faults")
+        notes.append(f"{', '.join(cut)} in `expect`: limits and windows assume scripted faults")
     directory = Path(report or f"{directory_names([scenario.name])[0]}-search")
     if seed is None:
         seed = scenario.seed
@@ -136,13 +136,13 @@ def plan_search(
         "--skip-paths": ",".join(skip_paths),
     }
     part = attrs.evolve(
-        part, scope=scope.with_groups(subject.space.groups), sequel=_resume_command(file, scenario, given)
+        part,
+        scope=scope.with_groups(subject.space.groups),
+        sequel=_resume_command(file, scenario, given),
     )
     path = find_file(file)
     if path.resolve().parent == directory.resolve() and path.match("failure*.yaml"):
-        raise Invalid(
-            f"the search would replace {file}, which it searches: choose another --report"
-        )
+        raise Invalid(f"the search would overwrite its own input {file}: choose another --report")
     command = f"{shlex.join(['k8slite', 'chaos', 'run', str(directory / FILE)])} {part.flags}"
     return Search(
         experiment=attrs.evolve(experiment, command=command.strip()),
@@ -188,7 +188,7 @@ def _continued(part: Part, directory: Path, any_seed: bool, loads: Sequence[str]
     if not is_same:
         raise BadFile(
             f"{directory} has an interrupted search with another scenario, seed or flags: "
-            f"continue it with its command, delete {directory / STATE}, or choose another directory"
+            f"rerun its command to resume, delete {directory / STATE}, or choose another directory"
         )
     return earlier
 

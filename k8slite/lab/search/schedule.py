@@ -8,6 +8,7 @@ from typing import Final
 import attrs
 
 from k8slite.lab.scenario import steps as s
+from k8slite.lab.search.fault_kinds import profile_of
 from k8slite.lab.search.planned_fault import (
     CONTROL_GROUPS,
     SHAPES,
@@ -18,7 +19,6 @@ from k8slite.lab.search.planned_fault import (
     Seen,
     Stage,
 )
-from k8slite.lab.search.fault_kinds import profile_of
 
 __all__ = ["CONTROL_GROUPS", "SHAPES", "WORDS_FAULTS_MAX", "Link", "PlannedFault", "Schedule"]
 
@@ -183,7 +183,9 @@ def _relinked(faults: Sequence[PlannedFault], leaving: Collection[int]) -> list[
     successors, changed = dict[int, int](), []
     for each in faults:
         if each.same_as in leaving and each.id not in leaving:
-            changed.append(_without_shape(attrs.evolve(each, same_as=successors.get(each.same_as, 0))))
+            changed.append(
+                _without_shape(attrs.evolve(each, same_as=successors.get(each.same_as, 0)))
+            )
             successors.setdefault(each.same_as, each.id)
         else:
             changed.append(each)

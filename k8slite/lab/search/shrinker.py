@@ -19,8 +19,8 @@ from k8slite.lab.journal.verdict import Result
 from k8slite.lab.search import candidates
 from k8slite.lab.search.point_map import Site
 from k8slite.lab.search.schedule import Schedule
-from k8slite.lab.search.trials import Trial
 from k8slite.lab.search.trial_stats import RECOVERY_MARGIN
+from k8slite.lab.search.trials import Trial
 
 __all__ = ["Failure", "Shrinker", "tries_needed"]
 
@@ -47,11 +47,11 @@ SAFETY_WAIT_FACTOR: Final = 3
 class Purpose(enum.Enum):
     """The reason for a shrinking run. The values appear in progress lines."""
 
-    GUESS = "a try"
-    CONTROL = "a control"
-    REFINEMENT = "a simpler form"
-    FULL_WAIT = "the whole recoveryTimeout"
-    RATE = "again"
+    GUESS = "a shorter schedule"
+    CONTROL = "a control run"
+    REFINEMENT = "a simpler schedule"
+    FULL_WAIT = "a full-timeout run"
+    RATE = "a rerun"
 
 
 class Tally(NamedTuple):

@@ -2,21 +2,14 @@
 
 from __future__ import annotations
 
-import math
-import random
-from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from collections.abc import Collection
+from typing import Any
 
 import attrs
 
-from k8slite.lab.faults.options import LIFETIME
-from k8slite.lab.journal.verdict import Result
-from k8slite.lab.search.planned_fault import CONTROL_GROUPS, RETURN_SECONDS, SHAPES, PlannedFault
-from k8slite.lab.search.schedule import Schedule
-from k8slite.lab.search.trials import Trial
-from k8slite.lab.search.weights import WEIGHTS
 from k8slite.lab.search.fault_kinds import profile_of
+from k8slite.lab.search.planned_fault import CONTROL_GROUPS
+
 
 @attrs.frozen
 class Group:
@@ -84,5 +77,3 @@ def roles_of(kind: str, group: Group, spares_majority: bool) -> list[str]:
     if profile.has_shapes and (is_app or group.name == "raft") and size >= 3:
         roles += ["bridge", "halves", "ring"] if size >= 4 else ["bridge"]
     return roles
-
-

@@ -14,22 +14,15 @@ from k8slite.lab.faults.vocabulary import FAULTS
 from k8slite.lab.scenario.format import mapping_of
 from k8slite.lab.scenario.steps import Inject, Manifests, Run
 from k8slite.lab.scenario.values import Scenario, holds_under_any_faults
+from k8slite.lab.search.fault_kinds import CRASHES, DISK_KINDS, FAIR, IO_ERROR, KINDS, TRACE
 from k8slite.lab.search.planned_fault import Stage
 from k8slite.lab.search.schedule import PlannedFault
 from k8slite.lab.search.scope import Scope, skips
+from k8slite.lab.search.space import Group, Space, roles_of
 from k8slite.lab.search.trials import Trial
 from k8slite.lab.targets.tasks import CLUSTER_TASKS, KUBERNETES_TASKS
 from k8slite.lab.worlds.processes import clusters
 from k8slite.lab.worlds.simulation.workers import cores
-from k8slite.lab.search.fault_kinds import CRASHES
-from k8slite.lab.search.fault_kinds import IO_ERROR
-from k8slite.lab.search.fault_kinds import FAIR
-from k8slite.lab.search.fault_kinds import TRACE
-from k8slite.lab.search.space import Group
-from k8slite.lab.search.space import Space
-from k8slite.lab.search.fault_kinds import KINDS
-from k8slite.lab.search.space import roles_of
-from k8slite.lab.search.fault_kinds import DISK_KINDS
 
 __all__ = ["SystemUnderTest", "holds_under_any_faults", "jobs_of", "limits_of", "subject_of"]
 
@@ -48,8 +41,8 @@ DATA_VOLUMES: Final = (
 ALSO_FAIR: Final = (IO_ERROR, *KUBERNETES_TASKS, *CLUSTER_TASKS)
 """What `--faults fair` includes besides the faults at random times."""
 PLAIN_PROCESSES: Final = (
-    "all that needs containers: pods are plain processes here, which share this machine's files "
-    "and ports; `k8slite doctor` tells how to get containers"
+    "anything that needs containers: pods run as plain processes here and share the host's files "
+    "and ports; `k8slite doctor` explains how to enable containers"
 )
 
 
@@ -87,14 +80,16 @@ def subject_of(
     left_out = [f"{kind}: {refused[kind]}" for kind in unused]
     offered = (IO_ERROR, *KUBERNETES_TASKS) if scenario.apps else CLUSTER_TASKS
     if unasked := [kind for kind in (*KINDS, *offered) if kind not in kinds]:
-        left_out.append(f"{', '.join(unasked)}: --faults does not ask for them")
+        left_out.append(f"{', '.join(unasked)}: not selected by --faults")
     if scenario.apps and not points:
-        left_out.append("faults at points: --no-points leaves them out")
+        left_out.append("crash points: disabled by --no-points")
     if scenario.apps and experiment.spec and experiment.spec.runtime == "process":
         left_out.append(PLAIN_PROCESSES)
     loaded = [app.name for app in scenario.apps if _is_loaded(scenario, app.name)]
     name = " and ".join(loaded or [app.name for app in scenario.apps]) or "the application"
-    return SystemUnderTest(Space(tuple(groups), spares_majority), name, needs_disks, tuple(left_out))
+    return SystemUnderTest(
+        Space(tuple(groups), spares_majority), name, needs_disks, tuple(left_out)
+    )
 
 
 def without_disks(subject: SystemUnderTest, why: str) -> SystemUnderTest:
@@ -114,7 +109,7 @@ def without_refused_traces(subject: SystemUnderTest, trials: Sequence[Trial]) ->
         if is_refused and fault.group not in traced and groups[fault.group].point_kinds:
             groups[fault.group] = attrs.evolve(groups[fault.group], point_kinds=())
             subject = _reduced(
-                subject, [*groups.values()], f"points of {fault.group}: {seen.evidence}"
+                subject, [*groups.values()], f"crash points of {fault.group}: {seen.evidence}"
             )
     return subject
 
@@ -144,10 +139,10 @@ class _Abilities:
         kinds = [kind for kind in CRASHES if kind in group.kinds]
         if IO_ERROR in self._asked and not _is_plug_in(IO_ERROR):
             kinds.append(IO_ERROR)
-        if not kinds or _is_plug_in(TRACE) or not self._allows(TRACE, group, "faults at points"):
+        if not kinds or _is_plug_in(TRACE) or not self._allows(TRACE, group, "crash points"):
             return group
         if not _may_have_volumes(self._experiment):
-            self.refused["faults at points"] = "no pod of the setup has a volume for data"
+            self.refused["crash points"] = "no pod in the setup has a data volume"
             return group
         return attrs.evolve(group, point_kinds=tuple(kinds))
 
@@ -155,7 +150,7 @@ class _Abilities:
         spec, apps = self._experiment.spec, self._experiment.scenario.apps
         asked = [each for each in self._asked if not _is_plug_in(each)]
         if spec is None:
-            self.refused["maintenance"] = "it needs real processes"
+            self.refused["maintenance"] = "not supported with --simulate"
             return group
         for app in (each for each in apps if each.name == group.name):
             return attrs.evolve(
@@ -165,7 +160,7 @@ class _Abilities:
                 routines=tuple(e for e in KUBERNETES_TASKS if e in asked and not app.task(e)),
             )
         if not (self._experiment.is_new and spec.raft_members):
-            self.refused["maintenance"] = "it changes only clusters on raftkv that it has made"
+            self.refused["maintenance"] = "needs a cluster that the search creates, with raftkv"
             return group
         tasks = tuple(each for each in CLUSTER_TASKS if each in asked)
         return attrs.evolve(group, routines=tasks) if group.name == "raft" else group
@@ -223,26 +218,26 @@ def survey_gaps(trials: Sequence[Trial]) -> Iterator[str]:
     for trial in trials:
         for trace in trial.traced:
             for way in trace.unseen:
-                yield f"points of {trace.group}: its writes through {way} cannot be seen"
+                yield f"crash points of {trace.group}: its writes through {way} cannot be traced"
         for fault, seen in zip(trial.schedule.faults, trial.seen, strict=False):
             is_alone = fault.task and len(trial.schedule.faults) == 1
             if not seen.took_effect and (is_alone or fault.kind == TRACE):
-                yield f"{fault.task or 'points'} of {fault.group}: {seen.evidence}"
+                yield f"{fault.task or 'crash points'} of {fault.group}: {seen.evidence}"
     traces = [trace for trial in trials for trace in trial.traced]
     for group in {each.group for each in traces} - {each.group for each in traces if each.points}:
-        yield f"points of {group}: it was not seen to change a file on a volume"
+        yield f"crash points of {group}: no changes to files on a volume were observed"
 
 
 def skipped(scope: Scope, trials: Sequence[Trial]) -> Iterator[str]:
     """Describe what the user's flags exclude."""
     if scope.until_covered:
-        yield "long schedules at random times, also with tasks: --until-covered works on the points"
+        yield "long random and maintenance schedules: --until-covered focuses on crash points"
     if scope.skipped_stages:
-        yield f"points of {', '.join(scope.skipped_stages)}: --skip-stages leaves them out"
+        yield f"crash points of {', '.join(scope.skipped_stages)}: excluded by --skip-stages"
     points = [seen.point for trial in trials for trace in trial.traced for seen in trace.points]
     for pattern in scope.skipped_paths:
-        remark = "" if any(skips(pattern, each) for each in points) else ", but none was seen"
-        yield f"points on {pattern}: --skip-paths leaves them out{remark}"
+        remark = "" if any(skips(pattern, each) for each in points) else ", which matched nothing"
+        yield f"crash points on {pattern}: excluded by --skip-paths{remark}"
 
 
 def jobs_of(experiment: Experiment) -> int:
@@ -265,10 +260,10 @@ def limits_of(space: Space, sizes: dict[str, int]) -> Iterator[str]:
     for group in space.groups:
         sized = attrs.evolve(group, size=sizes.get(group.name, group.size))
         if spared := [k for k in group.kinds if not roles_of(k, sized, space.spares_majority)]:
-            why = f"it has no minority among {sized.size}; --spare-none hits it all the same"
+            why = f"a group of {sized.size} has no minority; use --spare-none to hit it anyway"
             yield f"{', '.join(spared)} on {group.name}: {why}"
         if group.name in sizes and sized.size > 1 and not group.has_leader:
-            yield f"the leader of {group.name}: `apps` does not say how to find it"
+            yield f"the leader of {group.name}: its entry in `apps` has no `leader` rule"
 
 
 def _checked(experiment: Experiment, step: Inject) -> Scenario:

@@ -8,14 +8,13 @@ from typing import Final
 
 import attrs
 
-from k8slite.lab.search.planned_fault import PlannedTrigger, Occasion, PlannedFault, Stage
+from k8slite.lab.search.fault_kinds import CRASHES, TRACE
+from k8slite.lab.search.planned_fault import Occasion, PlannedFault, PlannedTrigger, Stage
 from k8slite.lab.search.point_map import PointMap
 from k8slite.lab.search.schedule import Schedule
 from k8slite.lab.search.scope import Scope
-from k8slite.lab.search.trials import Trial
-from k8slite.lab.search.fault_kinds import CRASHES
-from k8slite.lab.search.fault_kinds import TRACE
 from k8slite.lab.search.space import Group
+from k8slite.lab.search.trials import Trial
 
 LEAD_SECONDS: Final = 2.0
 LOAD_SECONDS, LONG_LOAD_SECONDS = 12.0, 45.0

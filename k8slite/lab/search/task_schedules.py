@@ -11,17 +11,15 @@ from typing import Final
 import attrs
 
 from k8slite.lab.journal.fault_records import MAINTENANCE
+from k8slite.lab.search.fault_kinds import profile_of
 from k8slite.lab.search.generator import draw_fault
-from k8slite.lab.search.planned_fault import PlannedFault
+from k8slite.lab.search.planned_fault import OUTAGE_ROLES, PlannedFault
 from k8slite.lab.search.schedule import Schedule
+from k8slite.lab.search.space import Group, Space
+from k8slite.lab.search.trial_stats import TrialStats
 from k8slite.lab.search.trials import Trial
 from k8slite.lab.search.weights import WEIGHTS
 from k8slite.lab.targets.tasks import EVICT, RESCHEDULE
-from k8slite.lab.search.trial_stats import TrialStats
-from k8slite.lab.search.fault_kinds import profile_of
-from k8slite.lab.search.space import Group
-from k8slite.lab.search.space import Space
-from k8slite.lab.search.planned_fault import OUTAGE_ROLES
 
 TRIAL_SECONDS: Final = 25.0
 COVERED_SECONDS_MAX: Final = 8.0

@@ -75,16 +75,16 @@ def _coverage(result: SearchResult) -> Iterator[str]:
     width = max([10, *map(len, covered)])
     for kind, roles in covered.items():
         yield f"  {kind:{width}} {', '.join(f'{role} {n}' for role, n in roles.items())}"
-    speed = f"{result.trials_per_minute:.1f} trials a minute"
+    speed = f"{result.trials_per_minute:.1f} trials per minute"
     yield f"Leaders changed {several(result.elections, 'time')}; {speed}."
     points = result.points()
     for sentence, others in map(points.coverage, points.groups):
-        yield f"The search {sentence}. Not at:" if others else f"The search {sentence}."
+        yield f"The search {sentence}. Remaining:" if others else f"The search {sentence}."
         yield from (f"  {each}" for each in others[:POINTS_SHOWN])
         if more := others[POINTS_SHOWN:]:
             yield f"  and {len(more):,} more, which the report lists"
     if result.left_out:
-        yield "Left out:"
+        yield "Not tested:"
     yield from (f"  {text}" for text in result.left_out)
 
 
@@ -93,12 +93,12 @@ def _evidence(finding: Finding) -> Iterator[str]:
     if finding.failure is None or (run := finding.failure.proven().proof) is None:
         return
     if run.calls:
-        yield f"The last calls of {run.calls[0].pod}:"
+        yield f"Last file syscalls of {run.calls[0].pod}:"
         *before, last = (Point(each.call, each.path, each.to) for each in run.calls[-CALLS_SHOWN:])
         yield from (f"  {each}" for each in before)
         yield f"  {last}   <- {fate_of_last_call(run)}"
     if run.logged:
-        yield "The end of its log since then:"
+        yield "Last log lines after the fault:"
         yield from (
             f"  {textwrap.shorten(line, LINE_CHARS_MAX)}" for line in run.logged[-LINES_SHOWN:]
         )

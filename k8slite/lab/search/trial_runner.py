@@ -20,9 +20,9 @@ from k8slite.lab.search.workers import report_activity
 from k8slite.lab.worlds.processes.series import Series
 
 ACTIVITIES: Final = {
-    "setup": "waiting for the setup",
+    "setup": "running the setup",
     "steps": "under load",
-    "recovery": "waiting for the recovery",
+    "recovery": "waiting for recovery",
 }
 
 

@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-import math
-import random
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from collections.abc import Iterator, Sequence
+from typing import Final
 
 import attrs
 
-from k8slite.lab.faults.options import LIFETIME
 from k8slite.lab.journal.verdict import Result
-from k8slite.lab.search.planned_fault import CONTROL_GROUPS, RETURN_SECONDS, SHAPES, PlannedFault
-from k8slite.lab.search.schedule import Schedule
+from k8slite.lab.search.fault_kinds import NETWORK_KINDS, profile_of
+from k8slite.lab.search.planned_fault import SHAPES, PlannedFault
 from k8slite.lab.search.trials import Trial
 from k8slite.lab.search.weights import WEIGHTS
-from k8slite.lab.search.fault_kinds import profile_of
-from k8slite.lab.search.fault_kinds import NETWORK_KINDS
 
 RISKY_PAIRS: Final = {
     ("leader", "overlap", "leader"),  # a new leader is lost, too
@@ -106,7 +101,9 @@ class TrialStats:
         """The timeout for the application to serve again between two faults."""
         if not self.sizes or not self.slowest_settling:
             return FIRST_SETTLE_SECONDS
-        return round(max(SETTLE_SECONDS_MIN, SETTLE_MARGIN * self.slowest_settling, self.short_wait))
+        return round(
+            max(SETTLE_SECONDS_MIN, SETTLE_MARGIN * self.slowest_settling, self.short_wait)
+        )
 
     @property
     def short_wait(self) -> float:

@@ -16,10 +16,10 @@ from k8slite.lab.faults.points import SeenCall
 from k8slite.lab.journal import AppState, Call, Journal, LogLine, ProcessorTime, RoleChanged, Step
 from k8slite.lab.journal.fault_records import MAINTENANCE
 from k8slite.lab.journal.verdict import Cause, Check, Result, Subject, Verdict
+from k8slite.lab.search.fault_kinds import TRACE
 from k8slite.lab.search.planned_fault import Seen
 from k8slite.lab.search.run_summary import Phases, RunSummary, TraceResult
 from k8slite.lab.search.schedule import Schedule
-from k8slite.lab.search.fault_kinds import TRACE
 
 __all__ = ["ViolationKind", "Seen", "Trial", "trial_of"]
 

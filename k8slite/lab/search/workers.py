@@ -160,7 +160,7 @@ class Workers:
                 try:
                     answer = connection.recv()
                 except (EOFError, OSError):
-                    answer = attrs.evolve(planned, reason="its process was killed"), b""
+                    answer = attrs.evolve(planned, reason="the worker was killed"), b""
                 if not isinstance(answer, str):
                     return connection, answer
                 self._busy[connection] = attrs.evolve(planned, reason=answer), began

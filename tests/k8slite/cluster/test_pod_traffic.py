@@ -215,7 +215,7 @@ def test_a_delay_of_pods_acts_on_what_they_send_by_default(target, given, direct
         ({"delay": "pod:a"}, "fake", "delay of pods is not possible on fake nodes"),
         ({"delay": "pod:a"}, "process", ""),
         ({"drop": {"target": "pod:a", "peers": "pod:b"}}, "process", "use the runtime oci"),
-        ({"kill": "pod:a,node-1"}, "oci", "give each a fault of its own"),
+        ({"kill": "pod:a,node-1"}, "oci", "use a separate fault for each"),
         ({"drop": {"target": "node-any", "peers": "pod:a"}}, "oci", ""),
         ({"drop": {"target": "pod:a", "peers": "apiserver-all"}}, "oci", ""),
         ({"drop": {"target": "pod:a", "peers": "apiserver-2"}}, "oci", "use apiserver-all"),

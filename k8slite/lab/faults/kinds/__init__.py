@@ -1,1 +1,1 @@
-"""The built-in faults of processes, networks, disks and clocks. `vocabulary.FAULTS` lists them."""
+"""The built-in process, network, disk and clock faults. `vocabulary.FAULTS` lists them."""

@@ -1,4 +1,4 @@
-"""The faults of calls on files: making them fail, and only observing them."""
+"""Syscall faults: injecting I/O errors, and tracing file syscalls."""
 
 from __future__ import annotations
 
@@ -14,21 +14,21 @@ from k8slite.lab.faults.options import Option
 from k8slite.lab.faults.points import AT_HELP, TRIGGER, FailingCalls, Traced, Trigger
 from k8slite.lab.faults.values import Platform, TargetedFault
 
-NO_CALLS: Final = "simulated pods run no programs that could make calls: run without --simulate"
+NO_CALLS: Final = "simulated pods run no programs and make no syscalls: run without --simulate"
 SHORT_WRITE: Final = "short-write"
 RESTARTS: Final = {"kill": Killed(), "power-loss": Killed(power=True)}
 
 
 def why_no_calls(fault: TargetedFault, platform: Platform) -> str:
-    """Why the calls of a fault's target cannot be traced; "" if they can."""
+    """Return why the target's syscalls cannot be traced, or "" if they can."""
     if platform.world == "simulation":
         return NO_CALLS
-    return "" if fault.aims_at_pods else f"only pods have points to wait for, not {fault.target}"
+    return "" if fault.aims_at_pods else f"only pods have crash points, not {fault.target}"
 
 
 @attrs.frozen(kw_only=True)
 class TriggeredFault(TargetedFault):
-    """A fault that can wait for a point in the program of its pods."""
+    """The base class of faults that can wait for a crash point, given by `at`."""
 
     at: Trigger | None = option(TRIGGER, AT_HELP, None)
 
@@ -41,33 +41,33 @@ class TriggeredFault(TargetedFault):
 
 @attrs.frozen(kw_only=True)
 class IoError(TriggeredFault):
-    """Make a call of pods on a file fail: once, or from then on for a time.
+    """Make a file syscall in pods fail, once or for a period of time.
 
-    If the volume has a disk of its own, a failed sync loses its data, as it does on Linux.
+    If the volume is on a virtual disk, a failed sync loses its data, as it does on Linux.
     """
 
     kind = "io-error"
-    yields: ClassVar = True  # to a user's fault with this word, which was free in release 1.0
+    yields: ClassVar = True  # a plugin's fault of the same name takes precedence
     on_pods, in_menu = True, False
     unavailable: ClassVar[Mapping[str, str]] = {"simulation": NO_CALLS}
     example: ClassVar[Mapping[str, Any]] = {"at": {"before": "sync"}}
-    for_help = "fail all such calls for this time after the first (default: only one call)"
+    for_help = "keep failing matching syscalls for this long (default: fail only one)"
 
-    at: Trigger = option(TRIGGER, "the call that fails, such as before=sync,path=*.wal")
-    error: str = option(choice("EIO", "ENOSPC", SHORT_WRITE), "how it fails", "EIO")
-    times: int = option(integer(1, 10**9), "with a duration: at most so many calls of a pod", 0)
-    then: str = option(choice(*RESTARTS), "restart the pods in this way when it ends", "")
+    at: Trigger = option(TRIGGER, "the syscall to fail, such as before=sync,path=*.wal")
+    error: str = option(choice("EIO", "ENOSPC", SHORT_WRITE), "the error to inject", "EIO")
+    times: int = option(integer(1, 10**9), "with a duration: maximum failures per pod", 0)
+    then: str = option(choice(*RESTARTS), "how to restart the pods when the fault ends", "")
 
     def __attrs_post_init__(self) -> None:
         if self.at.after:
-            raise Invalid("a call can fail only before it is made: write 'before'", "at", "after")
+            raise Invalid("a syscall can only fail before it runs: use 'before'", "at", "after")
         if self.at.hold or self.at.stall:
             field = "hold" if self.at.hold else "stall"
             raise Invalid("applies only to kill, pause and power-loss", "at", field)
         if self.error == SHORT_WRITE and self.at.call != "write":
             raise Invalid(f"only a write can be short, not a {self.at.call}", "error")
         if self.times > 1 and not self.seconds:
-            raise Invalid("needs 'for', the time in which these calls fail", "times")
+            raise Invalid("needs 'for', the period during which the syscalls fail", "times")
 
     @property
     def effect(self) -> FailingCalls:
@@ -86,7 +86,10 @@ class IoError(TriggeredFault):
 
 @attrs.frozen(kw_only=True)
 class Trace(TargetedFault):
-    """List the points at which pods change the files on their volumes, and break nothing."""
+    """List the crash points of pods: the syscalls that change files on their volumes.
+
+    This only observes the pods, and injects no failure.
+    """
 
     kind = "trace"
     yields: ClassVar = True
@@ -94,7 +97,7 @@ class Trace(TargetedFault):
     unavailable: ClassVar[Mapping[str, str]] = {"simulation": NO_CALLS}
 
     start: str = option(
-        choice("first", "next"), "from the pod's very first start, or from its next one", ""
+        choice("first", "next"), "trace from the pod's first start, or from its next start", ""
     )
 
     @property

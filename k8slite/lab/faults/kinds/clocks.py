@@ -1,4 +1,4 @@
-"""The fault of wall clocks."""
+"""The clock skew fault."""
 
 from __future__ import annotations
 
@@ -10,29 +10,29 @@ import attrs
 from k8slite.grammar.fields import Invalid, duration_text, option
 from k8slite.lab.faults.effects import ClockOffset
 from k8slite.lab.faults.options import OFFSET
+from k8slite.lab.faults.search_profile import SearchProfile
 from k8slite.lab.faults.values import EvidenceWords, Platform, TargetedFault
 from k8slite.lab.targets.pods import Pods
-from k8slite.lab.faults.search_profile import SearchProfile, draw_delay
 
 __all__ = ["Skew"]
 
 SKEW_SECONDS_MAX: Final = 10 * 365 * 86400.0
 NO_PROGRAMS: Final = (
-    "skew of pods needs real processes: run without --simulate, or aim at components"
+    "pod clock skew needs real processes: run without --simulate, or target components"
 )
 
 
 def check_skew(seconds: float, key: str) -> None:
-    """Check that a clock can be off by so many seconds. Raises Invalid for the option `key`."""
+    """Validate a clock offset. Raises Invalid for the option `key`."""
     if not 0 < abs(seconds) <= SKEW_SECONDS_MAX:
-        raise Invalid("must not be 0, and at most ten years", key)
+        raise Invalid("must be nonzero and at most ten years", key)
 
 
 @attrs.frozen(kw_only=True)
 class Skew(TargetedFault):
-    """Set the wall clock of a component or of pods ahead or back.
+    """Shift the wall clock of a component or of pods forward or back.
 
-    Skews add up. Monotonic clocks, and so most timers, stay as they are.
+    Multiple skews add up. Monotonic clocks, which most timers use, are not affected.
     """
 
     kind = "skew"
@@ -40,9 +40,15 @@ class Skew(TargetedFault):
     on_pods = True
     example: ClassVar[Mapping[str, Any]] = {"by": "30s"}
     evidence = EvidenceWords("clocks skewed", "skewed", "no running component has confirmed it")
-    search_profile = SearchProfile(order=8, family="clock", phrase="get{s} a wrong clock", is_fair=False, draw_options=lambda rng: {"by": rng.choice(["", "-"]) + rng.choice(["2s", "30s", "5m"])})
+    search_profile = SearchProfile(
+        order=8,
+        family="clock",
+        phrase="get{s} a wrong clock",
+        is_fair=False,
+        draw_options=lambda rng: {"by": rng.choice(["", "-"]) + rng.choice(["2s", "30s", "5m"])},
+    )
 
-    by: float = option(OFFSET, "how far ahead; negative for back")
+    by: float = option(OFFSET, "the clock offset; a negative value sets the clock back")
 
     def __attrs_post_init__(self) -> None:
         check_skew(self.by, "by")

@@ -1,4 +1,4 @@
-"""The fault that damages files on the volumes of pods."""
+"""The fault that corrupts files on pod volumes."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ import attrs
 from k8slite.grammar.fields import TEXT, Invalid, integer, option
 from k8slite.lab.faults.file_changes import FileChange, PodFiles
 from k8slite.lab.faults.kinds.disks import NO_VOLUMES
+from k8slite.lab.faults.search_profile import SearchProfile
 from k8slite.lab.faults.values import Platform, TargetedFault
-from k8slite.lab.faults.search_profile import SearchProfile, draw_delay
 
 __all__ = ["Corrupt"]
 
@@ -25,7 +25,7 @@ SHOWN_MAX: Final = 5
 
 @attrs.frozen
 class Corruption(FileChange):
-    """Up to `count` files that match `pattern` lose up to `cut_bytes`, and then `bits` flip."""
+    """Truncates up to `count` matching files by up to `cut_bytes`, then flips `bits` bits."""
 
     pattern: str
     count: int
@@ -73,25 +73,32 @@ def _with_data(files: PodFiles, paths: list[str]) -> Iterator[tuple[str, int]]:
 
 @attrs.frozen(kw_only=True)
 class Corrupt(TargetedFault):
-    """Kill pods, and flip bits in files on their volumes or cut their ends off.
+    """Kill pods, then flip bits in or truncate the files on their volumes.
 
-    The seed decides where, and the evidence says so. Zeros at the end of a file do not count as
-    data. The containers start again at the end, by default at once; the damage stays.
+    The seed picks the positions, and the fault's evidence lists them. Trailing zeros in a file do
+    not count as data. The containers restart when the fault ends, by default immediately, and the
+    files stay corrupted.
     """
 
     kind = "corrupt"
     on_pods, in_menu = True, False
     roles = ("pods",)
     unavailable: ClassVar[Mapping[str, str]] = {"simulation": NO_VOLUMES}
-    for_help = "start the containers again after this time (default: at once)"
-    search_profile = SearchProfile(order=9, family="damage", phrase="get{s} damaged files", is_fair=False, draw_options=lambda rng: {"truncate": 100} if rng.random() < 0.5 else {})
-
-    files: str = option(TEXT, "their path in the container, or its end; * is a wildcard", "*")
-    count: int = option(integer(1, FILES_MAX), "at most so many files of each pod", FILES_MAX)
-    bits: int | None = option(
-        integer(1, 100), "how many bits flip in each (default: 1, or none with truncate)", None
+    for_help = "start the containers again after this time (default: immediately)"
+    search_profile = SearchProfile(
+        order=9,
+        family="damage",
+        phrase="get{s} damaged files",
+        is_fair=False,
+        draw_options=lambda rng: {"truncate": 100} if rng.random() < 0.5 else {},
     )
-    truncate: int | None = option(integer(1, 2**40), "each loses up to so many bytes", None)
+
+    files: str = option(TEXT, "file path or path suffix in the container; * is a wildcard", "*")
+    count: int = option(integer(1, FILES_MAX), "maximum number of files per pod", FILES_MAX)
+    bits: int | None = option(
+        integer(1, 100), "number of bits to flip per file (default: 1, or none with truncate)", None
+    )
+    truncate: int | None = option(integer(1, 2**40), "maximum bytes to cut off each file", None)
 
     def __attrs_post_init__(self) -> None:
         if not self.files or ".." in self.files.split("/"):

@@ -1,4 +1,4 @@
-"""The faults of disks: slow, hanging, full and lost."""
+"""Disk faults: slow, hanging, full and lost disks."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ import attrs
 from k8slite.grammar.fields import option
 from k8slite.lab.faults.effects import DiskLoss, DiskPreparation, DiskState
 from k8slite.lab.faults.options import DELAY
+from k8slite.lab.faults.search_profile import SearchProfile, draw_delay
 from k8slite.lab.faults.values import EvidenceWords, Platform, Resolved, TargetedFault
 from k8slite.lab.targets.notation import Host, Named, Role
 from k8slite.lab.targets.resolution import Hit, NoTarget, Resolver
-from k8slite.lab.faults.search_profile import SearchProfile, draw_delay
 
 __all__ = ["NO_VOLUMES", "DiskFault", "Fill", "HangDisk", "LoseDisk", "PrepareDisks", "SlowDisk"]
 
@@ -22,7 +22,7 @@ NO_VOLUMES: Final = "simulated pods run no programs and have no volumes"
 
 @attrs.frozen(kw_only=True)
 class DiskFault(TargetedFault):
-    """A fault of those parts of its target that have a disk."""
+    """The base class of disk faults, which skip any part of the target that has no disk."""
 
     roles: ClassVar[tuple[str, ...]] = ("raftkv", "control-plane")
     on_pods = True
@@ -45,14 +45,21 @@ class DiskFault(TargetedFault):
 
 @attrs.frozen(kw_only=True)
 class SlowDisk(DiskFault):
-    """Make every sync of a store member, or on the volumes of pods, take longer."""
+    """Add latency to every fsync on a store member's disk or on pod volumes."""
 
     kind = "slow-disk"
     evidence = EvidenceWords("syncs delayed", "delayed", "nothing was synced")
-    search_profile = SearchProfile(order=7, family="slowness", phrase="get{s} a slow disk", weight=0.7, needs_disks=True, draw_options=draw_delay)
+    search_profile = SearchProfile(
+        order=7,
+        family="slowness",
+        phrase="get{s} a slow disk",
+        weight=0.7,
+        needs_disks=True,
+        draw_options=draw_delay,
+    )
     limits_throughput = True
 
-    by: float = option(DELAY, "added to each sync", 0.1)
+    by: float = option(DELAY, "latency added to each sync", 0.1)
 
     @property
     def effect(self) -> DiskState:
@@ -64,7 +71,7 @@ class SlowDisk(DiskFault):
 
 @attrs.frozen(kw_only=True)
 class HangDisk(DiskFault):
-    """Make the syncs of a store member, or on the volumes of pods, hang."""
+    """Block every fsync on a store member's disk or on pod volumes."""
 
     kind = "hang-disk"
     effect = DiskState(hangs=True)
@@ -76,7 +83,7 @@ class HangDisk(DiskFault):
 
 @attrs.frozen(kw_only=True)
 class Fill(DiskFault):
-    """Fill the disk of a store member or a node, or the volumes of pods."""
+    """Fill up a store member's disk, a node's disk, or pod volumes."""
 
     kind = "fill"
     aliases = ("full-disk", "fill-disk")
@@ -98,17 +105,19 @@ class Fill(DiskFault):
 class LoseDisk(DiskFault):
     """Kill a store member or pods, and erase their data.
 
-    At the end, by default at once, an empty member replaces the member, and the containers of
-    the pods start on empty volumes.
+    When the fault ends, by default immediately, a store member is replaced by a new, empty member,
+    and pods restart with empty volumes.
     """
 
     kind = "lose-disk"
     effect = DiskLoss()
     in_menu = False  # healing does not bring the data back
     ends_leaders = True
-    for_help = "replace it after this time (default: at once)"
+    for_help = "replace the disk after this time (default: immediately)"
     evidence = EvidenceWords("disks lost", "erased", "the disk was empty")
-    search_profile = SearchProfile(order=10, family="damage", phrase="lose{s} a disk", is_fair=False)
+    search_profile = SearchProfile(
+        order=10, family="damage", phrase="lose{s} a disk", is_fair=False
+    )
 
     def why_not(self, platform: Platform) -> str:
         on_programs = all(isinstance(each, Host) for each in self.targets())
@@ -125,17 +134,17 @@ class LoseDisk(DiskFault):
 
 @attrs.frozen(kw_only=True)
 class PrepareDisks(TargetedFault):
-    """Move the volumes of running pods onto disks of their own, as faults of disks need them.
+    """Move the volumes of running pods onto virtual disks, which pod disk faults require.
 
-    Their containers are killed once for that. Pods that start later get such disks by themselves,
-    until the cluster stops. A scenario needs this only for pods that ran before it.
+    This kills their containers once. Pods that start later get virtual disks automatically, until
+    the cluster stops. A scenario needs this step only for pods that were already running.
     """
 
     kind = "prepare-disks"
     effect = DiskPreparation()
     on_pods, in_menu = True, False
     unavailable: ClassVar[Mapping[str, str]] = {"simulation": NO_VOLUMES}
-    for_help = "start the containers again after this time (default: at once)"
+    for_help = "start the containers again after this time (default: immediately)"
 
     def why_not(self, platform: Platform) -> str:
         wrong = "" if self.aims_at_pods else f"{self.kind} hits only pods, not {self.target}"

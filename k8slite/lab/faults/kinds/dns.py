@@ -1,4 +1,4 @@
-"""The fault of the DNS queries of pods."""
+"""The pod DNS fault."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ __all__ = ["FailDns"]
 
 @attrs.frozen(kw_only=True)
 class FailDns(TargetedFault):
-    """Make the DNS queries of pods fail."""
+    """Make DNS lookups in pods fail."""
 
     kind = "fail-dns"
     aliases = ("dns",)
@@ -29,7 +29,7 @@ class FailDns(TargetedFault):
     flags: ClassVar[Mapping[str, str]] = {"names": "dns-name"}  # --name is the cluster's
 
     names: tuple[str, ...] = option(
-        list_of(TEXT), "only these names; * is a wildcard (default: all)", ()
+        list_of(TEXT), "fail only these names; * is a wildcard (default: all)", ()
     )
     answer: str = option(
         choice("error", "timeout", "random"), "SERVFAIL, no answer, or a random address", "error"

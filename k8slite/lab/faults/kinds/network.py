@@ -1,4 +1,4 @@
-"""The faults of the network: partition, loss, delay, a limit of the bandwidth, and resets."""
+"""Network faults: partitions, packet loss, delay, bandwidth limits and connection resets."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from k8slite.cluster.health.reasons import listed
 from k8slite.grammar.fields import Invalid, choice, duration_text, list_of, option
 from k8slite.lab.faults.effects import LinkState, Resets
 from k8slite.lab.faults.options import DELAY, RATE, Option, bounded_duration
+from k8slite.lab.faults.search_profile import SearchProfile, draw_delay
 from k8slite.lab.faults.values import EvidenceWords, Resolved, TargetedFault, resolve
 from k8slite.lab.targets.notation import TARGET, Pods, Role, Target, parts_of
 from k8slite.lab.targets.pods import PERCENTAGE, PodInfo
 from k8slite.lab.targets.resolution import OTHERS, Flow, Hit, NoTarget, Resolver, Snapshot, between
-from k8slite.lab.faults.search_profile import SearchProfile, draw_delay
 
 __all__ = ["Bandwidth", "Delay", "Drop", "NetworkFault", "Partition", "Reset"]
 
@@ -30,14 +30,14 @@ Pair = tuple[Target, Target | None, str]
 
 @attrs.frozen(kw_only=True)
 class NetworkFault(TargetedFault):
-    """A fault of the links between the target and its peers, by default all others."""
+    """The base class of faults on the links between a target and its peers."""
 
     on_pods = True
 
-    peers: Target | None = option(TARGET, "the other end (default: all others)", None)
+    peers: Target | None = option(TARGET, "the other end of the links (default: all others)", None)
     direction: str = option(
         choice("both", "to", "from"),
-        "affect only what the target sends to its peers, or what it gets from them",
+        "affect traffic from the target to its peers, from the peers, or both",
         "both",
     )
 
@@ -81,29 +81,35 @@ def _with_network(hit: Hit) -> Hit:
 
 @attrs.frozen(kw_only=True)
 class Partition(NetworkFault):
-    """Cut the target off from all others or from its peers, or split the cluster into groups.
+    """Isolate the target from the network or from given peers, or split it into groups.
 
-    A shape divides the target, by default the members of the store. `majority` leaves the leader
-    in a minority, and `halves` are drawn at random. In a `ring`, each member reaches only its
-    neighbours, and so sees another majority. A `bridge` is one member that reaches two halves
-    which do not reach each other.
+    A shape splits the target, by default the store members. `majority` leaves the leader in a
+    minority, and `halves` splits at random. In a `ring`, each member reaches only its neighbours,
+    so each sees a different majority. In a `bridge`, one member reaches two halves that cannot
+    reach each other.
     """
 
     kind = "partition"
     effect = LinkState(loss=1.0)
     flags: ClassVar[Mapping[str, str]] = {"groups": "group"}
     evidence = EvidenceWords("packets dropped", "dropped", "no packet was sent on these links")
-    search_profile = SearchProfile(order=4, family="silence", phrase="{be} cut off", weight=4, is_network=True, has_shapes=True)
+    search_profile = SearchProfile(
+        order=4, family="silence", phrase="{be} cut off", weight=4, is_network=True, has_shapes=True
+    )
 
-    target: Target = option(TARGET, "what is cut off, or divided", EVERY_MEMBER)
-    groups: tuple[Target, ...] = option(list_of(TARGET), "groups that do not reach each other", ())
-    shape: str | None = option(choice(*SHAPES), "divide the target (default: the store) so", None)
+    target: Target = option(
+        TARGET, "the components, nodes or pods to isolate or split", EVERY_MEMBER
+    )
+    groups: tuple[Target, ...] = option(list_of(TARGET), "groups to isolate from each other", ())
+    shape: str | None = option(
+        choice(*SHAPES), "how to split the target (by default, the store)", None
+    )
 
     def __attrs_post_init__(self) -> None:
         if len(self.groups) == 1:
             raise Invalid("a partition needs at least two groups", "groups")
         if self.groups and (self.shape or self.target != EVERY_MEMBER):
-            raise Invalid("groups say everything: leave out target and shape", "groups")
+            raise Invalid("cannot be combined with a target or a shape", "groups")
         if self.is_divided and (self.peers or self.direction != "both"):
             key = "groups" if self.groups else "shape"
             raise Invalid("cannot be combined with peers or a direction", key)
@@ -162,14 +168,14 @@ class Partition(NetworkFault):
 
 @attrs.frozen(kw_only=True)
 class Drop(NetworkFault):
-    """Drop a share of the packets from and to the target."""
+    """Drop a percentage of the packets to and from the target."""
 
     kind = "drop"
     aliases = ("loss",)
     evidence = EvidenceWords("packets dropped", "dropped", "no packet was dropped")
     limits_throughput = True
 
-    percent: float = option(PERCENTAGE, "share of packets to lose", 20.0)
+    percent: float = option(PERCENTAGE, "percentage of packets to drop", 20.0)
 
     @property
     def effect(self) -> LinkState:
@@ -181,19 +187,26 @@ class Drop(NetworkFault):
 
 @attrs.frozen(kw_only=True)
 class Delay(NetworkFault):
-    """Delay what the target sends and receives.
+    """Add latency to the target's network traffic.
 
-    For pods the default direction is `to`, so that a round trip gains the delay once.
+    For pods the default direction is `to`, so each round trip is delayed once.
     """
 
     kind = "delay"
     evidence = EvidenceWords("bytes delayed", "delayed", "nothing was sent on these links")
-    search_profile = SearchProfile(order=5, family="slowness", phrase="get{s} a slow network", weight=1, is_network=True, draw_options=draw_delay)
+    search_profile = SearchProfile(
+        order=5,
+        family="slowness",
+        phrase="get{s} a slow network",
+        weight=1,
+        is_network=True,
+        draw_options=draw_delay,
+    )
 
     by: float = option(DELAY, "delay in each direction", 0.1)
     jitter: float = option(
         bounded_duration(60.0, zero=True),
-        "the delay varies evenly by up to this much, up and down",
+        "vary the delay uniformly by up to this much in either direction",
         0.0,
     )
 
@@ -223,7 +236,7 @@ class Delay(NetworkFault):
 
 @attrs.frozen(kw_only=True)
 class Bandwidth(NetworkFault):
-    """Limit the bandwidth of each link of the target."""
+    """Limit the bandwidth of each of the target's network links."""
 
     kind = "bandwidth"
     example: ClassVar[Mapping[str, Any]] = {"rate": "100kbit"}
@@ -232,7 +245,7 @@ class Bandwidth(NetworkFault):
     # The matrix's own load needs more bandwidth than the example leaves.
     matrix_options: ClassVar[Mapping[str, Any]] = {"rate": "1mbit"}
 
-    rate: float = option(RATE, "in each direction, such as 1mbit or 50kB/s")
+    rate: float = option(RATE, "the limit in each direction, such as 1mbit or 50kB/s")
 
     @property
     def effect(self) -> LinkState:
@@ -244,16 +257,16 @@ class Bandwidth(NetworkFault):
 
 @attrs.frozen(kw_only=True)
 class Reset(NetworkFault):
-    """Reset the target's connections, once or again and again.
+    """Reset the target's TCP connections.
 
-    By default it happens once. With a duration, it is repeated until the end.
+    By default this happens once. With a duration, it is repeated until the fault ends.
     """
 
     kind = "reset"
-    for_help = "go on resetting for this time (default: reset once)"
+    for_help = "keep resetting connections for this long (default: reset once)"
     evidence = EvidenceWords("connections reset", "reset", "there was no connection to reset")
 
-    every: float = option(bounded_duration(3600.0), "time between resets while it lasts", 1.0)
+    every: float = option(bounded_duration(3600.0), "interval between resets", 1.0)
 
     def __attrs_post_init__(self) -> None:
         if self.direction != "both":

@@ -1,4 +1,4 @@
-"""The faults of processes: kill, pause, restart and power loss."""
+"""Process faults: kill, pause, restart and power loss."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from k8slite.lab.faults.effects import Killed, Paused, ShutDown
 from k8slite.lab.faults.kinds.calls import TriggeredFault
 from k8slite.lab.faults.kinds.disks import NO_VOLUMES
 from k8slite.lab.faults.points import StoppedAtPoint
+from k8slite.lab.faults.search_profile import SearchProfile
 from k8slite.lab.faults.values import EvidenceWords, Platform, TargetedFault
 from k8slite.lab.targets.apps import AppPods
 from k8slite.lab.targets.notation import LeaseHolder, Named, Pods, Role, Zone
-from k8slite.lab.faults.search_profile import SearchProfile, draw_delay
 
 __all__ = ["NO_SHUTDOWN", "ONLY_SIMULATED", "Kill", "Pause", "PowerLoss", "Restart"]
 
@@ -27,19 +27,19 @@ ONLY_SIMULATED: Final = (
 
 @attrs.frozen(kw_only=True)
 class Kill(TriggeredFault):
-    """Kill the target with SIGKILL, and restart it after a while, so that others take over.
+    """Kill the target with SIGKILL, and restart it later.
 
-    By default a component stays dead for long enough that a standby takes over. The
-    containers of pods restart at once; with a duration, none of them starts until its end.
+    By default, a component stays down long enough for a standby to take over, and a pod's
+    containers restart immediately. With a duration, the containers stay down until it ends.
     """
 
     kind = "kill"
     on_pods = ends_leaders = True
-    for_help = (
-        "restart it after this time: 20s, 2m, 0, or inf (default: 20s, or 8s with `up --fast`)"
-    )
+    for_help = "restart after this time: 20s, 2m, 0, or inf (default: 20s, or 8s with `up --fast`)"
     evidence = EvidenceWords("processes killed", "killed", "it was not running")
-    search_profile = SearchProfile(order=1, family="crash", phrase="{be} killed", weight=4, crashes_at_points=True)
+    search_profile = SearchProfile(
+        order=1, family="crash", phrase="{be} killed", weight=4, crashes_at_points=True
+    )
 
     @property
     def effect(self) -> Killed | StoppedAtPoint:
@@ -54,7 +54,7 @@ class Kill(TriggeredFault):
 
 @attrs.frozen(kw_only=True)
 class Pause(TriggeredFault):
-    """Stop the target with SIGSTOP: it keeps its memory, but does nothing."""
+    """Freeze the target with SIGSTOP, and resume it when the fault is healed."""
 
     kind = "pause"
     on_pods = True
@@ -71,18 +71,20 @@ class Pause(TriggeredFault):
 
 @attrs.frozen(kw_only=True)
 class Restart(TargetedFault):
-    """Shut the target down gracefully, so that a leader hands over first, and start it again.
+    """Restart the target gracefully, so that a leader hands over first.
 
-    By default it starts again at once. The pods of a node keep running. The containers of a pod
-    get their preStop hooks, stop signals and grace period, as when the pod is deleted.
+    By default it starts again immediately. Restarting a node leaves its pods running. A pod's
+    containers get their preStop hooks, stop signals and grace period, as when the pod is deleted.
     """
 
     kind = "restart"
     effect = ShutDown()
     on_pods = ends_leaders = True
-    for_help = "start it again after this time (default: at once)"
+    for_help = "start the target again after this time (default: immediately)"
     evidence = EvidenceWords("processes shut down", "stopped", "it was not running")
-    search_profile = SearchProfile(order=2, family="crash", phrase="{be} restarted", weight=1, is_graceful=True)
+    search_profile = SearchProfile(
+        order=2, family="crash", phrase="{be} restarted", weight=1, is_graceful=True
+    )
 
     def why_not(self, platform: Platform) -> str:
         names_pods = any(isinstance(each, Pods | AppPods) for each in self.targets())
@@ -97,19 +99,21 @@ class Restart(TargetedFault):
 
 @attrs.frozen(kw_only=True)
 class PowerLoss(TriggeredFault):
-    """Cut the target's power, so that it also loses what it has not synced to disk.
+    """Simulate a power loss: kill the target and discard its unsynced writes.
 
-    Pods and nodes lose what is on the pods' volumes, which needs root. The control plane can
-    lose power only in a simulation. By default it stays off for as long as after a kill.
+    For pods and nodes this affects the pods' volumes, and requires root. The control plane can lose
+    power only in a simulation. The default duration is the same as for kill.
     """
 
     kind = "power-loss"
     on_pods = True
-    for_help = "switch it on again after this time (default: as for kill)"
+    for_help = "restore power after this time (default: the same as for kill)"
     evidence = EvidenceWords("machines powered off", "powered off", "it was not running")
-    search_profile = SearchProfile(order=6, family="power", phrase="lose{s} power", crashes_at_points=True, needs_disks=True)
+    search_profile = SearchProfile(
+        order=6, family="power", phrase="lose{s} power", crashes_at_points=True, needs_disks=True
+    )
 
-    keep: float = option(PERCENT, "the share of unsynced data that survives, by the seed", 0.0)
+    keep: float = option(PERCENT, "percentage of unsynced data that survives, chosen by seed", 0.0)
 
     @property
     def effect(self) -> Killed | StoppedAtPoint:

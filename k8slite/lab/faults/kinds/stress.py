@@ -1,4 +1,4 @@
-"""The fault that takes processor time or memory from pods."""
+"""The CPU and memory stress fault."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from k8slite.lab.faults.values import Platform, TargetedFault
 
 __all__ = ["NO_PROGRAMS", "SIZE", "WORKERS", "Stress", "memory_of"]
 
-NO_PROGRAMS: Final = "simulated pods run no programs, and use no processor time or memory"
+NO_PROGRAMS: Final = "simulated pods run no programs, and use no CPU or memory"
 WORKERS: Final = integer(1, 64)
 _SIZE_FORM: Final = r"([0-9]+(?:\.[0-9]+)?) ?(?:(%)|([kKmMgGtT])(i?)[bB]?|[bB]?)"
 
@@ -28,7 +28,7 @@ def memory_of(size: str) -> Pressure:
         unit = (1024 if found[4] else 1000) ** " kmgt".index((found[3] or " ").lower())
         if (count := float(found[1]) * unit) >= 1e6 and count < 2**60:
             return Pressure(memory_bytes=int(count))
-    raise Invalid(f"must be a size from 1MB on, such as 256Mi, or up to 100%, not {shown(size)}")
+    raise Invalid(f"must be a size of at least 1MB, such as 256Mi, or up to 100%, not {shown(size)}")
 
 
 def _read_size(value: Any) -> str:
@@ -41,9 +41,9 @@ SIZE: Final = Type(_read_size, {"type": ["string", "integer"], "pattern": f"^{_S
 
 @attrs.frozen(kw_only=True)
 class Stress(TargetedFault):
-    """Take processor time or memory from pods, within the limits of their containers.
+    """Consume CPU or memory in pods, within their containers' limits.
 
-    Without options, one process computes all the time. It needs root.
+    By default, one worker process runs at full CPU load. Requires root.
     """
 
     kind = "stress"
@@ -51,10 +51,10 @@ class Stress(TargetedFault):
     roles = ("pods",)
     unavailable: ClassVar[Mapping[str, str]] = {"simulation": NO_PROGRAMS}
 
-    cpu: int | None = option(WORKERS, "how many processes compute", None)
-    load: float = option(PERCENT, "the share of the time in which each computes", 1.0)
-    memory: str | None = option(SIZE, "the memory to hold: 256Mi, or 50% of the limit", None)
-    container: str | None = option(TEXT, "the container to take it from (default: the first)", None)
+    cpu: int | None = option(WORKERS, "number of CPU worker processes", None)
+    load: float = option(PERCENT, "CPU load of each worker, as a percentage", 1.0)
+    memory: str | None = option(SIZE, "memory to allocate: 256Mi, or 50% of the limit", None)
+    container: str | None = option(TEXT, "the container to stress (default: the first)", None)
 
     def __attrs_post_init__(self) -> None:
         if not self.load or (self.load < 1 and self.memory and not self.cpu):

@@ -1,6 +1,6 @@
-"""Reads the manifests of Chaos Mesh as faults.
+"""Reads Chaos Mesh manifests as faults.
 
-Every field either has its effect or is refused by name. The defaults are those of Chaos Mesh.
+Every field is either implemented or rejected with an error. Defaults match Chaos Mesh.
 """
 
 from k8slite.lab.faults.mesh.manifest import API_VERSION, MESH, ChaosMesh, Manifest

@@ -1,4 +1,4 @@
-"""The specs of the kinds of Chaos Mesh, and the fault that each stands for. Pure."""
+"""Parses the spec of each Chaos Mesh kind, and translates it into a pod fault. Pure."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def _lacking(remedy: str) -> Any:
 
     def read(value: Any) -> None:
         if value:
-            raise Invalid(f"this field of Chaos Mesh is not supported: {remedy}")
+            raise Invalid(f"this Chaos Mesh field is not supported: {remedy}")
 
     return option(Type(read, {"enum": [None, ""]}), f"not supported: {remedy}", None)
 
@@ -91,7 +91,7 @@ def _lacking(remedy: str) -> Any:
 SHARE: Final = Type(_read_share, {"type": ["string", "number"]})
 RATE: Final = Type(_read_rate, {"type": "string"})
 DEVICE: Final = Type(_read_interface, {"enum": ["", INTERFACE]})
-CORRELATION: Final = "the percentage of packets that share the fate of the one before"
+CORRELATION: Final = "the percentage of packets that are treated like the previous packet"
 
 
 @attrs.frozen(kw_only=True)
@@ -117,7 +117,7 @@ class _PodChaos(Spec):
 
     action: str = option(choice("pod-kill", "pod-failure", "container-kill"), "what happens")
     container_names: tuple[str, ...] = option(TEXTS, "the containers for container-kill", ())
-    grace_period: int = option(integer(0, 2**31), "the seconds that pod-kill grants", 0)
+    grace_period: int = option(integer(0, 2**31), "pod-kill's grace period in seconds", 0)
 
     def fault(self, namespace: str) -> PodFault:
         pods = (self.selection(namespace),)
@@ -172,7 +172,7 @@ class _Delay:
     """Delays packets."""
 
     latency: float = option(DURATION, "the delay")
-    jitter: float = option(DURATION, "by how much it varies, up and down", 0.0)
+    jitter: float = option(DURATION, "the maximum variation of the delay", 0.0)
     correlation: float = option(SHARE, CORRELATION, 0.0)
     reorder: _Reorder | None = option(record(_Reorder), "lets packets overtake", None)
 
@@ -211,14 +211,14 @@ class _Corrupt:
 
 @attrs.frozen(kw_only=True)
 class _Duplicate:
-    """Would send packets twice."""
+    """Packet duplication, which is accepted only if it is 0%."""
 
     duplicate: float = option(SHARE, "the percentage of packets; only 0 is supported")
     correlation: float = option(SHARE, CORRELATION, 0.0)
 
     def settings(self) -> dict[str, Any]:
         if self.duplicate:
-            raise Invalid(f"this field of Chaos Mesh is not supported: {NO_DUPLICATES}")
+            raise Invalid(f"this Chaos Mesh field is not supported: {NO_DUPLICATES}")
         return {}
 
 
@@ -237,9 +237,9 @@ class _Bandwidth(_Rate):
     """Limits the rate by a token bucket."""
 
     limit: int = option(
-        integer(1, BYTES_MAX), "the bytes that may wait; a larger packet is dropped"
+        integer(1, BYTES_MAX), "the queue size in bytes; a larger packet is dropped"
     )
-    buffer: int = option(integer(1, BYTES_MAX), "the bytes that may pass at once")
+    buffer: int = option(integer(1, BYTES_MAX), "the burst size in bytes")
     peakrate: int = option(integer(0, 2**63), "the rate of a burst, in bits a second", 0)
     minburst: int = option(integer(0, BYTES_MAX), "the bytes that may exceed the peak rate", 0)
 
@@ -257,7 +257,7 @@ NO_DUPLICATES: Final = "packets can be delayed, reordered, lost and corrupted, b
 
 def _read_action(value: Any) -> Any:
     if value == "duplicate":
-        raise Invalid(f"the action duplicate of Chaos Mesh is not supported: {NO_DUPLICATES}")
+        raise Invalid(f"the Chaos Mesh action duplicate is not supported: {NO_DUPLICATES}")
     return ACTION.read(value)
 
 
@@ -284,9 +284,9 @@ class _NetworkChaos(Spec):
         pods = (self.selection(namespace),)
         if self.direction != "to" and self.action != "partition":
             if self.external_targets:
-                raise Invalid("only a partition can have them with from or both", "externalTargets")
+                raise Invalid("only a partition allows them with from or both", "externalTargets")
             if self.target is None:
-                raise Invalid("only a partition can go without a target", "direction")
+                raise Invalid("only a partition can omit the target", "direction")
         with at("target"):
             peers = (self.target.selection(namespace),) if self.target else ()
         return PodFault(
@@ -327,7 +327,7 @@ class _NetworkChaos(Spec):
 
 @attrs.frozen(kw_only=True)
 class _StressChaos(Spec):
-    """Takes processor time or memory."""
+    """Consumes CPU or memory."""
 
     stressors: Stressors = option(STRESSORS, "what is taken")
     container_names: tuple[str, ...] = option(TEXTS, "the containers (default: the first)", ())
@@ -344,7 +344,7 @@ WALL_CLOCKS: Final = ("CLOCK_REALTIME", "CLOCK_REALTIME_COARSE")
 class _TimeChaos(Spec):
     """Sets the wall clock of containers ahead or back."""
 
-    time_offset: float = option(OFFSET, "how far ahead; negative for back")
+    time_offset: float = option(OFFSET, "the clock offset, which may be negative")
     clock_ids: tuple[str, ...] = option(TEXTS, " or ".join(WALL_CLOCKS), ())
     container_names: tuple[str, ...] = option(TEXTS, "the containers (default: the first)", ())
 
@@ -362,7 +362,7 @@ IO_METHODS: Final = (
     "open", "read", "write", "fsync", "fsyncdir", "create", "mknod", "mkdir", "link", "symlink",
     "setattr", "rename", "unlink", "rmdir",
 )  # fmt: skip
-"""The methods of FUSE that an IOChaos can name."""
+"""The FUSE methods that an IOChaos can name."""
 
 
 @attrs.frozen(kw_only=True)
@@ -373,11 +373,11 @@ class _IoChaos(Spec):
     volume_path: str = option(matching("/.*", "an absolute path"), "where the volume is mounted")
     path: str = option(TEXT, "a pattern of the files (default: all of the volume)", "")
     methods: tuple[str, ...] = option(TEXTS, "the operations (default: all)", ())
-    percent: int = option(integer(0, 100), "the share of the calls that are hit", 100)
-    errno: int = option(integer(0, 4095), "for fault: the number of the error", 0)
+    percent: int = option(integer(0, 100), "the percentage of syscalls to affect", 100)
+    errno: int = option(integer(0, 4095), "for fault: the errno to return", 0)
     delay: float = option(DURATION, "for latency: the delay of each call", 0.0)
     container_names: tuple[str, ...] = option(TEXTS, "the containers (default: the first)", ())
-    attr: None = _lacking("only the actions fault and latency are")
+    attr: None = _lacking("use the action fault or latency")
     mistake: None = _lacking("use the fault `corrupt`")
 
     def fault(self, namespace: str) -> PodFault:

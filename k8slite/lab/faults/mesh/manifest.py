@@ -1,4 +1,4 @@
-"""A whole manifest of Chaos Mesh as a fault. Pure."""
+"""Parses a complete Chaos Mesh manifest as a fault. Pure."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def _check_kind(kind: Any) -> None:
     if not isinstance(kind, str) or not (kind in REMEDIES or kind.endswith("Chaos")):
         raise Invalid(unknown("kind", kind, KINDS))
     remedy = REMEDIES.get(kind, f"there are {', '.join(KINDS)}")
-    raise Invalid(f"the kind {kind} of Chaos Mesh is not supported: {remedy}")
+    raise Invalid(f"the Chaos Mesh kind {kind} is not supported: {remedy}")
 
 
 def _read_metadata(value: Any) -> tuple[str, str]:
@@ -107,7 +107,7 @@ def _read(value: Any) -> Manifest:
     manifest = mapping(value)
     for key in ("apiVersion", "kind", "spec"):
         if key not in manifest:
-            raise Invalid(f"{key!r} is missing: this must be a whole manifest of Chaos Mesh")
+            raise Invalid(f"{key!r} is missing: this must be a complete Chaos Mesh manifest")
     if manifest["apiVersion"] != API_VERSION:
         raise Invalid(f"must be {API_VERSION}, not {shown(manifest['apiVersion'])}", "apiVersion")
     with at("kind"):
@@ -169,7 +169,7 @@ _MANIFEST: Final = Type(_read_text_or_mapping, SCHEMA, _write)
 
 @attrs.frozen(kw_only=True)
 class ChaosMesh(Fault):
-    """Inject a PodChaos, NetworkChaos, DNSChaos, StressChaos, TimeChaos or IOChaos of Chaos Mesh.
+    """Inject a Chaos Mesh PodChaos, NetworkChaos, DNSChaos, StressChaos, TimeChaos or IOChaos.
 
     By default it lasts for the duration in the manifest.
     """

@@ -1,4 +1,4 @@
-"""The selectors and modes with which manifests of Chaos Mesh choose pods. Pure."""
+"""The selectors and modes with which Chaos Mesh manifests choose pods. Pure."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ class _Expression:
 class _Selector:
     """The pods to choose from."""
 
-    namespaces: tuple[str, ...] = option(TEXTS, "by default that of the manifest", ())
+    namespaces: tuple[str, ...] = option(TEXTS, "default: the manifest's namespace", ())
     label_selectors: Mapping[str, str] = option(TEXT_MAP, "labels that they must have", {})
     expression_selectors: tuple[_Expression, ...] = option(
         list_of(record(_Expression)), "requirements for their labels", ()
@@ -78,7 +78,7 @@ class _Selector:
     node_selectors: Mapping[str, str] = option(TEXT_MAP, "the labels of further nodes", {})
     pod_phase_selectors: tuple[str, ...] = option(PHASES, "their phases", ())
     pods: Mapping[str, tuple[str, ...]] = option(
-        _map_of(TEXTS), "names by namespace; the other fields then do not count", {}
+        _map_of(TEXTS), "pod names by namespace; overrides the other fields", {}
     )
 
     def selection(self, namespace: str) -> Pods:

@@ -21,18 +21,18 @@ class _Stressor:
 
     def __attrs_post_init__(self) -> None:
         if self.options:
-            raise Invalid("options of stress-ng are not supported: remove them", "options")
+            raise Invalid("stress-ng options are not supported: remove them", "options")
 
 
 @attrs.frozen(kw_only=True)
 class _Cpu(_Stressor):
-    load: int = option(integer(1, 100), "the percentage of the time in which each computes", 100)
+    load: int = option(integer(1, 100), "the CPU load of each worker, in percent", 100)
 
 
 @attrs.frozen(kw_only=True)
 class _Memory(_Stressor):
-    size: str = option(SIZE, "what all workers hold together: 256MB, or 50% of the limit")
-    oom_score_adj: int = option(integer(-1000, 1000), "that of the process that holds it", 0)
+    size: str = option(SIZE, "total memory of all workers: 256MB, or 50% of the limit")
+    oom_score_adj: int = option(integer(-1000, 1000), "the worker's OOM score adjustment", 0)
 
 
 @attrs.frozen(kw_only=True)

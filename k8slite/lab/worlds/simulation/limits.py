@@ -68,7 +68,7 @@ def check(scenario: Scenario) -> None:
     scenario.check_loads(Abilities(simulated=True, services=services), f": {REMEDY}")
     for path, part in _parts(scenario):
         if reason := _why_not(part, scenario.cluster):
-            raise Invalid(f"{reason}: {REMEDY}", *path)
+            raise Invalid(reason if "--simulate" in reason else f"{reason}: {REMEDY}", *path)
     check_targets(scenario, _snapshot_of(config_of(scenario.cluster)))
 
 
@@ -85,7 +85,7 @@ def _why_not(part: object, cluster: WantedCluster) -> str:
     if isinstance(part, Run | CommandProbe):
         return NOT_SIMULATED
     if isinstance(part, Maintenance):
-        return "maintenance needs real processes: run without --simulate"
+        return "maintenance needs real processes"
     if isinstance(part, App) and part.leader and (part.leader.exec or part.leader.http):
         return "simulated pods run no programs, so they cannot be asked whether they lead"
     if isinstance(part, HttpProbe) and part.url:

@@ -84,7 +84,7 @@ def test_stress_chaos_is_a_stress():
     )
     for spec, words in (
         ("stressors: {}", "needs cpu or memory"),
-        ("stressors: {cpu: {workers: 1, options: [--cpu-method, fft]}}", "options of stress-ng"),
+        ("stressors: {cpu: {workers: 1, options: [--cpu-method, fft]}}", "stress-ng options"),
         ("stressngStressors: --io 1, stressors: {cpu: {workers: 1}}", "use `stressors`"),
     ):
         with pytest.raises(Invalid, match=words):

@@ -152,8 +152,8 @@ def test_pod_actions(spec, action, seconds):
 @pytest.mark.parametrize(
     ("given", "message"),
     [
-        (manifest("", "KernelChaos"), "kind: the kind KernelChaos of Chaos Mesh is not supported"),
-        (manifest("", "Workflow"), "Workflow of Chaos Mesh is not supported: write its templates"),
+        (manifest("", "KernelChaos"), "kind: the Chaos Mesh kind KernelChaos is not supported"),
+        (manifest("", "Workflow"), "kind Workflow is not supported: write its templates"),
         (manifest("", "podchaos"), "did you mean 'PodChaos'"),
         (manifest("action: partition", apiVersion="pingcap.com/v1alpha1"), "apiVersion: must be"),
         (manifest("action: partition", spek={}), "spek: unknown field"),
@@ -165,9 +165,9 @@ def test_pod_actions(spec, action, seconds):
             ),
             "pause: paused experiments are not supported",
         ),
-        (manifest("action: duplicate"), "spec.action: the action duplicate"),
-        (manifest("action: netem, duplicate: {duplicate: '1'}"), "spec.duplicate: this field"),
-        (manifest("action: partition, remoteCluster: far"), "spec.remoteCluster: this field"),
+        (manifest("action: duplicate"), "spec.action: the Chaos Mesh action duplicate"),
+        (manifest("action: netem, duplicate: {duplicate: '1'}"), "spec.duplicate: this Chaos Mesh field"),
+        (manifest("action: partition, remoteCluster: far"), "spec.remoteCluster: this Chaos Mesh field"),
         (manifest("action: partition, device: eth1"), 'spec.device: the device "eth1"'),
         (manifest("action: delay"), "spec: 'delay' is missing"),
         (manifest("action: delay, delay: {latency: '90'}"), "spec.delay.latency: the duration 90"),

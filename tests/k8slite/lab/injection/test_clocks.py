@@ -202,5 +202,5 @@ def test_time_chaos_is_a_skew_and_refuses_other_clocks():
     assert (fault.effect.seconds, fault.containers) == (-600.0000001, ("db",))
     with pytest.raises(ValueError, match="CLOCK_MONOTONIC"):
         read(timeOffset="1s", clockIds=["CLOCK_MONOTONIC"])
-    with pytest.raises(ValueError, match="must not be 0"):
+    with pytest.raises(ValueError, match="must be nonzero"):
         read(timeOffset="0s")

@@ -7,9 +7,9 @@ import attrs
 
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.scenario.steps import planned_seconds
-from k8slite.lab.search.generator import FAIR, TrialStats, Group, Space, generate
+from k8slite.lab.search.generator import FAIR, Group, Space, TrialStats, generate
 from k8slite.lab.search.shrinker import Failure, Shrinker
-from k8slite.lab.search.trials import ViolationKind, Seen, Trial
+from k8slite.lab.search.trials import Seen, Trial, ViolationKind
 
 DB = Space((Group("db", FAIR, 3, has_leader=True),))
 LOST = ViolationKind("set", "lost")

@@ -14,9 +14,9 @@ import attrs
 
 from k8slite.lab.faults.points import Point, SeenPoint
 from k8slite.lab.search import generator, ranking
-from k8slite.lab.search.generator import FAIR, TrialStats, Group
+from k8slite.lab.search.generator import FAIR, Group, TrialStats
 from k8slite.lab.search.planned_fault import Occasion, Stage
-from k8slite.lab.search.point_map import PointMap, FailureMode
+from k8slite.lab.search.point_map import FailureMode, PointMap
 from k8slite.lab.search.point_schedules import aimed_schedule, seconds_at
 from k8slite.lab.search.run_summary import TraceResult
 from k8slite.lab.search.schedule import Schedule
@@ -77,7 +77,9 @@ def replacing(*names):
 
 
 def survey(stage, by, seconds, points, count=1):
-    return TraceResult("db", Occasion(stage, by), seconds, tuple(SeenPoint(e, count) for e in points))
+    return TraceResult(
+        "db", Occasion(stage, by), seconds, tuple(SeenPoint(e, count) for e in points)
+    )
 
 
 APPEND, SYNC = Point("write", "/d/log.#", "", "sync"), Point("sync", "/d/log.#", "", "write")

@@ -11,7 +11,7 @@ from k8slite.lab.search.generator import Group, Space
 from k8slite.lab.search.results import finding_words
 from k8slite.lab.search.schedule import PlannedFault, Schedule
 from k8slite.lab.search.shrinker import Failure, Shrinker, miss_chance
-from k8slite.lab.search.trials import NOT_RECOVERED, ViolationKind, Seen
+from k8slite.lab.search.trials import NOT_RECOVERED, Seen, ViolationKind
 from tests.k8slite.lab.search import services
 from tests.k8slite.lab.search.models import trial, trials
 
@@ -58,7 +58,7 @@ def test_the_chance_of_a_miss_is_as_stated():
 def test_the_run_that_was_picked_counts_for_nothing():
     first = trial(Schedule(1, (fault(1, "kill", "leader"),)), True)
     assert finding_words("db", Failure(first, first), False).endswith(
-        "This was seen once and not run again, and no run shows that it needs the fault"
+        "This failed once and was not rerun. No run has confirmed that the fault is the cause"
     )
 
 

@@ -107,7 +107,7 @@ def test_finding_nothing_says_what_was_covered_and_left_out(chaos, modelled):
     code, printed = chaos(SEARCH, "--trials 31 --for 10h")
     assert code == 0
     assert re.search(r"\nReport: .*report.html\nPASS ours: no failure in 31 trials\n", printed)
-    for words in ("partition  leader", "corrupt, lose-disk: --faults", "writeGap of `expect`"):
+    for words in ("partition  leader", "corrupt, lose-disk: not selected by --faults", "writeGap of `expect`"):
         assert words in printed
 
 
@@ -196,7 +196,7 @@ def test_shards_are_disjoint_and_merge_into_one_verdict(chaos, modelled, tmp_pat
     assert (code, "chaos run out/2/failure.yaml --simulate" in printed) == (1, True)
     chaos("search ours.yaml --simulate --seed 7 --shard 2/3 --report other")
     code, printed = chaos("report out/1 other")
-    assert (code, "not parts of one search" in printed) == (2, True)
+    assert (code, "not shards of the same search" in printed) == (2, True)
 
 
 @pytest.mark.slow

@@ -8,9 +8,10 @@ from collections import Counter
 import attrs
 import pytest
 
+from k8slite.lab.faults.vocabulary import parse_fault
 from k8slite.lab.scenario import steps as s
 from k8slite.lab.scenario.format import mapping_of, scenario_from
-from k8slite.lab.search.generator import FAIR, KINDS, TrialStats, Group, Space, generate
+from k8slite.lab.search.generator import FAIR, KINDS, Group, Space, TrialStats, generate
 from k8slite.lab.search.schedule import PlannedFault, Schedule
 from k8slite.lab.search.trials import Seen
 from tests.k8slite.lab.runner.test_leaders import APP, scenario
@@ -178,3 +179,16 @@ def test_the_first_trials_leave_out_no_kind():
         kinds = [{each.kind for each in trial.schedule.faults} for trial in trials(seed, 6)]
         assert set().union(*kinds[:3]) >= {"kill", "pause", "partition", "power-loss"}
         assert set().union(*kinds) == set(FAIR)
+
+
+def test_the_order_of_fault_kinds_is_stable_so_that_seeds_keep_their_schedules():
+    released = "kill restart pause partition delay power-loss slow-disk skew corrupt lose-disk"
+    assert " ".join(KINDS).startswith(released)
+    assert len({profile.order for profile in KINDS.values()}) == len(KINDS)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_fault_accepts_the_options_that_its_search_profile_draws(kind):
+    for seed in range(20):
+        options = KINDS[kind].draw_options(random.Random(seed))
+        assert parse_fault(kind, {"target": "pod:default/db-0", **options}).kind == kind

@@ -23,7 +23,7 @@ from k8slite.lab.search.planned_fault import Seen, Stage
 from k8slite.lab.search.run import Progress, plan_search
 from k8slite.lab.search.run_summary import TraceResult
 from k8slite.lab.search.terminal import summary
-from k8slite.lab.search.trials import NOT_RECOVERED, ViolationKind, Use
+from k8slite.lab.search.trials import NOT_RECOVERED, Use, ViolationKind
 from tests.k8slite.lab.search.models import VirtualWorkers, trial
 
 HEADER = "apiVersion: k8slite.io/v1\nkind: Scenario\n"
@@ -94,7 +94,7 @@ def kills_at(*calls):
 
 def test_all_points_are_tried_and_each_trial_is_a_scenario(search):
     result = search()
-    assert "crashed db at 7 of its 7 points." in summary(result)
+    assert "crashed db at 7 of its 7 crash points." in summary(result)
     assert set(result.covered()) == {"kill", "io-error", "evict", "compact"}
     for each in result.trials:
         assert read_scenario(f"out/trials/{each.number}.yaml").steps == each.schedule.steps()
@@ -142,14 +142,14 @@ def test_keep_going_searches_on_while_a_finding_gets_its_whole_timeout(search):
 def test_a_pass_says_what_it_covers_and_its_command_goes_on(search):
     first = search(trials=1)
     assert "  truncate /d/log.# (recovery)" in summary(first)
-    words = "tried 0 of 12 crashes and 0 of 8 failed calls"
+    words = "tried 0 of 12 crashes and 0 of 8 I/O errors"
     assert words in summary(first).splitlines()[-1]
     assert words in Path("out/junit.xml").read_text()
     assert "app.yaml --until-covered --report out" in first.to_json()["coverage"]["command"]
     assert (first.exit_code, search(trials=1, until_covered=True).exit_code) == (0, 3)
     last = search(trials=math.inf, until_covered=True)
     assert last.trials[0] == first.trials[0]
-    assert last.headline.endswith("tried 14 of 14 crashes and 9 of 9 failed calls at points")
+    assert last.headline.endswith("tried 14 of 14 crashes and 9 of 9 I/O errors at crash points")
     assert (last.exit_code, last.to_json()["coverage"]["complete"]) == (0, True)
     stages = [fault.stage for e in last.trials for fault in e.schedule.faults if fault.point]
     assert stages[20:] == [Stage.FIRST_START] * 3
@@ -191,7 +191,7 @@ def test_points_that_only_a_fresh_application_passes_get_the_first_faults(search
         return attrs.evolve(done, seen=tuple(seen))
 
     result = search(until_covered=True, change=miss_late_ones, faults=["kill"], jobs=1)
-    assert result.headline.endswith("tried 56 of 56 crashes and 0 of 0 failed calls at points")
+    assert result.headline.endswith("tried 56 of 56 crashes and 0 of 0 I/O errors at crash points")
     missed = set()
     for each in (each for each in result.trials if each.schedule.faults[0].point):
         faults = each.schedule.faults
@@ -244,7 +244,7 @@ def test_a_search_goes_on_if_its_traces_are_refused(search):
 
     result = search(trials=3, change=refuse)
     assert result.headline == "no failure in 3 trials"
-    assert "points of db: no ptrace" in result.left_out
+    assert "crash points of db: no ptrace" in result.left_out
 
 
 def test_a_search_goes_on_without_disks_if_the_machine_refuses_them(search, monkeypatch):
@@ -265,7 +265,7 @@ def test_a_search_goes_on_without_disks_if_the_machine_refuses_them(search, monk
     monkeypatch.setattr(VirtualWorkers, "start", remember)
     monkeypatch.setattr(subject._Abilities, "_allows", lambda *_: True)
     result = search(until_covered=True, change=refuse, faults=["kill", "power-loss"])
-    assert result.headline.endswith("tried 14 of 14 crashes and 0 of 0 failed calls at points")
+    assert result.headline.endswith("tried 14 of 14 crashes and 0 of 0 I/O errors at crash points")
     assert (result.exit_code, set(result.covered())) == (0, {"kill"})
     assert "power-loss: no loop device" in result.left_out
 

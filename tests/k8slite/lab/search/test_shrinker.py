@@ -60,7 +60,9 @@ def test_another_kind_of_violation_does_not_count():
 
     def run(schedule):
         return trial(
-            schedule, True, kind=first.kinds[0] if in_order(schedule, *NEEDS) else ViolationKind("x")
+            schedule,
+            True,
+            kind=first.kinds[0] if in_order(schedule, *NEEDS) else ViolationKind("x"),
         )
 
     assert in_order(models.shrunk(first, run).best.schedule, *NEEDS)
@@ -76,7 +78,7 @@ def test_a_loss_in_a_shorter_schedule_replaces_a_failure_to_recover():
 def test_a_failure_that_never_comes_again_is_kept_and_called_so(shrunk):
     failure = shrunk(failing()[0], lambda schedule: False, 900)
     assert failure.best == failure.first
-    assert "seen once and in none of 5 more runs, so see its journal" in finding_words(
+    assert "failed once but not in 5 reruns, so check its journal" in finding_words(
         "db", failure, False
     )
 

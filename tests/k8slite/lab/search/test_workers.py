@@ -46,7 +46,7 @@ def test_a_worker_is_kept_for_the_next_trial_and_replaced_if_it_dies():
     with contextlib.closing(Workers(perform, 1, 1)) as workers:
         pid = one(workers)[1]
         assert one(workers)[1] == pid != b"%d" % os.getpid()
-        assert one(workers, reason="die")[0].reason == "its process was killed"
+        assert one(workers, reason="die")[0].reason == "the worker was killed"
         assert one(workers)[1] not in (pid, b"")
         with pytest.raises(Invalid, match="no such kind"):
             one(workers, reason="mistake")
