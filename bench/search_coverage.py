@@ -20,7 +20,7 @@ import attrs
 
 from bench.search import example
 from k8slite.lab.journal.verdict import Result
-from k8slite.lab.search.planned import Stage
+from k8slite.lab.search.planned_fault import Stage
 from k8slite.lab.search.results import SearchResult
 from k8slite.lab.search.run import Progress, Search, plan_search
 from k8slite.lab.search.terminal import summary
@@ -57,10 +57,10 @@ class Crashes(NamedTuple):
     @classmethod
     def of(cls, result: SearchResult) -> Crashes:
         coverage = result.coverage
-        cells = [e for e in coverage.cells if e.places[0].occasion.stage is not Stage.FIRST_START]
+        cells = [e for e in coverage.items if e.sites[0].occasion.stage is not Stage.FIRST_START]
         known = {each.point for each in cells}
         crashed, open_ = (
-            known & {each.point for each in some if each.treatment.is_crash}
+            known & {each.point for each in some if each.mode.is_crash}
             for some in (coverage.tried, coverage.open)
         )
         is_surveyed = set(coverage.unsurveyed) <= {str(Stage.FIRST_START)}
@@ -125,7 +125,7 @@ def measure(name: str, seconds: float, is_whole: bool, report: Path) -> list[str
     if result.result is Result.FAIL:
         crashed = "it has a finding"
     cells = [name, str(crashes.known), str(crashes.unreachable), crashed]
-    tried = f"{len(result.coverage.tried)} of {len(result.coverage.cells)}"
+    tried = f"{len(result.coverage.tried)} of {len(result.coverage.items)}"
     return [*cells, tried, f"{watch.seconds:.0f}"] if is_whole else cells
 
 

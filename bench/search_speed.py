@@ -23,7 +23,7 @@ from bench.compare.trees import ROOT, Tree, copy_checkout, copy_commit
 from k8slite.lab.journal import read_journal
 from k8slite.lab.search.directory import read_part
 from k8slite.lab.search.generator import FAIR
-from k8slite.lab.search.planned import Seen
+from k8slite.lab.search.planned_fault import Seen
 from k8slite.lab.search.results import Part
 from k8slite.lab.search.run_summary import Phases, RunSummary
 from raftkv.base.cli.parser import seconds as time_argument

@@ -667,8 +667,6 @@ NAMES: Final[dict[str, dict[str, str]]] = {
         "PlannedFault.provocation": "prerequisite",
     },
     "k8slite.lab.search.point_map": {
-        "CoverageItem.places": "sites",
-        "CoverageItem.treatment": "mode",
         "Place": "Site",
         "PointMap.places": "sites",
         "Treatment": "FailureMode",

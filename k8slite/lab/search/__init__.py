@@ -79,7 +79,8 @@ to try every failure mode at every point, at any one of its sites.
 A *survey* is a run that traces syscalls to discover the points. The first surveys trace 12 s of
 load, a crash recovery, and each task. Later ones trace 45 s of load, a replica catching up, a
 shutdown and, last, the first start. Anything rarer is not discovered. Numbers and random letters
-in file names are masked, and eight or more files that are handled alike count as one.
+in file names are masked (lab/base/path_patterns.py), and eight or more files that are handled alike
+count as one.
 
 The failure modes are a kill or a power loss, before or after the syscall, and an I/O error. Only
 a restart shows what reached the files, so an I/O error ends with a kill, or with a power loss if
@@ -133,6 +134,9 @@ whose controls are incomplete is still reported, but not as minimal.
 To save time, these runs wait only a few times as long as a recovery usually takes. That cannot
 prove an outage, so a failure to recover must be reproduced once with the full `recoveryTimeout`,
 even if this exceeds the budget. If a run violates safety instead, that failure is shrunk.
+
+With `--keep-going`, a failure is dropped as a duplicate if an earlier finding has the same
+violation, and either the same exit error or similar faults on the same file (findings.py).
 
 
 Where to make changes

@@ -160,9 +160,8 @@ class Planner:
         if new or (ranked and not self.scope.until_covered):
             settle = self.stats.settle_seconds
             make = partial(point_schedules.aimed_schedule, group, self._points, ranked, settle)
-            yield _Option(
-                ScheduleType.POINTS, WEIGHTS.points * (1.0 if new else WEIGHTS.low_priority), make
-            )
+            share = WEIGHTS.points * (1.0 if new else WEIGHTS.low_priority)
+            yield _Option(ScheduleType.POINTS, share, make)
 
     def _lowest_due_priority(self, new: Sequence[RankedFault]) -> SurveyPriority | None:
         """Return the lowest priority of survey to run now, given the untried faults.

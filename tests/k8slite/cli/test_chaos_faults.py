@@ -85,7 +85,7 @@ def test_a_kill_names_the_successor_unless_told_not_to_wait(supervisor, capsys):
         ("delay node-1 --by inf", 2, "--by inf: must be a duration"),
         ("bandwidth node-1 --rate fast", 2, "--rate fast: must be a rate such as 1mbit"),
         ("partition", 2, "needs a target, groups or a shape"),
-        ("partition node-1 --group node-2 --group node-3", 2, "--group: groups say everything"),
+        ("partition node-1 --group node-2 --group node-3", 2, "--group: cannot be combined"),
     ],
 )
 def test_a_mistake_is_refused_before_anything_is_asked(supervisor, capsys, line, code, words):

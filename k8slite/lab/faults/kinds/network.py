@@ -61,7 +61,7 @@ class NetworkFault(TargetedFault):
         return Resolved(self, hit, peers, flows)
 
     def link_words(self, near: Sequence[str], far: str) -> str:
-        """What `k8slite status` says of the links between hosts of the target and their peers."""
+        """Describe the affected links for `k8slite status`."""
         ways = {"to": "from {0} to {1}", "from": "from {1} to {0}", "both": "between {0} and {1}"}
         return self.status_words(ways[self.direction].format(listed(near), far))
 

@@ -28,7 +28,9 @@ def memory_of(size: str) -> Pressure:
         unit = (1024 if found[4] else 1000) ** " kmgt".index((found[3] or " ").lower())
         if (count := float(found[1]) * unit) >= 1e6 and count < 2**60:
             return Pressure(memory_bytes=int(count))
-    raise Invalid(f"must be a size of at least 1MB, such as 256Mi, or up to 100%, not {shown(size)}")
+    raise Invalid(
+        f"must be a size of at least 1MB, such as 256Mi, or up to 100%, not {shown(size)}"
+    )
 
 
 def _read_size(value: Any) -> str:

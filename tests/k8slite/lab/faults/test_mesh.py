@@ -166,8 +166,14 @@ def test_pod_actions(spec, action, seconds):
             "pause: paused experiments are not supported",
         ),
         (manifest("action: duplicate"), "spec.action: the Chaos Mesh action duplicate"),
-        (manifest("action: netem, duplicate: {duplicate: '1'}"), "spec.duplicate: this Chaos Mesh field"),
-        (manifest("action: partition, remoteCluster: far"), "spec.remoteCluster: this Chaos Mesh field"),
+        (
+            manifest("action: netem, duplicate: {duplicate: '1'}"),
+            "spec.duplicate: this Chaos Mesh field",
+        ),
+        (
+            manifest("action: partition, remoteCluster: far"),
+            "spec.remoteCluster: this Chaos Mesh field",
+        ),
         (manifest("action: partition, device: eth1"), 'spec.device: the device "eth1"'),
         (manifest("action: delay"), "spec: 'delay' is missing"),
         (manifest("action: delay, delay: {latency: '90'}"), "spec.delay.latency: the duration 90"),

@@ -122,7 +122,7 @@ def scenario(**spec):
         ({"steps": [{"wait": {"until": {"ended": "crash"}}}]}, "unknown step 'crash'"),
         ({"steps": [{"kill": {"target": "pod:a/b", "at": {"path": "x"}}}]}, "needs 'before'"),
         ({"steps": [{"kill": {"target": "pod:a/b", "at": "before=fsync"}}]}, "mean 'sync'"),
-        ({"steps": [{"io-error": {"target": "pod:a/b", "at": "after=sync"}}]}, "write 'before'"),
+        ({"steps": [{"io-error": {"target": "pod:a/b", "at": "after=sync"}}]}, "use 'before'"),
         ({"apps": [APP], "steps": [{"trace": {"target": "any:db", "start": "first"}}]}, "app:NAME"),
     ],
 )

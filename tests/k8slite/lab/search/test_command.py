@@ -107,7 +107,11 @@ def test_finding_nothing_says_what_was_covered_and_left_out(chaos, modelled):
     code, printed = chaos(SEARCH, "--trials 31 --for 10h")
     assert code == 0
     assert re.search(r"\nReport: .*report.html\nPASS ours: no failure in 31 trials\n", printed)
-    for words in ("partition  leader", "corrupt, lose-disk: not selected by --faults", "writeGap of `expect`"):
+    for words in (
+        "partition  leader",
+        "corrupt, lose-disk: not selected by --faults",
+        "writeGap in `expect`",
+    ):
         assert words in printed
 
 
