@@ -84,10 +84,9 @@ async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
     for attempt in range(1, ATTEMPTS + 1):
         with trio.fail_after(START_SECONDS):
             leader = await leader_of(running)
-        before, written = running.cpu_seconds(), running.written_bytes()
-        waited, began = running.waited_seconds(), time.monotonic()
+        before, began = await running.usage(), time.monotonic()
         killed_at, summaries = await _generate(running, leader, clients, options)
-        waiting = max(running.waited_seconds() - waited, 0.0) / (time.monotonic() - began)
+        after, seconds = await running.usage(), time.monotonic() - began
         errors = [error for each in summaries for error in each["errors"]]
         if not errors:
             break
@@ -95,8 +94,8 @@ async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
             where = ", ".join(running.endpoints)
             raise BenchFailed(f"requests to {running.store} at {where} failed: {errors[0]}")
     asked = max(sum(each["requests_in_all"] for each in summaries), 1)
-    spent = zip(before, running.cpu_seconds(), strict=True)
-    cpu_us = [round(1e6 * max(end - begin, 0) / asked, 1) for begin, end in spent]
+    spent = [end.since(begin) for begin, end in zip(before, after, strict=True)]
+    cpu_us = [round(1e6 * each.cpu_seconds / asked, 1) for each in spent]
     counts = merged(each["histogram_us"] for each in summaries)
     if options.kill_leader:
         await check_nothing_lost(running, summaries[0]["acknowledged"])
@@ -108,13 +107,13 @@ async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
         sum(each["requests"] for each in summaries),
         counts,
         cpu_us,
-        [round(each / 1e6, 1) for each in running.memory_bytes()],
+        [round(each.memory_bytes / 1e6, 1) for each in after],
         queue,
         attempt - 1,
         gap(summaries[0]["pauses"], killed_at) if options.kill_leader else None,
         cpu_us[leader] if cpu_us else 0.0,
-        max(running.written_bytes()[leader] - written[leader], 0) / asked if written else 0.0,
-        waiting / len(running.endpoints),
+        spent[leader].written_bytes / asked if spent else 0.0,
+        sum(each.waited_seconds for each in spent) / seconds / len(running.endpoints),
     )
 
 
@@ -216,8 +215,9 @@ async def _generate(
 
 async def _kill_leader(running: Running) -> float:
     leader = await leader_of(running)
-    running.kill(leader)
-    return time.monotonic()
+    killed_at = time.monotonic()
+    await running.act(leader, "kill")
+    return killed_at
 
 
 def gap(pauses: Sequence[tuple[float, float]], killed_at: float) -> float:

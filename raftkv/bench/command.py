@@ -18,9 +18,9 @@ from typing import Any
 
 import trio
 
-from raftkv.base.cli.parser import check_writable
+from raftkv.base.cli.parser import check_writable, seconds
 from raftkv.base.cli.table import format_table
-from raftkv.base.streams import only_error
+from raftkv.base.nursery import first_leaf
 from raftkv.bench.processes import BenchFailed
 from raftkv.bench.stores import etcd
 
@@ -49,6 +49,13 @@ def _directory(text: str) -> str:
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from None
     return text
+
+
+def election_timeout(text: str) -> float:
+    """Parse the value of `--election-timeout` into seconds."""
+    if not 0.05 <= seconds(text) <= 50:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a time from 50ms to 50s")
+    return seconds(text)
 
 
 def numbers(text: str, least: int = 1) -> list[int]:
@@ -94,7 +101,7 @@ def conclude(
         with _terminated_like_interrupted():
             results = trio.run(measure)
     except (*TOLD, KeyboardInterrupt, BaseExceptionGroup) as raised:
-        error = only_error(raised) if isinstance(raised, BaseExceptionGroup) else raised
+        error = _main_error(raised)
         if so_far is not None and so_far()["results"]:
             write(so_far() | {"incomplete": True})
         if isinstance(error, KeyboardInterrupt):
@@ -105,6 +112,13 @@ def conclude(
         sys.stderr.write(f"bench {name}: {words}\n")
         return 1
     return verdict(write(results))
+
+
+def _main_error(raised: BaseException) -> BaseException:
+    """Pick the error to report. Several hosts can fail at once, but that must not hide a bug."""
+    if isinstance(raised, BaseExceptionGroup):
+        return first_leaf(raised.split(TOLD)[1] or raised)
+    return raised
 
 
 @contextmanager

@@ -13,9 +13,9 @@ import shutil
 import signal
 import socket
 import subprocess
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Collection, Iterator, Sequence
 from pathlib import Path
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 import attrs
 import trio
@@ -42,6 +42,11 @@ LOOK_AGAIN_SECONDS = 0.02
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 CHANCE = random.SystemRandom()
+SLOW_PAUSE_SECONDS, SLOW_RUN_SECONDS = 0.04, 0.01
+
+Action = Literal["kill", "restart", "freeze", "thaw"]
+CpuSets = Sequence[Collection[int]]
+"""The CPUs to which each member is pinned. If it is empty, no member is pinned."""
 
 
 class BenchFailed(Exception):
@@ -59,6 +64,19 @@ class TlsFiles(NamedTuple):
         if store != "raftkv":
             tls.client.set_alpn_protocols(["h2"])
         return tls
+
+
+class Usage(NamedTuple):
+    """The resources that one member has used since it started."""
+
+    cpu_seconds: float
+    written_bytes: int
+    memory_bytes: int
+    waited_seconds: float
+
+    def since(self, earlier: Usage) -> Usage:
+        """Subtract an earlier reading. A member that has died in between counts as zero."""
+        return Usage._make(max(now - then, 0) for now, then in zip(self, earlier, strict=True))
 
 
 @attrs.define(eq=False)
@@ -82,6 +100,42 @@ class Running:
     tls: TlsFiles | None = None
     token: str = attrs.field(default="", repr=False)
     """From a login, if the store has users."""
+    cpus: CpuSets = ()
+
+    async def usage(self) -> list[Usage]:
+        """Read the resource usage of each member."""
+        waited = [times_of(process.pid).waited for process in self.processes]
+        columns = self.cpu_seconds(), self.written_bytes(), self.memory_bytes(), waited
+        return [Usage(*each) for each in zip(*columns, strict=True)]
+
+    async def act(self, number: int, action: Action) -> None:
+        """Apply an action to a member (from 0), and return once it has taken effect."""
+        self.check()
+        process = self.processes[number]
+        match action:
+            case "kill":
+                self.kill(number)
+                await trio.to_thread.run_sync(process.wait)
+            case "restart":
+                self.start_again(number)
+            case "freeze":
+                process.send_signal(signal.SIGSTOP)
+                states = os.WSTOPPED | os.WEXITED | os.WNOWAIT
+                await trio.to_thread.run_sync(os.waitid, os.P_PID, process.pid, states)
+            case "thaw":
+                process.send_signal(signal.SIGCONT)
+
+    async def slow_down(self, number: int) -> None:
+        """Pause a member again and again. Run this as a task for the rest of the member's life.
+
+        Unlike a slow disk, pauses need neither root nor any help from the store, so they treat
+        raftkv and etcd alike.
+        """
+        while True:
+            self.processes[number].send_signal(signal.SIGSTOP)
+            await trio.sleep(SLOW_PAUSE_SECONDS)
+            self.processes[number].send_signal(signal.SIGCONT)
+            await trio.sleep(SLOW_RUN_SECONDS)
 
     def waited_seconds(self) -> float:
         """For how long the members together have waited for a processor."""
@@ -106,7 +160,8 @@ class Running:
     def start_again(self, number: int) -> None:
         """Restart a killed member (from 0) with its data."""
         self.processes[number].wait()
-        self.processes[number] = start(self._commands[number], self._log(number))
+        with pinned_to(self.cpus[number] if self.cpus else ()):
+            self.processes[number] = start(self._commands[number], self._log(number))
         self._may_be_dead.discard(number)
 
     @property
@@ -163,6 +218,7 @@ async def open_processes(
     commands: list[list[str]],
     directory: Path,
     first_options: Sequence[str] = (),
+    cpus: CpuSets = (),
 ) -> AsyncIterator[Running]:
     """Run members that listen for clients at `endpoints`. Their output goes to files in
     `directory`.
@@ -170,11 +226,12 @@ async def open_processes(
     `first_options`: for the first member, at its first start only.
     """
     processes: list[subprocess.Popen[bytes]] = []
-    running = Running(store, endpoints, processes, commands, directory)
+    running = Running(store, endpoints, processes, commands, directory, cpus=cpus)
     try:
         for number, command in enumerate(commands):
             options = () if number else first_options
-            processes.append(start([*command, *options], directory / f"m{number + 1}.log"))
+            with pinned_to(cpus[number] if cpus else ()):
+                processes.append(start([*command, *options], directory / f"m{number + 1}.log"))
         with trio.fail_after(START_SECONDS):
             for address in running.addresses:
                 await _wait_listening(address, running)
@@ -182,6 +239,16 @@ async def open_processes(
         running.check()
     finally:
         _stop(processes)
+
+
+@contextlib.contextmanager
+def pinned_to(cpus: Collection[int]) -> Iterator[None]:
+    """Pin this thread, and the processes that it starts in the block, to the CPUs, if any."""
+    with contextlib.ExitStack() as stack:
+        if cpus:
+            stack.callback(os.sched_setaffinity, 0, os.sched_getaffinity(0))
+            os.sched_setaffinity(0, cpus)
+        yield
 
 
 def start(command: list[str], output: Path) -> subprocess.Popen[bytes]:
@@ -216,14 +283,19 @@ def _written_bytes(pid: int) -> int:
         return 0
 
 
-def free_ports(count: int) -> list[int]:
-    """Ports below the ephemeral range, so that no client connection takes them meanwhile."""
+def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
+    """Find free ports at a local IP address. Raises OSError if the address is not local.
+
+    They lie below the ephemeral range, so that no client connection takes them meanwhile.
+    """
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    socket.create_server((host, 0), family=family).close()
     sockets: list[socket.socket] = []
     with contextlib.ExitStack() as held:
         while len(sockets) < count:
-            sock = held.enter_context(socket.socket())
+            sock = held.enter_context(socket.socket(family))
             with contextlib.suppress(OSError):
-                sock.bind(("127.0.0.1", CHANCE.randrange(10_000, 30_000)))
+                sock.bind((host, CHANCE.randrange(10_000, 30_000)))
                 sockets.append(sock)
         return [sock.getsockname()[1] for sock in sockets]
 

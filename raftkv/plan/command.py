@@ -33,7 +33,7 @@ from raftkv.base.cli.parser import UsageError, check_writable, seconds
 from raftkv.base.cli.progress import open_progress
 from raftkv.base.own_files import ForeignFile, check_replaceable
 from raftkv.base.page import is_page
-from raftkv.bench.command import conclude, numbers
+from raftkv.bench.command import conclude, election_timeout, numbers
 from raftkv.bench.sites.flags import MEMBERS_MAX, add_placement_flags, counts, placements_of
 from raftkv.bench.sites.placement import place
 from raftkv.bench.sites.processes import open_placed
@@ -82,7 +82,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="TIME",
         help="time of a disk's sync (default: 1ms; with --measure, this machine's)",
     )
-    add("--election-timeout", type=_timeout, metavar="TIME", help="default: a safe one")
+    add("--election-timeout", type=election_timeout, metavar="TIME", help="default: a safe one")
     for what, default in (
         ("member", DEFAULT.member_availability),
         ("site", DEFAULT.site_availability),
@@ -109,12 +109,6 @@ def _short(text: str) -> float:
         raise argparse.ArgumentTypeError(
             f"{text!r} is not a time of up to 1s with its unit, as in 2ms"
         )
-    return seconds(text)
-
-
-def _timeout(text: str) -> float:
-    if not 0.05 <= seconds(text) <= 50:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a time from 50ms to 50s")
     return seconds(text)
 
 

@@ -1,20 +1,23 @@
 """A minimal gRPC client for the load generator. Pure.
 
 Owns the streams, flow control windows and header table of one connection. It supports unary calls
-without compression or deadlines. A refused call ends the load. A complete gRPC library in Python
-would use more processor time per call than the server to be measured. (RFC 9113 for frames, RFC
-7541 for headers, gRPC's "PROTOCOL-HTTP2" for the messages in them.)
+without compression. A refused call ends the load. A complete gRPC library in Python would use more
+CPU time per call than the server to be measured. (RFC 9113 for frames, RFC 7541 for headers, gRPC's
+"PROTOCOL-HTTP2" for the messages in them.)
 """
 
 from __future__ import annotations
 
 import contextlib
+import functools
+import itertools
+import random
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from struct import Struct
 from urllib.parse import unquote
 
-from hpack import Decoder, HPACKError
+from hpack import Decoder, Encoder, HPACKError
 from hpack.hpack import encode_integer
 
 __all__ = ["Broken", "Connection"]
@@ -31,6 +34,10 @@ FRAME_BYTES_MAX = 16_384
 FRAME = Struct(">HBBBI")  # length in two parts, kind, flags, stream
 PREFIX = Struct(">BI")  # of a gRPC message: compressed?, length
 DYNAMIC = 62  # index of the newest entry in the dynamic header table
+TABLE_BYTES, ENTRY_OVERHEAD_BYTES = 4096, 32
+DEADLINE_MICROSECONDS = 30_000_000
+
+Field = tuple[bytes, bytes]
 
 
 class Broken(Exception):
@@ -43,9 +50,12 @@ def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
 
 
 class Connection:
-    """Calls have numbers, chosen by the caller. Responses: `(number, path, size in bytes)`."""
+    """Encodes calls, which the caller numbers, and decodes responses as `(number, path, size)`.
 
-    def __init__(self, token: str = "") -> None:
+    Calls to the paths in `with_deadline` carry a `grpc-timeout` header.
+    """
+
+    def __init__(self, token: str = "", with_deadline: Collection[bytes] = ()) -> None:
         self._decoder = Decoder()
         self._has_succeeded = False
         self._message = ""  # of the last error
@@ -53,7 +63,7 @@ class Connection:
         self._next_stream = 1
         self._calls: dict[int, tuple[int, bytes]] = {}
         self._sizes: dict[int, int] = {}
-        self._headers = _HeaderTable(token)
+        self._headers = _HeaderTable(token, with_deadline)
         self._window = DEFAULT_WINDOW_BYTES  # bytes that the server accepts now
         self._waiting: deque[tuple[int, bytes, bytes]] = deque()
         self._received = 0  # bytes since the last window update
@@ -156,25 +166,73 @@ class _HeaderTable:
     )
     METHOD_POST, SCHEME_HTTP = b"\x83", b"\x86"
 
-    def __init__(self, token: str) -> None:
-        self._metadata = [(b"token", token.encode())] if token else []
-        self._told: list[tuple[bytes, bytes]] = []
-        self._blocks: dict[bytes, bytes] = {}
+    def __init__(self, token: str, with_deadline: Collection[bytes]) -> None:
+        self._common = [*self.COMMON, *([(b"token", token.encode())] if token else [])]
+        self._with_deadline = with_deadline
+        self._timeouts = itertools.cycle(_timeouts())
+        self._entries: dict[Field, int] = {}  # the number of each insertion, oldest first
+        self._newest: dict[bytes, Field] = {}  # by name
+        self._inserted = self._bytes = 0
+        self._blocks: dict[tuple[bytes, bytes], bytes] = {}  # valid until the next insertion
 
     def encode(self, path: bytes) -> bytes:
-        block = self._blocks.get(path)
+        timeout = next(self._timeouts) if path in self._with_deadline else b""
+        block = self._blocks.get((path, timeout))
         if block is None:
-            block = self._block(path)
-            self._blocks = {path: self._block(path)}  # only indexes; others are outdated
+            fields, inserted = [(b":path", path), *self._common], self._inserted
+            if timeout:
+                fields.append((b"grpc-timeout", timeout))
+            block = self.METHOD_POST + self.SCHEME_HTTP + b"".join(map(self._field, fields))
+            if inserted == self._inserted:
+                self._blocks[path, timeout] = block
         return block
 
-    def _block(self, path: bytes) -> bytes:
-        fields = ((b":path", path), *self.COMMON, *self._metadata)
-        return self.METHOD_POST + self.SCHEME_HTTP + b"".join(map(self._tell, fields))
-
-    def _tell(self, field: tuple[bytes, bytes]) -> bytes:
-        if field in self._told:
-            return bytes((0x80 | DYNAMIC + len(self._told) - 1 - self._told.index(field),))
-        self._told.append(field)
+    def _field(self, field: Field) -> bytes:
+        if field in self._entries:
+            return _integer(self._index(field), 7)
         name, value = field
-        return b"\x40" + bytes((len(name),)) + name + bytes(encode_integer(len(value), 7)) + value
+        same_name = self._newest.get(name, field)
+        if same_name in self._entries:
+            start = _integer(self._index(same_name), 6)
+        else:
+            start = _integer(0, 6) + _huffman(name)
+        self._insert(field)
+        return start + _huffman(value)
+
+    def _index(self, field: Field) -> int:
+        return DYNAMIC + self._inserted - self._entries[field]
+
+    def _insert(self, field: Field) -> None:
+        self._inserted += 1
+        self._entries[field], self._newest[field[0]] = self._inserted, field
+        self._blocks.clear()
+        self._bytes += sum(map(len, field)) + ENTRY_OVERHEAD_BYTES
+        while self._bytes > TABLE_BYTES:
+            oldest = next(iter(self._entries))
+            del self._entries[oldest]
+            self._bytes -= sum(map(len, oldest)) + ENTRY_OVERHEAD_BYTES
+
+
+@functools.cache
+def _timeouts() -> list[bytes]:
+    """Return values for `grpc-timeout` that vary like those of etcd's Go client.
+
+    grpc-go sends the microseconds that are left until the deadline, and indexes each new value.
+    A constant would let the server cache the whole header block, and so flatter it.
+    """
+    rng = random.Random(0)
+    return [b"%du" % (DEADLINE_MICROSECONDS - rng.lognormvariate(3, 1)) for _ in range(4096)]
+
+
+@functools.cache
+def _integer(value: int, bits: int) -> bytes:
+    """Encode an HPACK integer with a prefix of `bits` bits, and set the flag above the prefix."""
+    encoded = encode_integer(value, bits)
+    encoded[0] |= 1 << bits
+    return bytes(encoded)
+
+
+@functools.cache
+def _huffman(text: bytes) -> bytes:
+    encoded = Encoder().huffman_coder.encode(text)
+    return _integer(len(encoded), 7) + encoded

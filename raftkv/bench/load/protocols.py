@@ -48,7 +48,7 @@ class Dialect(Protocol):
 
 
 class Raftkv:
-    """`raftkv.wire.protocol`. Requests that are ready at the same time share a frame."""
+    """Speaks `raftkv.wire.protocol`. Requests that are ready at the same time share a frame."""
 
     def __init__(self, token: str = "") -> None:
         self._token = token
@@ -104,13 +104,13 @@ _RAFTKV: dict[str, Callable[[int, Request], list[Any]]] = {
 
 
 class Etcd:
-    """etcd's gRPC. Each request has its own stream, as with etcd's clients."""
+    """Speaks etcd's gRPC API. As with etcd's clients, a request has its own stream and deadline."""
 
     SMALLEST_FOUND = 45
     """The response to a get without a result is smaller than this (bytes)."""
 
     def __init__(self, token: str = "") -> None:
-        self._grpc = grpc_frames.Connection(token)
+        self._grpc = grpc_frames.Connection(token, with_deadline={PUT_PATH, GET_PATH, TXN_PATH})
 
     def begin(self) -> bytes:
         return self._grpc.begin()
@@ -138,6 +138,7 @@ class Etcd:
 
 
 PUT_PATH, GET_PATH = b"/etcdserverpb.KV/Put", b"/etcdserverpb.KV/Range"
+TXN_PATH = b"/etcdserverpb.KV/Txn"
 
 
 def _etcd_put(key: bytes, value: bytes) -> tuple[bytes, bytes]:
@@ -156,7 +157,7 @@ def _etcd_conditional(key: bytes, change: bytes) -> tuple[bytes, bytes]:
     field = protobuf.field
     mod_is_less = b"\x08\x02\x10\x02" + field(3, key) + b"\x30" + protobuf.varint(FAR)
     message = field(1, mod_is_less) + field(2, change) + field(3, field(1, field(1, key)))
-    return b"/etcdserverpb.KV/Txn", message
+    return TXN_PATH, message
 
 
 _ETCD: dict[str, Callable[[bytes, bytes], tuple[bytes, bytes]]] = {

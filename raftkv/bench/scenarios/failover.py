@@ -1,11 +1,14 @@
-"""Measures how long a cluster has no leader after its leader was killed.
+"""Measure how long clients cannot write after the leader fails.
 
-    python -m bench.failover --kills 30
+By default, this kills the leader of an idle cluster with SIGKILL, and times the next put. The
+member is then restarted, and catches up before the next kill.
 
-Members are real processes with default settings. The time is measured from SIGKILL until a put is
-acknowledged that was begun after it, and repeated if necessary. Then the killed member is restarted
-and has to catch up before the next kill. (`bench quorum --kill-leader` kills a leader under load,
-and checks that nothing acknowledged is lost.)
+With --faults, --compare or --election-timeout, the leader fails while clients are writing, and
+every acknowledged write is read back at the end. The exit code is 1 if a write was lost.
+
+examples:
+  raftkv bench failover --kills 30
+  raftkv bench failover --faults kill,freeze,partition --compare etcd --kills 10
 """
 
 from __future__ import annotations
@@ -21,9 +24,10 @@ from raftkv.base.cli.progress import open_progress
 from raftkv.base.host import parse_address
 from raftkv.base.linux.host import OsHost
 from raftkv.bench.cells import run_queue
-from raftkv.bench.command import add_output, conclude
+from raftkv.bench.command import add_output, conclude, election_timeout, names_among
 from raftkv.bench.latency import percentile
 from raftkv.bench.processes import Running
+from raftkv.bench.scenarios import outages
 from raftkv.bench.stores.table import open_store
 from raftkv.client import KvClient, open_client
 from raftkv.client.router import UNREACHABLE
@@ -125,8 +129,21 @@ def show(results: dict[str, Any]) -> str:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
-    add("--members", type=int, default=3, help="default: %(default)s")
-    add("--kills", type=int, default=30, help="default: %(default)s")
+    add("--members", type=int, default=3, help="cluster size (default: %(default)s)")
+    add("--kills", type=int, default=30, help="failovers per fault (default: %(default)s)")
+    add(
+        "--faults",
+        type=names_among(outages.FAULTS),
+        metavar="FAULT,...",
+        help="how the leader fails: kill, freeze (SIGSTOP), or partition from the other members",
+    )
+    add("--compare", choices=("etcd",), help="also measure etcd, and raftkv through etcd's API")
+    add(
+        "--election-timeout",
+        type=election_timeout,
+        metavar="TIME",
+        help="election timeout of all stores, with a tenth of it as heartbeat (default: 1s)",
+    )
     add_output(parser)
 
 
@@ -135,6 +152,8 @@ def run(arguments: argparse.Namespace) -> int:
     if arguments.members < 3 or arguments.kills < 1:
         sys.stderr.write("bench failover: --members must be at least 3, and --kills at least 1\n")
         return 2
+    if arguments.faults or arguments.compare or arguments.election_timeout:
+        return outages.run(arguments)
 
     async def measured() -> dict[str, Any]:
         queue = run_queue()

@@ -18,8 +18,8 @@ from typing import Any
 
 import trio
 
-from raftkv.bench.processes import BenchFailed, Running, free_ports, open_processes
-from raftkv.bench.stores.links import NO_WIRES, Wires
+from raftkv.bench.processes import BenchFailed, CpuSets, Running, free_ports, open_processes
+from raftkv.bench.stores.links import NO_WIRES, Links
 
 __all__ = ["find_etcd", "leader_of", "open_etcd", "version"]
 
@@ -46,7 +46,12 @@ def version() -> str:
 
 @contextlib.asynccontextmanager
 async def open_etcd(
-    size: int, directory: Path, *, options: Sequence[str] = (), wires: Wires = NO_WIRES
+    size: int,
+    directory: Path,
+    *,
+    options: Sequence[str] = (),
+    wires: Links = NO_WIRES,
+    cpus: CpuSets = (),
 ) -> AsyncIterator[Running]:
     """Run `size` members with data below `directory`, fsync and default settings."""
     program = find_etcd()
@@ -64,7 +69,7 @@ async def open_etcd(
             command += ["--initial-advertise-peer-urls", f"http://{seen[number]}"]
             command += ["--initial-cluster", cluster, "--quota-backend-bytes", str(8 << 30)]
             commands.append([*command, "--logger", "zap", "--log-level", "error", *options])
-        async with open_processes("etcd", endpoints, commands, directory) as running:
+        async with open_processes("etcd", endpoints, commands, directory, cpus=cpus) as running:
             with trio.fail_after(START_SECONDS):
                 await leader_of(running)
             yield running

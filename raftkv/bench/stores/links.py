@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import AsyncIterator, Sequence
-from typing import Any
+from typing import Any, Protocol
 
 import attrs
 
@@ -23,6 +23,14 @@ __all__ = ["NO_WIRES", "PRESETS", "Wires", "parse_latency"]
 PRESETS = {"lan": (0.25, 0.1), "region": (1.0, 0.3), "wan": (25.0, 5.0)}
 """One-way latency and jitter in milliseconds: a rack, the zones of a region, a continent."""
 OTHERS = "others"
+
+
+class Links(Protocol):
+    """Connects the members of a cluster with each other."""
+
+    def open(self, listens: Sequence[str]) -> contextlib.AbstractAsyncContextManager[list[str]]:
+        """Yield the addresses at which members reach each other, for their listening addresses."""
+        ...
 
 
 @attrs.frozen

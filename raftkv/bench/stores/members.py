@@ -10,8 +10,15 @@ import trio
 
 from raftkv.base.linux.host import OsHost
 from raftkv.base.python import module_command
-from raftkv.bench.processes import BenchFailed, Running, environment, free_ports, open_processes
-from raftkv.bench.stores.links import NO_WIRES, Wires
+from raftkv.bench.processes import (
+    BenchFailed,
+    CpuSets,
+    Running,
+    environment,
+    free_ports,
+    open_processes,
+)
+from raftkv.bench.stores.links import NO_WIRES, Links
 from raftkv.client import Address, KvClient, open_client
 from raftkv.client.router import UNREACHABLE
 from raftkv.errors import AuthError
@@ -31,7 +38,8 @@ async def open_members(
     directory: Path,
     *,
     options: Sequence[str] = (),
-    wires: Wires = NO_WIRES,
+    wires: Links = NO_WIRES,
+    cpus: CpuSets = (),
     grpc: bool = False,
     program: Sequence[str] = PROGRAM,
 ) -> AsyncIterator[Running]:
@@ -57,7 +65,12 @@ async def open_members(
             command += ["--peers", peers, "--peer-listen", listen] if size > 1 else []
             commands.append([*command, *options])
         async with open_processes(
-            "raftkv-grpc" if grpc else "raftkv", endpoints, commands, directory, ["--campaign"]
+            "raftkv-grpc" if grpc else "raftkv",
+            endpoints,
+            commands,
+            directory,
+            ["--campaign"],
+            cpus,
         ) as running:
             yield running
 
@@ -89,7 +102,7 @@ async def read_all(running: Running, prefix: bytes) -> dict[bytes, bytes]:
     host = OsHost()
     found: dict[bytes, bytes] = {}
     end = prefix[:-1] + bytes((prefix[-1] + 1,))
-    async with open_client(running.addresses, host.net, rng=host.rng) as kv:
+    async with open_client(running.addresses, host.net, tls=running.contexts(), rng=host.rng) as kv:
         page = await kv.range(prefix, end, limit=PAGE_KEYS)
         while True:
             found |= {each.key: each.value for each in page.kvs}

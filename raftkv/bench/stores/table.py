@@ -10,9 +10,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 
-from raftkv.bench.processes import Running
+from raftkv.bench.processes import CpuSets, Running
 from raftkv.bench.stores import etcd, members
-from raftkv.bench.stores.links import NO_WIRES, Wires
+from raftkv.bench.stores.links import NO_WIRES, Links
 
 __all__ = ["STORES", "leader_of", "open_store"]
 
@@ -33,16 +33,27 @@ async def open_store(
     *,
     parent: str | None = None,
     options: Sequence[str] = (),
-    wires: Wires = NO_WIRES,
+    wires: Links = NO_WIRES,
+    cpus: CpuSets = (),
 ) -> AsyncIterator[Running]:
     """Run fresh members in a temporary directory below `parent`, which is deleted at the end."""
     open_members, _ = STORES[store]
     directory = tempfile.mkdtemp(prefix=f"{store}-bench-", dir=parent)
     try:
-        async with open_members(size, Path(directory), options=options, wires=wires) as running:
+        async with open_members(
+            size, Path(directory), options=options, wires=wires, cpus=cpus
+        ) as running:
             yield running
     finally:
         shutil.rmtree(directory, ignore_errors=True)
+
+
+def timeout_options(store: str, election_seconds: float) -> list[str]:
+    """Return the flags that give a store this election timeout, and a tenth of it as heartbeat."""
+    heartbeat_ms = round(100 * election_seconds)
+    if store == "etcd":
+        return [f"--heartbeat-interval={heartbeat_ms}", f"--election-timeout={10 * heartbeat_ms}"]
+    return [f"--tick={heartbeat_ms}ms", "--election-ticks=10"]
 
 
 async def leader_of(running: Running) -> int:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hpack
 import pytest
 
 from raftkv.bench.load.grpc_frames import Broken, Connection, frame
@@ -45,7 +46,7 @@ def test_calls_have_streams_of_their_own_and_come_back_by_their_numbers() -> Non
         (DATA, 3),
     ]
     assert asked[1][3] == b"\0\0\0\0\3one"
-    assert PATH in asked[0][3]
+    assert (b":path", PATH) in hpack.Decoder().decode(asked[0][3], raw=True)
     assert len(asked[2][3]) == 6  # a repeated header is sent as an index
     assert connection.take(answer(3)) == ([(9, PATH, 6)], b"")
     assert connection.take(answer(1)) == ([(7, PATH, 6)], b"")
@@ -85,3 +86,16 @@ def test_refusals_end_it(said: bytes) -> None:
     connection.call([(0, PATH, b"m")])
     with pytest.raises(Broken):
         connection.take(said)
+
+
+@pytest.mark.parametrize("token", ["short", "long" * 300])
+def test_varying_deadlines_stay_decodable_while_the_header_table_overflows(token: str) -> None:
+    connection, decoder, timeouts = Connection(token, with_deadline={PATH}), hpack.Decoder(), set()
+    for number in range(2000):
+        path = PATH if number % 7 else b"/a.B/Watch"
+        block = frames(connection.call([(number, path, b"")]))[0][3]
+        headers = dict(decoder.decode(block, raw=True))
+        assert (headers[b":path"], headers[b"token"]) == (path, token.encode())
+        assert (b"grpc-timeout" in headers) == (path == PATH)
+        timeouts.add(headers.get(b"grpc-timeout"))
+    assert len(timeouts) > 100

@@ -1,0 +1,93 @@
+"""Clients that survive a failover, with one interface for raftkv's protocol and etcd's API."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+from collections.abc import AsyncIterator, Sequence
+from typing import Final, NamedTuple, Protocol
+
+import trio
+
+from raftkv.base.grpc.channel import Channel, open_channel, tcp
+from raftkv.base.grpc.etcd_messages import MESSAGES
+from raftkv.base.grpc.protocol import GrpcError, Method
+from raftkv.base.linux.host import TcpNet
+from raftkv.bench.load.observing import PUT, status_of
+from raftkv.bench.processes import Running
+from raftkv.client import KvClient, connect
+from raftkv.client.router import UNREACHABLE
+from raftkv.errors import KvError
+
+RANGE: Final = Method("/etcdserverpb.KV/Range", MESSAGES["RangeResponse"])
+PAGE_KEYS: Final = 2000
+DEADLINE_SECONDS: Final = 5.0
+"""The deadline of a put through etcd's API, which is the default of etcdctl."""
+FAILED: Final = (KvError, GrpcError, *UNREACHABLE)
+
+
+class MemberStatus(NamedTuple):
+    is_leader: bool
+    revision: int
+
+
+class Client(Protocol):
+    """A client of all members of a cluster. Its methods raise the errors in `FAILED`."""
+
+    async def put(self, key: bytes, value: bytes) -> None: ...
+
+    async def page(self, start: bytes, end: bytes) -> dict[bytes, bytes]:
+        """Read the first keys of a range, linearizably."""
+        ...
+
+    async def status(self, member: int) -> MemberStatus: ...
+
+
+class _Native:
+    """Uses raftkv's own client with its default settings."""
+
+    def __init__(self, kv: KvClient) -> None:
+        self._kv = kv
+
+    async def put(self, key: bytes, value: bytes) -> None:
+        await self._kv.put(key, value)
+
+    async def page(self, start: bytes, end: bytes) -> dict[bytes, bytes]:
+        page = await self._kv.range(start, end, limit=PAGE_KEYS)
+        return {each.key: each.value for each in page.kvs}
+
+    async def status(self, member: int) -> MemberStatus:
+        status = await self._kv.status(self._kv.endpoints[member])
+        return MemberStatus(status["role"] == "leader", status["revision"])
+
+
+class _Grpc:
+    """Sends each request to the next member in turn, as etcd's Go client does."""
+
+    def __init__(self, channels: Sequence[Channel]) -> None:
+        self._channels = channels
+        self._turns = itertools.cycle(channels)
+
+    async def put(self, key: bytes, value: bytes) -> None:
+        with trio.fail_after(DEADLINE_SECONDS):
+            await next(self._turns).unary(PUT, MESSAGES["PutRequest"](key=key, value=value))
+
+    async def page(self, start: bytes, end: bytes) -> dict[bytes, bytes]:
+        request = MESSAGES["RangeRequest"](key=start, range_end=end, limit=PAGE_KEYS)
+        page = await next(self._turns).unary(RANGE, request)
+        return {each.key: each.value for each in page.kvs}
+
+    async def status(self, member: int) -> MemberStatus:
+        status = await status_of(self._channels[member])
+        return MemberStatus(status.leader == status.header.member_id, status.header.revision)
+
+
+@contextlib.asynccontextmanager
+async def open_cluster_client(running: Running) -> AsyncIterator[Client]:
+    """Open a client that speaks the protocol of these members."""
+    async with contextlib.AsyncExitStack() as stack:
+        enter = stack.enter_async_context
+        if running.store == "raftkv":
+            yield _Native(await enter(connect(*running.addresses, tls=running.contexts())))
+        else:
+            yield _Grpc([await enter(open_channel(tcp(TcpNet(), at))) for at in running.addresses])
