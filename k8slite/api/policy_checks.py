@@ -10,8 +10,6 @@ from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
 from k8slite.api.cel.library import new_environment
-from k8slite.api.cel.program import words
-from k8slite.api.cel.schema_types import without_struct
 from k8slite.api.cel.type_table import TypeTable
 from k8slite.api.custom_kinds import custom_kinds
 from k8slite.api.kinds import Kind, by_path
@@ -143,5 +141,5 @@ def _problem(env: Any, source: str) -> str:
     try:
         env.compile(source)
     except RuntimeError as error:
-        return without_struct(words(str(error)))
+        return str(error)
     return ""

@@ -1,8 +1,7 @@
 """CEL, the expression language of rules and policies, with Kubernetes' functions.
 
-The parser and the type checker are the reference implementation's, by its Python binding
-`cel-expr-python`; it is imported when the first expression is compiled. The evaluator is ours,
-since only so are costs counted as in Kubernetes.
+An expression passes through `lexer`, `parser` (with `macros`), `checker` and `evaluator`. They are
+imported when the first expression is compiled, because the syntax tree needs protobuf.
 """
 
 from k8slite.api.cel.program import CompileError, EvaluationError, Program, compile_expression

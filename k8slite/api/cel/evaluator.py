@@ -1,7 +1,6 @@
 """Turns a checked syntax tree into nested closures that evaluate it and count its cost. Pure.
 
-The library's own evaluator stops after 10,000 iterations and knows nothing of costs, so it refuses
-objects that Kubernetes accepts. Errors of an expression are ValueError.
+Errors of an expression are ValueError.
 """
 
 from __future__ import annotations

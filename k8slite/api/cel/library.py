@@ -1,149 +1,84 @@
-"""CEL environments: the variables, types and functions that the library's type checker knows."""
+"""CEL environments: the variables, types and functions that expressions may use. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from functools import cache
-from itertools import permutations
-from typing import Any
+from collections.abc import Mapping
+from typing import Any, NamedTuple
 
-import orjson
-from cel_expr_python import cel
-from cel_expr_python.ext import ext_optional
-from google.protobuf import descriptor_pb2, descriptor_pool, duration_pb2, struct_pb2, timestamp_pb2
+from google.protobuf.descriptor_pb2 import FieldDescriptorProto as Field
 
-from k8slite.api.cel.functions import KUBERNETES, PATCHES, Row
+from k8slite.api.cel import static_types as t
+from k8slite.api.cel.checker import Declarations, Message, check_types
+from k8slite.api.cel.parser import parse
+from k8slite.api.cel.signatures import signatures
+from k8slite.api.cel.static_types import DYN, Type
+from k8slite.api.cel.syntax import pack
 from k8slite.api.cel.values import OPAQUE_NAMES
 
 __all__ = ["new_environment"]
 
-
-def _make_pool(messages: Any = None) -> Any:
-    pool = descriptor_pool.DescriptorPool()
-    if messages is not None:
-        for known in (struct_pb2, timestamp_pb2, duration_pb2):
-            pool.AddSerializedFile(known.DESCRIPTOR.serialized_pb)
-        pool.AddSerializedFile(messages.SerializeToString())
-    packages: dict[str, Any] = {}
-    for full_name in OPAQUE_NAMES.values():
-        package, _, name = full_name.rpartition(".")
-        file = packages.get(package)
-        if file is None:
-            file = packages[package] = descriptor_pb2.FileDescriptorProto(
-                name=f"{package}.proto", package=package, syntax="proto3"
-            )
-        file.message_type.add(name=name)
-    for file in packages.values():
-        pool.AddSerializedFile(file.SerializeToString())
-    return pool
-
-
-_POOL = _make_pool()
-_T = cel.Type
-_KINDS = {
-    "b": _T.BOOL,
-    "i": _T.INT,
-    "u": _T.UINT,
-    "d": _T.DOUBLE,
-    "s": _T.STRING,
-    "y": _T.BYTES,
-    "n": _T.NULL,
-    "t": _T.TIMESTAMP,
-    "e": _T.DURATION,
-    "L": _T.List(_T.DYN),
-    "S": _T.List(_T.STRING),
-    "m": _T.Map(_T.DYN, _T.DYN),
-    "M": _T.Map(_T.STRING, _T.List(_T.STRING)),
-    **{code: _T(name) for code, name in OPAQUE_NAMES.items()},
+_LIST, _JSON_OBJECT = t.list_of(DYN), t.map_of(t.STRING, DYN)
+_SCALARS = {
+    Field.TYPE_BOOL: t.BOOL,
+    Field.TYPE_STRING: t.STRING,
+    Field.TYPE_BYTES: t.BYTES,
+    **dict.fromkeys((Field.TYPE_DOUBLE, Field.TYPE_FLOAT), t.DOUBLE),
+    **dict.fromkeys((Field.TYPE_UINT32, Field.TYPE_UINT64), t.UINT),
+    **dict.fromkeys((Field.TYPE_FIXED32, Field.TYPE_FIXED64), t.UINT),
 }
-
-
-_PRINTABLE = {
-    "s": "string", "b": "bool", "i": "int64", "u": "uint64", "d": "double", "y": "bytes",
-    "t": "timestamp", "e": "duration",
+"""All other scalar fields are signed integers."""
+_WRAPPERS = {
+    "Bool": t.BOOL, "Int32": t.INT, "Int64": t.INT, "UInt32": t.UINT, "UInt64": t.UINT,
+    "Float": t.DOUBLE, "Double": t.DOUBLE, "String": t.STRING, "Bytes": t.BYTES,
 }  # fmt: skip
-"""The standard overloads of `string`, which is declared anew to take addresses, too."""
-
-
-_KNOWN = frozenset((
-    "matches", "lists.range", "distinct", "flatten", "reverse", "slice", "sort",
-    "@sortByAssociatedKeys",
-))  # fmt: skip
-"""Functions that the library declares itself."""
-
-
-def _functions(rows: Iterable[Row]) -> list[Any]:
-    """The declarations of those functions that are neither `_KNOWN` nor `_DECLARED`."""
-    overloads: dict[str, list[Any]] = {
-        "string": [
-            cel.Overload(f"{name}_to_string", return_type=_T.STRING, parameters=[_KINDS[code]])
-            for code, name in _PRINTABLE.items()
-        ]
-    }
-    for name, parameters, result, _ in rows:
-        plain = name.removeprefix(".")
-        if plain not in _KNOWN and plain not in _DECLARED:
-            overloads.setdefault(plain, []).append(
-                cel.Overload(
-                    f"{plain}_{parameters}",
-                    return_type=_KINDS[result],
-                    parameters=[_KINDS[code] for code in parameters],
-                    is_member=name.startswith("."),
-                )
-            )
-    return [cel.FunctionDecl(name, found) for name, found in overloads.items()]
-
-
-_SUMMABLE = ("int", "uint", "double", "google.protobuf.Duration")
-_COMPARABLE = (*_SUMMABLE, "bool", "string", "bytes", "google.protobuf.Timestamp")
-_DECLARED = {
-    **{
-        name: {
-            f"list<~T>.{name}(~T)": "int",
-            f"string.{name}(string)": "int",
-            f"string.{name}(string,int)": "int",
-        }
-        for name in ("indexOf", "lastIndexOf")
-    },
-    "sum": {f"list<{each}>.sum()": each for each in _SUMMABLE},
-    **{name: {f"list<{each}>.{name}()": each for each in _COMPARABLE} for name in ("min", "max")},
-    "isSorted": {f"list<{each}>.isSorted()": "bool" for each in _COMPARABLE},
-    "format.named": {r"format\.named(string)": "optional_type<kubernetes.NamedFormat>"},
-    "validate": {"kubernetes.NamedFormat.validate(string)": "optional_type<list<string>>"},
-    "unwrapOpt": {"list<optional_type<~T>>.unwrapOpt()": "list<~T>"},
-    "optional.unwrap": {r"optional\.unwrap(list<optional_type<~T>>)": "list<~T>"},
+_JSON_VALUE = {
+    "null_value": DYN, "number_value": t.DOUBLE, "string_value": t.STRING, "bool_value": t.BOOL,
+    "struct_value": _JSON_OBJECT, "list_value": _LIST,
+}  # fmt: skip
+_MESSAGES = {
+    "google.protobuf.Timestamp": Message(t.TIMESTAMP, {"seconds": t.INT, "nanos": t.INT}),
+    "google.protobuf.Duration": Message(t.DURATION, {"seconds": t.INT, "nanos": t.INT}),
+    "google.protobuf.Any": Message(DYN, {"type_url": t.STRING, "value": t.BYTES}),
+    "google.protobuf.Value": Message(DYN, _JSON_VALUE),
+    "google.protobuf.ListValue": Message(_LIST, {"values": _LIST}),
+    "google.protobuf.Struct": Message(_JSON_OBJECT, {"fields": _JSON_OBJECT}),
+    **{f"google.protobuf.{n}Value": Message(DYN, {"value": v}) for n, v in _WRAPPERS.items()},
+    **{name: Message(t.object_type(name), {}) for name in OPAQUE_NAMES.values()},
 }
-"""Signatures that the tables' letters cannot express, and their results."""
+_NAMED_TYPES = (
+    *_SCALARS.values(), t.INT, t.NULL, DYN, _LIST, t.map_of(DYN, DYN), t.optional_of(DYN),
+    Type("type"),
+)  # fmt: skip
+_CONSTANTS = {
+    **{each.kind: t.type_of(each) for each in _NAMED_TYPES},
+    "google.protobuf.NullValue": t.type_of(t.NULL),
+    "google.protobuf.NullValue.NULL_VALUE": t.INT,
+}
 
 
-@cache
-def _configuration() -> Any:
-    """The library's extensions, `_DECLARED`, and `1 < 1.5`, which its checker lacks.
+class Expression(NamedTuple):
+    """A syntax tree with the type of its result."""
 
-    A standard function cannot be extended, only left out and declared anew. So is `string`, which
-    `_functions` declares.
-    """
-    operators = {"_<_": "less", "_<=_": "less_equals", "_>_": "greater", "_>=_": "greater_equals"}
-    numbers = {"int64": "int", "uint64": "uint", "double": "double"}
-    ordered = numbers | {t: t for t in ("bool", "string", "bytes", "timestamp", "duration")}
-    pairs = [*((t, t) for t in ordered), *permutations(numbers, 2)]
+    tree: Any
+    result: Type
 
-    def overload(word: str, pair: tuple[str, str]) -> dict[str, Any]:
-        return {
-            "id": "_".join((word, *dict.fromkeys(pair))),  # the standard ones, which costs refer to
-            "args": [{"type_name": ordered[each]} for each in pair],
-            "return": {"type_name": "bool"},
-        }
+    def serialize(self) -> bytes:
+        """Encode the tree for `syntax.unpack`."""
+        return pack(self.tree)
 
-    functions = {name: [overload(word, pair) for pair in pairs] for name, word in operators.items()}
-    for name, results in _DECLARED.items():
-        functions[name] = [{"signature": each, "return": results[each]} for each in results]
-    config = {
-        "stdlib": {"exclude_functions": [{"name": name} for name in (*operators, "string")]},
-        "extensions": [{"name": "two-var-comprehensions"}, {"name": "lists"}],
-        "functions": [{"name": name, "overloads": each} for name, each in functions.items()],
-    }
-    return cel.NewEnvConfigFromYaml(orjson.dumps(config).decode())
+    def return_type(self) -> Type:
+        return self.result
+
+
+class Environment(NamedTuple):
+    declared: Declarations
+
+    def compile(self, expression: str, disable_check: bool = False) -> Expression:
+        """Parse and type-check an expression. Raises InvalidExpression, a RuntimeError."""
+        parsed = parse(expression)
+        if disable_check:
+            return Expression(parsed, DYN)
+        return Expression(*check_types(expression, parsed, self.declared))
 
 
 def new_environment(
@@ -151,21 +86,40 @@ def new_environment(
     *,
     patches: bool = False,
     messages: Any = None,
-    typed: Mapping[str, Any] | None = None,
-) -> Any:
-    """An environment with these variables, including those with known types.
+    typed: Mapping[str, Type] | None = None,
+) -> Environment:
+    """Create an environment with dynamically typed `variables` and statically `typed` ones.
 
     `patches`: add the functions for creating patches. `messages` (a FileDescriptorProto): add these
     types.
     """
-    declared = {**dict.fromkeys(variables, _T.DYN), **(typed or {})}
-    if "authorizer" in declared:
-        declared["authorizer"] = _KINDS["A"]
-        declared["authorizer.requestResource"] = _KINDS["R"]
-    return cel.NewEnv(
-        _POOL if messages is None else _make_pool(messages),
-        config=_configuration(),
-        variables=declared,
-        extensions=[ext_optional.ExtOptional()],
-        functions=_functions(KUBERNETES + PATCHES if patches else KUBERNETES),
-    )
+    known = dict(_MESSAGES)
+    if messages is not None:
+        _declare(known, messages.package, messages.message_type)
+    names = {name: t.type_of(message.type) for name, message in known.items()}
+    names |= {**_CONSTANTS, **dict.fromkeys(variables, DYN), **(typed or {})}
+    if "authorizer" in names:
+        names["authorizer"] = t.object_type(OPAQUE_NAMES["A"])
+        names["authorizer.requestResource"] = t.object_type(OPAQUE_NAMES["R"])
+    return Environment(Declarations(names, signatures(patches=patches), known))
+
+
+def _declare(known: dict[str, Message], parent: str, descriptors: Any) -> None:
+    """Add protobuf messages to `known`, nested ones first, since map fields refer to those."""
+    for descriptor in descriptors:
+        name = f"{parent}.{descriptor.name}".removeprefix(".")
+        _declare(known, name, descriptor.nested_type)
+        maps = {f".{name}.{each.name}" for each in descriptor.nested_type if each.options.map_entry}
+        fields = {field.name: _field_type(field, known, maps) for field in descriptor.field}
+        known[name] = Message(t.object_type(name), fields)
+
+
+def _field_type(field: Any, known: Mapping[str, Message], maps: set[str]) -> Type:
+    name = field.type_name.removeprefix(".")
+    if field.type_name in maps:
+        return t.map_of(known[name].fields["key"], known[name].fields["value"])
+    if field.type == Field.TYPE_MESSAGE:
+        single = known[name].type if name in known else t.object_type(name)
+    else:
+        single = _SCALARS.get(field.type, t.INT)
+    return t.list_of(single) if field.label == Field.LABEL_REPEATED else single

@@ -6,7 +6,7 @@ import re
 
 __all__ = ["spellings", "usual_spelling"]
 
-_RESERVED = frozenset(
+RESERVED = frozenset(
     (
         "true", "false", "null", "in", "as", "break", "const", "continue", "else", "for",
         "function", "if", "import", "let", "loop", "package", "namespace", "return", "var",
@@ -20,7 +20,7 @@ def spellings(name: str) -> tuple[str, ...]:
     """How expressions may refer to a property. Reserved words work with and without escaping."""
     if _NAME.fullmatch(name) is None:
         return ()
-    if name in _RESERVED:
+    if name in RESERVED:
         return f"__{name}__", name
     name = name.replace("__", "__underscores__").replace(".", "__dot__")
     return (name.replace("-", "__dash__").replace("/", "__slash__"),)
@@ -28,4 +28,4 @@ def spellings(name: str) -> tuple[str, ...]:
 
 def usual_spelling(spelt: str) -> str:
     """The last of a property's spellings. With both, a value would double at each level."""
-    return spelt[2:-2] if spelt[2:-2] in _RESERVED and spelt == f"__{spelt[2:-2]}__" else spelt
+    return spelt[2:-2] if spelt[2:-2] in RESERVED and spelt == f"__{spelt[2:-2]}__" else spelt

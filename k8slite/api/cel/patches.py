@@ -1,6 +1,6 @@
 """Expressions that create patches: `Object.spec{replicas: 1}`, `JSONPatch{op: "add", ...}`. Pure.
 
-The library can only check messages of declared types, but an Object may have any field. So the
+The checker can only check messages of declared types, but an Object may have any field. So the
 expression is parsed, types with just the fields that it uses are declared, and it is checked with
 these. For evaluation, messages are replaced by maps with the type's name under the key TYPE, which
 `plain` removes.
@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from k8slite.api.cel.program import ANY, PROGRAMS_KEPT, CompileError, Program, check, words
+from k8slite.api.cel.program import ANY, PROGRAMS_KEPT, CompileError, Program, check
 
 __all__ = ["APPLY_CONFIGURATION", "JSON_PATCH", "compile_patch", "mismatches", "plain"]
 
@@ -44,7 +44,7 @@ def compile_patch(source: str, variables: tuple[str, ...], result: str = ANY) ->
     except CompileError as error:
         raise CompileError(_with_dots(str(error), names)) from None
     is_unknown = not made and any(members(tree.expr, "variables"))  # they have no static types
-    if result in _RESULTS and str(found) != _RESULTS[result] and not is_unknown:
+    if result in _RESULTS and found.name() != _RESULTS[result] and not is_unknown:
         raise CompileError(f"must evaluate to {result}")
     types = {at.node: at.name for at in made}
     for node in nodes(tree.expr):
@@ -79,7 +79,7 @@ def _made(env: Any, source: str) -> list[_Made]:
     try:
         tree = unpack(env.compile(source, disable_check=True).serialize())
     except RuntimeError as error:
-        raise CompileError(f"compilation failed: {words(str(error))}") from None
+        raise CompileError(f"compilation failed: {error}") from None
     at = positions(tree)
     return [
         _Made(

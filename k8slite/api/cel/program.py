@@ -1,12 +1,11 @@
 """Compiles and evaluates CEL expressions. Pure.
 
-Owns the environments (which define the available variables), a cache of programs, and the
-translation of error messages. Evaluations are limited by their `budget`.
+Owns the environments (which define the available variables) and a cache of programs.
+Evaluations are limited by their `budget`.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any
@@ -15,6 +14,7 @@ import orjson
 
 from k8slite.api.cel.authorizer import NoDecision
 from k8slite.api.cel.budget import BUDGET, COST_MAX, EXCEEDED, Account, Exceeded, account
+from k8slite.api.cel.issues import Issue, describe
 from k8slite.api.cel.values import weight, with_unordered
 from k8slite.api.values.patterns import pattern_error
 
@@ -120,7 +120,7 @@ def check(env: Any, source: str, result: str = ANY) -> tuple[Any, Any]:
         expression = env.compile(source)
         tree = unpack(expression.serialize())
     except RuntimeError as error:
-        raise CompileError(f"compilation failed: {words(str(error))}") from None
+        raise CompileError(f"compilation failed: {error}") from None
     if result in _ALLOWED and expression.return_type().name() not in _ALLOWED[result]:
         raise CompileError(_MUST[result])
     _check_literals(source, tree)
@@ -156,12 +156,8 @@ def _is_convertible(conversion: str, text: str) -> bool:
 
 
 def error_at(source: str, position: int, text: str) -> CompileError:
-    """An error in the form of the library's."""
-    *above, left = source[:position].split("\n")
-    line, where = source.split("\n")[len(above)], f"<input>:{len(above) + 1}:{len(left) + 1}"
-    return CompileError(
-        f"compilation failed: ERROR: {where}: {text}\n | {line}\n | {'.' * len(left)}^"
-    )
+    """Create an error that points at a position in the source."""
+    return CompileError(f"compilation failed: {describe(source, Issue(position, text))}")
 
 
 @lru_cache(maxsize=64)
@@ -169,30 +165,3 @@ def _environment(variables: tuple[str, ...]) -> Any:
     from k8slite.api.cel.library import new_environment
 
     return new_environment(variables)
-
-
-def words(text: str) -> str:
-    """The library's error without its code, at the position that the original reports."""
-    code, found, rest = text.partition(": ")
-    if found and code.isupper():
-        text = rest.removesuffix(f" [{code}]")
-    for theirs, ours in _TYPES.items():
-        text = text.replace(theirs, ours)
-    return _QUALIFIED.sub(_first_name, text)
-
-
-_TYPES = {"google.protobuf.Timestamp": "timestamp", "google.protobuf.Duration": "duration"}
-
-
-_QUALIFIED = re.compile(
-    r"ERROR: <input>:(\d+):(\d+): undeclared reference to '(\w+)((?:\.\w+)*)\.\w+'"
-    r"(.*\n \| .*\n \| )\.*\^"
-)
-
-
-def _first_name(match: re.Match[str]) -> str:
-    """For an unknown name `a.b.c`, report `a`."""
-    line, column, name, between, rest = match.groups()
-    start = max(int(column) - len(name + between), 1)
-    dots = "." * (start - 1)
-    return f"ERROR: <input>:{line}:{start}: undeclared reference to '{name}'{rest}{dots}^"

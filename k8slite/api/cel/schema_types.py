@@ -8,26 +8,17 @@ Pure.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from cel_expr_python import cel
-
 from k8slite.api.cel.library import new_environment
-from k8slite.api.cel.program import CompileError, check, words
+from k8slite.api.cel.program import CompileError, check
+from k8slite.api.cel.static_types import list_of
 from k8slite.api.cel.syntax import nodes, positions, unpack
 from k8slite.api.cel.type_table import ROOT, TypeTable
 from k8slite.api.meta import Obj
 
 __all__ = ["Checked", "SchemaTypes"]
-
-_MEMBER = re.compile(r" not found in struct '[^']*'")
-
-
-def without_struct(text: str) -> str:
-    """An error in the original's words, which do not name the struct without such a field."""
-    return _MEMBER.sub("", text)
 
 
 def with_root(schema: Obj) -> Obj:
@@ -58,7 +49,7 @@ class SchemaTypes:
         for number, type_ in enumerate(types):
             variables[_self(number)] = type_
             variables[_old(number)] = type_
-            variables[_old_list(number)] = cel.Type.List(type_)
+            variables[_old_list(number)] = list_of(type_)
         self._env = new_environment((), messages=table.file, typed=variables)
 
     # --- checking -------------------------------------------------------------------------------
@@ -75,14 +66,14 @@ class SchemaTypes:
             tree, result = check(self._env, spelt)
         except CompileError as error:
             text = str(error).replace(old, "oldSelf").replace(_self(number), "self")
-            raise CompileError(without_struct(text)) from None
+            raise CompileError(text) from None
         return Checked(tree, result.name(), _old_list(number))
 
     def _renamed(self, source: str, names: dict[str, str]) -> str:
         try:
             tree = unpack(self._env.compile(source, disable_check=True).serialize())
         except RuntimeError as error:
-            raise CompileError(f"compilation failed: {words(str(error))}") from None
+            raise CompileError(f"compilation failed: {error}") from None
         starts = positions(tree)
         text = list(source)
         for node in nodes(tree.expr):

@@ -1,4 +1,4 @@
-"""The syntax tree of CEL expressions, in the format of the parser's library. Pure.
+"""The syntax tree of CEL expressions, in the protobuf format of the specification. Pure.
 
 `Expression.serialize` returns an Any with cel.expr.ParsedExpr or CheckedExpr (syntax.proto and
 checked.proto of cel-spec). Only the fields in use are declared here. Others are preserved as
@@ -12,6 +12,8 @@ from typing import Any
 
 from google.protobuf import any_pb2, descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.message import DecodeError
+
+from k8slite.api.cel.issues import TOO_DEEP, InvalidExpression
 
 __all__ = [
     "RESULT",
@@ -133,13 +135,28 @@ def _have_presence(message: Any, field: Any) -> None:
 _CLASSES = _make_classes()
 
 
+def new_message(name: str) -> Any:
+    """Create an empty message of the tree, such as a "ParsedExpr"."""
+    return _CLASSES[name]()
+
+
+def pack(tree: Any) -> bytes:
+    """Encode a parsed or checked tree for `unpack`."""
+    wrapped = any_pb2.Any()
+    wrapped.Pack(tree)
+    return bytes(wrapped.SerializeToString())
+
+
 def unpack(serialized: bytes) -> Any:
-    """The parsed or checked tree from `Expression.serialize`. Raises RuntimeError, as `compile`."""
+    """Decode the tree from `Expression.serialize`. Raises RuntimeError, as `compile` does.
+
+    Protobuf decodes at most 100 levels, which bounds the recursion of all that reads the tree.
+    """
     wrapped = any_pb2.Any.FromString(serialized)
     try:
         return _CLASSES[wrapped.type_url.rpartition(".")[2]].FromString(wrapped.value)
     except DecodeError:
-        raise RuntimeError("the expression is nested too deeply") from None
+        raise InvalidExpression(TOO_DEEP) from None
 
 
 def positions(tree: Any) -> dict[int, int]:

@@ -9,26 +9,24 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from cel_expr_python import cel
 from google.protobuf import descriptor_pb2, duration_pb2, struct_pb2, timestamp_pb2
 
-from k8slite.api.cel.library import new_environment
+from k8slite.api.cel import static_types as t
 from k8slite.api.cel.names import spellings
 from k8slite.api.meta import Obj
 
 __all__ = ["ROOT", "TypeTable"]
 
-_T = cel.Type
 _STRING, _BYTES, _BOOL, _INT64, _DOUBLE, _MESSAGE = 9, 12, 8, 3, 1, 11
 _ONE, _MANY = 1, 3
 _TIMESTAMP, _DURATION = ".google.protobuf.Timestamp", ".google.protobuf.Duration"
 _VALUE, _LIST_VALUE, _STRUCT = (f".google.protobuf.{n}" for n in ("Value", "ListValue", "Struct"))
-_WELL_KNOWN = {_TIMESTAMP: _T.TIMESTAMP, _DURATION: _T.DURATION, _VALUE: _T.DYN}
+_WELL_KNOWN = {_TIMESTAMP: t.TIMESTAMP, _DURATION: t.DURATION, _VALUE: t.DYN}
 _SCALARS = {
-    "string": (_STRING, _T.STRING),
-    "integer": (_INT64, _T.INT),
-    "number": (_DOUBLE, _T.DOUBLE),
-    "boolean": (_BOOL, _T.BOOL),
+    "string": (_STRING, t.STRING),
+    "integer": (_INT64, t.INT),
+    "number": (_DOUBLE, t.DOUBLE),
+    "boolean": (_BOOL, t.BOOL),
 }
 _BY_FORMAT = {
     "byte": "bytes",
@@ -56,7 +54,6 @@ class TypeTable:
         self._messages: dict[int, str] = {}
         for schema in schemas:
             self._declare(schema)
-        self._makers = new_environment((), messages=self.file)
 
     def _declare(self, schema: Obj) -> None:
         """Declare the messages for a variable with this schema."""
@@ -68,18 +65,17 @@ class TypeTable:
         elif shape == "message":
             self._message(schema)
 
-    def type_of(self, schema: Obj) -> Any:
+    def type_of(self, schema: Obj) -> t.Type:
         """The checker's type for a schema."""
         shape = _shape(schema)
         if shape == "list":
-            return _T.List(self.type_of(schema["items"]))
+            return t.list_of(self.type_of(schema["items"]))
         if shape == "map":
-            return _T.Map(_T.STRING, self.type_of(schema["additionalProperties"]))
+            return t.map_of(t.STRING, self.type_of(schema["additionalProperties"]))
         if shape == "message":
-            # Types constructed from the name alone would have no fields.
-            return self._makers.compile(f"{self._message(schema)}{{}}").return_type()
+            return t.object_type(self._message(schema))
         if shape == "bytes":
-            return _T.BYTES
+            return t.BYTES
         return _WELL_KNOWN.get(shape) or _SCALARS[shape][1]
 
     def _message(self, schema: Obj) -> str:

@@ -8,7 +8,6 @@ from contextlib import suppress
 from typing import Any
 
 import pytest
-from cel_expr_python import cel
 
 from k8slite.api.cel import CompileError, EvaluationError, compile_expression
 from k8slite.api.cel.rule_checks import validate_rules
@@ -59,6 +58,7 @@ def value(source: str) -> Any:
 
 @pytest.mark.parametrize("seed", range(4))
 def test_values_are_those_of_the_reference_implementation(seed: int) -> None:
+    cel = pytest.importorskip("cel_expr_python.cel", reason="cel-expr-python needs Python < 3.15")
     rng, bare = random.Random(seed), cel.NewEnv(variables={"x": cel.Type.DYN})
     compared = 0
     for source in (expression(rng, FORMS) for _ in range(300)):
