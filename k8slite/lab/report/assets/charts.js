@@ -178,7 +178,7 @@ export class RateRow extends Row {
     // The burst of answers after a stall would flatten all other bars, so it is cut and marked.
     const sorted = this.totals.filter(Boolean).sort((a, b) => a - b);
     this.most = Math.min(sorted.at(-1) ?? 1, 2 * (sorted[sorted.length >> 1] ?? 1));
-    paint.text(paint.narrow ? "rate" : "answers", 0, this.top + this.height - 10);
+    paint.text(paint.narrow ? "rate" : "throughput", 0, this.top + this.height - 10);
     paint.text(this.#rate(this.most), paint.left - 6, this.top + 12, { align: "right", size: 10 });
   }
 
@@ -216,7 +216,7 @@ export class RateRow extends Row {
     const numbers = [...this.counts.subarray(3 * bucket, 3 * bucket + 3)];
     return [
       `${this.load.name}: ${this.#rate(numbers[OK] ?? 0)} ok`,
-      `Answers in the ${duration(this.width)} from ${moment(this.first + bucket * this.width)}`,
+      `Responses in the ${duration(this.width)} from ${moment(this.first + bucket * this.width)}`,
       ...numbers.map((number, outcome) => number && `${count(number)} ${WORDS[outcome]}`),
     ];
   }

@@ -47,8 +47,8 @@ export function quorumAt(run, time) {
   const detail = `${reached} of ${voters.length} in contact, ${needed} needed`;
   if (margin < 0) return { tone: "fail", text: "Quorum lost", detail };
   if (!isLed) return { tone: "inconclusive", text: "No leader", detail };
-  if (margin === 0) return { tone: "inconclusive", text: "No member may fail", detail };
-  return { tone: "pass", text: `${plural(margin, "member")} may fail`, detail };
+  if (margin === 0) return { tone: "inconclusive", text: "Cannot tolerate a failure", detail };
+  return { tone: "pass", text: `Can tolerate ${plural(margin, "failure")}`, detail };
 }
 
 class Snapshot {

@@ -11,7 +11,7 @@ export class StarvationRow extends Row {
     const hint =
       "The percentage of time that a cluster process or the test runner spent waiting for a " +
       "CPU. Each bar shows the process that waited longest.";
-    super("Starvation", { height: 30, hint, strong: true });
+    super("CPU starvation", { height: 30, hint, strong: true });
     this.samples = samples;
   }
 

@@ -69,20 +69,20 @@ def test_clicks_inject_and_heal_faults_and_are_saved_as_a_scenario(cluster, tmp_
     with dashboard(cluster) as (process, url), open_browser() as browser:
         browser.open(url)
         browser.call("Page.setDownloadBehavior", behavior="allow", downloadPath=str(tmp_path))
-        browser.wait_for_text("#quorum", "1 member may fail")
+        browser.wait_for_text("#quorum", "Can tolerate 1 failure")
         browser.wait_for_text("#cluster", "node-1")
         browser.wait("document.body.dataset.requests > 5")
         browser.evaluate("document.getElementById('for').value = 'inf'")
 
         browser.click(".member.leader")
         inject("kill")
-        browser.wait_for_text("#quorum", "No member may fail")
+        browser.wait_for_text("#quorum", "Cannot tolerate a failure")
         browser.wait_for_text("#failovers", "kill raft-leader")
         browser.mouse("Moved", 0, 0)
         assert browser.text("#done code").startswith("k8slite chaos kill raft-leader --for")
         assert active(cluster) == ["kill"]
         browser.click("[data-heal]")
-        browser.wait_for_text("#quorum", "1 member may fail")
+        browser.wait_for_text("#quorum", "Can tolerate 1 failure")
         assert active(cluster) == []
 
         browser.evaluate("document.querySelector('[data-peers]').focus()")

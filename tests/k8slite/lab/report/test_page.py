@@ -70,7 +70,7 @@ def test_a_run_is_shown_with_verdict_failover_cluster_and_command(browser, show)
     assert browser.evaluate("document.body.dataset.requests") == "2000"
     for phase in ("Detection", "Election", "First commit", "Recovery of clients", "210ms"):
         assert phase in browser.text("#failovers")
-    assert "No member may fail" in browser.text("#quorum")
+    assert "Cannot tolerate a failure" in browser.text("#quorum")
     assert "killed" in browser.evaluate("document.querySelector('.member.silent').textContent")
     assert browser.text("#repeat code").startswith("k8slite chaos run leader-kill")
 
@@ -118,9 +118,9 @@ def test_one_failure_and_one_slow_request_stand_out_of_a_crowd(browser, show):
 @pytest.mark.parametrize(
     ("links", "margin", "label"),
     [
-        ([], "1 member may fail", None),
-        ([("raftkv-3", "*"), ("*", "raftkv-3")], "No member may fail", "cut"),
-        ([("raftkv-1", "raftkv-2")], "No member may fail", "cut ↘"),
+        ([], "Can tolerate 1 failure", None),
+        ([("raftkv-3", "*"), ("*", "raftkv-3")], "Cannot tolerate a failure", "cut"),
+        ([("raftkv-1", "raftkv-2")], "Cannot tolerate a failure", "cut ↘"),
         ([("raftkv-1", "*"), ("*", "raftkv-1")], "No leader", "cut"),
         ([(a, b) for a in MEMBERS for b in MEMBERS if a != b], "Quorum lost", "cut"),
     ],
