@@ -21,12 +21,13 @@ from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from tests.sim import operating, reshaping, scenario, strangers
+from tests.sim import bulk, operating, reshaping, scenario, strangers
 
 __all__ = ["STORIES", "Played", "Pool", "play_one"]
 
 STORIES: dict[str, Any] = {
     "kv": scenario,
+    "bulk": bulk,
     "reshaping": reshaping,
     "operating": operating,
     "strangers": strangers,

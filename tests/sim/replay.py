@@ -13,10 +13,11 @@ import sys
 import traceback
 from typing import Any
 
-from tests.sim import cluster_story, operating, reshaping, scenario, strangers
+from tests.sim import bulk, cluster_story, operating, reshaping, scenario, strangers
 
 STORIES: dict[str, Any] = {
     "kv": scenario,
+    "bulk": bulk,
     "reshaping": reshaping,
     "operating": operating,
     "strangers": strangers,

@@ -16,6 +16,9 @@ from tests.ports import free_port
 __all__ = ["EtcdMembers", "Members", "etcd", "etcd_members", "etcdctl", "raftkv", "wait_port"]
 
 START_SECONDS = 30.0
+RAFTKV = ("-m", "raftkv.cli")
+TINY_RAFTKV = ("-P", str(Path(__file__).parents[1] / "thresholds.py"))
+"""Python's arguments for a member with tiny size thresholds."""
 
 
 def wait_port(port: int, process: subprocess.Popen[bytes], log: Path) -> None:
@@ -133,7 +136,9 @@ class Members(list[str]):
 
 
 @contextlib.contextmanager
-def raftkv(directory: Path, *flags: str, members: int = 1) -> Iterator[Members]:
+def raftkv(
+    directory: Path, *flags: str, members: int = 1, program: Sequence[str] = RAFTKV
+) -> Iterator[Members]:
     """Run raftkv members with `--etcd-listen`."""
     directory.mkdir(exist_ok=True)
     numbers = range(1, members + 1)
@@ -143,7 +148,7 @@ def raftkv(directory: Path, *flags: str, members: int = 1) -> Iterator[Members]:
     with contextlib.ExitStack() as stack:
         for n in numbers:
             client, front = free_port(), free_port()
-            command = [sys.executable, "-m", "raftkv.cli", "serve", "--name", f"m{n}", "--campaign"]
+            command = [sys.executable, *program, "serve", "--name", f"m{n}", "--campaign"]
             command += ["--data-dir", str(directory / f"m{n}"), "--peers", given]
             command += ["--client-listen", f"127.0.0.1:{client}"]
             command += ["--etcd-listen", f"127.0.0.1:{front}", *flags]

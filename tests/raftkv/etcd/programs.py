@@ -228,6 +228,7 @@ class WatchLog:
         self._stream = Stream(client.channel, "/etcdserverpb.Watch/Watch", "WatchResponse", None)
         self.told: dict[int, list[str]] = {}
         self.created: list[str] = []
+        self._has_progressed = False
 
     def create(self, request: Any) -> None:
         self.created.append(" ".join(str(request).split()))
@@ -238,6 +239,11 @@ class WatchLog:
         request = MESSAGES["WatchRequest"]()
         request.cancel_request.watch_id = watch_id
         self._stream.send(request)
+
+    def wait_for_progress(self) -> None:
+        self._has_progressed = False
+        self._stream.send(MESSAGES["WatchRequest"](progress_request={}))
+        assert self.read_until(lambda: self._has_progressed)
 
     def read(self, seconds: float) -> None:
         """Read what has arrived or arrives within `seconds`."""
@@ -257,6 +263,9 @@ class WatchLog:
         return True
 
     def _take(self, response: Any) -> None:
+        if response.watch_id == -1 and not response.created:
+            self._has_progressed = True
+            return
         told = self.told.setdefault(response.watch_id, [])
         if response.created or response.canceled:
             told.append(

@@ -16,7 +16,7 @@ import pytest
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
 from tests.raftkv.etcd.client import EtcdClient
-from tests.raftkv.etcd.processes import etcd, raftkv
+from tests.raftkv.etcd.processes import RAFTKV, TINY_RAFTKV, etcd, raftkv
 from tests.raftkv.etcd.programs import Request, WatchLog, answer_of, random_request, random_watch
 
 FIRST, _, LAST = os.environ.get("ETCD_SEEDS", "0:20").partition(":")
@@ -59,13 +59,22 @@ class Pair:
             self.ask(Request("Lease", "LeaseRevoke", MESSAGES["LeaseRevokeRequest"](ID=lease)))
 
 
-@pytest.fixture(scope="module", params=[1, 3])
+@pytest.fixture(
+    scope="module",
+    params=[
+        pytest.param((1, TINY_RAFTKV), id="1-tiny"),
+        pytest.param((3, RAFTKV), id="3"),
+        pytest.param((1, RAFTKV), id="1", marks=pytest.mark.campaign),
+        pytest.param((3, TINY_RAFTKV), id="3-tiny", marks=pytest.mark.campaign),
+    ],
+)
 def pair(request: Any, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
-    """raftkv is a single member, or a follower in a cluster of three."""
+    """raftkv is a single member, or one of three, with normal or tiny thresholds."""
+    members, program = request.param
     directory: Path = tmp_path_factory.mktemp("differential")
     with (
         etcd(directory) as reference,
-        raftkv(directory, members=request.param) as ours,
+        raftkv(directory, members=members, program=program) as ours,
         EtcdClient(reference) as reference_client,
         EtcdClient(follower(ours)) as our_client,
     ):
@@ -111,7 +120,7 @@ def test_watches_are_equal(pair: Pair, seed: int) -> None:
             for _ in range(rng.randrange(4)):
                 request = random_request(rng, pair.revision, pair.compacted)
                 if request.name == "Compact":
-                    wait_caught_up(pair, streams[0])
+                    wait_caught_up(pair, *streams)
                 pair.ask(request)
             act_on_watches(rng, pair, rng.choice(streams))
         put = MESSAGES["PutRequest"](key=BARRIER, value=b"over")
@@ -124,13 +133,17 @@ def test_watches_are_equal(pair: Pair, seed: int) -> None:
                 log.close()
 
 
-def wait_caught_up(pair: Pair, both: tuple[WatchLog, WatchLog]) -> None:
+def wait_caught_up(pair: Pair, *streams: tuple[WatchLog, WatchLog]) -> None:
     """Wait until every watch has read its history, or was told that it is compacted.
 
-    Otherwise the result of a compaction or cancellation would depend on timing. Each server serves
-    all lagging watches in one round, so it is enough to wait for one more.
+    Otherwise the result of a compaction or cancellation would depend on timing. etcd serves all
+    lagging watches in one round, so it is enough to wait for one more. raftkv may need several
+    rounds, but answers a progress request only after them.
     """
     pair.ask(Request("KV", "Put", MESSAGES["PutRequest"](key=BARRIER)))
+    for _, ours in streams:
+        ours.wait_for_progress()
+    both = streams[0]
     watch_id = 1001 + len(both[0].created)
     request = MESSAGES["WatchCreateRequest"](
         key=BARRIER, start_revision=pair.revision, watch_id=watch_id

@@ -5,14 +5,16 @@ import itertools
 import json
 import random
 import urllib.request
+from types import SimpleNamespace
 
 import pytest
 import trio
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
+from raftkv.base.grpc.protocol import GrpcError
 from raftkv.base.kv import thresholds
 from raftkv.client import compare, get_op, put_op
-from raftkv.etcd import member
+from raftkv.etcd import lists, member
 from raftkv.etcd.ranges import Arrangement, arranged
 from raftkv.mvcc import scans
 from raftkv.mvcc.commands import unwrapped
@@ -240,3 +242,21 @@ async def test_many_short_deletions_in_one_entry_leave_turns_to_raft(tmp_path, m
                 told += [each.kv.key for each in (await anext(watch)).events]
     assert (sorted(told), sum(deleted)) == (KEYS, len(KEYS))
     assert max(deleted) <= thresholds.current.apply_events + thresholds.current.step_keys
+
+
+async def test_a_large_list_waits_for_unread_ones_but_not_forever(monkeypatch, autojump_clock):
+    async def pages(*_):
+        yield [(key, b"", 2, 2, 1, 0) for key in KEYS], len(KEYS), False, 2
+
+    shrink(monkeypatch, large_response_bytes=0, response_memory_bytes=100)
+    service = lists.Lists(SimpleNamespace(pages=pages, header=lambda _: None))
+    request = MESSAGES["RangeRequest"](**ALL)
+    unread = await service.answer(request)
+    with pytest.raises(GrpcError, match="not reading their large responses"):
+        await service.answer(request)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(service.answer, request)
+        while unread:  # A slow reader delays the list, but does not fail it.
+            await trio.sleep(1)
+            assert nursery.child_tasks
+            unread.popleft()

@@ -162,3 +162,17 @@ def test_never_too_early_and_expired_key_deleted(sequence: list[Any]) -> None:
         for lease in leader.lessor.due(now):
             leader.do(["lease_revoke", lease], now)
     assert len(leader.machine.leases) == 0
+
+
+def test_a_batch_counts_keys_and_the_leases_left_over_stay_expired() -> None:
+    machine = Machine()
+    for lease in range(1, 6):
+        machine.execute(("lease_grant", lease, 1))
+    for key in (b"a", b"b", b"c"):
+        machine.execute(("put", key, b"", 1, False))
+    lessor = Lessor(machine.leases)
+    lessor.promote(0.0)
+    assert lessor.due(2.0, 3) == [1]
+    with pytest.raises(LeaseNotFound):
+        lessor.renew(5, 2.0)
+    assert (lessor.due(2.0, 3), lessor.due(2.0, 3)) == ([2, 3, 4], [5])
