@@ -115,7 +115,7 @@ class Cluster:
     # --- addresses of members -------------------------------------------------------------------
 
     async def _rows(self) -> list[Any]:
-        """`[id, name, peer address, client address, leads, learns]` of each member."""
+        """Return `[id, name, peer address, client address, leads, learns]` for each member."""
         rows: list[Any] = await self._member.read("members", True)
         return rows
 

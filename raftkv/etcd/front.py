@@ -114,8 +114,11 @@ async def open_front(
 
 @contextlib.asynccontextmanager
 async def _open_shared(flusher: Flusher) -> AsyncIterator[Shared]:
-    """With the member's flusher, a result is sent to its client in the turn in which it is made.
-    The poller is another one, so that clients do not delay the messages of peers."""
+    """Provide the flusher and the poller that all client connections share.
+
+    With the member's flusher, a result is sent to its client in the turn in which it is made.
+    The poller is another one, so that clients do not delay the messages of peers.
+    """
     poller = Poller(flusher)
     async with open_background() as nursery:
         nursery.start_soon(poller.run)

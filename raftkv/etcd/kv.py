@@ -166,7 +166,7 @@ _OPERATION_BYTES: Final = {
 
 
 def _checked_size(request: Any) -> int:
-    """Raises RequestTooLarge."""
+    """Return the encoded size of a request. Raises RequestTooLarge."""
     size: int = request.ByteSize()
     if size > MAX_REQUEST_BYTES:
         raise RequestTooLarge

@@ -155,7 +155,7 @@ class Maintenance:
         return DefragmentResponse(header=self._member.header())
 
     async def move_leader(self, call: Call, request: Any) -> Any:
-        """Only the leader accepts this. Returns when the new one leads."""
+        """Transfer leadership and wait for the new leader. Only the leader accepts this call."""
         member = self._member
         await member.require_root()
         if member.local.leader != member.local.id:

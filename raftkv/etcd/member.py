@@ -208,7 +208,7 @@ class Member:
         return as_caller
 
     def led(self, handler: Handler) -> Handler:
-        """Like `identified`, and refuse clients that require a leader if this member knows none."""
+        """Wrap a handler as `identified` does, and enforce a client's demand for a leader."""
 
         async def checked(call: Any, *request: Any) -> Any:
             if call.require_leader and not self.local.leader:
@@ -337,7 +337,7 @@ class Member:
         return [[pair for page in pages for pair in page[0]], *pages[-1][1:]]
 
     async def pages(self, operation: Range, serializable: bool) -> AsyncGenerator[Page]:
-        """Like `range`, page by page. Each has the count and the revision of the first."""
+        """Yield the pages of a range. Each has the count and the revision of the first page."""
         _, key, end, limit, revision, keys_only, count_only = operation
         options = (
             (KEYS_ONLY if keys_only else 0)
@@ -390,6 +390,6 @@ class Member:
 
 @functools.cache
 def _cluster_id(cluster: str, lineage: int) -> int:
-    """A restored store has another id, by which clients know to forget its terms and revisions."""
+    """Derive the cluster ID. A restore changes it, so clients forget old terms and revisions."""
     text = f"{cluster}/{lineage}" if lineage else cluster
     return int.from_bytes(hashlib.sha256(text.encode()).digest()[:8], "big")

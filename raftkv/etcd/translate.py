@@ -110,7 +110,7 @@ def range_response(request: Any, result: Page, header: Any) -> Any:
 
 
 def range_parts(request: Any, result: Page, header: Any) -> Iterator[Any]:
-    """Like `range_response`, but in parts, which take some milliseconds each."""
+    """Yield a range response in parts, which take a few milliseconds each."""
     pairs, count, more, _ = result
     pairs, cut = arranged(request, pairs)
     yield RangeResponse(header=header, more=more or cut, count=count)

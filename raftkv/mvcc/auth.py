@@ -29,7 +29,10 @@ class Permission(NamedTuple):
 
 
 class User(NamedTuple):
-    """`password_revision`: the table's revision when the password was set. Tokens name it."""
+    """A user account.
+
+    `password_revision`: the table's revision when the password was set. Tokens name it.
+    """
 
     password_hash: bytes
     no_password: bool

@@ -398,7 +398,7 @@ class Machine:
 
     @classmethod
     def loading(cls, pieces: Iterator[bytes]) -> Steps[Machine]:
-        """Like `restore`, in steps, from the pieces of a snapshot that was verified."""
+        """Restore the state in steps, from the pieces of a verified snapshot."""
         machine, reader = cls(), snapshot.Reader(pieces)
         tables = yield from snapshot.loading(reader)
         machine.store, machine.leases, machine.members, machine.sessions = tables
@@ -426,8 +426,10 @@ class Machine:
         )
 
     def hash_kv(self, revision: int = 0) -> Generator[None, None, tuple[int, int, int]]:
-        """(revision, compacted revision, checksum), computed in steps; see `snapshot.hash_kv`.
-        Raises Compacted, FutureRevision."""
+        """Compute (revision, compacted revision, checksum) in steps.
+
+        Raises Compacted, FutureRevision.
+        """
         return snapshot.hash_kv(self.store, revision)
 
 

@@ -177,7 +177,7 @@ def checksum(
 
 
 def hash_kv(store: Store, revision: int = 0) -> Generator[None, None, tuple[int, int, int]]:
-    """(revision, compacted revision, CRC-32) over keys, values and history up to a revision.
+    """Compute (revision, compacted revision, CRC-32) over the history up to a revision.
 
     It is equal on all members at equal revisions and equal compacted revisions. The generator
     returns it at its end. Each step takes about a millisecond, and commands may be applied in

@@ -85,7 +85,7 @@ class Store:
         return before
 
     def put_alone(self, key: bytes, value: bytes, before: Kv | None) -> list[Event]:
-        """`put` and `commit` in one step, for a put without lease. `before`: the live pair.
+        """Put a key without a lease and commit it. `before` is the key's live pair.
 
         Most commands are such puts, and every member executes them, so this path is optimized.
         """
@@ -122,7 +122,7 @@ class Store:
         return events
 
     def commit_in_steps(self) -> Steps[list[Event]]:
-        """Like `commit`. The revision appears with the last step."""
+        """Commit in steps. The revision becomes visible with the last step."""
         if len(self._pending) <= thresholds.current.step_keys:
             return self.commit()
         events, digest = LargeRevision(), self.digest
@@ -377,7 +377,7 @@ class Store:
         base: Iterable[Kv],
         log: Iterable[Iterable[Kv]],
     ) -> Steps[Store]:
-        """Like `load`, in steps. It exhausts `base` before it begins with `log`."""
+        """Restore a store in steps. It exhausts `base` before it reads `log`."""
         store = cls()
         store.revision, store.digest = revision, digest
         store.compact_revision = store._swept = compact_revision

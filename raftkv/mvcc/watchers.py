@@ -147,7 +147,7 @@ class WatchHub:
         watch.next_revision = next_revision
 
     def replace_machine(self, machine: Machine) -> Iterable[Watch]:
-        """A snapshot was installed: every watcher continues at its position in the new history.
+        """Switch to an installed snapshot. Every watcher keeps its position in the history.
 
         Returns the watchers that are behind now and need `history`. The snapshot must not be older
         than the revision that watchers have seen.
@@ -187,7 +187,7 @@ class WatchHub:
         return self._match(events)
 
     def _notify_by_revision(self, events: Sequence[Event], last: int) -> dict[int, Sequence[Event]]:
-        """Like `notify`, one revision at a time, as some watchers start at a future revision."""
+        """Match one revision at a time, because some watchers start at a future revision."""
         told: dict[int, list[Event]] = {}
         start = 0
         while start < len(events):

@@ -76,7 +76,10 @@ class Access:
         is_starting: Callable[[], bool] = lambda: False,
         trusts_certificates: bool = False,
     ) -> None:
-        """`is_starting`: whether the state is too incomplete to tell if there are users."""
+        """Set up permission checks against the current state machine.
+
+        `is_starting`: whether the state is too incomplete to tell if there are users.
+        """
         self.tokens = tokens
         self._machine = machine
         self._is_starting = is_starting
@@ -91,7 +94,7 @@ class Access:
             check(self._rights_of(caller), machine.leases, request)
 
     def check_local_read(self, caller: Caller, request: Request) -> None:
-        """Like `check`, for a request that reads keys without asking the leader."""
+        """Check a request that reads keys without asking the leader. Raises KvError."""
         if self._is_starting():
             raise Unavailable("etcdserver: this member is still catching up")
         self.check(caller, request)

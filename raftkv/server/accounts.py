@@ -68,7 +68,7 @@ class Accounts:
             self._jobs.popleft()
 
     def tick(self) -> None:
-        """As the leader of a restored store, replace the secret that its backup left out."""
+        """Propose a new token secret after a restore, because backups omit it. Leader only."""
         table = self._replica.machine.auth
         if table.enabled and not table.secret:
             secret = self._rng.randbytes(SECRET_BYTES)

@@ -34,7 +34,7 @@ class Hello(NamedTuple):
 
 
 def read_hello(message: list[Any]) -> Hello:
-    """Raises ProtocolError."""
+    """Parse a peer's handshake message. Raises ProtocolError."""
     if tuple(map(type, message)) != SHAPE or message[0] != "peer":
         raise ProtocolError("the first message on a peer's stream is its hello")
     return Hello(*message[1:])

@@ -42,7 +42,10 @@ SPECIAL = NOTICED | IN_STEPS.keys()
 
 
 class Applier:
-    """Runs in the replica's task. `index`, `term`: of the last entry that is completely applied."""
+    """Applies committed entries, in the replica's task.
+
+    `index` and `term` are those of the last entry that is completely applied.
+    """
 
     def __init__(
         self,

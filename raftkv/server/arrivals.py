@@ -49,7 +49,10 @@ class Arrivals:
             yield stored
 
     async def accept(self, message: InstallSnapshot, data: AsyncIterator[bytes]) -> None:
-        """Raises SnapshotDamaged, StorageFailed, and errors of `data`."""
+        """Store and load a snapshot as it arrives from the leader.
+
+        Raises SnapshotDamaged, StorageFailed, and errors of `data`.
+        """
         self._count += 1
         # No snapshot has the term 0, so a start after a crash deletes this file.
         name = snapshots.name_of(SnapshotMeta(self._count, 0, (), ()))

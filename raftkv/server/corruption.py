@@ -27,14 +27,17 @@ CHECK: Final = "check"
 
 class CorruptionChecker(ReplyTo):
     def __init__(self, inbox: Inbox, seconds: float, restored_to: int) -> None:
-        """`restored_to`: the last index of the log that this member started with."""
+        """Set up a comparison every `seconds`.
+
+        `restored_to`: the last index of the log that this member started with.
+        """
         self._inbox = inbox
         self._seconds = seconds
         self._restored_to = restored_to
         self._next: float | None = None
 
     def tick(self, machine: Machine, now: float) -> None:
-        """Called at each tick of the leader. Proposes a comparison if the state has changed."""
+        """Propose a comparison if one is due and the state has changed. Leader only."""
         if self._next is None:
             self._next = now + self._seconds
         elif now >= self._next:
@@ -55,4 +58,4 @@ class CorruptionChecker(ReplyTo):
             )
 
     def reply(self, request_id: int, result: Any) -> None:
-        """Ignored: a lost comparison is followed by the next one."""
+        """Ignore the result, since the next comparison replaces a lost one."""

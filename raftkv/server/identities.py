@@ -15,7 +15,10 @@ __all__ = ["Identities"]
 
 @attrs.frozen
 class Identities:
-    """`commit_at_start`: the commit index on the disk, up to which the log is replayed first."""
+    """Determines which store this member belongs to.
+
+    `commit_at_start`: the commit index on the disk, up to which the log is replayed first.
+    """
 
     me: Self
     incarnations: Incarnations

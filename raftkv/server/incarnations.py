@@ -23,7 +23,9 @@ __all__ = ["Incarnations"]
 
 class Incarnations:
     def __init__(self, disk: Disk, published: Callable[[int], int]) -> None:
-        """`published`: returns the incarnation in the replicated member table, 0 if unknown.
+        """Load the known incarnations of peers from the disk.
+
+        `published`: returns the incarnation in the replicated member table, 0 if unknown.
 
         Raises Corrupt if the file is damaged.
         """
@@ -48,7 +50,7 @@ class Incarnations:
             )
 
     async def check(self, peer: int, incarnation: int) -> None:
-        """Like `observe`, and record the incarnation of a new peer. Raises WrongCluster."""
+        """Verify a peer's incarnation, and record it if the peer is new. Raises WrongCluster."""
         self.observe(peer, incarnation)
         if peer in self._known:
             return

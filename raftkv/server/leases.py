@@ -72,7 +72,7 @@ class LeaseManager(ReplyTo):
     # --- requests of clients; leadership was confirmed after they arrived -----------------------
 
     def keep_alive(self, read: Read, now: float) -> list[Any] | None:
-        """`[revision, ttl]`, or None if the answer has to wait for a log entry.
+        """Renew a lease. Returns `[revision, ttl]`, or None if the reply awaits a log entry.
 
         Raises LeaseNotFound, InvalidRequest.
         """
@@ -110,7 +110,7 @@ class Clearing(ReplyTo):
 
 class Ignored(ReplyTo):
     def reply(self, request_id: int, result: Any) -> None:
-        """Ignored: a lost checkpoint is followed by the next one."""
+        """Ignore the result, since the next checkpoint replaces a lost one."""
 
 
 IGNORED = Ignored()

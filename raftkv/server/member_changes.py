@@ -49,7 +49,7 @@ class MemberChanges:
     def __init__(
         self, node: RaftNode, roster: Roster, pending: Pending, access: Access, seconds: float
     ) -> None:
-        """`seconds`: how long a change waits for the answers of the members."""
+        """Create a queue in which a change waits up to `seconds` for the members' answers."""
         self._node = node
         self._roster = roster
         self._pending = pending
@@ -99,7 +99,7 @@ class MemberChanges:
             self._roster.promote(self._node, machine.members, self._promotion_probe)
 
     def _propose(self, request: _Request, machine: Machine, applied: int) -> bool:
-        """Returns False if the change has to wait. Raises KvError."""
+        """Propose a change, or return False if it has to wait. Raises KvError."""
         node, proposal = self._node, request.proposal
         may_wait = trio.current_time() < request.deadline
         if applied < node.status().commit:

@@ -72,7 +72,7 @@ class Pending:
         return (each.command for batch in self._batches.values() for each in batch.proposals)
 
     def covered(self, index: int) -> None:
-        """A snapshot replaced the state up to `index`: the outcome of these entries is unknown."""
+        """Fail the proposals up to `index`, whose outcome an installed snapshot has hidden."""
         for each in [each for each in self._batches if each <= index]:
             fail(self._batches.pop(each).proposals, LeaderChanged())
 

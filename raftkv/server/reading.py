@@ -129,7 +129,7 @@ def _user(read: Read, machine: Machine, leasing: LeaseManager) -> list[Any]:
 
 
 def _refused(read: Read, machine: Machine, leasing: LeaseManager) -> list[Any]:
-    """A write was refused, but the latest state allows it: let its client try again."""
+    """Tell a client to retry a refused write, because the latest state allows it."""
     raise ProposalDropped
 
 

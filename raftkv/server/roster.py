@@ -135,7 +135,7 @@ class Roster(ReplyTo):
                 inbox.propose([Proposal(self, command[1], command)])
 
     def reply(self, request_id: int, result: Any) -> None:
-        """A `member_info` command was applied, or failed and will be proposed again."""
+        """Note that a `member_info` command has finished. A failed one is proposed again."""
         self._publishing.discard(request_id)
 
     def unpublished(self, members: Sequence[int], table: MemberTable) -> list[MemberPublish]:

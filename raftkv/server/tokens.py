@@ -65,7 +65,10 @@ class Tokens:
         return _signed(table.secret, principal, table.revision, self._now())
 
     def principal_of(self, table: AuthTable, token: str) -> Principal:
-        """Raises InvalidAuthToken, or Unavailable if the token is newer than the table."""
+        """Verify a token and return whom it identifies.
+
+        Raises InvalidAuthToken, or Unavailable if the token is newer than the table.
+        """
         remembered = self._verified
         if table.secret != self._secret:
             self._secret = table.secret
@@ -101,7 +104,7 @@ class Tokens:
 
 @functools.lru_cache(maxsize=4096)
 def voucher_for(secret: bytes, principal: Principal) -> str:
-    """Raises Unavailable without a secret."""
+    """Sign a token with which a member forwards requests. Raises Unavailable without a secret."""
     return _signed(secret, principal, principal.password_revision or 0, None)
 
 

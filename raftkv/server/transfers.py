@@ -48,7 +48,7 @@ class SnapshotEnds(Protocol):
 
 @attrs.frozen
 class WholeSnapshots:
-    """`SnapshotEnds` for an owner that has its snapshots in memory."""
+    """Implements `SnapshotEnds` for an owner that keeps its snapshots in memory."""
 
     newest: Callable[[], Awaitable[Snapshot | None]]
     receive: Callable[[list[Message]], None]
@@ -84,7 +84,10 @@ async def receive_snapshot(
     stream: trio.abc.Stream,
     accept: Callable[[InstallSnapshot, AsyncIterator[bytes]], Awaitable[None]],
 ) -> None:
-    """Raises errors of the stream and of `accept`, TooSlowError, ProtocolError, MessageError."""
+    """Receive one snapshot from a peer's stream.
+
+    Raises errors of the stream and of `accept`, TooSlowError, ProtocolError, MessageError.
+    """
     received = b""
     while (head := _read_head(received)) is None:
         if len(received) > HEAD_BYTES_MAX:

@@ -239,7 +239,7 @@ class WatchStreams:
                 yield
 
     def replace_machine(self, machine: Machine) -> None:
-        """A snapshot was installed: watches continue in the new state at their revision."""
+        """Switch to an installed snapshot. Watches continue at their revision."""
         self._tell()
         for watch in self.hub.replace_machine(machine):
             self._lag(watch.id)

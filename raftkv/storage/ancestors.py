@@ -37,7 +37,7 @@ def read_ancestors(disk: Disk) -> tuple[int, ...]:
 
 
 async def write_ancestors(disk: Disk, incarnations: Sequence[int]) -> None:
-    """Raises OSError."""
+    """Record the stores from which this store was restored. Raises OSError."""
     await disk.replace(
         FILE, json.dumps({"version": VERSION, "incarnations": incarnations}).encode()
     )

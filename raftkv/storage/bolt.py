@@ -53,7 +53,7 @@ def write_bolt(buckets: Mapping[bytes, Sequence[Pair]]) -> bytes:
 
 
 def write_pages(buckets: Mapping[bytes, Iterable[Pair]], write: Callable[[bytes], object]) -> bytes:
-    """Like `write_bolt`, page by page. Returns what precedes the written pages in the file."""
+    """Write a bbolt file page by page, and return the bytes that must precede those pages."""
     writer = _Writer(write)
     roots = []
     for name in sorted(buckets):

@@ -63,7 +63,7 @@ def to_etcd(machine: Machine) -> bytes:
 
 
 def etcd_pieces(backup: Reader, base: IO[bytes], pages: IO[bytes]) -> Iterator[bytes]:
-    """Like `to_etcd`, with little memory: `base` and `pages` are empty files to work in.
+    """Convert a backup to etcd's format, using the empty files `base` and `pages` for scratch.
 
     The whole backup is read before this returns.
     """

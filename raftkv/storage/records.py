@@ -70,7 +70,7 @@ def encode(payload: bytes, chain: int) -> tuple[bytes, int]:
 
 
 def _header(data: memoryview, offset: int) -> tuple[int, int, int] | None:
-    """(length, checksum, chain) if there is a valid header at `offset`."""
+    """Return (length, checksum, chain) if there is a valid header at `offset`."""
     length, checksum, chain, own = _HEADER.unpack_from(data, offset)
     if not length or crc32(data[offset : offset + 12]) != own:
         return None

@@ -126,7 +126,7 @@ def read(disk: Disk, meta: SnapshotMeta) -> Snapshot:
 
 
 async def load(disk: Disk, meta: SnapshotMeta) -> Snapshot:
-    """Like `read`, in steps that let other tasks run."""
+    """Read a snapshot in steps that let other tasks run."""
     pieces = []
     with open_stored(disk, meta) as stored:
         for piece in stored.pieces:

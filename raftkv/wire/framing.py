@@ -89,7 +89,7 @@ class FrameReader:
     __slots__ = ("_buffer", "_max_bytes", "_wanted")
 
     def __init__(self, max_bytes: int) -> None:
-        """`max_bytes`: the largest payload accepted."""
+        """Create a reader that accepts payloads of up to `max_bytes`."""
         self._max_bytes = max_bytes
         self._buffer = bytearray()
         self._wanted = HEADER_BYTES  # buffered bytes needed to make progress
