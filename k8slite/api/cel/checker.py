@@ -115,7 +115,9 @@ class _Checker:
                 return self._undeclared(path[0], parts[0])
             is_shadowed = name.partition(".")[0] in scope
             path[length - 1].ClearField("select_expr")
-            path[length - 1].ident_expr.name = f".{name}" if is_shadowed else _ALIASES.get(name, name)
+            path[length - 1].ident_expr.name = (
+                f".{name}" if is_shadowed else _ALIASES.get(name, name)
+            )
         self._types[path[length - 1].id] = found
         for selection in path[length:]:
             found = self._types[selection.id] = self._select(selection, found)
