@@ -51,7 +51,12 @@ COLUMNS = {
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--members", type=int, default=3, metavar="N", help="store members (default: %(default)s)")
-    add("--store", choices=("raftkv", "etcd"), default="raftkv", help="default: %(default)s")
+    add(
+        "--store",
+        choices=("raftkv", "etcd"),
+        default="raftkv",
+        help="storage backend (default: %(default)s)",
+    )
     add(
         "--compare",
         choices=(KUBERNETES, STORES),
@@ -80,8 +85,20 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="PART,...",
         help=",".join(PARTS),
     )
-    add("--watchers", type=numbers, default="100,500", metavar="N,...", help="default: %(default)s")
-    add("--writers", type=numbers, default="1,32", metavar="N,...", help="default: %(default)s")
+    add(
+        "--watchers",
+        type=numbers,
+        default="100,500",
+        metavar="N,...",
+        help="numbers of watchers (default: %(default)s)",
+    )
+    add(
+        "--writers",
+        type=numbers,
+        default="1,32",
+        metavar="N,...",
+        help="numbers of concurrent writers (default: %(default)s)",
+    )
     add(
         "--write-rate",
         type=_rate,
@@ -153,7 +170,7 @@ class Session:
     async def measure(
         self, load: str, run: str, receiver: Child | None = None, **arguments: Any
     ) -> None:
-        """Record a run, or what a `receiver` saw of it, with the processor time per request."""
+        """Record a run, or what a `receiver` saw of it, with the CPU time per request."""
         before = self.cluster.processor_seconds()
         row = await self.ask(run, seconds=self.options.seconds, **arguments)
         if receiver is not None:
@@ -195,7 +212,7 @@ async def _watch(session: Session) -> None:
 
 
 async def _events(session: Session) -> None:
-    """The same events for both servers, which then differ in processor time and latency."""
+    """The same events for both servers, which then differ in CPU time and latency."""
     rate = session.options.write_rate
     await _deliver(session, f"{rate} writes/s", "write_at", rate=rate)
 

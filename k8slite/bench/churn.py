@@ -53,8 +53,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="SECONDS",
         help="idle time between the tests and the last measurement (default: 10m)",
     )
-    add("--control-planes", type=int, default=3, metavar="N", help="default: %(default)s")
-    add("--nodes", type=int, default=2, metavar="N", help="default: %(default)s")
+    add(
+        "--control-planes",
+        type=int,
+        default=3,
+        metavar="N",
+        help="number of control planes (default: %(default)s)",
+    )
+    add("--nodes", type=int, default=2, metavar="N", help="number of nodes (default: %(default)s)")
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
 
 

@@ -3,7 +3,7 @@
 Each run opens a new light cluster. `ready`: until its API has answered a request. `pod`: from then
 until a new pod is ready, which includes the start of all controllers unless that was done in
 advance. `end`: until it is deleted. With `spare`, as in the pytest fixture, the next cluster starts
-while a test runs (--test-seconds). `cpu` is the processor time of the cluster's process.
+while a test runs (--test-seconds). `cpu` is the CPU time of the cluster's process.
 """
 
 from __future__ import annotations
@@ -35,8 +35,14 @@ ADVANCES: Final = ("10m", "1h", "1d", "30d")
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--runs", type=int, default=15, metavar="N", help="clusters to start (default: 15)")
-    add("--nodes", type=int, default=1, metavar="N", help="default: %(default)s")
-    add("--test-seconds", type=seconds, default=0.5, metavar="S", help="default: %(default)s")
+    add("--nodes", type=int, default=1, metavar="N", help="number of nodes (default: %(default)s)")
+    add(
+        "--test-seconds",
+        type=seconds,
+        default=0.5,
+        metavar="S",
+        help="duration of each test (default: %(default)s)",
+    )
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
 
 

@@ -1,4 +1,4 @@
-"""Time and memory to judge and draw a large journal, as `k8slite chaos report` does.
+"""Time and memory to check and report on a large journal, as `k8slite chaos report` does.
 
 The journal is made up. All its operations are reads and writes with a watch, which cost most to
 judge, and the store's leader is killed every 20 seconds. The targets are for a million operations.
@@ -54,7 +54,13 @@ The lag joins nearly all transactions into one strongly connected component."""
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
-    add("--operations", type=int, default=1_000_000, metavar="N", help="default: %(default)s")
+    add(
+        "--operations",
+        type=int,
+        default=1_000_000,
+        metavar="N",
+        help="number of operations (default: %(default)s)",
+    )
     words = "check histories instead: a set with N operations, and registers with N/10"
     add("--histories", action="store_true", help=words)
     words = "check transactions instead: first N/10, then N"

@@ -1,4 +1,4 @@
-"""The processor time that the runner of an experiment needs for its load.
+"""The CPU time that the runner of an experiment needs for its load.
 
 Each kind of load runs alone, without faults, on a real cluster with one control plane. The time is
 that of the runner's whole process, with its observers and its journal. The target is 1,000 requests
@@ -30,7 +30,13 @@ CORES_PER_THOUSAND_MAX: Final = 1 / 3
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--load", choices=KINDS, action="append", help="run only this kind of load (repeatable)")
-    add("--rate", type=int, default=1000, metavar="N", help="per second (default: %(default)s)")
+    add(
+        "--rate",
+        type=int,
+        default=1000,
+        metavar="N",
+        help="requests per second (default: %(default)s)",
+    )
     add(
         "--seconds",
         type=seconds,

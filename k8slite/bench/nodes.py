@@ -28,10 +28,15 @@ FEW = 20
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
-    add("--nodes", type=int, default=1000, help="default: %(default)s")
-    add("--pods", type=int, default=10_000, help="default: %(default)s")
+    add("--nodes", type=int, default=1000, help="number of nodes (default: %(default)s)")
+    add("--pods", type=int, default=10_000, help="number of pods (default: %(default)s)")
     add("--connections", type=int, default=16, help="connections that create pods (default: 16)")
-    add("--store", choices=("raftkv", "memory"), default="raftkv", help="default: %(default)s")
+    add(
+        "--store",
+        choices=("raftkv", "memory"),
+        default="raftkv",
+        help="storage backend (default: %(default)s)",
+    )
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
 
 

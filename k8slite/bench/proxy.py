@@ -24,8 +24,18 @@ MEASURE = ("unshare", "--net", sys.executable, "-P", "-m")
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
-    add("--modes", default="iptables,nftables", metavar="MODE,...", help="default: %(default)s")
-    add("--services", default="1000", metavar="N,...", help="default: %(default)s")
+    add(
+        "--modes",
+        default="iptables,nftables",
+        metavar="MODE,...",
+        help="proxy modes to measure (default: %(default)s)",
+    )
+    add(
+        "--services",
+        default="1000",
+        metavar="N,...",
+        help="numbers of Services (default: %(default)s)",
+    )
     add("--endpoints", type=int, default=5, metavar="N", help="endpoints per Service (default: 5)")
     add("--changes", type=int, default=20, metavar="N", help="changes to measure (default: 20)")
     add(

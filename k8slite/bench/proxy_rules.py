@@ -2,7 +2,7 @@
 
 Run by `bench proxy`. Changes the current network namespace, which should be a new one, and prints
 JSON: seconds of the first sync, seconds of each change of one endpoint (from changed objects to
-live rules), and the processor time and memory of this process.
+live rules), and the CPU time and memory of this process.
 """
 
 from __future__ import annotations

@@ -56,9 +56,15 @@ COLUMNS = {
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
-    add("--nodes", type=numbers, default="100,1000", metavar="N,...", help="default: %(default)s")
-    add("--pods", type=int, default=3000, help="default: %(default)s")
-    add("--shape", type=names_among(SHAPES), default="plain", help=f"of pods: {','.join(SHAPES)}")
+    add(
+        "--nodes",
+        type=numbers,
+        default="100,1000",
+        metavar="N,...",
+        help="number of nodes (default: %(default)s)",
+    )
+    add("--pods", type=int, default=3000, help="number of pods (default: %(default)s)")
+    add("--shape", type=names_among(SHAPES), default="plain", help=f"pod shape: {','.join(SHAPES)}")
     add("--compare", choices=(KUBERNETES,), help="compare with kube-scheduler from the PATH")
     add(
         "--rounds",
@@ -68,7 +74,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="report the median of N rounds (default: 1)",
     )
     add("--connections", type=int, default=16, help="connections that create pods (default: 16)")
-    add("--store", choices=("raftkv", "memory"), default="raftkv", help="default: %(default)s")
+    add(
+        "--store",
+        choices=("raftkv", "memory"),
+        default="raftkv",
+        help="storage backend (default: %(default)s)",
+    )
     add("--decisions-only", action="store_true", help="measure decisions only, without a cluster")
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
 
@@ -128,7 +139,7 @@ def bind_pods(
     cluster: Cluster, nodes: int, pods: int, shape: str = "plain", connections: int = 16
 ) -> dict[str, Any]:
     """Create nodes and pods, and wait until all pods are bound. Returns the rates, and the
-    processor time of each component per pod. Raises BenchFailed."""
+    CPU time of each component per pod. Raises BenchFailed."""
     api = cluster.api
     api.many("/api/v1/nodes", [node_body(number) for number in range(nodes)], connections)
     _await_nodes(api)

@@ -50,7 +50,7 @@ def a_pod(number: int, shape: str) -> Obj:
 
 
 def measure(nodes: int, pods: int, shape: str) -> dict[str, float]:
-    """Microseconds of processor time a decision, when the pods come one after another to empty
+    """Microseconds of CPU time a decision, when the pods come one after another to empty
     nodes."""
     snapshot = Snapshot()
     profile = default_profile(Handle(snapshot))

@@ -45,9 +45,15 @@ COLUMNS = {  # the key in a result, its unit, and the format
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--runs", type=int, default=3, metavar="N", help="new clusters to start (default: 3)")
-    add("--control-planes", type=int, default=3, metavar="N", help="default: %(default)s")
-    add("--nodes", type=int, default=2, metavar="N", help="default: %(default)s")
-    add("--runtime", default="auto", help="default: %(default)s")
+    add(
+        "--control-planes",
+        type=int,
+        default=3,
+        metavar="N",
+        help="number of control planes (default: %(default)s)",
+    )
+    add("--nodes", type=int, default=2, metavar="N", help="number of nodes (default: %(default)s)")
+    add("--runtime", default="auto", help="pod runtime (default: %(default)s)")
     add(
         "--idle",
         type=time_argument,
