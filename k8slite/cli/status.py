@@ -254,8 +254,8 @@ def _print_status(status: dict[str, Any]) -> None:
 
 def _tolerance(may_fail: int) -> str:
     if not may_fail:
-        return "No more members of the store may fail."
-    return f"{pluralize(may_fail, 'more member')} of the store may fail."
+        return "The store cannot tolerate a member failure."
+    return f"The store can tolerate {pluralize(may_fail, 'member failure')}."
 
 
 def leads(row: dict[str, Any]) -> bool:

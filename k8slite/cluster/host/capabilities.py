@@ -135,7 +135,7 @@ def why_no_ipvs(scheduler: str) -> str:
         finally:
             namespaces.delete(name)
     except OSError as error:
-        return f"network namespaces cannot be created ({error.strerror})"
+        return f"network namespaces cannot be created ({os.strerror(error.errno or 0)})"
 
 
 def why_no_cri(endpoint: str) -> str:

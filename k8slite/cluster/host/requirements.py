@@ -178,7 +178,7 @@ def _why_no_namespaces() -> str:
     try:
         namespaces.create(name)
     except OSError as error:
-        return f"network namespaces cannot be created ({error.strerror})"
+        return f"network namespaces cannot be created ({os.strerror(error.errno or 0)})"
     namespaces.delete(name)
     return ""
 

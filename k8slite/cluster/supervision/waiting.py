@@ -30,7 +30,7 @@ class Waiting:
         """One line for each component that was started and is not ready.
 
         If all are ready, the start waits for a job, which logs to the supervisor's file. The cause
-        may then be in the log of any component.
+        may then be in the log of any component, but so are harmless warnings.
         """
         late = [k for k in self._components if k.state in ("starting", "crashed", "paused")]
         lines = [self._line(k.name, k.last_words or self._error(k.name)) for k in late[:SHOWN]]
@@ -39,7 +39,8 @@ class Waiting:
         if lines:
             return lines
         errors = ((name, self._error(name)) for name in self._since)
-        return [self._line(name, error) for name, error in errors if error][:SHOWN]
+        hints = [self._line(name, error) for name, error in errors if error][:SHOWN]
+        return [f"cluster setup; a log line that may be unrelated: {hint}" for hint in hints]
 
     def _error(self, name: str) -> str:
         return last_error(self._layout.log(name), self._since.get(name, 0), LEVELS)

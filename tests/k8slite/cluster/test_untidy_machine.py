@@ -161,6 +161,8 @@ def test_a_slow_start_shows_the_last_error_of_this_start(tmp_path):
         assert waiting.reasons()[0].startswith("kubelet-1: no error so far")
         print(json.dumps({"level": "warning", "message": "no route"}), file=log)
     assert waiting.reasons()[0].startswith("kubelet-1: no route")
+    kept.ready = True
+    assert "may be unrelated: kubelet-1: no route" in waiting.reasons()[0]
 
 
 @pytest.mark.parametrize("module", ["k8slite.cli.main", "raftkv.cli"])
