@@ -87,12 +87,12 @@ class Releaser:
 
 
 def _release() -> None:
-    import ctypes
+    from raftkv.base.linux.syscalls import libc
 
     if gc.isenabled():  # a simulation collects at times of its own, to stay repeatable
         gc.collect()
     with contextlib.suppress(AttributeError):  # only glibc has it
-        ctypes.CDLL(None).malloc_trim(0)
+        libc.malloc_trim(0)
 
 
 release_memory: Final = Releaser(_release).look

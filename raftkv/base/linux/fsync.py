@@ -19,6 +19,8 @@ from typing import Final, Protocol
 
 import trio
 
+from raftkv.base.linux.syscalls import syscall as _call
+
 __all__ = ["KernelSync", "Syncer", "ThreadSync", "open_syncer"]
 
 
@@ -93,17 +95,6 @@ class Completion(ctypes.Structure):
         ("result", ctypes.c_int64),
         ("result2", ctypes.c_int64),
     )
-
-
-_libc = ctypes.CDLL(None, use_errno=True)
-
-
-def _call(number: int, *arguments: object) -> int:
-    result: int = _libc.syscall(ctypes.c_long(number), *arguments)
-    if result < 0:
-        error = ctypes.get_errno()
-        raise OSError(error, os.strerror(error))
-    return result
 
 
 class KernelSync:

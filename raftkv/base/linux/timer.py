@@ -10,11 +10,12 @@ from typing import Final
 
 import trio
 
+from raftkv.base.linux.syscalls import libc
+
 __all__ = ["sleep_until"]
 
 ITIMERSPEC: Final = struct.Struct("llll")
 """An interval and a first expiry, each in seconds and nanoseconds."""
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 async def sleep_until(deadline: float) -> None:
@@ -23,11 +24,11 @@ async def sleep_until(deadline: float) -> None:
     if nanoseconds <= 0:
         await trio.lowlevel.checkpoint()
         return
-    fd = _libc.timerfd_create(time.CLOCK_MONOTONIC, os.O_CLOEXEC)
+    fd = libc.timerfd_create(time.CLOCK_MONOTONIC, os.O_CLOEXEC)
     if fd < 0:
         raise OSError(ctypes.get_errno(), "timerfd_create")
     try:
-        if _libc.timerfd_settime(fd, 0, ITIMERSPEC.pack(0, 0, *divmod(nanoseconds, 10**9)), None):
+        if libc.timerfd_settime(fd, 0, ITIMERSPEC.pack(0, 0, *divmod(nanoseconds, 10**9)), None):
             raise OSError(ctypes.get_errno(), "timerfd_settime")
         await trio.lowlevel.wait_readable(fd)
     finally:

@@ -15,6 +15,8 @@ import os
 import platform
 from typing import Any, Final
 
+from raftkv.base.linux.syscalls import libc
+
 __all__ = ["set_low_priority"]
 
 CALLS: Final = {  # numbers of sched_setattr, sched_getattr
@@ -72,4 +74,4 @@ def _attributes(thread: int) -> Attributes:
 
 def _call(which: int, *arguments: Any) -> int:
     number = ctypes.c_long(CALLS[platform.machine()][which])
-    return int(ctypes.CDLL(None).syscall(number, *arguments))
+    return int(libc.syscall(number, *arguments))
