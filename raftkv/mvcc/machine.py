@@ -56,7 +56,7 @@ from raftkv.mvcc.commands import (
 from raftkv.mvcc.leases import Lease, LeaseTable
 from raftkv.mvcc.members import MemberInfo, MemberTable
 from raftkv.mvcc.ranges import read_range
-from raftkv.mvcc.scans import is_long_txn
+from raftkv.mvcc.scans import has_ranges, is_long_txn
 from raftkv.mvcc.sessions import SessionTable
 from raftkv.mvcc.sizes import check_answer_in_steps
 from raftkv.mvcc.steps import Steps, finish, slices
@@ -165,7 +165,7 @@ class Machine:
             count = len(self.leases.get(lease).keys) if lease in self.leases else 0
         elif write[0] == "delete":
             count = self._count_deleted(write)
-        elif write[0] == "txn":
+        elif write[0] == "txn" and has_ranges(write):
             if is_long_txn(self.store, write):
                 return True
             count = sum(self._count_deleted(op) for op in operations_in(write) if op[0] == "delete")

@@ -40,6 +40,18 @@ def is_long(store: Store, key: bytes, end: bytes | None, revision: int) -> bool:
     return _extra_keys(store, key, end, revision or store.revision, enough) > enough
 
 
+def has_ranges(txn: Txn) -> bool:
+    """Whether a txn may touch a range of keys. Most name single keys, and need no estimate."""
+    _, compares, success, failure = txn
+    for _, end, _, _, _ in compares:
+        if end:
+            return True
+    for operation in (*success, *failure):
+        if operation[0] == "txn" or (operation[0] != "put" and operation[2]):
+            return True
+    return False
+
+
 def is_long_txn(store: Store, txn: Txn) -> bool:
     """Whether the comparisons and reads of a txn should run in steps."""
     enough = thresholds.current.short_read_keys

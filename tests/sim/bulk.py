@@ -186,6 +186,8 @@ class Story:
             assert txn.succeeded == all(modified < bound for _, _, modified in pairs)
         for watcher in self.watchers:
             watcher.check(model.changes, model.compactions)
+            for segment in watcher.segments[1:]:
+                assert segment.start in model.compactions, "a watch was told of a false compaction"
         self.reached.update(reads=len(self.reads), compactions=len(model.compactions))
 
 
