@@ -15,6 +15,8 @@ from typing import Any
 import trio
 
 from raftkv.base.host import Address, Net, Tls
+from raftkv.base.kv.commands import Delete, LeaseGrant, Put
+from raftkv.base.kv.results import DeleteResult, GrantResult, PutResult
 from raftkv.base.streams import only_error
 from raftkv.client import types
 from raftkv.client.connection import CONNECT_SECONDS, QUIET_SECONDS, SILENCE_SECONDS, ConnectionLost
@@ -132,8 +134,9 @@ class KvClient(UserRequests):
         LeaseNotFound, NoSpace, RequestTooLarge, UnknownOutcome.
         """
         _check_size(len(key) + len(value))
-        result = await self.write(("put", key, value, lease, False))
-        revision: int = result[0]
+        command: Put = ("put", key, value, lease, False)
+        result: PutResult = await self.write(command)
+        revision, _ = result
         return revision
 
     async def delete(self, key: bytes, end: bytes | None = None) -> int:
@@ -141,8 +144,9 @@ class KvClient(UserRequests):
 
         Raises EmptyKey, UnknownOutcome.
         """
-        result = await self.write(("delete", key, end, False))
-        deleted: int = result[1]
+        command: Delete = ("delete", key, end, False)
+        result: DeleteResult = await self.write(command)
+        _, deleted, _ = result
         return deleted
 
     async def txn(
@@ -180,8 +184,9 @@ class KvClient(UserRequests):
         `lease_id` 0: the server chooses the id. Raises LeaseExists, LeaseTtlTooLarge,
         UnknownOutcome.
         """
-        result = await self.write(("lease_grant", lease_id, ttl))
-        granted: int = result[1]
+        command: LeaseGrant = ("lease_grant", lease_id, ttl)
+        result: GrantResult = await self.write(command)
+        _, granted, _ = result
         return granted
 
     async def lease_revoke(self, lease_id: int) -> None:

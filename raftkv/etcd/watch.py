@@ -232,7 +232,7 @@ class WatchCall:
         while start < len(rows):
             stop = _response_end(rows, start, watching.fragment)
             revision = _revision_of(rows[stop - 1])
-            is_fragment = stop < len(rows) and _revision_of(rows[stop]) == revision
+            is_fragment = watching.fragment and stop < len(rows)
             await self._call.wait_room()
             self._seen(revision)
             header = self._member.header(self._revision)

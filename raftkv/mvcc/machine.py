@@ -9,7 +9,7 @@ result, the same on every replica. Exceptions mean a broken invariant.
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterator
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from raftkv.base.kv import thresholds
 from raftkv.base.kv.commands import (
@@ -47,6 +47,7 @@ from raftkv.mvcc.commands import (
     Event,
     Kv,
     RangeResult,
+    Unchecked,
     check_once,
     is_plain_put,
     operations_in,
@@ -192,14 +193,14 @@ class Machine:
             result = ("error", error.code, str(error))
         return result, (yield from self.store.commit_in_steps())
 
-    def apply(self, command: Command) -> tuple[list[Any], list[Event]]:
-        """Run `execute`, and return the result as nested lists, as a client would decode it."""
-        result, events = self.execute(command)
+    def apply(self, command: Unchecked) -> tuple[list[Any], list[Event]]:
+        """Run `execute` for callers that pass commands and take results as untyped lists."""
+        result, events = self.execute(cast("Command", command))
         return _as_lists(result), events
 
-    def apply_in_steps(self, command: Command) -> Steps[tuple[list[Any], list[Event]]]:
+    def apply_in_steps(self, command: Unchecked) -> Steps[tuple[list[Any], list[Event]]]:
         """Run `execute_in_steps`, and return the result as nested lists."""
-        result, events = yield from self.execute_in_steps(command)
+        result, events = yield from self.execute_in_steps(cast("Command", command))
         return _as_lists(result), events
 
     def _dispatch(self, command: Unwrapped) -> Result:

@@ -156,11 +156,11 @@ class DirectSession(Session):
         return await self.outbox.take()
 
     def push(self, watches: list[int], events: Sequence[Event], prev_kv: bool) -> None:
-        """Add events, in messages of whole revisions that end after about `message_bytes`."""
+        """Add events, in messages of whole revisions that end after about `push_bytes`."""
         rows: list[Event] = []
         size = 0
         for kind, pair, previous in events:
-            if size >= thresholds.current.message_bytes and pair[3] != rows[-1][1][3]:
+            if size >= thresholds.current.push_bytes and pair[3] != rows[-1][1][3]:
                 self.outbox.add([0, watches, EVENTS, rows[-1][1][3], rows], size)
                 rows, size = [], 0
             size += EVENT_BYTES + len(pair[0]) + len(pair[1])

@@ -404,7 +404,7 @@ class Replica:
         if since is not None and now - since > 3 * self._election_seconds:
             self.watches.no_leader()
         if self.is_leader:
-            if not self.applier.is_busy:  # Renewals wait meanwhile, so no lease may end.
+            if not self.applier.is_busy:  # A renewal may be waiting, so no lease may end.
                 self.leasing.tick(now)
             self._comparing.tick(self.machine, now)
             self._session_expiry.tick(self.machine, now)

@@ -50,6 +50,8 @@ class Thresholds:
     """Revisions that a lagging watch catches up on in one step."""
     history_events: int = 10_000
     """Events examined in such a step, unless they all belong to one revision."""
+    push_bytes: int = 4 * MIB
+    """Size of a batch of events that is handed to the etcd API, which splits it into messages."""
     message_bytes: int = 3 * MIB // 2
     """Size of a watch response. gRPC clients accept at most 4 MiB by default."""
     large_response_bytes: int = 16 * MIB
