@@ -1,4 +1,4 @@
-"""`raftkv serve`: its flags. The command itself is in `raftkv.cli.member`."""
+"""Defines the flags of `raftkv serve`. The command itself is in `raftkv.cli.member`."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def _add_flags(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--data-dir", metavar="DIR", help="where the log and snapshots are kept (required)")
     add("--name", default="", metavar="NAME", help="the name of this member (default: member-1)")
-    add("--peers", default="", metavar="NAME=HOST:PORT,...", help="all members, with this one")
+    add("--peers", default="", metavar="NAME=HOST:PORT,...", help="all members, including this one")
     add(
         "--join",
         default="",
@@ -77,12 +77,17 @@ def _add_flags(parser: argparse.ArgumentParser) -> None:
         "--cluster",
         default="raftkv",
         metavar="NAME",
-        help="name of the cluster; members of others are refused",
+        help="cluster name; members of other clusters are rejected",
     )
     _add_addresses(parser.add_argument_group("addresses"))
     tls = parser.add_argument_group("TLS")
     add_tls(tls, "--tls", "", ", for clients")
     add_tls(tls, "--peer-tls", "", ", between members (default: as for clients)")
+    tls.add_argument(
+        "--allow-plaintext-peers",
+        action="store_true",
+        help="also connect to peers that have no TLS; for turning peer TLS off without downtime",
+    )
     add_access_flags(parser)
     _add_tuning(parser.add_argument_group("tuning"))
     _add_compaction(parser.add_argument_group("automatic compaction"))
@@ -94,9 +99,13 @@ def _add_addresses(group: argparse._ArgumentGroup) -> None:
         ("--client-listen", "", "listen for clients (default: 127.0.0.1:2379)"),
         ("--peer-listen", "", "listen for other members (default: the address in --peers)"),
         ("--etcd-listen", "", "also serve etcd's v3 API: gRPC, JSON, health and metrics"),
-        ("--advertise", "", "where clients reach this member, if not at --client-listen"),
-        ("--peer-advertise", "", "where other members reach it, if not at --peer-listen"),
-        ("--etcd-advertise", "", "where clients of etcd reach it, if not at --etcd-listen"),
+        ("--advertise", "", "address to advertise to clients (default: --client-listen)"),
+        (
+            "--peer-advertise",
+            "",
+            "address to advertise to other members, if it differs from --peer-listen",
+        ),
+        ("--etcd-advertise", "", "address to advertise to etcd clients (default: --etcd-listen)"),
     ):
         group.add_argument(flag, default=default, metavar="HOST:PORT", help=words)
 
@@ -115,7 +124,7 @@ def _add_tuning(group: argparse._ArgumentGroup) -> None:
         type=at_least(2),
         default=10,
         metavar="N",
-        help="ticks without a leader after which a member stands for election (default: 10)",
+        help="election timeout in ticks (default: 10)",
     )
     add(
         "--snapshot-entries",
@@ -132,7 +141,9 @@ def _add_tuning(group: argparse._ArgumentGroup) -> None:
         help="refuse writes that let the store grow beyond this size (default: 2 GiB)",
     )
     add(
-        "--campaign", action="store_true", help="stand for election at once, for a fast first start"
+        "--campaign",
+        action="store_true",
+        help="start an election immediately, to speed up the first start",
     )
     add(
         "--unsafe-no-fsync",
@@ -167,13 +178,14 @@ def _add_compaction(group: argparse._ArgumentGroup) -> None:
         "--auto-compaction-mode",
         choices=("periodic", "revision"),
         default="periodic",
-        help="keep the history of a time, or a number of revisions (default: periodic)",
+        help="retain history by age or by number of revisions (default: periodic)",
     )
     group.add_argument(
         "--auto-compaction-retention",
         default="0",
         metavar="AMOUNT",
-        help="that time, such as 30m (a number means hours), or that number (default: 0, keep all)",
+        help="history to retain: a duration such as 30m (a bare number means hours), or a number "
+        "of revisions (default: 0, keep all)",
     )
 
 

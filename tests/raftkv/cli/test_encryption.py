@@ -67,8 +67,61 @@ def test_tls_is_turned_on_one_member_at_a_time(tmp_path, lists_all_as_https):
             each.key for each in call("m1", "KV/Range", key=b"0", range_end=b"1").kvs
         ] == written
         for name in store.names:
-            recorded = tmp_path / name / "peer-tls"
-            eventually(lambda: json.loads(recorded.read_text())["tls"])  # noqa: B023
+            eventually(lambda: "all peers use TLS" in store.log(name))  # noqa: B023
+            assert json.loads((tmp_path / name / "peer-tls").read_text())["tls"]
+
+
+def restart(store, name, scheme, *flags):
+    store.stop(name)
+    (store.directory / f"{name}.log").write_text("")
+    store.start(name, flags=["--listen-peer-urls", f"{scheme}://{store.peers[name]}", *flags])
+    eventually(lambda: "serves etcd's API" in store.log(name))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("history", ["founded with https", "founded with --peers", "migrating"])
+def test_a_member_that_has_used_tls_does_not_start_without_it(tmp_path, history):
+    tls = peer_flags(*Authority(tmp_path / "pki").files("member"))
+    with open_store(tmp_path, 2, started=False) as store:
+        http = ["--initial-cluster", store.initial_cluster]
+        native = ["--peers", store.initial_cluster.replace("http://", "")]
+        first = {
+            "founded with https": [*tls, http[0], http[1].replace("http:", "https:")],
+            "founded with --peers": tls + native,
+            "migrating": http,
+        }
+        store.start("m1", with_peers=False, flags=first[history])
+        eventually(lambda: "serves etcd's API" in store.log("m1"))
+        if history == "migrating":
+            restart(store, "m1", "https", *tls)
+        store.stop()
+        for flags in (native, http, http + tls):
+            store.start("m1", with_peers=False, flags=flags)
+            assert store.processes["m1"].wait(PATIENCE) == 2
+            assert "uses TLS with its peers" in store.log("m1").splitlines()[-1]
+
+
+@pytest.mark.long
+def test_a_migration_survives_restarts_and_is_undone_only_on_request(tmp_path):
+    """`--initial-cluster` keeps its http URLs throughout."""
+    tls = peer_flags(*Authority(tmp_path / "pki").files("member"))
+    with open_store(tmp_path, 2) as store:
+        for name in ("m1", "m1", "m2"):
+            restart(store, name, "https", *tls)
+            store.must("put a 1")
+        eventually(lambda: "all peers use TLS" in store.log("m1"))
+
+        restart(store, "m2", "http")
+        assert "peer TLS is turned off" in store.log("m2")
+        restart(store, "m1", "https", *tls)
+        eventually(lambda: "no TLS with peer=2" in store.log("m1"))
+        assert store.run("put a 2", timeout=2).returncode == 3
+        assert "connected to peer" not in store.log("m1") + store.log("m2")
+
+        restart(store, "m1", "https", *tls, "--allow-plaintext-peers")
+        store.must("put a 3")
+        restart(store, "m1", "http")
+        store.must("put a 4")
 
 
 def test_members_forward_whatever_their_client_urls_and_certificates_are(tmp_path):
