@@ -1,4 +1,4 @@
-"""Rolling upgrades from releases 1.0 and 1.1, whose `raftkv/` are archives of `git archive`."""
+"""Rolling upgrades from releases 1.0 to 1.2, whose `raftkv/` are archives of `git archive`."""
 
 import contextlib
 import itertools
@@ -57,6 +57,12 @@ def writing(store, **login):
         writer.result()
 
 
+async def announces_leaders(address):
+    """Tell today's code from that of all older releases."""
+    async with connect(address) as kv:
+        return "watch_leader" in await kv.ask_member(kv.endpoints[0], ("hello", 1))
+
+
 def replace(store, name, source, keys):
     """Restart a member with other code, let it lead, and write through every member."""
     store.stop(name, how=signal.SIGTERM)
@@ -64,7 +70,7 @@ def replace(store, name, source, keys):
     eventually(lambda: len(keys) >= wanted)
     store.start(name, source=source)
     store.wait_healthy()
-    assert ("peer_tls" in store.statuses()[name]) == (source == ROOT)
+    assert trio.run(announces_leaders, store.clients[name]) == (source == ROOT)
     eventually(
         lambda: (
             name not in store.followers()
@@ -118,8 +124,9 @@ def test_members_are_replaced_under_load_and_an_old_one_then_stops(tmp_path, old
         store.must("hash")
 
 
-def test_members_of_1_1_with_users_are_replaced_under_load_and_can_come_back(tmp_path):
-    old = unpacked("107bb467", tmp_path / "old")
+@pytest.mark.parametrize("commit", ["107bb467", "62dec9b9"], ids=["1.1", "1.2"])
+def test_members_with_users_are_replaced_under_load_and_can_come_back(tmp_path, commit):
+    old = unpacked(commit, tmp_path / "old")
     with open_store(tmp_path, 3, "--snapshot-count", "100", started=False) as store:
         store.start(source=old)
         store.wait_healthy()
