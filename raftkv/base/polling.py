@@ -17,6 +17,7 @@ import attrs
 import outcome
 import trio
 
+from raftkv.base.direct_polling import delegated, poll_until
 from raftkv.base.pipe import PipeEnd
 from raftkv.base.streams import Flusher, plain_socket
 from raftkv.base.tls import TlsStream
@@ -41,7 +42,7 @@ class Reading:
 
 
 class Poller:
-    """`feed` works only while `run` is running."""
+    """Reads many sockets in one task. `feed` works only while `run` is running."""
 
     def __init__(self, flusher: Flusher | None = None) -> None:
         """What a round of reads gives the `flusher` is sent at its end, without waking a task."""
@@ -51,20 +52,21 @@ class Poller:
 
     async def run(self) -> None:
         """Run until cancelled. The poller cannot be used again."""
-        epoll, readings = self._epoll, self._readings
-        try:
+        with self._epoll, delegated(self._epoll.fileno(), self._read_ready):
             while True:
-                await trio.lowlevel.wait_readable(epoll.fileno())
-                if self._flusher is not None:
-                    self._flusher.hold()
-                for fd, _ in epoll.poll(0, TURN_READS):
-                    reading = readings.get(fd)
-                    if reading is not None:  # None: cancelled in this round
-                        self._read(fd, reading)
-                if self._flusher is not None:
-                    self._flusher.release()
-        finally:
-            epoll.close()
+                await trio.lowlevel.wait_readable(self._epoll.fileno())
+                self._read_ready()
+                poll_until(lambda: False)  # A follower that forwards reads needs no other task.
+
+    def _read_ready(self) -> None:
+        if self._flusher is not None:
+            self._flusher.hold()
+        for fd, _ in self._epoll.poll(0, TURN_READS):
+            reading = self._readings.get(fd)
+            if reading is not None:  # None: cancelled in this round
+                self._read(fd, reading)
+        if self._flusher is not None:
+            self._flusher.release()
 
     def _read(self, fd: int, reading: Reading) -> None:
         result: outcome.Outcome[bool]

@@ -53,6 +53,9 @@ class Wakeup:
                 trio.lowlevel.reschedule(self._sleeper)
                 self._sleeper = None
 
+    def is_set(self) -> bool:
+        return self._rung
+
     def clear(self) -> None:
         """Discard earlier wake-ups, as the task has seen everything."""
         self._rung = False
@@ -147,7 +150,7 @@ def send_nowait(stream: trio.abc.SendStream, data: bytes) -> bytes | None:
 
 
 async def receive(stream: trio.abc.ReceiveStream, max_bytes: int) -> bytes | bytearray:
-    """Like `receive_some`, but reads a plain socket only when it is readable."""
+    """Receive data, and save a syscall by reading a plain socket only when it is readable."""
     fd = plain_socket(stream)
     if fd < 0:
         return await stream.receive_some(max_bytes)

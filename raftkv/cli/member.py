@@ -23,6 +23,7 @@ import attrs
 import trio
 
 from raftkv.base.cli.credentials import credentials_of
+from raftkv.base.direct_polling import direct_polling
 from raftkv.base.duration import seconds_of
 from raftkv.base.host import Address, Tls, parse_address
 from raftkv.base.linux.host import OsDisk, OsHost
@@ -361,7 +362,7 @@ async def serve(
     metrics: Sequence[tuple[Address, bool]] = (),
 ) -> None:
     """Run a member until a signal arrives, then transfer leadership and stop."""
-    with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
+    with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals, direct_polling():
         host = OsHost(config.display_name)
         async with (
             _open_checked(config, host) as server,
@@ -415,6 +416,7 @@ async def _open_etcd(
 @contextlib.asynccontextmanager
 async def _open_checked(config: ServerConfig, host: OsHost) -> AsyncIterator[Server]:
     async with open_server(config, host) as server, open_background() as nursery:
+        await peer_tls.record_start(server)
         nursery.start_soon(_name_contradictions, server)
         yield server
 

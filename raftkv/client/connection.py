@@ -63,6 +63,8 @@ QUIET_SECONDS = 1.0
 """Silence before `hello` is sent, and then before other members are asked for the leader."""
 ANSWER_SHARE = 0.2
 """After a longer silence, a new request gets this share of that time before `hello` follows it."""
+ALARM_TOLERANCE = 0.02
+"""The share by which that time may be off. Moving a trio deadline for each response is slow."""
 LOOK_AGAIN_SECONDS = 0.2
 SILENCE_SECONDS = 6.0
 """Silence after which the connection is closed in any case."""
@@ -125,7 +127,7 @@ class Attempt:
 
 
 class Connection:
-    """Created by `connect`. `run` must be started and lasts as long as the connection.
+    """A connection to one member. Create it with `connect`, and then start `run`.
 
     `member`: the id of the connected member, 0 until it has answered.
     `epoch`: the `Recognition.epoch` in which that member was found to be of the client's store.
@@ -339,7 +341,9 @@ class Connection:
             self._take(messages)
         self._is_idle = not (self._waiting or self._submitted)
         seconds = self._idle_seconds if self._is_idle else self._quiet_seconds
-        self._silent.set(self._heard_at + stretched(seconds))
+        due = self._heard_at + stretched(seconds)
+        if abs(due - self._silent.at) > ALARM_TOLERANCE * seconds:
+            self._silent.set(due)
         return True
 
     def _take(self, messages: list[Any]) -> None:

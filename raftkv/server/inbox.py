@@ -13,10 +13,12 @@ recovers.
 from __future__ import annotations
 
 from itertools import accumulate
+from math import inf
 from typing import Any, NamedTuple, Protocol
 
 import trio
 
+from raftkv.base.direct_polling import poll_until
 from raftkv.base.kv.commands import Command
 from raftkv.base.streams import Wakeup
 from raftkv.raft.messages import AppendEntries, Message
@@ -41,7 +43,7 @@ class ReplyTo(Protocol):
     def reply(self, request_id: int, result: Any) -> None: ...
 
     def reply_packed(self, request_id: int, result: Any) -> None:
-        """The same for a large result. It is encoded at once, so that its size is known."""
+        """Send a large result, encoding it at once so that its size is known."""
         self.reply(request_id, result)
 
 
@@ -131,7 +133,7 @@ class Inbox:
 
     @property
     def full_for_peers(self) -> bool:
-        """Like `full`, without the queues of clients, which must not delay heartbeats."""
+        """Whether the peer queue is full. Full client queues must not delay heartbeats."""
         return len(self.messages) >= MESSAGES_MAX
 
     def take_messages(self, *, behind: bool) -> list[Message]:
@@ -146,9 +148,15 @@ class Inbox:
         taken, self.messages = self.messages[:count], self.messages[count:]
         return taken
 
-    async def wait(self) -> None:
-        """Wait until there is work."""
-        await self._wakeup.wait()
+    async def wait(self, deadline: float = inf) -> None:
+        """Wait until there is work, or until the deadline."""
+        if poll_until(self._wakeup.is_set, deadline):
+            self._wakeup.clear()
+        elif deadline == inf:
+            await self._wakeup.wait()
+        else:
+            with trio.move_on_at(deadline):
+                await self._wakeup.wait()
 
     async def wait_room(self, *, for_peers: bool = False) -> None:
         while self.full_for_peers if for_peers else self.full:

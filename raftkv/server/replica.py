@@ -21,6 +21,7 @@ from math import inf
 
 import trio
 
+from raftkv.base.direct_polling import may_skip_checkpoint
 from raftkv.base.prometheus import Series
 from raftkv.base.starvation import contention
 from raftkv.base.streams import Flusher
@@ -167,7 +168,7 @@ class Replica:
                 await self._carry_out(node.take_effects())
                 if self._catch_up.behind:
                     await trio.sleep(self._catch_up.rest(trio.current_time() - begun))
-                if node.has_effects():
+                if node.has_effects() and not may_skip_checkpoint():
                     await trio.lowlevel.checkpoint()  # much to apply: let other tasks run
                 continue
             if self.applier.is_busy:
@@ -191,12 +192,8 @@ class Replica:
             inbox.wanted = self._batching.wanted(self.pending.in_flight)
         has_chores = self.watches.behind > 0 or not self.machine.store.swept
         self._clock.plan(busy=has_chores or deadline != inf)
-        if deadline == inf:
-            await inbox.wait()
-        else:
-            with trio.move_on_at(deadline):
-                await inbox.wait()
-            inbox.wanted = 0
+        await inbox.wait(deadline)
+        inbox.wanted = 0
 
     def _gather(self) -> None:
         """Pass everything in the inbox to the core."""
@@ -377,7 +374,7 @@ class Replica:
     # --- time -----------------------------------------------------------------------------------
 
     def tick(self) -> None:
-        """Called for each tick that the member's clock does not sleep through.
+        """Handle a tick that the member's clock has not slept through.
 
         While the disk syncs, `run` cannot take ticks from the inbox. The core gets them anyway, so
         that a leader whose disk hangs steps down.

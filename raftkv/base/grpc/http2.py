@@ -7,11 +7,13 @@ because it keeps a state machine for each stream and makes an object of each fra
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from struct import Struct
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
-from hpack import Decoder, HPACKError
+from hpack import HPACKError
+
+from raftkv.base.grpc.header_decoder import HeaderDecoder
 
 __all__ = ["PREFACE", "Http2Server", "Receiver", "Violation", "encode_headers"]
 
@@ -33,7 +35,6 @@ STREAMS_MAX: Final = 2_048
 STREAM_WINDOW: Final = 1024 * 1024
 CONNECTION_WINDOW: Final = 64 * 1024 * 1024
 HEADER_BYTES_MAX: Final = 64 * 1024
-KNOWN_BLOCKS_MAX: Final = 64
 BANDWIDTH_PING: Final = bytes((2, 4, 16, 16, 9, 14, 7, 7))
 """Go's gRPC sends this ping after nearly every response, to choose the size of its window. It has
 no timeout for it, unlike for its other pings."""
@@ -54,7 +55,7 @@ class Receiver(Protocol):
     def cancelled(self, stream: int) -> None: ...
 
     def widened(self) -> None:
-        """The client has extended a flow control window, so more may be sent."""
+        """Resume sending, because the client has extended a flow control window."""
 
 
 def encode_headers(headers: list[tuple[bytes, bytes]]) -> bytes:
@@ -85,8 +86,7 @@ class Http2Server:
         self._owed = b""  # a frame that is not worth a write of its own
         self._buffer = b""
         self._has_preface = False
-        self._decoder = Decoder(HEADER_BYTES_MAX)
-        self._known: dict[bytes, dict[bytes, bytes]] = {}
+        self._decoder = HeaderDecoder(HEADER_BYTES_MAX)
         self._partial: tuple[int, int, bytes] | None = None  # headers that await a CONTINUATION
         self._last_stream = 0
         self._windows: dict[int, int] = {}  # what may be sent, for each stream that we may send on
@@ -173,7 +173,10 @@ class Http2Server:
             self._headers(first_flags, own, block)
 
     def _headers(self, flags: int, stream: int, block: bytes) -> None:
-        headers = self._known.get(block) or self._decode(block)
+        try:
+            headers = self._decoder.decode(block)
+        except HPACKError as error:
+            raise Violation(f"invalid headers: {error}") from None
         if not stream % 2:
             raise Violation("a client's streams have odd numbers")
         if stream > self._last_stream:
@@ -185,24 +188,6 @@ class Http2Server:
             self._receiver.opened(stream, headers)
         if flags & END_STREAM and stream in self._windows:
             self._receiver.received(stream, b"", 0, True)
-
-    def _decode(self, block: bytes) -> dict[bytes, bytes]:
-        """Decode headers, and remember them if the same block will mean the same next time."""
-        table = self._decoder.header_table
-        before = (table.maxsize, *table.dynamic_entries)
-        try:
-            fields: Iterable[Any] = self._decoder.decode(block, raw=True)
-            headers = {bytes(name): bytes(value) for name, value in fields}
-        except HPACKError as error:
-            raise Violation(f"invalid headers: {error}") from None
-        if (
-            before != (table.maxsize, *table.dynamic_entries)
-            or len(self._known) >= KNOWN_BLOCKS_MAX
-        ):
-            self._known.clear()
-        else:
-            self._known[block] = headers
-        return headers
 
     def _control(self, kind: int, flags: int, stream: int, body: bytes) -> None:
         if kind == WINDOW_UPDATE and len(body) == 4:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final, NamedTuple
 
@@ -33,6 +34,7 @@ class Method(NamedTuple):
     expects: Callable[[Any], int] | None = None
 
 
+@functools.lru_cache(1_024)
 def timeout_of(value: bytes) -> float:
     """Seconds of a `grpc-timeout` header. Raises GrpcError."""
     digits, unit = value[:-1], TIMEOUT_UNITS.get(value[-1:])

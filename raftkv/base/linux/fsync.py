@@ -19,6 +19,7 @@ from typing import Final, Protocol
 
 import trio
 
+from raftkv.base.direct_polling import poll_until_readable
 from raftkv.base.linux.syscalls import syscall as _call
 
 __all__ = ["KernelSync", "Syncer", "ThreadSync", "open_syncer"]
@@ -45,6 +46,12 @@ def open_syncer(fd: int) -> Syncer:
     with contextlib.suppress(OSError):
         return _begun(KernelSync(fd))
     return _begun(ThreadSync(fd))
+
+
+async def _wait_done(eventfd: int) -> None:
+    if not poll_until_readable(eventfd):
+        with trio.CancelScope(shield=True):
+            await trio.lowlevel.wait_readable(eventfd)
 
 
 def _begun(syncer: Syncer) -> Syncer:
@@ -121,8 +128,7 @@ class KernelSync:
     async def sync(self) -> None:
         if not self._begun:
             self.begin()
-        with trio.CancelScope(shield=True):
-            await trio.lowlevel.wait_readable(self._done)
+        await _wait_done(self._done)
         one = ctypes.c_long(1)
         _call(self._get, self._context, one, one, ctypes.byref(self._completion), None)
         os.eventfd_read(self._done)
@@ -161,8 +167,7 @@ class ThreadSync:
     async def sync(self) -> None:
         if not self._begun:
             self.begin()
-        with trio.CancelScope(shield=True):
-            await trio.lowlevel.wait_readable(self._done)
+        await _wait_done(self._done)
         os.eventfd_read(self._done)
         self._begun = False
         error, self._error = self._error, None

@@ -1,0 +1,74 @@
+"""Direct polling serves sockets without the scheduler, and never starves other tasks."""
+
+import contextlib
+import os
+import socket
+
+import pytest
+import trio
+from trio.testing import wait_all_tasks_blocked
+
+from raftkv.base import direct_polling as module
+from raftkv.base.direct_polling import (
+    direct_polling,
+    may_skip_checkpoint,
+    poll_until,
+    poll_until_readable,
+)
+from raftkv.base.nursery import open_background
+from raftkv.base.polling import Poller
+
+
+@pytest.fixture
+def long_slices(monkeypatch):
+    monkeypatch.setattr(module, "SLICE_SECONDS", 600)
+
+
+@contextlib.asynccontextmanager
+async def polled(on_data):
+    """Yield a socket whose other end a poller reads, with direct polling under way."""
+    ours, theirs = socket.socketpair()
+    with ours, trio.socket.from_stdlib_socket(theirs) as other, direct_polling():
+        async with open_background() as nursery:
+            poller = Poller()
+            nursery.start_soon(poller.run)
+            nursery.start_soon(poller.feed, trio.SocketStream(other), lambda d: not on_data(d))
+            await wait_all_tasks_blocked()
+            while not may_skip_checkpoint():
+                await trio.lowlevel.checkpoint()
+            yield ours, nursery
+
+
+async def test_it_is_off_unless_enabled():
+    assert not any(may_skip_checkpoint() for _ in range(100))
+
+
+@pytest.mark.usefixtures("long_slices")
+async def test_it_waits_for_data_a_deadline_or_a_descriptor():
+    received = []
+    async with polled(received.append) as (sock, _):
+        sock.send(b"a")
+        assert poll_until(lambda: received == [b"a"])
+        deadline = trio.current_time() + 0.002
+        assert poll_until(lambda: False, deadline)
+        assert trio.current_time() >= deadline
+        with os.fdopen(os.eventfd(1), "rb") as ready:
+            assert poll_until_readable(ready.fileno())
+
+
+@pytest.mark.usefixtures("long_slices")
+async def test_it_stops_when_another_task_has_work_and_stays_off_afterwards():
+    event = trio.Event()
+    async with polled(lambda _: nursery.start_soon(event.wait)) as (sock, nursery):
+        sock.send(b"a")
+        assert not poll_until(lambda: False)
+        await wait_all_tasks_blocked()
+        assert not may_skip_checkpoint()
+
+
+async def test_a_task_that_is_always_busy_can_still_be_cancelled():
+    async with polled(lambda _: None):
+        with pytest.raises(trio.TooSlowError), trio.fail_after(0.05):  # noqa: PT012
+            while True:
+                if not poll_until(lambda: False):
+                    await trio.lowlevel.checkpoint()
