@@ -86,7 +86,7 @@ def parse_seconds(text: str) -> float:
 
 
 def flag_seconds(text: str, flag: str) -> float:
-    """Like `seconds_of`, with the name of the flag in the message."""
+    """Parse a flag's duration into seconds. The error message names the flag."""
     try:
         return seconds_of(text)
     except ValueError as error:

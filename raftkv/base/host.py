@@ -37,7 +37,7 @@ class Address(NamedTuple):
 
 
 def parse_address(text: str) -> Address:
-    """`HOST:PORT` or `[V6]:PORT` as an Address.
+    """Parse `HOST:PORT` or `[V6]:PORT`.
 
     Raises ValueError, with a message that can be shown to a user as it is.
     """
@@ -165,7 +165,7 @@ class Host(Protocol):
         ...
 
     def processor_seconds(self) -> float:
-        """For how long this thread has computed."""
+        """Return the CPU time that this thread has used."""
         ...
 
 

@@ -55,7 +55,7 @@ class StoreIdentity(NamedTuple):
         return is_current and self.is_same_store(other)
 
     def merged(self, other: StoreIdentity) -> StoreIdentity:
-        """This identity, with what the other knows besides."""
+        """Return this identity, extended by what the other one knows."""
         incarnations = {**other.incarnations, **self.incarnations}
         return self._replace(lineage=max(self.lineage, other.lineage), incarnations=incarnations)
 

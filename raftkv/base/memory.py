@@ -33,7 +33,7 @@ FREEZES_MAX: Final = 4
 
 
 class Freezer:
-    """For `gc.callbacks`: after a slow collection, exempts all objects from later ones.
+    """A `gc` callback that freezes all objects after a slow collection.
 
     A cycle among them is never freed. So this happens only a few times until the process has grown.
     """

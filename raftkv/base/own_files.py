@@ -55,7 +55,7 @@ def check_replaceable(path: Path, what: str, recognize: Callable[[Path], bool]) 
 
 
 class OwnFiles:
-    """Our files in a directory that we share with the user. Names are relative, with slashes.
+    """Tracks our files in a directory shared with the user. Names are relative, with slashes.
 
     `unlisted` names the files that show by their content that they are ours: those of a release
     that kept no list, or of a process that was killed. Methods raise OSError, such as ForeignFile.

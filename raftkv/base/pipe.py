@@ -29,7 +29,7 @@ class PipeEnd(trio.abc.Stream):
         self._writable = Wakeup()
 
     def send_nowait(self, data: bytes) -> bytes | None:
-        """See `raftkv.base.streams.send_nowait`."""
+        """Send without waiting. Return the data if the other end cannot accept it yet."""
         other = self.other
         if self._is_closed or other._is_closed or other._unread:
             return data
@@ -79,7 +79,7 @@ class PipeEnd(trio.abc.Stream):
         return data
 
     async def feed(self, take: Callable[[bytes], bool]) -> bool:
-        """See `raftkv.base.polling.Poller.feed`."""
+        """Pass received data to `take`. Return True if it pauses, and False at the end."""
         await trio.lowlevel.checkpoint()
         if self._unread and not take(self._read(None)):
             return True

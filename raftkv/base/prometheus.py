@@ -182,6 +182,6 @@ class Metrics:
         self._all[name] = Gauge(name, labels, read)
 
     def text(self) -> str:
-        """All metrics that have samples, in Prometheus' text format."""
+        """Render all metrics that have samples in the Prometheus text format."""
         metrics = self._all.values()
         return "".join(format_family(each.name, each.kind, each.lines()) for each in metrics)

@@ -10,7 +10,9 @@ __all__ = ["collect_at_exit", "collect_less_often", "module_command"]
 
 
 def collect_less_often() -> None:
-    """For entry points. Imports make many objects and little garbage, and looking for cycles at
+    """Make garbage collection less frequent. Call it from entry points.
+
+    Imports make many objects and little garbage, and looking for cycles at
     Python's usual pace takes a tenth of their time. Freeing them all at the exit takes a quarter
     of a short command's, so that is left to the kernel."""
     gc.set_threshold(20_000, 20, 50)
@@ -23,7 +25,7 @@ def collect_at_exit() -> None:
 
 
 def module_command(module: str, *arguments: str) -> list[str]:
-    """`python -m MODULE ARGUMENTS`, which imports nothing from the working directory.
+    """Build a `python -m MODULE` command that imports nothing from the working directory.
 
     Without `-P`, a user's `json.py` or `k8slite/` would be found before the real one.
     """

@@ -168,7 +168,7 @@ class TlsStream(trio.abc.Stream):
             waited = True
 
     def decrypt(self, received: bytes | bytearray) -> bytes:
-        """All data that is complete with these bytes, for callers that read the socket themselves.
+        """Decrypt the records that these bytes complete, for callers that read the socket.
 
         Raises trio.BrokenResourceError.
         """
@@ -268,7 +268,7 @@ class TlsStream(trio.abc.Stream):
                 await trio.lowlevel.wait_writable(self._file)
 
     async def wait_send_all_might_not_block(self) -> None:
-        """See trio.abc.SendStream."""
+        """Wait until the underlying stream can accept more data."""
         await self.transport_stream.wait_send_all_might_not_block()
 
     async def aclose(self) -> None:

@@ -66,9 +66,9 @@ def add_etcd_flags(group: argparse._ArgumentGroup) -> None:
         (
             "--advertise-client-urls",
             "URL,...",
-            "where clients reach it (the first URL)",
+            "the URL to advertise to clients (only the first is used)",
         ),
-        ("--listen-metrics-urls", "URL,...", "also serve health and metrics here, and no keys"),
+        ("--listen-metrics-urls", "URL,...", "extra URLs that serve only health and metrics"),
         ("--listen-peer-urls", "URL", "as --peer-listen"),
         ("--initial-advertise-peer-urls", "URL", "as --peer-advertise"),
         ("--initial-cluster", "NAME=URL,...", "as --peers"),
@@ -96,16 +96,19 @@ def add_etcd_flags(group: argparse._ArgumentGroup) -> None:
         "--experimental-watch-progress-notify-interval",
         type=_interval,
         metavar="TIME",
-        help="between progress notifications for idle watches (default: 10s)",
+        help="interval between progress notifications for idle watches (default: 10s)",
     )
     add("--max-learners", type=at_least(0), default=4, metavar="N", help="default: %(default)s")
     for flag, words in (
-        ("--client-cert-auth", "the common name in a client's certificate is its user"),
-        ("--peer-client-cert-auth", "as in etcd, a trusted CA implies it"),
+        ("--client-cert-auth", "authenticate clients by their certificate's common name"),
+        (
+            "--peer-client-cert-auth",
+            "require peer certificates; as in etcd, a trusted CA implies this",
+        ),
         ("--enable-grpc-gateway", "serve etcd's JSON gateway (default: true)"),
     ):
         add(flag, nargs="?", const="true", type=_truth, metavar="true|false", help=words)
-    add("--log-level", choices=LEVELS, help="the least important messages to log (default: info)")
+    add("--log-level", choices=LEVELS, help="minimum log level (default: info)")
     add("--logger", choices=("zap",), help="has no effect")
 
 
@@ -193,7 +196,7 @@ def listed_peer_urls(given: argparse.Namespace) -> dict[str, str]:
 
 
 def _own_peer_urls(given: argparse.Namespace) -> list[str]:
-    """As in etcd, the entry in `--initial-cluster` may be outdated if another flag has the URL."""
+    """Return this member's peer URLs. As in etcd, other flags override `--initial-cluster`."""
     urls = [given.listen_peer_urls, given.initial_advertise_peer_urls]
     return list(filter(None, urls if any(urls) else [listed_peer_urls(given).get(given.name)]))
 
@@ -204,7 +207,7 @@ def own_peer_url(given: argparse.Namespace) -> str:
 
 
 def peer_address_in(flag: str, url: str) -> str:
-    """`HOST:PORT` of a peer URL with or without TLS. Raises UsageError."""
+    """Return the `HOST:PORT` of an http or https peer URL. Raises UsageError."""
     return _one(flag, url, is_https(url))
 
 
@@ -216,7 +219,7 @@ def _one(flag: str, urls: str, secure: bool) -> str:
 
 
 def _addresses(flag: str, urls: str, secure: bool) -> list[str]:
-    """`HOST:PORT` of each URL. Raises UsageError."""
+    """Return the `HOST:PORT` of each URL. Raises UsageError."""
     found = []
     for url in urls.split(","):
         try:

@@ -1,4 +1,4 @@
-"""`open_client`: a client of the store, which finds the leader itself.
+"""Provides `open_client`, which opens a store client that finds the leader automatically.
 
 Owns: the requests and the types of their results. `router` selects the member for a request and
 decides what is repeated. There are no timeouts: a request waits until a member can answer it, and

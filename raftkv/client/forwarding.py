@@ -1,4 +1,4 @@
-"""`open_forwarder`: the client with which a member makes requests of its own store.
+"""Provides the client that a member uses to send requests to its own cluster.
 
 It names members by their ids, not by addresses, and the member opens its connections: to itself
 within the process, and to the others at their peer ports. So neither the client URLs nor the

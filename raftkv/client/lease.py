@@ -33,7 +33,7 @@ class KeptLease:
         self._valid_until = granted_at + ttl  # the lease cannot expire before this trio time
 
     def may_have_ended(self) -> bool:
-        """Like `lost`, but also right after this process was paused."""
+        """Return whether the lease may have expired, even right after this process was paused."""
         return self.lost.is_set() or trio.current_time() >= self._valid_until
 
     async def keep(self, kv: KvClient) -> None:

@@ -23,7 +23,7 @@ class Login:
     password also works while the store has no users."""
 
     def __init__(self, user: str | None = None, password: str = "") -> None:
-        """`user` None: the one that the client's certificate names, if any. Empty: nobody."""
+        """Set the user. None uses the client certificate's name, and "" is anonymous."""
         self.user = user
         self._password = password
         self._token = None if user is None else ""

@@ -77,7 +77,7 @@ class Router(MemberSelector):
         request: tuple[Any, ...],
         to: Recipient = Recipient.THIS_MEMBER,
     ) -> Any:
-        """Like `Connection.call`, as this client's user. Also raises AuthFailed."""
+        """Send one request, logging in if needed. Raises ConnectionLost, AuthFailed."""
         login, logins = self._login, 0
         while True:
             token = login.token()
@@ -148,7 +148,7 @@ class Router(MemberSelector):
     def submit_read(
         self, request: tuple[Any, ...], done: Done, deadline: float, token: str | None = None
     ) -> bool:
-        """Like `read`, for callers that cannot afford a task for each request.
+        """Send a read and pass its result to `done`, which avoids a task per request.
 
         Returns False, and does nothing, unless the leader is connected. If the request has to be
         repeated, a task does that until the deadline, after which the error is Timeout.
@@ -173,7 +173,7 @@ class Router(MemberSelector):
     def submit_write(
         self, request: tuple[Any, ...], done: Done, deadline: float, token: str | None = None
     ) -> bool:
-        """Like `write`, in the way of `submit_read`. It also needs an open session."""
+        """Send a write and pass its result to `done`. It needs a session; see `submit_read`."""
         connection = self._ready_leader()
         session = self._writer and self._writer.session
         if not (connection and session):

@@ -107,7 +107,7 @@ class MemberSelector:
         return None
 
     async def _turned_away(self, connection: Connection, error: KvError, near: bool) -> None:
-        """A member could not serve a request: select another one, after a pause if necessary."""
+        """Select another member after a refusal, pausing first if no leader is known."""
         self.last_problem = f"{connection.address}: {error}"
         if near:
             self.avoid(connection)
@@ -148,7 +148,7 @@ class MemberSelector:
         self._avoided[connection.address] = trio.current_time()
 
     def _lost(self, connection: Connection, error: ConnectionLost) -> None:
-        """A connection was lost: try this member last from now on. A stopped process still accepts
+        """Try this member last, since its connection was lost. A stopped process still accepts
         connections, so trying it first would mean waiting again."""
         self.last_problem = str(error)
         successor = self._connections.get(connection.address)
@@ -289,7 +289,7 @@ class MemberSelector:
     # --- connecting -----------------------------------------------------------------------------
 
     async def _connect_ours(self, address: Address, *, is_binding: bool) -> Connection:
-        """Like `_connect`, and only to a member of this client's store or of its successor."""
+        """Connect, and check that the member belongs to this client's store or its successor."""
         try:
             return await self._connect_checked(address, is_binding)
         except Restored as restored:
@@ -305,7 +305,7 @@ class MemberSelector:
         return connection
 
     async def _ask_for_leaders(self) -> list[bool]:
-        """For each member of this client's store that answers, whether it knows a leader."""
+        """Return, for each reachable member of this client's store, whether it knows a leader."""
         answers = []
         for address in dict.fromkeys([*self.endpoints, *self._connections]):
             with trio.move_on_after(stretched(ASK_SECONDS)), contextlib.suppress(*UNREACHABLE):

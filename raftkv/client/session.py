@@ -48,17 +48,17 @@ class Session:
         return (ONCE, self.id, serial, self.floor, request)
 
     def end(self, serial: int) -> None:
-        """The write is never sent again: it was answered, given up or cancelled."""
+        """Mark a write as answered, abandoned or cancelled. It must never be sent again."""
         self.in_flight.remove(serial)
         while self.floor not in self.in_flight and self.floor < self.next_serial:
             self.floor += 1
 
 
 class SessionWriter:
-    """Any number of tasks may use it at once."""
+    """Sends writes in a session and retries them. Any number of tasks may use it at once."""
 
     def __init__(self, send: Send, repeat: Send, retry_seconds: float) -> None:
-        """`send` raises UnknownOutcome if a response is lost; `repeat` tries until one comes."""
+        """Wrap two senders: after a lost response, `send` raises and `repeat` tries again."""
         self._send = send
         self._repeat = repeat
         self._retry_seconds = retry_seconds

@@ -132,7 +132,7 @@ class Watch:
         self._put(batch)
 
     def progressed(self, revision: int) -> None:
-        """All events up to this revision have been sent."""
+        """Record that all events up to this revision have been received."""
         self._progress_wanted = False
         self._next = max(self._next, revision + 1)
         self._put(WatchBatch(revision, []))

@@ -125,7 +125,7 @@ def handle_vote_response(core: Core, message: VoteResponse) -> None:
 
 
 def handle_timeout_now(core: Core, message: TimeoutNow) -> None:
-    """The leader transfers leadership to us: campaign at once, without a pre-vote."""
+    """Campaign at once, without a pre-vote, because the leader is handing over to this member."""
     assert message.term == core.term
     core.election_reason = f"leader {message.sender} handed over its leadership"
     campaign(core, transfer=True)

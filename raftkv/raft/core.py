@@ -180,7 +180,7 @@ class Core:
             self.configuration = self.history.current
 
     def replace_configuration(self, index: int, configuration: Configuration) -> None:
-        """A snapshot at `index` replaced the log."""
+        """Adopt the configuration of a snapshot at `index` that has replaced the log."""
         self.history = History(index, configuration)
         self.configuration = configuration
 

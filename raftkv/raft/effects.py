@@ -1,4 +1,4 @@
-"""`Effects`, the work that the Raft core wants done, and its status.
+"""Defines the work that the Raft core asks its caller to do, and the core's status.
 
 The fields of `Effects` must be carried out in their order. Durability depends on it.
 """

@@ -40,7 +40,7 @@ def become_follower(core: Core, term: int, leader: int) -> None:
 
 
 def forget_leader(core: Core) -> None:
-    """The leader has probably died, as its connection ended: let a new one be elected soon.
+    """Start an election soon, because the leader's connection has closed.
 
     Otherwise the voters ignore candidates for an election timeout, as the leader's lease is still
     valid for them. This is safe. If the leader is alive, a majority refuses the pre-vote, or its

@@ -107,7 +107,7 @@ def _advance_commit(core: Core) -> None:
 
 
 def _retire(core: Core) -> None:
-    """Our removal is committed: tell the others, let the best follower campaign, and step down."""
+    """Step down after our removal is committed, and let the most up-to-date follower campaign."""
     flush(core)
     voters = core.configuration.voters
     best = max(voters, key=lambda voter: core.progress[voter].match)

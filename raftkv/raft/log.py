@@ -174,7 +174,7 @@ class RaftLog:
         self.pending_snapshot = snapshot
 
     def compact(self, meta: SnapshotMeta, keep_behind: int) -> None:
-        """A snapshot at `meta` is durable: delete entries, but keep some for slow followers."""
+        """Delete the entries that a durable snapshot covers, but keep some for slow followers."""
         assert keep_behind >= 0
         assert meta.index <= self.applied, "a snapshot cannot be ahead of the state machine"
         if self.snapshot_meta is not None and meta.index <= self.snapshot_meta.index:

@@ -39,7 +39,7 @@ class ChangeKind(IntEnum):
 
 
 class Change(NamedTuple):
-    """`context` is replicated with the entry; the core does not interpret it."""
+    """A membership change. `context` is replicated with it; the core does not interpret it."""
 
     kind: ChangeKind
     member: int

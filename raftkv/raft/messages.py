@@ -217,7 +217,7 @@ _SHAPES: dict[int, tuple[type[Any], ...]] = {
 
 
 def to_wire(message: Message) -> list[Any]:
-    """`[code, to, sender, term, ...]`, ready for msgpack."""
+    """Convert a message to `[code, to, sender, term, ...]` for msgpack."""
     return [_CODES[type(message)], *message]
 
 

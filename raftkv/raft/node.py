@@ -111,7 +111,7 @@ class RaftNode:
     # -- in -----------------------------------------------------------------------------------
 
     def tick(self) -> None:
-        """Call this once per tick of the clock."""
+        """Advance the election and heartbeat timers by one tick."""
         core = self._core
         if self._outstanding is not None:
             core.outstanding_ticks += 1
@@ -208,17 +208,17 @@ class RaftNode:
             core.flush_due = True
 
     def report_gone(self, peer: int) -> None:
-        """The peer has closed its connection. If it is the leader, it has probably died."""
+        """Report that a peer closed its connection. If it led, an election starts soon."""
         if self._core.leader == peer:
             follower.forget_leader(self._core)
 
     def report_unreachable(self, peer: int) -> None:
-        """Messages to this member were lost: probe it before sending more."""
+        """Report lost messages, so that the leader probes this member before it sends more."""
         if self._core.role is Role.LEADER:
             leader.report_unreachable(self._core, peer)
 
     def report_snapshot(self, peer: int, ok: bool) -> None:
-        """A snapshot was sent to this member completely (`ok`), or failed."""
+        """Report whether a snapshot has reached this member completely."""
         if self._core.role is Role.LEADER:
             leader.report_snapshot(self._core, peer, ok)
 
@@ -282,7 +282,7 @@ class RaftNode:
         return committed
 
     def persisted(self, effects: Effects) -> None:
-        """`hard_state`, `snapshot` and `entries` of the batch are durable."""
+        """Report that the batch's `hard_state`, `snapshot` and `entries` are durable."""
         assert effects is self._outstanding, "not the outstanding batch"
         core = self._core
         self._outstanding = None
@@ -298,7 +298,7 @@ class RaftNode:
             candidate.count_own_vote(core)
 
     def applied_to(self, index: int) -> None:
-        """The state machine has applied all entries up to `index`."""
+        """Report that the state machine has applied all entries up to `index`."""
         self._core.log.applied_to(index)
 
     def snapshot_meta(self, index: int) -> SnapshotMeta | None:
@@ -316,7 +316,7 @@ class RaftNode:
         return SnapshotMeta(index, term, configuration.voters, configuration.learners)
 
     def compact(self, meta: SnapshotMeta, keep_behind: int) -> None:
-        """A snapshot at `meta` is durable: delete entries up to `meta.index - keep_behind`."""
+        """Delete entries up to `meta.index - keep_behind`. The snapshot must be durable."""
         core = self._core
         core.log.compact(meta, keep_behind)
         core.history.compact(meta.index)

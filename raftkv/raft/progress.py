@@ -44,7 +44,7 @@ class Inflights:
         self.full = len(self._queue) >= self._max_messages or self._bytes >= self._max_bytes
 
     def free_to(self, index: int) -> None:
-        """All messages up to `index` were acknowledged."""
+        """Release the messages up to `index`, which were acknowledged."""
         queue = self._queue
         while queue and queue[0][0] <= index:
             self._bytes -= queue.popleft()[1]

@@ -71,7 +71,7 @@ class Reads:
         return self.sequence
 
     def confirm(self, sequence: int) -> None:
-        """A majority has answered round `sequence` or a later one."""
+        """Confirm the reads up to round `sequence`, which a majority has answered."""
         assert sequence <= self.sequence, "an answer to a round that was never begun"
         rounds = self._rounds
         while rounds and rounds[0][0] <= sequence:

@@ -37,7 +37,7 @@ def handle_request_pre_vote(core: Core, message: RequestPreVote) -> None:
 
 
 def handle_request_vote(core: Core, message: RequestVote) -> None:
-    """One vote per term. The same candidate gets it again, as the response may have been lost."""
+    """Grant at most one vote per term. A repeated request gets it again, in case it was lost."""
     assert message.term == core.term
     free = core.vote == message.sender or (core.vote == 0 and core.leader == 0)
     granted = free and core.log.is_up_to_date(message.last_index, message.last_term)

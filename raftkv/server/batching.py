@@ -55,7 +55,7 @@ class Batching:
         return ENOUGH if in_flight else int(SHARE * self._expected) + 1
 
     def proposed(self, count: int) -> None:
-        """`count` requests were proposed. The expected number rises at once and falls slowly."""
+        """Update the expected batch size, which rises at once and falls slowly."""
         self._since = None
         self._expected = max(float(count), (self._expected + count) / 2)
 

@@ -19,7 +19,9 @@ __all__ = ["Clock"]
 
 class Clock:
     def __init__(self, config: ServerConfig, node: RaftNode, phase: float) -> None:
-        """`phase`: the share of the first tick that has passed. Members that ticked at the same
+        """Start the clock.
+
+        `phase`: the share of the first tick that has passed. Members that ticked at the same
         moments, as in a simulation, would often campaign together and split the vote."""
         self._config = config
         self._node = node

@@ -25,7 +25,7 @@ log = logging.getLogger(__name__)
 
 @attrs.define
 class Dialer:
-    """`refused` is called with each refusal. `version_min`: the least that a peer must know."""
+    """Connects to peers that support `version_min`, and calls `refused` with each refusal."""
 
     me: Self
     net: Net
@@ -52,7 +52,7 @@ class Dialer:
         return stream
 
     def choose_next_way(self, peer: Peer) -> None:
-        """After a stream or an attempt has ended: try each known address with TLS, and then
+        """Choose how to reconnect: try each known address with TLS, and then
         without if that is allowed."""
         peer.wants_plain = self.encryption.is_mixed and not (peer.connected or peer.wants_plain)
         if not (peer.connected or peer.wants_plain):

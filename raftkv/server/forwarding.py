@@ -21,7 +21,7 @@ __all__ = ["Forwarding"]
 
 @attrs.frozen
 class Forwarding:
-    """`tls`: that for clients. It is used only for members of release 1.1 or older."""
+    """Opens streams for forwarded requests. `tls` is for the client ports of 1.1 and older."""
 
     peers: Peers
     sessions: Sessions

@@ -1,4 +1,4 @@
-"""`Server`: connects the parts of a member. `running.open_server` creates and runs it."""
+"""Connects the parts of a member into a `Server`, which `running.open_server` runs."""
 
 from __future__ import annotations
 
@@ -442,7 +442,7 @@ class Server:
         self._backups.close(session.number)
 
     def members(self) -> list[Any]:
-        """`[id, name, peer address, client address, is leader, is learner]`, in order of id."""
+        """List `[id, name, peer address, client address, is leader, is learner]` rows by id."""
         node, table = self.replica.node, self.replica.machine.members
         leader, learners = node.leader, node.configuration.learners
         rows = []

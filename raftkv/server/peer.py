@@ -143,7 +143,7 @@ class Peer:
         self.offer = offer
 
     def disconnect(self) -> None:
-        """Its streams of requests stay, since it may be waiting for the result of its removal."""
+        """Close the Raft streams. Request streams stay, so it can learn of its own removal."""
         self.replace_offer(None)
         for scope in (self.sending, self.receiving):
             if scope is not None:
@@ -185,5 +185,5 @@ async def receive_greeting(stream: trio.abc.Stream, reader: FrameReader | None =
 
 
 async def read_greeting(stream: trio.abc.Stream, reader: FrameReader) -> tuple[list[Any], int]:
-    """Like `receive_greeting`: only the message, and its sender's version."""
+    """Receive a greeting, and return only its message and the sender's version."""
     return (await receive_greeting(stream, reader))[:2]

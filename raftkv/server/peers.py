@@ -91,7 +91,7 @@ class PeerHost(Protocol):
 
 
 class Peers:
-    """All other members. `run` and `serve` are the tasks; `send` is what the replica calls."""
+    """Manages the streams to all other members. Start `run` and `serve`, then call `send`."""
 
     def __init__(
         self,
@@ -108,7 +108,7 @@ class Peers:
         snapshots: SnapshotEnds | None = None,
         serve_requests: Callable[[trio.abc.Stream], Awaitable[None]] = trio.aclose_forcefully,
     ) -> None:
-        """`serve_requests` speaks the protocol of clients on a stream, until that ends."""
+        """Start without peers. `serve_requests` serves a stream of forwarded client requests."""
         self.me = me
         self.encryption = encryption or Encryption(tls=tls)
         self._host = host

@@ -1,4 +1,4 @@
-"""`open_server`: runs a member, from reading its log to its listeners.
+"""Runs a member: reads its log, binds its listeners and starts its tasks.
 
 Owns: the nursery of all tasks of the member. When the context manager is entered, the log has been
 read, the listeners are bound and the replica runs; there may be no leader yet. Leaving it stops

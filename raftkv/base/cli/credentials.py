@@ -21,7 +21,7 @@ def add_credentials(parser: argparse._ActionsContainer) -> None:
         metavar="NAME[:PASSWORD]",
         help=f"log in as this user; a missing password is asked for (default: ${VARIABLE})",
     )
-    parser.add_argument("--password", help="with it, --user is only the name")
+    parser.add_argument("--password", help="the password; with this flag, --user is only the name")
 
 
 def credentials_of(arguments: argparse.Namespace) -> tuple[str | None, str]:

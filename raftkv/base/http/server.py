@@ -79,7 +79,7 @@ class Identity(NamedTuple):
 
 @attrs.frozen
 class Request:
-    """`identity`: from the client certificate; None without one.
+    """An HTTP request. `identity` comes from the client certificate, and is None without one.
 
     Header names are lower case; several values of a header are joined with commas. `values`: all
     query parameters in order. `query`: the last value of each.
@@ -94,7 +94,7 @@ class Request:
     body: bytes = b""
 
     def all(self, name: str) -> tuple[str, ...]:
-        """All values of a parameter."""
+        """Return all values of a parameter."""
         return tuple(value for key, value in self.values if key == name)
 
 

@@ -135,7 +135,7 @@ class OsDisk:
     async def replace_in_pieces(
         self, name: str, pieces: AsyncIterable[bytes], beginning: Callable[[], bytes]
     ) -> None:
-        """Like `replace`, for a large file. At the end, `beginning` overwrites the first bytes.
+        """Write a large file atomically. At the end, `beginning` overwrites the first bytes.
 
         It syncs as it goes, since one long sync would delay those of a log on the same disk.
         """
@@ -163,7 +163,7 @@ class OsDisk:
             self.delete(f"{name}.tmp")
 
     def open_reading(self, name: str) -> BinaryIO:
-        """Like `read`, for a large file. Raises FileNotFoundError."""
+        """Open a large file for reading in pieces. Raises FileNotFoundError."""
         return (self._directory / name).open("rb")
 
     def rename(self, old: str, new: str) -> None:
@@ -186,7 +186,7 @@ class OsDisk:
 
 
 class OsHost:
-    """This machine."""
+    """Implements `Host` with the real network, file system and clock."""
 
     def __init__(self, name: str = "", *, clock: Callable[[], float] = time.time) -> None:
         self.name = name or socket.gethostname()

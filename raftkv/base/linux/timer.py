@@ -19,7 +19,7 @@ ITIMERSPEC: Final = struct.Struct("llll")
 
 
 async def sleep_until(deadline: float) -> None:
-    """Like `trio.sleep_until`, by a timerfd. It needs trio's real clock. Raises OSError."""
+    """Sleep until the deadline, using a timerfd. It needs trio's real clock. Raises OSError."""
     nanoseconds = round((deadline - trio.current_time()) * 1e9)
     if nanoseconds <= 0:
         await trio.lowlevel.checkpoint()
