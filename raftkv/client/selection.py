@@ -161,23 +161,27 @@ class MemberSelector:
     async def _leader_connection(self) -> Connection:
         """Return a connection to the leader if it is known, and otherwise to any member."""
         self._note_use()
-        while (connection := self._checked(self._leader)) is None:
+        connection = self._checked(self._leader)
+        # An announcement may change the leader between the end of an attempt and our next step.
+        while connection is None or connection.address != self._leader:
+            connection = None
             with self._until_announcement():
-                await self._connect_leader()
+                connection = await self._connect_leader()
         return connection
 
-    async def _connect_leader(self) -> None:
+    async def _connect_leader(self) -> Connection | None:
         leader = self._leader
         if leader is None:
             connection = await self.near_connection(is_binding=True)
             self._leader = self._leader or connection.address
-            return
+            return connection
         try:
-            await self._connect_ours(leader, is_binding=True)
+            return await self._connect_ours(leader, is_binding=True)
         except UNREACHABLE as error:
             self._problem(leader, error)
             if self._leader == leader:
                 self._leader = None
+            return None
 
     async def near_connection(self, *, is_binding: bool = False) -> Connection:
         """A connection to the first endpoint that answers. Members that failed are tried last, the
