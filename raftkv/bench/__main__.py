@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import sys
 
+from raftkv.bench.hosts import agent
 from raftkv.bench.table import BENCHMARKS, add_benchmarks
 
 __all__ = ["build_parser", "main"]
@@ -13,7 +14,9 @@ __all__ = ["build_parser", "main"]
 def build_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="raftkv bench",
-        description="Measure the store on this machine. Nothing else should run at the same time.",
+        description="Benchmark the store. Use an otherwise idle machine. The default benchmark is "
+        "`quorum`; see `raftkv bench quorum --help` for its flags.",
+        epilog="To choose a cluster size, run: raftkv bench --sizes 3,5,7 --failures",
     )
     add_benchmarks(parser, BENCHMARKS)
     return parser
@@ -21,6 +24,8 @@ def build_parser() -> argparse.ArgumentParser:
 
 def main(words: list[str]) -> int:
     """Run the command line. Returns the exit code."""
+    if words == ["agent"]:  # Only --hosts runs this, so the help does not list it.
+        return agent.main()
     if not words or (words[0].startswith("-") and words[0] not in ("-h", "--help")):
         words = ["quorum", *words]
     arguments = build_parser().parse_args(words)

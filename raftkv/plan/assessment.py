@@ -10,7 +10,7 @@ import attrs
 
 from raftkv.bench.sites.placement import Placement
 from raftkv.plan import formulas
-from raftkv.plan.formulas import Conditions, Latency
+from raftkv.plan.formulas import Conditions, Latency, MemberDown
 
 __all__ = ["PRECISION", "Assessment", "Route", "assess", "rank", "recommend", "spreads"]
 
@@ -48,6 +48,8 @@ class Assessment:
     simulated_outage: float | None = None
     leaderless: str = ""
     """Why it cannot keep a leader, and what to do; "" if it can."""
+    member_down: MemberDown | None = None
+    """The worst case with one member down; None if that leaves no quorum."""
 
     @property
     def fatal_sites(self) -> list[str]:
@@ -92,6 +94,7 @@ def assess(placement: Placement, conditions: Conditions, leader_site: str = "") 
         formulas.downtime(placement, conditions, leader),
         list(_warnings(placement, conditions)),
         leaderless=_leaderless(placement, conditions, site, losses),
+        member_down=formulas.worst_member_down(placement, conditions, site),
     )
 
 
@@ -128,14 +131,14 @@ def _warnings(placement: Placement, conditions: Conditions) -> Iterator[str]:
     if size % 2 == 0:
         yield f"An even size: {size} members survive no more failures than {size - 1}."
     if size > 7:
-        yield "More than seven voters cost the leader much, and add little."
+        yield "More than seven voters add load on the leader, but little availability."
     if len(sites) == 2:
         yield f"Two sites are not enough: the loss of {' or '.join(fatal)} stops the cluster."
     elif fatal:
         yield f"The loss of {' or '.join(fatal)} stops the cluster."
     for voter in placement.voters:
         if conditions.sync_seconds + voter.slow_seconds > SLOW_SYNC_SECONDS:
-            yield f"The disk of {voter.name} takes more than 10 ms for a sync."
+            yield f"The disk of {voter.name} takes more than 10 ms per fsync."
     safe = _safe_heartbeat(placement, conditions)
     if formulas.heartbeat(placement, conditions) < safe and safe > 0.1:
         timeout = safe * formulas.ELECTION_TICKS

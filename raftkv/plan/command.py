@@ -1,7 +1,8 @@
-"""Compare sizes and placements of a quorum: latency, the loss of each site, failover and downtime.
+"""Predict latency, failover time and downtime for cluster sizes and placements across sites.
 
-Each figure comes from a formula, and beside it from the real members in a simulation. --measure
-adds real processes on this machine, with delayed links.
+Latency is computed by formula, and checked by running the real server in a simulated network. The
+failover time is what the real client sees there. --measure adds real processes on this machine,
+with delayed links. To measure throughput, use `raftkv bench --failures`.
 
 examples:
   raftkv plan                                   3 and 5 members in the zones of one region
@@ -64,10 +65,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=counts,
         action="append",
         metavar="SITE[=N],...",
-        help="a candidate (repeatable); without numbers, --sizes are spread over the best sites",
+        help="a candidate placement (repeatable); without numbers, --sizes are spread over the " "best sites",
     )
     add("--sizes", default="3,5", metavar="N,...", help="numbers of voters (default: 3,5)")
-    add("--client-sites", type=counts, default={}, metavar="SITE,...", help="default: the leader's")
+    add("--client-sites", type=counts, default={}, metavar="SITE,...", help="where the clients run (default: the leader's site)")
     add(
         "--witness",
         type=counts,
@@ -80,26 +81,26 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--sync",
         type=_short,
         metavar="TIME",
-        help="time of a disk's sync (default: 1ms; with --measure, this machine's)",
+        help="fsync latency (default: 1ms; with --measure, this machine's)",
     )
-    add("--election-timeout", type=election_timeout, metavar="TIME", help="default: a safe one")
+    add("--election-timeout", type=election_timeout, metavar="TIME", help="Raft election timeout (default: a safe value for the placement)")
     for what, default in (
         ("member", DEFAULT.member_availability),
         ("site", DEFAULT.site_availability),
     ):
-        words = f"share of the time that a {what} is up (default: {default * 100:g}%%)"
+        words = f"percentage of time that a {what} is up (default: {default * 100:g}%%)"
         add(f"--{what}-availability", type=_share, default=default, metavar="PERCENT", help=words)
     add(
         "--failovers",
         type=int,
         default=12,
         metavar="N",
-        help="failures of the leader in a year (default: 12)",
+        help="leader failures per year (default: 12)",
     )
     add(
-        "--measure", action="store_true", help="also time real processes: some seconds for each row"
+        "--measure", action="store_true", help="also time real processes: a few seconds per row"
     )
-    add("--report", metavar="FILE", help="also write an HTML page, which needs no network")
+    add("--report", metavar="FILE", help="also write a self-contained HTML report")
     add("--dir", metavar="DIR", help="directory for the members of --measure")
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
 

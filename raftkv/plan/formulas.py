@@ -90,7 +90,8 @@ def best_site(
     """The site of the leader with the quickest writes, and their mean over the clients' sites."""
 
     def commit(site: str) -> float:
-        leader = placement.leader_in(site)
+        here = (voter for voter in voters if voter.site == site)
+        leader = min(here, key=lambda voter: voter.slow_seconds)
         return fmean(
             latency(placement, conditions, leader, client, voters).commit
             for client in conditions.clients or (site,)
@@ -99,6 +100,31 @@ def best_site(
     sites = dict.fromkeys(voter.site for voter in voters if voter.site not in conditions.witnesses)
     best = only if only in sites else min(sites, key=commit)
     return best, commit(best)
+
+
+@attrs.frozen
+class MemberDown:
+    """The write latency while one member is down, and the leader's site during that time."""
+
+    member: str
+    leader: str
+    commit: float
+
+
+def worst_member_down(placement: Placement, conditions: Conditions, site: str) -> MemberDown | None:
+    """Find the voter whose failure slows writes most. Returns None if no voter may fail.
+
+    The leader stays in `site` as long as a voter is left there.
+    """
+    voters = placement.voters
+    if len(voters) == placement.quorum:
+        return None
+
+    def without(down: Member) -> MemberDown:
+        left = [voter for voter in voters if voter != down]
+        return MemberDown(down.name, *best_site(placement, conditions, left, site))
+
+    return max(map(without, voters), key=lambda each: each.commit)
 
 
 def can_be_led(placement: Placement, conditions: Conditions) -> bool:

@@ -90,7 +90,7 @@ class _Cluster:
         self._tick = heartbeat(placement, conditions)
         self.patience = 60 + PATIENCE_ELECTIONS * ELECTION_TICKS * self._tick
         self._hosts = {v: world.host(f"m{placement.id_of(v)}") for v in placement.voters}
-        sites = dict.fromkeys([*placement.sites, *client_sites])
+        sites = dict.fromkeys([*placement.sites, *client_sites, *conditions.clients])
         self._clients = {site: world.host(f"client-{n}") for n, site in enumerate(sites)}
         self._servers: dict[Member, Server] = {}
         located = [(host, voter.site) for voter, host in self._hosts.items()]
@@ -132,21 +132,28 @@ class _Cluster:
         async with self.client(member.site, *self._servers) as kv:
             await make_leader(kv, self._placement.id_of(member))
             await trio.sleep(3 * self._tick)  # until all have heard from it
-            # An idle leader is silent for longer, so its followers would time out too soon.
-            await kv.put(b"k", b"")
-        # A fault may come at any moment between two heartbeats.
-        await trio.sleep(self._tick * self._world.rng("phase").random())
 
     async def fail_over(self, leader: Member) -> float:
-        """The time from cutting the leader off until the next one has committed a write."""
-        began = trio.current_time()
-        others = {voter: server for voter, server in self._servers.items() if voter != leader}
-        with self._world.isolate(self._hosts[leader]), trio.fail_after(self.patience):
-            while not (leaders := [voter for voter, server in others.items() if server.is_leader]):
-                await trio.sleep(self._tick / 10)
-            async with self.client(leaders[0].site, leaders[0]) as kv:
-                with contextlib.suppress(UnknownOutcome):
-                    await kv.put(b"k", b"")
-        outage = trio.current_time() - began
+        """Cut the leader off, and time the next write of a client with default settings."""
+        host = self._clients[next(iter(self._conditions.clients), leader.site)]
+        addresses = [server.client_address for server in self._servers.values()]
+        with trio.fail_after(self.patience):
+            async with open_client(addresses, host.net, rng=host.rng) as kv:
+                # This also wakes an idle leader, whose followers would time out sooner.
+                await _put(kv)
+                # A fault may come at any moment between two heartbeats.
+                await trio.sleep(self._tick * self._world.rng("phase").random())
+                began = trio.current_time()
+                with self._world.isolate(self._hosts[leader]):
+                    await _put(kv)
+                outage = trio.current_time() - began
         await trio.sleep(2 * ELECTION_TICKS * self._tick)  # The former leader rejoins.
         return outage
+
+
+async def _put(kv: KvClient) -> None:
+    """Repeat a put until it is acknowledged. A long election outlasts the client's own retries."""
+    while True:
+        with contextlib.suppress(UnknownOutcome):
+            await kv.put(b"k", b"")
+            return

@@ -67,9 +67,9 @@ def _recommendation(assessments: Sequence[Assessment]) -> str:
 def _assumptions(conditions: Conditions) -> str:
     member, site = 100 * conditions.member_availability, 100 * conditions.site_availability
     return (
-        f"Assumed: a sync takes {_time(conditions.sync_seconds)} and the processing of a request "
+        f"Assumptions: an fsync takes {_time(conditions.sync_seconds)} and processing a request "
         f"{_time(conditions.work_seconds)}; a member is up {member:g}% of the time and a site "
-        f"{site:g}%, each by itself; the leader falls silent {conditions.failovers:g} times a year."
+        f"{site:g}%, independently; the leader freezes {conditions.failovers:g} times a year."
     )
 
 
@@ -100,7 +100,7 @@ def _sources(assessments: Sequence[Assessment]) -> str:
 
 
 def _overview(assessments: Sequence[Assessment]) -> Table:
-    headings = ["Placement", "Members", "May fail", "Leader", "Write", "Any site may fail"]
+    headings = ["Placement", "Members", "Tolerates", "Leader", "Write", "One down", "Site loss"]
     rows = [
         [
             str(each.placement),
@@ -108,13 +108,14 @@ def _overview(assessments: Sequence[Assessment]) -> Table:
             str(len(each.placement.voters) - each.placement.quorum),
             each.leader,
             _time(each.commit),
-            "no" if each.fatal_sites else "yes",
-            _time(None if each.leaderless else each.outage),
+            _time(each.member_down.commit) if each.member_down else "outage",
+            "outage" if each.fatal_sites else "survives",
+            _time(None if each.leaderless else each.simulated_outage),
             "no leader" if each.leaderless else _time(each.downtime),
         ]
         for each in assessments
     ]
-    return Table([*headings, "Failover", "Down a year"], rows)
+    return Table([*headings, "Failover", "Downtime/year"], rows)
 
 
 def _latencies(routes: Sequence[Route]) -> Table:
@@ -143,16 +144,21 @@ def _notes(each: Assessment, conditions: Conditions) -> list[str]:
         else f"Without {site}: a write takes {_time(after[1])}, with the leader in {after[0]}."
         for site, after in each.losses.items()
     ]
+    if down := each.member_down:
+        notes.append(
+            f"With one member down: a write takes up to {_time(down.commit)} "
+            f"(without {down.member})."
+        )
     if each.outage is not None:
         notes.append(
-            f"Failover from a silent leader: {_time(each.outage)} by formula, "
-            f"{_time(each.simulated_outage)} simulated."
+            f"Failover from a frozen leader: {_time(each.simulated_outage)} for a simulated client, "
+            f"{_time(each.outage)} by formula."
         )
     sites = each.placement.sites
     witnesses = [site for site in sites if site in conditions.witnesses]
     others = [site for site in sites if site not in (each.leader, *witnesses)] if witnesses else []
     notes.append(
-        f"Timeouts: --tick {each.heartbeat:g}s --election-ticks {ELECTION_TICKS}; "
+        f"Server flags: --tick {each.heartbeat:g}s --election-ticks {ELECTION_TICKS}; "
         f"and --priority {1 + bool(others)} for the members in {each.leader}"
         + (f", --priority 1 for those in {' and '.join(others)}." if others else ".")
     )
@@ -166,7 +172,7 @@ def _notes(each: Assessment, conditions: Conditions) -> list[str]:
 
 def as_text(assessments: Sequence[Assessment], conditions: Conditions) -> str:
     def shown(table: Table) -> str:
-        return format_table([heading.upper() for heading in table.headings], table.rows)
+        return format_table([heading.upper() for heading in table.headings], table.rows, gap=2)
 
     parts = []
     for each in assessments:
@@ -226,7 +232,7 @@ def as_html(assessments: Sequence[Assessment], conditions: Conditions, command: 
         if winner >= 0:
             rows[winner][0] = [page.tag("strong", rows[winner][0]), " ", badge]
         return page.table(
-            [*shown.headings, "Time of a write"], rows, numeric=shown.headings[numbers_from:]
+            [*shown.headings, "Write latency"], rows, numeric=shown.headings[numbers_from:]
         )
 
     cards = [
@@ -261,7 +267,7 @@ def as_html(assessments: Sequence[Assessment], conditions: Conditions, command: 
 def _plot_section(assessments: Sequence[Assessment], best: Assessment | None) -> page.Child:
     if not (with_leader := [each for each in assessments if not each.leaderless]):
         return None
-    note = "Lower left is better. The loss of one site stops a candidate with an open point."
+    note = "Lower left is better. A hollow point marks a placement that one site failure can stop."
     return page.section("Latency and downtime", chart.chart(with_leader, best), note=note)
 
 

@@ -53,7 +53,7 @@ def conditions(results: dict[str, Any]) -> str:
     if len({row["value_bytes"] for row in rows}) == 1:
         parts.append(f"{rows[0]['value_bytes']}-byte values")
     if rows[0].get("op") == "kubernetes":
-        parts.append("writes like Kubernetes'")
+        parts.append("Kubernetes-style writes")
     if len({row.get("reads_percent") for row in rows}) == 1 and rows[0].get("reads_percent"):
         parts.append(f"{rows[0]['reads_percent']}% reads")
     if "endpoints" in results:
@@ -62,7 +62,8 @@ def conditions(results: dict[str, Any]) -> str:
     if results["latency_ms"] or results["jitter_ms"]:
         latest = results["latency_ms"] + results["jitter_ms"]
         parts.append(f"{results['latency_ms']:g} to {latest:g} ms one way between members")
-    parts.append("all members and the load on one machine")
+    hosts = ", ".join(results.get("hosts", ()))
+    parts.append(f"members on {hosts}" if hosts else "all members and the load on one machine")
     return ", ".join(parts)
 
 

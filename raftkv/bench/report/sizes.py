@@ -1,4 +1,4 @@
-"""What each size of a quorum survives, and what it costs against the next smaller one. Pure.
+"""Compares each cluster size with the next smaller one. Pure.
 
 Latency is compared under the lightest load, where no request waits for another, and the rate under
 the heaviest. Intervals are taken on logarithms, since a disturbed round is slower by a factor.
@@ -25,6 +25,8 @@ NEGLIGIBLE: Final = math.log(1.1)
 CAUTION: Final = 1.3
 """Looking after every round gives chance more tries, so a decision needs a wider interval."""
 WAITING_SHARE_MAX: Final = 0.1
+INTERVAL_FACTOR_MAX: Final = {False: 2, True: 10}
+"""An interval whose ends are further apart says nothing. The key is whether it is decided."""
 
 
 class Cost(NamedTuple):
@@ -109,6 +111,7 @@ def summary(rows: Sequence[Row]) -> list[Row]:
             item["survives"] = (first["members"] - 1) // 2
             item["versus"] = before["p50_ms"]["members"] if before else None
             item["waiting_share"] = max(row.get("waiting_share", 0.0) for row in size.values())
+            item |= {"gap_ms": first["gap_ms"]} if "gap_ms" in first else {}
             for field, row in size.items():
                 item[field] = {"value": row[field], "clients": row["clients"], "rate": row["rate"]}
             for cost in _costs(before, size):
@@ -128,12 +131,12 @@ def conclusion(items: Sequence[Row]) -> str:
         lines.append(_line(item))
     figures = [item.get(field, {}) for item in items for field in ("p50_ms", "per_second")]
     if any(each.get("decided") is False for each in figures):
-        lines.append("Undecided: the rounds were too few or differed too much; raise --extra-time.")
+        lines.append("Some comparisons need more rounds: raise --rounds or --extra-time.")
     waiting = max((item["waiting_share"] for item in items), default=0.0)
     if waiting > WAITING_SHARE_MAX:
         lines += [
-            f"The members were short of processors, and waited up to {waiting:.0%} of the time.",
-            "So these costs are this machine's, not the quorum's: see `raftkv plan` for those.",
+            f"Members waited for a CPU up to {waiting:.0%} of the time, which inflates these costs.",
+            "Use --failures to estimate the costs on separate hosts, or --hosts to measure them.",
         ]
     return "".join(f"{line}\n" for line in lines)
 
@@ -141,37 +144,40 @@ def conclusion(items: Sequence[Row]) -> str:
 def _heading(item: Row, series: str) -> str:
     light, heavy = item["p50_ms"], item.get("per_second")
     if light["rate"] or heavy is None:
-        loads = f"Median latency at {light['rate']:,}/s, and the rate if saturated"
+        loads = f"Median latency at {light['rate']:,}/s, and throughput if saturated"
     else:
-        clients = _count(light["clients"], "client")
-        loads = f"Median latency with {clients}, rate with {heavy['clients']}"
+        clients = count(light["clients"], "client")
+        loads = f"Median latency with {clients}, throughput with {heavy['clients']}"
     return f"{loads}{f' ({series})' if series else ''}; changes have 95% intervals:"
 
 
 def _line(item: Row) -> str:
     verb = "survives" if item["members"] == 1 else "survive"
-    line = f"  {_count(item['members'], 'member')} {verb} {_count(item['survives'], 'failure')}: "
+    line = f"  {count(item['members'], 'member')} {verb} {count(item['survives'], 'failure')}: "
     line += f"{item['p50_ms']['value']:.2f} ms"
     if "per_second" in item:
         line += f", {item['per_second']['value']:,.0f}/s"
+    if "gap_ms" in item:
+        line += f", failover in {item['gap_ms']:,} ms"
     changes = [
-        f"{word} {_change(item[field])}"
-        for word, field in (("latency", "p50_ms"), ("rate", "per_second"))
+        f"{word} {describe_change(item[field])}"
+        for word, field in (("latency", "p50_ms"), ("throughput", "per_second"))
         if "ratio" in item.get(field, {})
     ]
-    return f"{line}; against {item['versus']}: {', '.join(changes)}" if changes else line
+    return f"{line}; versus {item['versus']}: {', '.join(changes)}" if changes else line
 
 
-def _change(figure: Row) -> str:
+def describe_change(figure: Row) -> str:
+    """Format the result of `Cost.estimate`, such as `-15% (-20% to -9%)`."""
     if figure["ratio"] is None:
-        return "unknown"
-    notes = ["one round"]
+        return "an unknown amount"
+    note = "too few rounds"
     if figure["interval"]:
-        notes = [" to ".join(f"{each - 1:+.0%}" for each in figure["interval"])]
-    if not figure["decided"]:
-        notes.append("undecided")
-    return f"{figure['ratio'] - 1:+.0%} ({', '.join(notes)})"
+        low, high = figure["interval"]
+        if high <= INTERVAL_FACTOR_MAX[figure["decided"]] * low:
+            note = f"{low - 1:+.0%} to {high - 1:+.0%}{'' if figure['decided'] else ', undecided'}"
+    return f"{figure['ratio'] - 1:+.0%} ({note})"
 
 
-def _count(number: int, noun: str) -> str:
+def count(number: int, noun: str) -> str:
     return f"{number} {noun}" if number == 1 else f"{number} {noun}s"

@@ -152,7 +152,7 @@ def run(arguments: argparse.Namespace) -> int:
     if arguments.members < 3 or arguments.kills < 1:
         sys.stderr.write("bench failover: --members must be at least 3, and --kills at least 1\n")
         return 2
-    if arguments.faults or arguments.compare or arguments.election_timeout:
+    if any(getattr(arguments, name, None) for name in ("faults", "compare", "election_timeout")):
         return outages.run(arguments)
 
     async def measured() -> dict[str, Any]:

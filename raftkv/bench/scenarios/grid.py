@@ -15,6 +15,8 @@ import trio
 
 from raftkv.base.cli.progress import open_progress
 from raftkv.bench.cells import POSITIVE, Cell, LoadOptions, figures, load
+from raftkv.bench.hosts.cluster import check_hosts, open_on_hosts
+from raftkv.bench.hosts.ssh import Host
 from raftkv.bench.load.closed_loop import WARM_UP_SECONDS
 from raftkv.bench.processes import Running, TlsFiles
 from raftkv.bench.report.comparison import add_differences, add_ratios
@@ -79,6 +81,8 @@ class Grid:
     remote: Remote | None = None
     extra_seconds: float = 0.0
     """The time for further rounds of the cells whose comparison of sizes is undecided."""
+    hosts: Sequence[Host] = ()
+    """The machines on which the members run, if not on this one."""
 
     def __attrs_post_init__(self) -> None:
         kills, compares = self.load.kill_leader, "etcd" in self.stores
@@ -97,11 +101,19 @@ class Grid:
             (not self.fsync and compares, "--no-fsync works with raftkv only, not with --compare"),
             (
                 self.placements and (compares or self.wires != NO_WIRES),
-                "--sites works neither with --compare nor with --latency",
+                "--sites cannot be combined with --compare or --latency",
             ),
             (
                 self.remote and local,
                 "--endpoints only adds load: leave out the flags about members and links",
+            ),
+            (
+                self.hosts and (compares or self.placements or self.remote or self.wires != NO_WIRES),
+                "--hosts cannot be combined with --compare, --sites, --endpoints or --latency",
+            ),
+            (
+                0 < len(self.hosts) < max(self.sizes, default=0),
+                f"--sizes: each member needs a host, but --hosts lists only {len(self.hosts)}",
             ),
         ):
             if wrong:
@@ -147,6 +159,7 @@ class Measurement:
     async def run(self) -> dict[str, Any]:
         """Measure all rounds, and return the results. Raises BenchFailed, OSError."""
         grid = self._grid
+        await check_hosts(grid.hosts)
         async with open_progress(grid.seconds) as progress:
             for number in range(1, grid.rounds + 1):
                 for setup, cells in self._cells:
@@ -212,6 +225,9 @@ class Measurement:
                 site = grid.client_site or leader.site
                 placed.running.routes = [await placed.address_for(site, v) for v in cluster.voters]
                 yield placed.running
+        elif grid.hosts:
+            async with open_on_hosts(grid.hosts[:cluster], options) as running:
+                yield running
         else:
             async with open_store(
                 setup.store, cluster, parent=grid.directory, options=options, wires=grid.wires
@@ -229,6 +245,7 @@ class Measurement:
         add_differences(rows)
         latency = {"latency_ms": grid.wires.latency_ms, "jitter_ms": grid.wires.jitter_ms}
         remote = {"endpoints": list(grid.remote.endpoints)} if grid.remote else {}
+        remote |= {"hosts": [host.name for host in grid.hosts]} if grid.hosts else {}
         return {"fsync": grid.fsync, **latency, **remote, "results": rows, "sizes": summary(rows)}
 
 

@@ -1,11 +1,11 @@
-"""Writes per second and their latency by quorum size: real members and real disks.
+"""Measure write throughput and latency for each cluster size, with real processes and disks.
 
-Every figure has its spread over the rounds, and a difference that could be chance is called noise.
-Members on one machine share its cores, which overstates the cost of a larger quorum. The leader's
-processor time and bytes for each request do not depend on that. The last lines say what each size
-survives, and what it costs against the size before.
+To choose between 3, 5 and 7 members, add --failures. It also kills, freezes and slows down members,
+and ends with a decision table after about five minutes.
 
 examples:
+  raftkv bench --sizes 3,5,7 --failures --report quorum.html
+  raftkv bench --sizes 3,5 --failures --hosts a,b,c,d,e
   raftkv bench --sizes 3,5 --clients 64 --compare etcd --svg quorum.svg
   raftkv bench --sizes 3,5 --rates auto              latency against offered load, up to saturation
   raftkv bench --sizes 3 --clients 64 --reads 0,90 --value-bytes 256,4096
@@ -17,25 +17,32 @@ from __future__ import annotations
 
 import argparse
 import sys
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+import attrs
 import trio
 
 from raftkv.base.cli.credentials import add_credentials, credentials_of
 from raftkv.base.cli.parser import UsageError, check_writable, seconds
 from raftkv.base.own_files import ForeignFile, check_replaceable, head_of
+from raftkv.base.page import is_page
+from raftkv.bench.hosts.ssh import Host, parse_hosts
+from raftkv.bench.report import decision, decision_page
+from raftkv.bench.scenarios.failures import FailureMeasurement, Settings
+from raftkv.bench.scenarios.outages import exit_code
 from raftkv.bench.cells import LoadOptions
-from raftkv.bench.command import add_output, conclude, numbers, table
+from raftkv.bench.command import add_output, conclude, election_timeout, machine, numbers, table
 from raftkv.bench.processes import BenchFailed, TlsFiles
 from raftkv.bench.report.quorum_plot import conditions, draw
 from raftkv.bench.report.sizes import conclusion
 from raftkv.bench.report.spread import with_spread
 from raftkv.bench.scenarios.grid import Grid, Measurement, Remote, measure
-from raftkv.bench.sites.flags import add_placement_flags, counts, placements_of
+from raftkv.bench.sites.flags import MEMBERS_MAX, add_placement_flags, counts, placements_of
 from raftkv.bench.sites.round_trips import site_name
 from raftkv.bench.stores.etcd import find_etcd
-from raftkv.bench.stores.links import PRESETS, parse_latency
+from raftkv.bench.stores.links import NO_WIRES, PRESETS, parse_latency
 from raftkv.bench.stores.remote import endpoints_of
 
 __all__ = ["Grid", "add_arguments", "measure", "run", "run_quorum"]
@@ -72,8 +79,8 @@ COLUMNS: Final = {
 }
 
 
-class _Rounds(argparse.Action):
-    """Stores a number of rounds, and notes that the user has chosen it."""
+class _Explicit(argparse.Action):
+    """Stores a value, and sets `has_fixed_NAME` to tell it from a default that can adapt."""
 
     def __call__(
         self,
@@ -82,15 +89,15 @@ class _Rounds(argparse.Action):
         values: Any,
         option_string: str | None = None,
     ) -> None:
-        namespace.rounds, namespace.has_fixed_rounds = values, True
+        vars(namespace).update({self.dest: values, f"has_fixed_{self.dest}": True})
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument_group("members").add_argument
     add(
-        "--sizes", default="1,3,5,7,9", metavar="N,...", help="cluster sizes (default: %(default)s)"
+        "--sizes", default="1,3,5,7,9", action=_Explicit, metavar="N,...", help="cluster sizes (default: %(default)s; with --failures 3,5,7)"
     )
-    add("--compare", choices=("etcd",), default=None, help="alternate with this store")
+    add("--compare", choices=("etcd",), default=None, help="compare with this store, in alternating runs")
     add("--no-fsync", action="store_true", help="acknowledge writes before fsync (unsafe)")
     add(
         "--latency",
@@ -103,8 +110,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="kill the leader half-way; measure the failover time, check that no write is lost",
     )
+    _add_failures(parser.add_argument_group("decision table"))
+    _add_hosts(parser.add_argument_group("members on other machines"))
     _add_load(parser.add_argument_group("load"))
-    sites = parser.add_argument_group("sites, in place of --sizes (see `raftkv plan --help`)")
+    sites = parser.add_argument_group("sites, instead of --sizes (see `raftkv plan --help`)")
     sites.add_argument(
         "--sites",
         type=counts,
@@ -113,26 +122,26 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="a placement of voters; may be repeated",
     )
     sites.add_argument(
-        "--client-site", type=site_name, default="", metavar="SITE", help="default: the leader's"
+        "--client-site", type=site_name, default="", metavar="SITE", help="where the clients run (default: the leader's site)"
     )
     add_placement_flags(sites)
-    remote = parser.add_argument_group("a running cluster, in place of --sizes")
+    remote = parser.add_argument_group("a running cluster, instead of --sizes")
     add = remote.add_argument
     add(
         "--endpoints",
         metavar="HOST:PORT,...",
-        help="all its members; the keys get a prefix of their own, and are removed",
+        help="all members of an existing store; the benchmark uses its own key prefix and " "deletes its keys afterwards",
     )
     add(
         "--protocol",
         choices=("auto", "raftkv", "etcd"),
         default="auto",
-        help="default: raftkv's if they speak it",
+        help="client protocol (default: raftkv's if the endpoints support it)",
     )
     for part, words in (
         ("ca", "trusted CA certificate"),
         ("cert", "client certificate"),
-        ("key", "its key"),
+        ("key", "client private key"),
     ):
         add(f"--tls-{part}", metavar="FILE", help=f"{words} (PEM)")
     add_credentials(remote)
@@ -141,19 +150,42 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add(
         "--rounds",
         type=int,
-        action=_Rounds,
+        action=_Explicit,
         default=3,
         metavar="N",
-        help="measure each cell N times (default: 3)",
+        help="repeat each measurement N times (default: 3)",
     )
-    parser.set_defaults(has_fixed_rounds=False)
+    parser.set_defaults(has_fixed_rounds=False, has_fixed_sizes=False)
     add(
         "--extra-time",
         type=lambda text: 0.0 if text in ("0", "0s") else seconds(text),
         metavar="TIME",
-        help="for further rounds of undecided comparisons (default: 90s; 0 with --rounds)",
+        help="time budget for extra rounds when a comparison is undecided (default: 90s; 0 with " "--rounds)",
     )
     add_output(parser)
+
+
+def _add_failures(group: argparse._ArgumentGroup) -> None:
+    add = group.add_argument
+    add(
+        "--failures",
+        action="store_true",
+        help="also measure with failed and slow members, and compare the sizes in one table",
+    )
+    add("--report", metavar="FILE", help="also write a self-contained HTML page with charts")
+    add(
+        "--election-timeout",
+        type=election_timeout,
+        metavar="TIME",
+        help="election timeout of all stores, with a tenth of it as heartbeat (default: 1s)",
+    )
+
+
+def _add_hosts(group: argparse._ArgumentGroup) -> None:
+    add = group.add_argument
+    add("--hosts", metavar="HOST[=IP],...", help="start one member on each host, through ssh")
+    add("--remote-raftkv", metavar="PATH", help="path of raftkv on the hosts, if not in their PATH")
+    add("--remote-dir", metavar="DIR", help="directory for data on the hosts (default: /var/tmp)")
 
 
 def _add_load(group: argparse._ArgumentGroup) -> None:
@@ -162,24 +194,24 @@ def _add_load(group: argparse._ArgumentGroup) -> None:
         "--clients",
         default="1,16,64,256",
         metavar="N,...",
-        help="requests in flight (default: %(default)s)",
+        help="concurrent clients (default: %(default)s; --failures uses the largest number)",
     )
     add(
         "--rates",
         "--rate",
         metavar="N,...|auto",
-        help="in place of --clients: a rate on a schedule, timed from when they are due",
+        help="open-loop request rates, instead of --clients; latency counts from each request's " "scheduled time",
     )
     add(
         "--seconds",
         type=seconds,
         default=2.0,
         metavar="TIME",
-        help="measured time per cell and round (default: 2s)",
+        help="duration of each measurement (default: 2s)",
     )
-    add("--connections", type=int, default=8, help="connections of the load (default: 8)")
-    add("--value-bytes", metavar="N,...", help="sizes of values (default: 256)")
-    add("--reads", metavar="PERCENT,...", help="shares of linearizable reads (default: 0)")
+    add("--connections", type=int, default=8, help="number of client connections (default: 8)")
+    add("--value-bytes", metavar="N,...", help="value sizes in bytes (default: 256)")
+    add("--reads", metavar="PERCENT,...", help="percentages of requests that are linearizable reads (default: 0)")
     add("--watchers", type=int, metavar="N", help="watches of all keys, spread over the members")
     add(
         "--workload",
@@ -196,24 +228,98 @@ def _is_chart(path: Path) -> bool:
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the command. Returns the exit code."""
+    parser = argparse.ArgumentParser()
+    add_arguments(parser)
+    parser.parse_args([], arguments)  # A caller's own namespace may lack the newer flags.
     try:
-        check_writable(arguments.svg, arguments.dir)
-        if arguments.svg:
-            check_replaceable(Path(arguments.svg), "a chart of raftkv", _is_chart)
-        measurement = Measurement(_grid(arguments))
+        for file, what, is_ours in (
+            (arguments.svg, "a chart of raftkv", _is_chart),
+            (arguments.report, "a report", is_page),
+        ):
+            check_writable(file, arguments.dir)
+            if file:
+                check_replaceable(Path(file), what, is_ours)
+        grid = _grid(arguments)
+        failures = _failure_settings(arguments, grid)
         if arguments.compare:
             find_etcd()
     except (ValueError, UsageError, ForeignFile, BenchFailed) as error:
         sys.stderr.write(f"bench quorum: {error}\n")
         return 1 if isinstance(error, BenchFailed) else 2
+    if failures:
+        return _run_failures(FailureMeasurement(failures), arguments)
+    measurement = Measurement(grid)
     code = conclude("quorum", measurement.run, show, arguments.output, so_far=measurement.results)
-    if arguments.svg is not None and measurement.results()["results"]:
-        try:
-            Path(arguments.svg).write_text(draw(measurement.results()), "utf-8")
-        except OSError as error:
-            sys.stderr.write(f"bench quorum: {arguments.svg}: {error.strerror}\n")
-            return 1
-    return code
+    return _save(arguments.svg, draw, measurement.results()) or code
+
+
+def _run_failures(measurement: FailureMeasurement, given: argparse.Namespace) -> int:
+    results = measurement.results
+    code = conclude("quorum", measurement.run, decision.show, given.output, exit_code, results)
+    return _save(given.report, decision_page.render, results() | {"machine": machine()}) or code
+
+
+def _save(file: str | None, render: Callable[[dict[str, Any]], str], results: dict[str, Any]) -> int:
+    """Write the results to the file, if there are both. Returns an exit code."""
+    try:
+        if file is not None and results["results"]:
+            Path(file).write_text(render(results), "utf-8")
+    except OSError as error:
+        sys.stderr.write(f"bench quorum: {file}: {error.strerror}\n")
+        return 1
+    return 0
+
+
+def _failure_settings(given: argparse.Namespace, grid: Grid) -> Settings | None:
+    """Return the settings for `--failures`, or None without that flag. Raises ValueError."""
+    if not given.failures:
+        if given.report or given.election_timeout:
+            raise ValueError("--report and --election-timeout need --failures")
+        return None
+    for what, is_given in {
+        "--sites or --latency; `raftkv plan` compares placements": given.sites or grid.wires != NO_WIRES,
+        "--endpoints, since it has to kill members; use --hosts": given.endpoints,
+        "--svg; use --report": given.svg,
+        "--extra-time; use --rounds": given.extra_time,
+        "--kill-leader, which it includes": given.kill_leader,
+        "--no-fsync": given.no_fsync,
+        "--workload, --reads or --watchers": grid.load.op != "put" or any(grid.reads) or given.watchers,
+        "several --rates or --value-bytes": len(grid.rates) > 1 or len(grid.value_sizes) > 1,
+    }.items():
+        if is_given:
+            raise ValueError(f"--failures cannot be combined with {what}")
+    if max(grid.sizes) > MEMBERS_MAX:
+        raise ValueError(f"--sizes: at most {MEMBERS_MAX} members with --failures")
+    settings = Settings(
+        sizes=grid.sizes,
+        stores=grid.stores,
+        rounds=grid.rounds,
+        load=attrs.evolve(grid.load, value_bytes=grid.value_sizes[0]),
+        clients=max(grid.clients),
+        election_seconds=given.election_timeout or 1.0,
+        directory=grid.directory,
+        hosts=grid.hosts,
+    )
+    return attrs.evolve(settings, rate=grid.rates[0]) if grid.rates else settings
+
+
+def _hosts(given: argparse.Namespace) -> list[Host]:
+    if given.hosts is None:
+        if given.remote_raftkv or given.remote_dir:
+            raise ValueError("--remote-raftkv and --remote-dir need --hosts")
+        return []
+    if given.dir:
+        raise ValueError("--dir is a directory on this machine: with --hosts, use --remote-dir")
+    # /tmp is often in memory, where fsync costs nothing.
+    return parse_hosts(given.hosts, given.remote_raftkv or "raftkv", given.remote_dir or "/var/tmp")
+
+
+def _sizes(given: argparse.Namespace, hosts: Sequence[Host]) -> list[int]:
+    """Return the sizes on the command line, or else the default sizes that fit the hosts."""
+    if given.has_fixed_sizes:
+        return numbers(given.sizes)
+    sizes = [3, 5, 7] if given.failures else numbers(given.sizes)
+    return [size for size in sizes if size <= len(hosts)] or sizes
 
 
 def _grid(given: argparse.Namespace) -> Grid:
@@ -235,8 +341,9 @@ def _grid(given: argparse.Namespace) -> Grid:
     if not voters and (given.leader or given.learners or given.slow_disk or given.client_site):
         raise ValueError("--leader, --learners, --slow-disk and --client-site need --sites")
     clients = [given.client_site] if given.client_site else []
+    hosts = _hosts(given)
     return Grid(
-        numbers(given.sizes),
+        _sizes(given, hosts),
         numbers(given.clients),
         LoadOptions(
             op="kubernetes" if kubernetes else "put",
@@ -258,6 +365,7 @@ def _grid(given: argparse.Namespace) -> Grid:
         client_site=given.client_site,
         remote=_remote(given),
         extra_seconds=_extra_seconds(given),
+        hosts=hosts,
     )
 
 
@@ -285,7 +393,7 @@ def _remote(given: argparse.Namespace) -> Remote | None:
         if tls is not None:
             tls.load("raftkv")
     except OSError as error:
-        raise ValueError(f"no TLS with {', '.join(files)}: {error.strerror}") from None
+        raise ValueError(f"cannot load the TLS files {', '.join(files)}: {error.strerror}") from None
     return Remote(endpoints_of(given.endpoints), given.protocol, tls, *credentials_of(given))
 
 
@@ -310,11 +418,11 @@ def show(results: dict[str, Any]) -> str:
         for heading, field in COLUMNS.items()
         if field not in hidden and any(field in row for row in rows)
     }
-    notes = ["± is the furthest of the rounds"]
+    notes = ["± is the distance to the furthest round"]
     if len(rows[0]["per_second_by_round"]) < 2:
         notes = ["one round, so the spread is unknown"]
     if "versus_previous" in columns.values() or "versus_store" in columns.values():
-        notes.append(f"VS compares {'the median latency' if rows[0]['rate'] else 'the rate'}")
+        notes.append(f"VS compares {'the median latency' if rows[0]['rate'] else 'throughput'}")
     head = f"# {conditions(results)}\n# {'; '.join(notes)}\n"
     return head + table(columns, rows) + conclusion(results.get("sizes", ()))
 

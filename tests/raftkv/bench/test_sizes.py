@@ -36,8 +36,8 @@ async def test_each_size_is_compared_with_the_next_smaller_one(autojump_clock):
     results, counts = await measured({4: 2, 1: 0.5, 3: 1}, 0)
     assert set(counts.values()) == {3}
     assert show(results).splitlines()[-1] == (
-        "  4 members survive 1 failure: 2.00 ms, 32,000/s; against 3: "
-        "latency +100% (+100% to +100%), rate -50% (-50% to -50%)"
+        "  4 members survive 1 failure: 2.00 ms, 32,000/s; versus 3: "
+        "latency +100% (+100% to +100%), throughput -50% (-50% to -50%)"
     )
 
 
@@ -45,7 +45,7 @@ async def test_only_undecided_cells_get_further_rounds_until_the_time_is_up(auto
     results, counts = await measured({1: 0.01, 3: 1, 5: 1}, 0.3)
     assert {cell for cell, n in counts.items() if n > 3} == {(3, 1), (5, 1), (3, 64), (5, 64)}
     assert sum(counts.values()) <= 27 + 200 / 4
-    assert "undecided)" in show(results)
+    assert "need more rounds" in show(results)
 
 
 async def test_further_rounds_decide_a_small_cost(autojump_clock):
@@ -58,8 +58,8 @@ async def test_further_rounds_decide_a_small_cost(autojump_clock):
 @pytest.mark.parametrize(("waiting", "is_named"), [(0.02, False), (0.4, True)])
 async def test_a_lack_of_processors_is_named(autojump_clock, waiting, is_named):
     results, _ = await measured({1: 1, 3: 2}, 0, waiting=waiting, rounds=1, extra_seconds=0)
-    assert ("raftkv plan" in show(results)) == is_named
-    assert "one round, undecided" in show(results)
+    assert ("--failures" in show(results)) == is_named
+    assert "(too few rounds)" in show(results)
 
 
 def test_a_disturbed_round_does_not_turn_a_lower_rate_into_a_gain():
@@ -72,4 +72,4 @@ def test_a_disturbed_round_does_not_turn_a_lower_rate_into_a_gain():
     text = conclusion(summary([row(3, [1250, 1250, 200]), row(5, [800, 790, 810])]))
     assert "900/s" in text
     assert "800/s" in text
-    assert "rate -11% (" in text
+    assert "throughput -11% (" in text

@@ -1,0 +1,1 @@
+"""Runs the members of a benchmark on other machines, through SSH."""
