@@ -17,6 +17,8 @@ import pytest
 DOCS = Path(__file__).parents[1] / "docs"
 BLOCK = re.compile(r"^```(yaml|sh|console)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 NUMBER = re.compile(r"\d+(?:[.,]\d+)*")
+FAILOVER = re.compile(r"\b1\.\d s\b")
+"""Simulated failovers depend on random timeouts, which any change to the server draws anew."""
 
 
 class Terminal:
@@ -73,8 +75,8 @@ def commands_of(lesson, home):
 
 def shows(shown, printed, *, same_numbers):
     """Whether the output is as shown. The widths of columns may differ."""
-    if not same_numbers:
-        shown, printed = NUMBER.sub("0", shown), NUMBER.sub("0", printed)
+    varying = FAILOVER if same_numbers else NUMBER
+    shown, printed = varying.sub("0", shown), varying.sub("0", printed)
     parts = (re.escape(" ".join(part.split())) for part in shown.split("..."))
     return re.fullmatch(".*".join(parts), " ".join(printed.split())) is not None
 
@@ -141,6 +143,20 @@ def test_first_application(terminal):
 @pytest.mark.slow
 def test_first_quorum(terminal):
     follow("first-quorum.md", terminal, same_numbers=True)
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.campaign
+def test_first_quorum_benchmark(terminal):
+    lesson = (DOCS / "first-quorum.md").read_text()
+    command, shown = re.search(r"```text\n\$ (.*?)\n(.*?)```", lesson, re.DOTALL).groups()
+    printed = terminal.run(f"{command} --rounds 1")
+    assert terminal.code == 0, printed
+    # The estimate is left out on a machine with enough cores.
+    label = re.compile(r"^  (?!on separate hosts)(\S.*?)  ", re.MULTILINE)
+    assert label.findall(printed) == label.findall(shown) != []
+    assert printed.count("Going from") == 2
 
 
 @pytest.mark.slow

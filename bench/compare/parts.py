@@ -1,4 +1,4 @@
-"""What is compared. Each part measures one tree once, on fresh processes.
+"""Defines the benchmarks to compare. Each measures one source tree once, on fresh processes.
 
 Only the servers and commands come from that tree. Loads and measuring come from this checkout, so
 that a quicker load generator cannot pass for a quicker server.
@@ -45,14 +45,14 @@ async def _cluster(tree: Tree, seconds: float, *, fast: bool) -> Figures:
     run, flag = found["runs"][0], " --fast" if fast else ""
     return {
         Figure(f"up --detach{flag}, s"): run["ready_seconds"],
-        Figure(f"idle{flag}: processor, ms/s"): 1000 * run["idle_cores"],
+        Figure(f"idle{flag}: CPU time, ms/s"): 1000 * run["idle_cores"],
         Figure(f"idle{flag}: wake-ups/s"): run["wakeups_per_second"],
         Figure(f"idle{flag}: memory, MB"): run["pss_bytes"] / 1e6,
     }
 
 
 async def _api(tree: Tree, seconds: float) -> Figures:
-    """Pods through three API servers. Processor time is that of the whole control plane."""
+    """Pods through three API servers. CPU time is that of the whole control plane."""
     loads: dict[str, tuple[str, dict[str, int]]] = {
         "create": ("create", {}),
         "get": ("get", {"count": API_CLIENTS}),
@@ -68,7 +68,7 @@ async def _api(tree: Tree, seconds: float) -> Figures:
                 row = await generator.said()
                 used = sum(cluster.processor_seconds().values()) - before
                 found[Figure(f"API: {name}s/s", is_rate=True)] = row["per_second"]
-                found[Figure(f"API: processor per {name}, us")] = 1e6 * used / row["requests"]
+                found[Figure(f"API: CPU time per {name}, us")] = 1e6 * used / row["requests"]
     return found
 
 
@@ -83,19 +83,19 @@ async def _store(tree: Tree, seconds: float, *, grpc: bool) -> Figures:
             for op in ("put", "get"):
                 row = figures([await load(running, STORE_CLIENTS, options(op=op))])
                 found[Figure(f"{name}: {op}s/s", is_rate=True)] = row["per_second"]
-                found[Figure(f"{name}: processor per {op}, us")] = row["cpu_us"]
+                found[Figure(f"{name}: CPU time per {op}, us")] = row["cpu_us"]
             row = figures([await load(running, 1, options(skip=int(grpc)))])
             found[Figure(f"{name}: median put of one client, ms")] = row["p50_ms"]
     return found
 
 
 async def _simulation(tree: Tree, seconds: float) -> Figures:
-    """The scenario has a fixed length, and the processor time includes the start."""
+    """Measure the CPU time of a fixed-length simulation, including its start."""
     before = _processor_of_children()
     with tempfile.TemporaryDirectory(prefix="k8slite-bench-") as directory:
         run = ["chaos", "run", str(SCENARIO), "--simulate", "--seed", "1", "--report", directory]
         output_of([*tree.k8slite, *run])
-    return {Figure("two simulated minutes: processor, s"): _processor_of_children() - before}
+    return {Figure("two simulated minutes: CPU time, s"): _processor_of_children() - before}
 
 
 def _processor_of_children() -> float:

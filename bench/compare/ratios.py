@@ -33,7 +33,7 @@ class Figure(NamedTuple):
 
 
 def turns(rounds: int) -> list[int]:
-    """Which side runs when: 0 1, 1 0, 0 1 and so on. So neither always follows the other."""
+    """Order the two sides as 0 1, 1 0, 0 1 and so on, so that neither always runs first."""
     return [side for number in range(rounds) for side in ((1, 0) if number % 2 else (0, 1))]
 
 

@@ -33,7 +33,7 @@ def write_lesson(directory: Path) -> None:
 
 
 async def lesson_runs(tree: Tree, seconds: float) -> dict[Figure, float]:
-    """From the start of the command to its end, with the teardown of its cluster."""
+    """Time the tutorial's scenario, including the teardown of its cluster."""
     with tempfile.TemporaryDirectory(prefix="k8slite-bench-") as name:
         directory = Path(name)
         write_lesson(directory)
@@ -45,7 +45,7 @@ async def lesson_runs(tree: Tree, seconds: float) -> dict[Figure, float]:
 
 
 def _time_of_runs(tree: Tree, directory: Path, count: int) -> float:
-    """Raises BenchFailed unless each run finds the loss, since a broken run can be quick."""
+    """Time the runs. Raises BenchFailed unless each finds the loss: a broken run can be fast."""
     words = ["chaos", "run", "crash.yaml", "--seed", "1", "-o", "json"]
     words += ["--repeat", str(count)] if count > 1 else []
     environment = {**os.environ, "K8SLITE_HOME": str(directory / "home"), "K8SLITE_OFFLINE": "1"}

@@ -39,7 +39,7 @@ class Tree:
 
 
 def copy_commit(commit: str, directory: Path) -> Tree:
-    """Raises BenchFailed."""
+    """Copy the files of a commit. Raises BenchFailed."""
     archive = ["git", "-C", str(ROOT), "archive", "--end-of-options", commit, *PACKAGES]
     packed = _output(archive, f"cannot read the commit {commit!r} in {ROOT}")
     directory.mkdir()
@@ -48,7 +48,7 @@ def copy_commit(commit: str, directory: Path) -> Tree:
 
 
 def copy_checkout(directory: Path) -> Tree:
-    """With changes that are not committed. Raises BenchFailed."""
+    """Copy the working tree, including uncommitted changes. Raises BenchFailed."""
     for name in PACKAGES:
         shutil.copytree(ROOT / name, directory / name, ignore=shutil.ignore_patterns("__pycache__"))
     return _compiled(directory)

@@ -75,7 +75,7 @@ class Cell:
     leader_bytes: float = 0.0
     """What the leader has written to sockets and files, for each request."""
     waiting_share: float = 0.0
-    """The share of the time in which an average member waited for a processor."""
+    """The share of the time in which an average member waited for a CPU."""
 
 
 async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
@@ -118,7 +118,7 @@ async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
 
 
 def figures(cells: Sequence[Cell]) -> dict[str, Any]:
-    """Combine the rounds of one cell: requests and latencies are pooled, processor time is the
+    """Combine the rounds of one cell: requests and latencies are pooled, CPU time is the
     mean, memory the maximum, and the failover gap the median."""
     first, rounds = cells[0], len(cells)
     requests, seconds = sum(cell.requests for cell in cells), first.options.seconds * rounds
@@ -151,7 +151,7 @@ def figures(cells: Sequence[Cell]) -> dict[str, Any]:
 
 
 def _by_round(cells: Sequence[Cell]) -> dict[str, Any]:
-    """The values of each round beside a figure, and the leader's figures."""
+    """Collect the per-round values of each figure, and the leader's costs."""
     quantiles = [quantiles_ms(cell.histogram_us) for cell in cells]
     found: dict[str, Any] = {
         f"{name}_by_round": [each[name] for each in quantiles] for name in quantiles[0]

@@ -1,4 +1,4 @@
-"""Shared by the commands of all benchmarks: parsing, tables, and exit codes.
+"""Parses flags, prints tables and sets the exit code for all benchmark commands.
 
 Exit codes: 0 success; 1 an error, reported in one line on stderr; 2 wrong arguments; 130
 interrupted. All started processes are stopped in each case.

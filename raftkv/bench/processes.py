@@ -138,14 +138,14 @@ class Running:
             await trio.sleep(SLOW_RUN_SECONDS)
 
     def waited_seconds(self) -> float:
-        """For how long the members together have waited for a processor."""
+        """Return the total time that the members have waited for a CPU."""
         return sum(times_of(process.pid).waited for process in self.processes)
 
     def contexts(self) -> Tls | None:
         return self.tls.load(self.store) if self.tls else None
 
     def written_bytes(self) -> list[int]:
-        """What each member has written to its sockets and files."""
+        """Return the bytes that each member has written to its sockets and files."""
         return [_written_bytes(process.pid) for process in self.processes]
 
     @property
@@ -166,7 +166,7 @@ class Running:
 
     @property
     def directory(self) -> Path:
-        """Where the members have their data."""
+        """The directory that holds the members' data."""
         return self._directory
 
     def add(self, endpoint: str, command: list[str]) -> None:

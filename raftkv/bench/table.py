@@ -19,17 +19,23 @@ class Benchmark(NamedTuple):
 
 _HERE: Final = "raftkv.bench.scenarios"
 BENCHMARKS: Final = {
-    "quorum": Benchmark(f"{_HERE}.quorum", "writes to the store and their latency, by quorum size"),
-    "gets": Benchmark(f"{_HERE}.gets", "linearizable reads from the store per second"),
-    "watch": Benchmark(f"{_HERE}.watch", "events that the store delivers to many watchers"),
-    "start": Benchmark(f"{_HERE}.start", "time for the store to start with data, and its memory"),
-    "catchup": Benchmark(f"{_HERE}.catchup", "latency of writes while a follower catches up"),
-    "failover": Benchmark(f"{_HERE}.failover", "time without a leader of the store after a kill"),
-    "etcd-api": Benchmark(f"{_HERE}.etcd_api", "the store through etcd's gRPC API, beside etcd"),
-    "large": Benchmark(
-        f"{_HERE}.large", "a store of a million keys at its maintenance, beside etcd"
+    "quorum": Benchmark(
+        f"{_HERE}.quorum", "write throughput, latency and failures by cluster size"
     ),
-    "promises": Benchmark(f"{_HERE}.targets", "all performance targets of the store, beside etcd"),
+    "gets": Benchmark(f"{_HERE}.gets", "linearizable read throughput of the store"),
+    "watch": Benchmark(f"{_HERE}.watch", "watch throughput of the store with many watchers"),
+    "start": Benchmark(f"{_HERE}.start", "start-up time and memory of a store with data"),
+    "catchup": Benchmark(f"{_HERE}.catchup", "latency of writes while a follower catches up"),
+    "failover": Benchmark(f"{_HERE}.failover", "client outage when the store's leader fails"),
+    "etcd-api": Benchmark(
+        f"{_HERE}.etcd_api", "the store through etcd's gRPC API, compared with etcd"
+    ),
+    "large": Benchmark(
+        f"{_HERE}.large", "maintenance of a store with a million keys, compared with etcd"
+    ),
+    "promises": Benchmark(
+        f"{_HERE}.targets", "all performance targets of the store, compared with etcd"
+    ),
 }
 
 

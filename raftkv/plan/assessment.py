@@ -163,5 +163,5 @@ def rank(each: Assessment) -> tuple[float, ...]:
 
 
 def recommend(assessments: Sequence[Assessment]) -> Assessment:
-    """The best by `rank`. If that one is `leaderless`, all are, and none should be run."""
+    """Pick the best candidate by `rank`. If it is `leaderless`, all are, and none should be run."""
     return min(assessments, key=rank)

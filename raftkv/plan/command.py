@@ -65,10 +65,17 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=counts,
         action="append",
         metavar="SITE[=N],...",
-        help="a candidate placement (repeatable); without numbers, --sizes are spread over the " "best sites",
+        help="a candidate placement (repeatable); without numbers, --sizes are spread over the "
+        "best sites",
     )
     add("--sizes", default="3,5", metavar="N,...", help="numbers of voters (default: 3,5)")
-    add("--client-sites", type=counts, default={}, metavar="SITE,...", help="where the clients run (default: the leader's site)")
+    add(
+        "--client-sites",
+        type=counts,
+        default={},
+        metavar="SITE,...",
+        help="where the clients run (default: the leader's site)",
+    )
     add(
         "--witness",
         type=counts,
@@ -83,7 +90,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="TIME",
         help="fsync latency (default: 1ms; with --measure, this machine's)",
     )
-    add("--election-timeout", type=election_timeout, metavar="TIME", help="Raft election timeout (default: a safe value for the placement)")
+    add(
+        "--election-timeout",
+        type=election_timeout,
+        metavar="TIME",
+        help="Raft election timeout (default: a safe value for the placement)",
+    )
     for what, default in (
         ("member", DEFAULT.member_availability),
         ("site", DEFAULT.site_availability),
@@ -97,9 +109,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="N",
         help="leader failures per year (default: 12)",
     )
-    add(
-        "--measure", action="store_true", help="also time real processes: a few seconds per row"
-    )
+    add("--measure", action="store_true", help="also time real processes: a few seconds per row")
     add("--report", metavar="FILE", help="also write a self-contained HTML report")
     add("--dir", metavar="DIR", help="directory for the members of --measure")
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
@@ -187,7 +197,7 @@ def _conditions(given: argparse.Namespace) -> Conditions:
 
 
 def _candidates(given: argparse.Namespace, conditions: Conditions) -> list[Assessment]:
-    """Each explicit placement, and the best spread for each size. Raises ValueError."""
+    """Assess each explicit placement, and the best spread for each size. Raises ValueError."""
     sizes, offers = numbers(given.sizes), given.sites or [ZONES]
     if max(sizes) > MEMBERS_MAX:
         raise ValueError(f"--sizes: at most {MEMBERS_MAX} members")

@@ -36,7 +36,7 @@ timeout, the next election may begin before it has ended.
 
 @attrs.frozen(kw_only=True)
 class Conditions:
-    """What is assumed, whatever the placement.
+    """The assumptions that apply to every placement.
 
     `clients`: their sites; none means beside the leader. `sync_seconds`: of a disk that is not
     slow. `work_seconds`: the processing of one request, by all members. `failovers`: how often in a
@@ -55,7 +55,7 @@ class Conditions:
 
 @attrs.frozen
 class Latency:
-    """How long a client waits for a write, and for a linearizable read."""
+    """The latency of a write and of a linearizable read, as a client sees it."""
 
     commit: float
     read: float
@@ -87,7 +87,7 @@ def latency(
 def best_site(
     placement: Placement, conditions: Conditions, voters: Collection[Member], only: str = ""
 ) -> tuple[str, float]:
-    """The site of the leader with the quickest writes, and their mean over the clients' sites."""
+    """Find the leader site with the fastest writes. Returns it with the mean write latency."""
 
     def commit(site: str) -> float:
         here = (voter for voter in voters if voter.site == site)
@@ -163,7 +163,7 @@ def keeps_leader(
 
 
 def outage(placement: Placement, conditions: Conditions, leader: Member) -> float | None:
-    """The time from the leader's falling silent to the next commit; None without a quorum.
+    """Estimate the time from a leader freeze to the next commit; None without a quorum.
 
     Each of k followers waits between one and two election timeouts, so the first one waits
     1 + 1/(k+1) on average, from the last heartbeat. It then needs a round trip for pre-votes, and a

@@ -17,7 +17,7 @@ WARM_UP = 2
 
 
 async def probe(kv: KvClient, count: int, seconds: float) -> Latency:
-    """The medians of `count` puts and gets, or of at least three if the time runs out."""
+    """Measure the median of `count` puts and gets, or of at least three if time runs out."""
 
     async def timed(request: Callable[[], Awaitable[object]]) -> float:
         times: list[float] = []

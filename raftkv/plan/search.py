@@ -32,7 +32,7 @@ SPREADS_OF_PAIR: Final = 200
 
 @attrs.frozen
 class Offer:
-    """What to choose from. `everywhere` has voters in each offered site, and the learners."""
+    """The sites to choose from. `everywhere` has voters in each of them, and the learners."""
 
     everywhere: Placement
     conditions: Conditions

@@ -144,15 +144,12 @@ def _notes(each: Assessment, conditions: Conditions) -> list[str]:
         else f"Without {site}: a write takes {_time(after[1])}, with the leader in {after[0]}."
         for site, after in each.losses.items()
     ]
-    if down := each.member_down:
-        notes.append(
-            f"With one member down: a write takes up to {_time(down.commit)} "
-            f"(without {down.member})."
-        )
+    if (down := each.member_down) and _time(down.commit) != _time(each.commit):
+        notes.append(f"With only {down.member} down: a write takes {_time(down.commit)}.")
     if each.outage is not None:
         notes.append(
-            f"Failover from a frozen leader: {_time(each.simulated_outage)} for a simulated client, "
-            f"{_time(each.outage)} by formula."
+            f"Failover from a frozen leader: {_time(each.simulated_outage)} for a simulated "
+            f"client, {_time(each.outage)} by formula."
         )
     sites = each.placement.sites
     witnesses = [site for site in sites if site in conditions.witnesses]

@@ -111,5 +111,5 @@ def main() -> int:
     except EOFError:
         return 0
     except (BenchFailed, OSError, ValueError, trio.TooSlowError) as error:
-        sys.stderr.write(f"{str(error) or 'timed out'}\n")
+        sys.stderr.write(f"{str(error) or 'timed out; the connection may be lost'}\n")
     return 1

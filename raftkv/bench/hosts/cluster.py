@@ -107,7 +107,7 @@ async def _wait_joined(members: Sequence[_Member], tls: TlsFiles) -> None:
         for member in members:
             try:
                 with trio.fail_after(START_SECONDS):
-                    while not (await kv.status(member.client))["leader"]:  # noqa: ASYNC110
+                    while not (await kv.status(member.client))["leader"]:
                         await trio.sleep(0.05)
             except UNREACHABLE:
                 raise BenchFailed(

@@ -49,7 +49,9 @@ def parse_hosts(text: str, program: str, directory: str) -> list[Host]:
     """Parse the value of `--hosts`. Raises ValueError."""
     # Quoting these characters works differently in sh, fish and csh.
     if not program.isprintable() or re.search(r"^-|^$|[\\!]", program):
-        raise ValueError(f"--remote-raftkv: {program!r} must be a path without \\, ! or a leading -")
+        raise ValueError(
+            f"--remote-raftkv: {program!r} must be a path without \\, ! or a leading -"
+        )
     hosts: list[Host] = []
     for part in text.strip(", ").split(","):
         name, has_address, address = part.strip().partition("=")
@@ -74,6 +76,7 @@ class Session:
         self._process, self._errors = process, errors
         self._stream, self._lines = process.stdio, Lines(process.stdio)
         self._turn = trio.Lock()
+        self._problem = ""  # Requests that queued behind a failed one report the same cause.
 
     async def check_version(self) -> None:
         async with self._exchange():
@@ -104,15 +107,17 @@ class Session:
 
     @contextlib.asynccontextmanager
     async def _exchange(self) -> AsyncIterator[None]:
-        problem = f"no response for {SILENCE_SECONDS:g} s; the connection may be lost"
         async with self._turn:
-            with trio.move_on_after(SILENCE_SECONDS):
-                with contextlib.suppress(EOFError, trio.BrokenResourceError):
-                    yield
-                    return
-                problem = self._explain(await self._process.wait())
-        self._process.kill()
-        raise BenchFailed(f"host {self.host.name}: {problem}")
+            if not self._problem:
+                problem = f"no response for {SILENCE_SECONDS:g} s; the connection may be lost"
+                with trio.move_on_after(SILENCE_SECONDS):
+                    with contextlib.suppress(EOFError, trio.BrokenResourceError):
+                        yield
+                        return
+                    problem = self._explain(await self._process.wait())
+                self._problem = problem
+                self._process.kill()
+        raise BenchFailed(f"host {self.host.name}: {self._problem}")
 
     def _explain(self, code: int) -> str:
         self._errors.seek(0)
@@ -123,7 +128,9 @@ class Session:
                 "--remote-raftkv"
             )
         if code == SSH_FAILED:
-            return f"{message.rstrip('.')}; check that `ssh {self.host.name}` works without a prompt"
+            return (
+                f"{message.rstrip('.')}; check that `ssh {self.host.name}` works without a prompt"
+            )
         return message
 
 

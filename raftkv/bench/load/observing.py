@@ -30,7 +30,7 @@ VALUE: Final = bytes(256)
 
 @attrs.define
 class Observed:
-    """`peak_bytes`: of one member with its children. `terms`: all that the leader has told."""
+    """The worst latency and member memory during an operation, and the Raft terms seen."""
 
     seconds: float = 0.0
     worst_put_seconds: float = 0.0
@@ -40,7 +40,7 @@ class Observed:
 
 
 async def status_of(channel: Channel) -> Any:
-    """Raises GrpcError."""
+    """Request a member's status. Raises GrpcError."""
     return await channel.unary(STATUS, MESSAGES["StatusRequest"]())
 
 

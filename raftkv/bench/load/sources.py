@@ -44,7 +44,7 @@ class Source:
         prefix: bytes = b"",
         reads: float = 0.0,
     ) -> None:
-        """`number`: the connection's number, which decides at which key it begins."""
+        """Create the source for connection `number`, which determines its first key."""
         self._op = op
         self._keys = keys
         self._values = values

@@ -82,7 +82,7 @@ def conditions(results: dict[str, Any]) -> str:
         "pinned": "Each member and the load had CPU cores of their own, but all shared one disk.",
         "shared": "All members and the load shared this machine's CPUs, which overstates the cost "
         "of more members. The estimate is the throughput at which the busiest member would fill "
-        "one CPU.",
+        "one CPU; waiting for disk and network makes the real figure lower.",
     }
     return (
         f"Latency is measured at {results['rate']:,} writes/s and throughput with "

@@ -61,7 +61,7 @@ class Cost(NamedTuple):
 
 
 def _series(rows: Sequence[Row]) -> Iterator[list[dict[str, Row]]]:
-    """For each store and kind of load with several sizes: each size's row for each figure."""
+    """Group rows by store and load, and pick the rows that represent each size."""
     grouped: dict[tuple[Any, ...], dict[int, list[Row]]] = defaultdict(lambda: defaultdict(list))
     for row in rows:
         if "placement" not in row:
@@ -93,14 +93,14 @@ def _costs(before: dict[str, Row], size: dict[str, Row]) -> list[Cost]:
 
 
 def undecided(rows: Sequence[Row]) -> list[Row]:
-    """The rows of which a comparison needs further rounds."""
+    """Select the rows whose comparison needs more rounds."""
     costs = [cost for sizes in _series(rows) for pair in pairwise(sizes) for cost in _costs(*pair)]
     open_ = [cost for cost in costs if not cost.estimate()["decided"]]
     return [row for row in rows if any(row is cost.row or row is cost.before for cost in open_)]
 
 
 def summary(rows: Sequence[Row]) -> list[Row]:
-    """An item for each size of each series, for the JSON and for `conclusion`."""
+    """Summarize each size of each series, for the JSON and for `conclusion`."""
     found = []
     for sizes in _series(rows):
         for before, size in pairwise([{}, *sizes]):
@@ -121,7 +121,7 @@ def summary(rows: Sequence[Row]) -> list[Row]:
 
 
 def conclusion(items: Sequence[Row]) -> str:
-    """The last lines of the benchmark; empty if it has compared no sizes."""
+    """Format the summary that ends the output. It is empty if no sizes were compared."""
     lines = []
     varies = [len(set(each)) > 1 for each in zip(*map(_kind, items), strict=True)]
     for item in items:
@@ -135,8 +135,8 @@ def conclusion(items: Sequence[Row]) -> str:
     waiting = max((item["waiting_share"] for item in items), default=0.0)
     if waiting > WAITING_SHARE_MAX:
         lines += [
-            f"Members waited for a CPU up to {waiting:.0%} of the time, which inflates these costs.",
-            "Use --failures to estimate the costs on separate hosts, or --hosts to measure them.",
+            f"Members waited for a CPU up to {waiting:.0%} of the time, which adds to the costs.",
+            "Use --failures to estimate costs on separate hosts, or --hosts to measure them.",
         ]
     return "".join(f"{line}\n" for line in lines)
 

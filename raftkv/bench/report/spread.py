@@ -1,4 +1,4 @@
-"""How much the rounds of a measurement differ, and whether two measurements really do. Pure."""
+"""Computes the spread between rounds, and tests whether two measurements differ. Pure."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _STUDENT: Final = (12.71, 4.3, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26, 2.23)
 
 
 def with_spread(value: float, rounds: Sequence[float]) -> str:
-    """A figure, and how far the furthest round is from it: `27,488 ±4%`."""
+    """Format a figure with its distance to the furthest round: `27,488 ±4%`."""
     shown = f"{value:,.{0 if value >= 100 else 1 if value >= 10 else 2}f}"
     if len(rounds) < 2 or not value:
         return shown
@@ -23,7 +23,7 @@ def with_spread(value: float, rounds: Sequence[float]) -> str:
 
 
 def difference(rounds: Sequence[float], others: Sequence[float]) -> str:
-    """The change from the others, such as `-37%`, if Welch's test finds one; else NOISE."""
+    """Format the change, such as `-37%`, or return NOISE if Welch's test finds none."""
     if min(len(rounds), len(others)) < 2 or not fmean(others):
         return "unknown"
     if abs(fmean(rounds) - fmean(others)) <= margin(rounds, others):

@@ -47,7 +47,9 @@ COLUMNS = {"PHASE": "phase", "PUTS": "puts", "P50 MS": "p50_ms", "P99 MS": "p99_
 
 @attrs.frozen
 class CatchupScenario:
-    """`rate`: puts per second of the steady load, by `clients` clients. `writes`: puts while the
+    """The settings of the catch-up benchmark.
+
+    `rate`: puts per second of the steady load, by `clients` clients. `writes`: puts while the
     follower is down, `in_flight` at a time. `seconds`: duration of each phase except the catch-up.
     `runs`: repetitions with fresh members."""
 
@@ -68,7 +70,7 @@ class CatchupScenario:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
-    add("--members", type=int, default=3, help="default: %(default)s")
+    add("--members", type=int, default=3, help="cluster size (default: %(default)s)")
     add("--writes", type=int, default=100_000, help="writes the follower misses (default: 100000)")
     add("--rate", type=float, default=1000.0, help="steady puts per second (default: 1000)")
     add("--clients", type=int, default=16, help="clients of the steady load (default: %(default)s)")

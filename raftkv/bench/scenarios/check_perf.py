@@ -57,7 +57,7 @@ class Check:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
-    add("--members", type=int, default=3, help="default: %(default)s")
+    add("--members", type=int, default=3, help="cluster size (default: %(default)s)")
     add(
         "--seconds",
         type=time_argument,

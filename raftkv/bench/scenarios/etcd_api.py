@@ -1,4 +1,4 @@
-"""raftkv's etcd API beside etcd, under the same gRPC load, which is spread over all members.
+"""Compare raftkv's etcd API with etcd, under the same gRPC load spread over all members.
 
 Each round starts fresh members of both stores in turn, puts 10,000 keys, and measures puts with
 many clients, linearizable gets, and the puts of a single client at each member. Rows show the

@@ -39,7 +39,7 @@ Step = Callable[[str, float], contextlib.AbstractContextManager[None]]
 
 @attrs.frozen(kw_only=True)
 class Settings:
-    """What to measure. `rate` is the load for latency, and `clients` the load for throughput."""
+    """The settings of a run. Latency is measured at `rate`, and throughput with `clients`."""
 
     sizes: Sequence[int]
     stores: Sequence[str] = ("raftkv",)

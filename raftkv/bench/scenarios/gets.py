@@ -1,8 +1,8 @@
-"""Linearizable reads per second: real members and existing keys on one machine.
+"""Measure the throughput of linearizable reads, with real members on this machine.
 
 Every get returns the newest state, so a majority must confirm that the leader still leads. With two
 stores, measurements alternate. All gets go to the leader; `--everywhere` distributes etcd's over
-all its members, which costs more processor time but may be faster with many processors.
+all its members, which costs more CPU time but may be faster with many CPUs.
 """
 
 from __future__ import annotations
@@ -59,13 +59,29 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--members", default="3", metavar="N,...", help="cluster sizes (default: %(default)s)")
     add("--clients", default="64", metavar="N,...", help="gets in flight (default: %(default)s)")
-    add("--seconds", type=time_argument, default=5.0, help="measured time per cell (default: 5)")
+    add(
+        "--seconds",
+        type=time_argument,
+        default=5.0,
+        help="duration of each measurement (default: 5)",
+    )
     add("--connections", type=int, default=8, help="number of client connections (default: 8)")
     add("--keys", type=int, default=10_000, help="number of existing keys (default: 10000)")
     add("--value-bytes", type=int, default=256, help="size of each value (default: 256)")
     add("--everywhere", action="store_true", help="read from all etcd members, not only the leader")
-    add("--compare", choices=("etcd",), default=None, help="compare with this store, in alternating runs")
-    add("--rounds", type=int, default=1, metavar="N", help="measure each cell N times (default: 1)")
+    add(
+        "--compare",
+        choices=("etcd",),
+        default=None,
+        help="compare with this store, in alternating runs",
+    )
+    add(
+        "--rounds",
+        type=int,
+        default=1,
+        metavar="N",
+        help="repeat each measurement N times (default: 1)",
+    )
     add_output(parser)
 
 

@@ -108,7 +108,8 @@ class Grid:
                 "--endpoints only adds load: leave out the flags about members and links",
             ),
             (
-                self.hosts and (compares or self.placements or self.remote or self.wires != NO_WIRES),
+                self.hosts
+                and (compares or self.placements or self.remote or self.wires != NO_WIRES),
                 "--hosts cannot be combined with --compare, --sites, --endpoints or --latency",
             ),
             (

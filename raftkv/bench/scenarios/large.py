@@ -1,11 +1,11 @@
-"""A large store beside etcd, while it does what an operator asks of it.
+"""Measure how maintenance operations affect a large store, compared with etcd.
 
 Three members of each store are filled with keys, and then serve a steady load of puts. `etcdctl`
 adds a member, saves a snapshot, asks for a checksum, lists all keys, deletes them by their prefix,
 and compacts. All requests go to the leader. For each of these, a row shows the time, the worst put
-meanwhile, and the highest memory of a member with its children, as a multiple of that at rest.
+meanwhile, and the highest memory of a member with its children, relative to its idle memory.
 
-STALL is the leader's longest time to tell its status, and so the longest gap between heartbeats.
+STALL is the leader's slowest status response, which bounds the gap between heartbeats.
 The exit code is 1 if raftkv misses a target: no election, one snapshot for the new member, a worst
 put of at most 250 ms or twice etcd's, and at most 1.5 times the memory at rest.
 """

@@ -28,17 +28,17 @@ from raftkv.base.cli.credentials import add_credentials, credentials_of
 from raftkv.base.cli.parser import UsageError, check_writable, seconds
 from raftkv.base.own_files import ForeignFile, check_replaceable, head_of
 from raftkv.base.page import is_page
-from raftkv.bench.hosts.ssh import Host, parse_hosts
-from raftkv.bench.report import decision, decision_page
-from raftkv.bench.scenarios.failures import FailureMeasurement, Settings
-from raftkv.bench.scenarios.outages import exit_code
 from raftkv.bench.cells import LoadOptions
 from raftkv.bench.command import add_output, conclude, election_timeout, machine, numbers, table
+from raftkv.bench.hosts.ssh import Host, parse_hosts
 from raftkv.bench.processes import BenchFailed, TlsFiles
+from raftkv.bench.report import decision, decision_page
 from raftkv.bench.report.quorum_plot import conditions, draw
 from raftkv.bench.report.sizes import conclusion
 from raftkv.bench.report.spread import with_spread
+from raftkv.bench.scenarios.failures import FailureMeasurement, Settings
 from raftkv.bench.scenarios.grid import Grid, Measurement, Remote, measure
+from raftkv.bench.scenarios.outages import exit_code
 from raftkv.bench.sites.flags import MEMBERS_MAX, add_placement_flags, counts, placements_of
 from raftkv.bench.sites.round_trips import site_name
 from raftkv.bench.stores.etcd import find_etcd
@@ -95,9 +95,18 @@ class _Explicit(argparse.Action):
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument_group("members").add_argument
     add(
-        "--sizes", default="1,3,5,7,9", action=_Explicit, metavar="N,...", help="cluster sizes (default: %(default)s; with --failures 3,5,7)"
+        "--sizes",
+        default="1,3,5,7,9",
+        action=_Explicit,
+        metavar="N,...",
+        help="cluster sizes (default: %(default)s; with --failures 3,5,7)",
     )
-    add("--compare", choices=("etcd",), default=None, help="compare with this store, in alternating runs")
+    add(
+        "--compare",
+        choices=("etcd",),
+        default=None,
+        help="compare with this store, in alternating runs",
+    )
     add("--no-fsync", action="store_true", help="acknowledge writes before fsync (unsafe)")
     add(
         "--latency",
@@ -122,7 +131,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="a placement of voters; may be repeated",
     )
     sites.add_argument(
-        "--client-site", type=site_name, default="", metavar="SITE", help="where the clients run (default: the leader's site)"
+        "--client-site",
+        type=site_name,
+        default="",
+        metavar="SITE",
+        help="where the clients run (default: the leader's site)",
     )
     add_placement_flags(sites)
     remote = parser.add_argument_group("a running cluster, instead of --sizes")
@@ -130,7 +143,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add(
         "--endpoints",
         metavar="HOST:PORT,...",
-        help="all members of an existing store; the benchmark uses its own key prefix and " "deletes its keys afterwards",
+        help="all members of an existing store; the benchmark uses its own key prefix and "
+        "deletes its keys afterwards",
     )
     add(
         "--protocol",
@@ -160,7 +174,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--extra-time",
         type=lambda text: 0.0 if text in ("0", "0s") else seconds(text),
         metavar="TIME",
-        help="time budget for extra rounds when a comparison is undecided (default: 90s; 0 with " "--rounds)",
+        help="time budget for extra rounds when a comparison is undecided (default: 90s; 0 with "
+        "--rounds)",
     )
     add_output(parser)
 
@@ -200,7 +215,8 @@ def _add_load(group: argparse._ArgumentGroup) -> None:
         "--rates",
         "--rate",
         metavar="N,...|auto",
-        help="open-loop request rates, instead of --clients; latency counts from each request's " "scheduled time",
+        help="open-loop request rates, instead of --clients; latency counts from each request's "
+        "scheduled time",
     )
     add(
         "--seconds",
@@ -211,7 +227,11 @@ def _add_load(group: argparse._ArgumentGroup) -> None:
     )
     add("--connections", type=int, default=8, help="number of client connections (default: 8)")
     add("--value-bytes", metavar="N,...", help="value sizes in bytes (default: 256)")
-    add("--reads", metavar="PERCENT,...", help="percentages of requests that are linearizable reads (default: 0)")
+    add(
+        "--reads",
+        metavar="PERCENT,...",
+        help="percentages of requests that are linearizable reads (default: 0)",
+    )
     add("--watchers", type=int, metavar="N", help="watches of all keys, spread over the members")
     add(
         "--workload",
@@ -259,7 +279,9 @@ def _run_failures(measurement: FailureMeasurement, given: argparse.Namespace) ->
     return _save(given.report, decision_page.render, results() | {"machine": machine()}) or code
 
 
-def _save(file: str | None, render: Callable[[dict[str, Any]], str], results: dict[str, Any]) -> int:
+def _save(
+    file: str | None, render: Callable[[dict[str, Any]], str], results: dict[str, Any]
+) -> int:
     """Write the results to the file, if there are both. Returns an exit code."""
     try:
         if file is not None and results["results"]:
@@ -277,13 +299,16 @@ def _failure_settings(given: argparse.Namespace, grid: Grid) -> Settings | None:
             raise ValueError("--report and --election-timeout need --failures")
         return None
     for what, is_given in {
-        "--sites or --latency; `raftkv plan` compares placements": given.sites or grid.wires != NO_WIRES,
+        "--sites or --latency; `raftkv plan` compares placements": given.sites
+        or grid.wires != NO_WIRES,
         "--endpoints, since it has to kill members; use --hosts": given.endpoints,
         "--svg; use --report": given.svg,
         "--extra-time; use --rounds": given.extra_time,
         "--kill-leader, which it includes": given.kill_leader,
         "--no-fsync": given.no_fsync,
-        "--workload, --reads or --watchers": grid.load.op != "put" or any(grid.reads) or given.watchers,
+        "--workload, --reads or --watchers": grid.load.op != "put"
+        or any(grid.reads)
+        or given.watchers,
         "several --rates or --value-bytes": len(grid.rates) > 1 or len(grid.value_sizes) > 1,
     }.items():
         if is_given:
@@ -393,7 +418,9 @@ def _remote(given: argparse.Namespace) -> Remote | None:
         if tls is not None:
             tls.load("raftkv")
     except OSError as error:
-        raise ValueError(f"cannot load the TLS files {', '.join(files)}: {error.strerror}") from None
+        raise ValueError(
+            f"cannot load the TLS files {', '.join(files)}: {error.strerror}"
+        ) from None
     return Remote(endpoints_of(given.endpoints), given.protocol, tls, *credentials_of(given))
 
 

@@ -2,7 +2,7 @@
 
 For each number of keys, fresh members are filled, killed, and restarted with their logs and
 snapshots. The time is measured from the start of the processes until a client has read the last
-key, which requires a leader and all earlier entries. Processor time is that of one member until
+key, which requires a leader and all earlier entries. CPU time is that of one member until
 then, which depends less on other work. Memory is the resident size of the largest member: after
 filling and some idle time, and again after the restart.
 """
@@ -63,7 +63,7 @@ class Starts:
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--keys", default="0,100000", metavar="N,...", help="default: %(default)s")
-    add("--members", type=int, default=1, help="default: %(default)s")
+    add("--members", type=int, default=1, help="cluster size (default: %(default)s)")
     add("--value-bytes", type=int, default=256, help="size of each value (default: 256)")
     add("--runs", type=int, default=3, metavar="N", help="restarts per number of keys (default: 3)")
     add(

@@ -1,7 +1,7 @@
 """Measures all performance targets of the store and checks them: one command, one table.
 
-    python -m bench.promises                 # about 9 minutes; nothing else should run
-    python -m bench.promises --only gets,watch --seconds 3
+    raftkv bench promises                 # about 9 minutes; nothing else should run
+    raftkv bench promises --only gets,watch --seconds 3
 
 etcd is measured in the same run, alternating with raftkv, with the same number of members and the
 same load, and with fsync. Exit code 0: all targets are met; 1: one is not, or could not be
@@ -185,9 +185,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--only", default=",".join(PARTS), metavar="PART,...", help="default: %(default)s")
     add(
-        "--seconds", type=time_argument, default=5.0, help="measured time of each cell (default: 5)"
+        "--seconds",
+        type=time_argument,
+        default=5.0,
+        help="duration of each measurement (default: 5)",
     )
-    add("--rounds", type=int, default=3, help="measure each cell N times (default: 3)")
+    add("--rounds", type=int, default=3, help="repeat each measurement N times (default: 3)")
     add("--kills", type=int, default=30, help="default: %(default)s")
     add_output(parser)
 
@@ -231,8 +234,8 @@ def show(results: dict[str, Any]) -> str:
     machine, (before, after) = results["machine"], results["run_queue"]
     rows = [{**row, "holds": "yes" if row["holds"] else "NO"} for row in results["results"]]
     return (
-        f"# {machine['cpus']} processors, {machine['system']}, Python {machine['python']}, "
-        f"etcd {machine['etcd']}; run queue {before} before, {after} after\n"
+        f"# {machine['cpus']} CPUs, {machine['system']}, Python {machine['python']}, "
+        f"etcd {machine['etcd']}; load average {before} before, {after} after\n"
     ) + table(COLUMNS, rows)
 
 

@@ -1,4 +1,4 @@
-"""Events per second delivered to clients: one writer, many watchers of one prefix.
+"""Measure watch throughput, with one writer and many watchers of one prefix.
 
 The writer waits for each put before it makes the next one. An event is one put as received by one
 watcher. Separate receiver processes (`raftkv.bench.load.watch_receiver`) check that each watcher
@@ -69,7 +69,7 @@ class Crowd:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
-    add("--members", type=int, default=3, help="default: %(default)s")
+    add("--members", type=int, default=3, help="cluster size (default: %(default)s)")
     add("--watchers", type=int, default=1000, help="default: %(default)s")
     add("--connections", type=int, default=12, help="connections of all watchers (default: 12)")
     add("--receivers", type=int, default=2, help="receiving processes (default: %(default)s)")

@@ -21,7 +21,13 @@ LEARNERS_MAX: Final = 4
 def add_placement_flags(group: argparse._ActionsContainer) -> None:
     """Add all but `--sites`, which the two commands explain differently."""
     add = group.add_argument
-    add("--learners", type=counts, default={}, metavar="SITE=N,...", help="placement of non-voting members")
+    add(
+        "--learners",
+        type=counts,
+        default={},
+        metavar="SITE=N,...",
+        help="placement of non-voting members",
+    )
     add("--leader", type=site_name, default="", metavar="SITE", help="the site of the leader")
     add(
         "--slow-disk",

@@ -1,4 +1,4 @@
-"""Which member is in which site, and how fast its disk is. Pure."""
+"""Describes the site and the disk speed of each member. Pure."""
 
 from __future__ import annotations
 

@@ -39,7 +39,7 @@ class Placed:
     _links: _Links
 
     async def address_for(self, client_site: str, member: Member) -> str:
-        """Where a client in this site reaches a member."""
+        """Return the address at which a client in this site reaches a member."""
         endpoint = self.running.endpoints[self.placement.id_of(member) - 1]
         return await self._links.to(endpoint, client_site, member.site)
 

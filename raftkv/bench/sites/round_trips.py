@@ -51,7 +51,7 @@ class RoundTrips:
     knows_regions: bool = False
 
     def source(self, a: str, b: str) -> str:
-        """Where the round trip between two different sites comes from."""
+        """Name the source of the round-trip time between two different sites."""
         pair = frozenset((a, b))
         found = None if pair in self.seconds else regions.round_trip(a, b)
         return found.source if found else self.sources.get(pair, "your own table")
@@ -160,7 +160,7 @@ def _used(values: Sequence[_Value]) -> Sequence[_Value]:
 
 
 def _check_units(values: Sequence[_Value], table: RoundTrips) -> None:
-    """Raises ValueError for a number that makes more sense as seconds than as milliseconds."""
+    """Reject numbers that look like seconds rather than milliseconds. Raises ValueError."""
     doubtful = [value for value in values if value.may_be_seconds]
     sites = set[str]().union(*table.seconds)
     for value in doubtful:

@@ -44,7 +44,7 @@ async def exchange(running: Running, requests: Iterable[Request], in_flight: int
             tls or running.processes or "refused" in str(error) or "etcdserver" in str(error)
         ):
             hint = "; if it serves TLS, give --tls-ca"
-        raise BenchFailed(f"{running.store} at {address} took no writes: {error}{hint}") from error
+        raise BenchFailed(f"{running.store} at {address} rejected writes: {error}{hint}") from error
 
 
 async def _exchange(

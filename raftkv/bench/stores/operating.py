@@ -1,4 +1,4 @@
-"""Does what an operator asks of a large store, with `etcdctl`, in the same way for each store."""
+"""Runs maintenance operations on a large store with `etcdctl`, in the same way for each store."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ LOOK_AGAIN_SECONDS: Final = 0.1
 
 
 def find_etcdctl() -> str:
-    """Raises BenchFailed."""
+    """Return the path of etcdctl. Raises BenchFailed."""
     path = shutil.which("etcdctl")
     if path is None:
         raise BenchFailed("etcdctl is not installed: apt install etcd-client")
@@ -51,7 +51,7 @@ def _open_channel(endpoint: str) -> contextlib.AbstractAsyncContextManager[Chann
 
 
 class Operator:
-    """Each method returns when the store has done it, and raises BenchFailed."""
+    """Runs maintenance operations and waits for them to finish. All methods raise BenchFailed."""
 
     def __init__(self, running: Running, channels: list[Channel]) -> None:
         self._running = running
@@ -80,7 +80,7 @@ class Operator:
                 try:
                     await self.channel.unary(TXN, txn)
                 except GrpcError as error:
-                    raise BenchFailed(f"{self._running.store} took no writes: {error}") from error
+                    raise BenchFailed(f"{self._running.store} rejected writes: {error}") from error
 
         await self.find_leader()
         async with trio.open_nursery() as nursery:
@@ -122,7 +122,7 @@ class Operator:
             return False
 
     def snapshots_installed(self) -> int:
-        """How many snapshots the new member of raftkv has needed."""
+        """Count the snapshots that the new raftkv member has installed."""
         return self._running.log_of(len(self._channels)).count("installed a snapshot")
 
     async def save(self) -> None:
@@ -136,7 +136,7 @@ class Operator:
         await self._etcdctl("get", "--prefix", PREFIX, "-w", "protobuf", is_read=False)
 
     async def delete(self) -> None:
-        """etcd may report a timeout, although it goes on. So this waits until the keys are gone."""
+        """Delete all keys and wait until they are gone, since etcd may continue after a timeout."""
         with contextlib.suppress(BenchFailed):
             await self._etcdctl("del", "--prefix", PREFIX)
         with trio.fail_after(PATIENCE_SECONDS):

@@ -1,4 +1,4 @@
-"""A cluster of raftkv or etcd that runs already. The load keeps to a prefix, which is removed."""
+"""Connects to an existing raftkv or etcd cluster, and deletes the load's keys afterwards."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ CLEANING_SECONDS: Final = 30.0
 
 
 def endpoints_of(text: str) -> list[str]:
-    """`HOST:PORT` for each address or URL. Raises ValueError."""
+    """Parse comma-separated addresses or URLs into `HOST:PORT` strings. Raises ValueError."""
     parts = (part.strip().rpartition("://")[2].rstrip("/") for part in text.strip(", ").split(","))
     return [str(parse_address(part)) for part in parts]
 
@@ -67,7 +67,7 @@ async def open_remote(
 
 
 async def _problems_with_raftkv(running: Running) -> list[str]:
-    """Why each endpoint does not answer in raftkv's protocol; empty if one does."""
+    """Try raftkv's protocol on each endpoint. Returns the errors, or none if one responds."""
     problems = []
     async with connect(*running.endpoints, tls=running.contexts()) as kv:
         for address in running.addresses:
@@ -82,7 +82,7 @@ async def _problems_with_raftkv(running: Running) -> list[str]:
 
 
 async def _log_in(running: Running, user: str, password: str) -> str:
-    """A token; empty if the store has no users. Raises BenchFailed."""
+    """Log in and return a token, which is empty if the store has no users. Raises BenchFailed."""
     try:
         with trio.fail_after(LOGIN_SECONDS):
             if running.store != "raftkv":

@@ -16,7 +16,11 @@ RAFTKV = Path(sys.executable).with_name("raftkv")
 START_SSHD = """
 mount --bind "$1/passwd" /etc/passwd
 mount -t tmpfs -o mode=755 tmpfs /run && mkdir /run/sshd
-mount -t tmpfs -o mode=755 tmpfs /var && mkdir /var/empty /var/tmp
+if [ ! -d /var/empty ]; then
+    mkdir /run/var && mount -t tmpfs -o mode=755 tmpfs /run/var && mkdir /run/var/empty
+    for each in /var/*/; do mkdir "/run$each" && mount -n --rbind "$each" "/run$each"; done
+    mount -n --rbind /run/var /var
+fi
 exec "$2" -D -e -f "$1/sshd_config"
 """
 

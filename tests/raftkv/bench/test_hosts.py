@@ -39,7 +39,6 @@ def test_the_decision_table_is_measured_on_the_hosts(hosts):
     bench = hosts.bench("--failures", "--rounds", "1", "--seconds", "0.5", "-o", "json")
     output, errors = bench.communicate(timeout=300)
     assert bench.returncode == 0, errors
-    print(output)
     (row,) = json.loads(output)["results"]
     assert (row["members"], row["lost"], row["acknowledged"] > 0) == (3, 0, True)
     assert row["healthy"]["leader_cpu_us"] > 0
@@ -63,7 +62,8 @@ def test_nothing_is_left_even_of_frozen_members(hosts, how):
         assert (bench.communicate(timeout=60), bench.returncode) == (("", ""), 130)
     else:
         hosts.ip("user", "link set to-b nomaster")
-        assert bench.communicate(timeout=90)[1].startswith("bench quorum: host b: ")
+        errors = bench.communicate(timeout=90)[1]
+        assert errors.startswith("bench quorum: host b: "), errors
     eventually(lambda: not hosts.leftovers(), explain=hosts.leftovers)
 
 

@@ -71,3 +71,20 @@ def test_the_simulated_members_agree_with_the_formulas(seed):
         assert timed.commit == pytest.approx(route.formula.commit, rel=0.05)
         assert timed.read == pytest.approx(route.formula.read, rel=0.05)
     assert simulated.outage == pytest.approx(found.outage, rel=0.35)
+
+
+@pytest.mark.parametrize(
+    ("placement", "seconds"),
+    [
+        (placed(washington=1, london=2), 0.075),
+        (placed(washington=1, london=4), 0.0),
+        (placed({"london-3": 0.02}, london=3), 0.02),
+    ],
+)
+def test_the_worst_member_down_sets_the_degraded_latency(placement, seconds):
+    found = assess(placement, IDEAL)
+    assert (found.commit, found.member_down.commit) == pytest.approx((0, seconds), abs=3e-4)
+
+
+def test_two_members_have_no_latency_with_one_down():
+    assert assess(placed(london=2), IDEAL).member_down is None
