@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 
 from raftkv.base.cli.table import format_table
 from raftkv.bench.processes import SLOW_PAUSE_SECONDS, SLOW_RUN_SECONDS
-from raftkv.bench.report.sizes import Cost, count, describe_change
+from raftkv.bench.report.sizes import Cost, count, describe_change, is_informative
 from raftkv.bench.report.spread import with_spread
 
 Row = dict[str, Any]
@@ -120,10 +120,17 @@ def _step_up(small: Row, large: Row) -> str:
     field, what = "per_second", "healthy throughput"
     if ESTIMATE in large["healthy"]:
         field, what = ESTIMATE, "the estimated throughput on separate hosts"
-    change = describe_change(Cost(field, large["healthy"], small["healthy"]).estimate())
+    before, after = small["healthy"], large["healthy"]
+    change = Cost(field, after, before).estimate()
+    costs = [f"there were too few rounds to compare {what}"]
+    if is_informative(change):
+        costs = [f"{what} changes by {describe_change(change)}"]
+    if 0 < before["leader_bytes"] < after["leader_bytes"]:
+        more = after["leader_bytes"] / before["leader_bytes"] - 1
+        costs.insert(0, f"the leader writes {more:.0%} more bytes")
     return (
         f"Going from {small['members']} to {large['members']} members {buys}; "
-        f"it changes {what} by {change}."
+        f"{', and '.join(costs)}."
     )
 
 

@@ -167,15 +167,20 @@ def _line(item: Row) -> str:
     return f"{line}; versus {item['versus']}: {', '.join(changes)}" if changes else line
 
 
+def is_informative(figure: Row) -> bool:
+    """Whether the interval in a result of `Cost.estimate` is narrow enough to be worth showing."""
+    interval = figure["interval"]
+    return bool(interval and interval[1] <= INTERVAL_FACTOR_MAX[figure["decided"]] * interval[0])
+
+
 def describe_change(figure: Row) -> str:
     """Format the result of `Cost.estimate`, such as `-15% (-20% to -9%)`."""
     if figure["ratio"] is None:
-        return "an unknown amount"
+        return "unknown"
     note = "too few rounds"
-    if figure["interval"]:
+    if is_informative(figure):
         low, high = figure["interval"]
-        if high <= INTERVAL_FACTOR_MAX[figure["decided"]] * low:
-            note = f"{low - 1:+.0%} to {high - 1:+.0%}{'' if figure['decided'] else ', undecided'}"
+        note = f"{low - 1:+.0%} to {high - 1:+.0%}{'' if figure['decided'] else ', undecided'}"
     return f"{figure['ratio'] - 1:+.0%} ({note})"
 
 

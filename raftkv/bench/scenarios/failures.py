@@ -23,7 +23,7 @@ from raftkv.bench.cores import Pinning, divide, usable_cores
 from raftkv.bench.hosts.cluster import check_hosts, open_on_hosts
 from raftkv.bench.hosts.ssh import Host
 from raftkv.bench.load.closed_loop import WARM_UP_SECONDS
-from raftkv.bench.load.failovers import Failovers, frozen, killed
+from raftkv.bench.stores.failovers import Failovers, frozen, killed
 from raftkv.bench.processes import START_SECONDS, Running, pinned_to
 from raftkv.bench.report.decision import advice
 from raftkv.bench.report.rounds import Round, combine, tolerated
@@ -141,10 +141,11 @@ async def _measure_round(running: Running, settings: Settings, step: Step) -> Ro
         with step(state.replace("_", " "), settings.load_seconds):
             found.throughput[state] = await load(running, settings.clients, settings.load)
 
-    await latency("healthy")
-    # Failovers come before the heavy load, whose log each restarted member would have to replay.
+    # Failovers come first. After a load, restarted members would have to replay its log, and
+    # members that it starved of CPU time would still have extended election timeouts.
     if tolerated(size):
         await _fail_leaders(running, settings, step, found)
+    await latency("healthy")
     await throughput("healthy")
     if tolerated(size):
         down = (await _followers(running))[-1]

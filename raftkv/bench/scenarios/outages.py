@@ -11,7 +11,7 @@ from typing import Any, Final
 from raftkv.base.cli.progress import open_progress
 from raftkv.bench.cells import run_queue
 from raftkv.bench.command import conclude, table
-from raftkv.bench.load.failovers import Failovers, Fault, frozen, killed
+from raftkv.bench.stores.failovers import Failovers, Fault, frozen, killed
 from raftkv.bench.processes import Running
 from raftkv.bench.stores.clients import open_cluster_client
 from raftkv.bench.stores.etcd import find_etcd

@@ -7,14 +7,14 @@ import os
 import pytest
 import trio
 
+from raftkv.base.version import VERSION
 from raftkv.bench.__main__ import main
 from raftkv.bench.cells import Cell, LoadOptions
 from raftkv.bench.cores import Pinning, divide, usable_cores
 from raftkv.bench.hosts.ssh import open_session, parse_hosts
-from raftkv.bench.processes import BenchFailed
-from raftkv.base.version import VERSION
 from raftkv.bench.latency import histogram
-from raftkv.bench.load.failovers import Failovers, frozen
+from raftkv.bench.stores.failovers import Failovers, frozen
+from raftkv.bench.processes import BenchFailed
 from raftkv.bench.report import decision, decision_page
 from raftkv.bench.report.rounds import Round, combine
 from raftkv.bench.scenarios.failures import FailureMeasurement, Settings
@@ -51,11 +51,11 @@ def test_the_advice_claims_only_what_the_rounds_show():
     to_five, to_six = made_up([3, 5, 6])["advice"]
     assert "2 failures instead of 1" in to_five
     assert "from 20.0 to 2.0 ms" in to_five
-    assert "estimated throughput on separate hosts by -20% (-22% to -18%)" in to_five
+    assert "estimated throughput on separate hosts changes by -20% (-22% to -18%)" in to_five
     assert ("no additional failure" in to_six, "latency" in to_six) == (True, False)
     for speeds in ([1], [0.3, 2]):
         (unsure,) = made_up([3, 5], speeds)["advice"]
-        assert ("(too few rounds)" in unsure, "latency" in unsure) == (True, False)
+        assert ("too few rounds" in unsure, "latency" in unsure) == (True, False)
 
 
 def test_any_number_of_sizes_fits_100_columns():
