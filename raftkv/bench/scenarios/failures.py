@@ -23,11 +23,11 @@ from raftkv.bench.cores import Pinning, divide, usable_cores
 from raftkv.bench.hosts.cluster import check_hosts, open_on_hosts
 from raftkv.bench.hosts.ssh import Host
 from raftkv.bench.load.closed_loop import WARM_UP_SECONDS
-from raftkv.bench.stores.failovers import Failovers, frozen, killed
 from raftkv.bench.processes import START_SECONDS, Running, pinned_to
 from raftkv.bench.report.decision import advice
 from raftkv.bench.report.rounds import Round, combine, tolerated
 from raftkv.bench.stores.clients import open_cluster_client
+from raftkv.bench.stores.failovers import Failovers, frozen, killed
 from raftkv.bench.stores.table import leader_of, open_store, timeout_options
 
 JSON_VERSION: Final = 1

@@ -11,10 +11,10 @@ from typing import Any, Final
 from raftkv.base.cli.progress import open_progress
 from raftkv.bench.cells import run_queue
 from raftkv.bench.command import conclude, table
-from raftkv.bench.stores.failovers import Failovers, Fault, frozen, killed
 from raftkv.bench.processes import Running
 from raftkv.bench.stores.clients import open_cluster_client
 from raftkv.bench.stores.etcd import find_etcd
+from raftkv.bench.stores.failovers import Failovers, Fault, frozen, killed
 from raftkv.bench.stores.links import NO_WIRES
 from raftkv.bench.stores.partitions import PartitionableLinks
 from raftkv.bench.stores.table import open_store, timeout_options

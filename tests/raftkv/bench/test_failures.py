@@ -13,13 +13,13 @@ from raftkv.bench.cells import Cell, LoadOptions
 from raftkv.bench.cores import Pinning, divide, usable_cores
 from raftkv.bench.hosts.ssh import open_session, parse_hosts
 from raftkv.bench.latency import histogram
-from raftkv.bench.stores.failovers import Failovers, frozen
 from raftkv.bench.processes import BenchFailed
 from raftkv.bench.report import decision, decision_page
 from raftkv.bench.report.rounds import Round, combine
 from raftkv.bench.scenarios.failures import FailureMeasurement, Settings
 from raftkv.bench.scenarios.outages import exit_code
 from raftkv.bench.stores.clients import FAILED, open_cluster_client
+from raftkv.bench.stores.failovers import Failovers, frozen
 from raftkv.bench.stores.partitions import PartitionableLinks
 from raftkv.bench.stores.table import leader_of, open_store, timeout_options
 from raftkv.client import connect
