@@ -204,7 +204,7 @@ def scenarios_in(page: Path) -> Iterator[dict]:
 
 
 def test_scenarios_are_accepted_by_their_reader(tmp_path: Path) -> None:
-    for name in ("web.yaml", "web-v2.yaml", "redis.yaml", "store.yaml"):
+    for name in ("web.yaml", "web-v2.yaml", "redis.yaml", "store.yaml", "start.yaml"):
         shutil.copy(EXAMPLES / "web.yaml", tmp_path / name)
     shutil.copy(EXAMPLES / "plugin/counter_plugin.py", tmp_path)
     spec = {"action": "delay", "mode": "all", "selector": {}, "delay": {"latency": "1s"}}
