@@ -50,7 +50,7 @@ site: setup
 lint: setup
 	.venv/bin/ruff check $(PACKAGES) tests
 	.venv/bin/ruff format --check $(PACKAGES) tests
-	.venv/bin/mypy
+	.venv/bin/mypy --num-workers 2
 	.venv/bin/lint-imports --no-cache --no-logo
 
 demo:

@@ -15,6 +15,7 @@ from hypothesis import HealthCheck, settings
 
 from tests import needs
 from tests.failures import Failures
+from tests.seeds import leave_variants_to_campaigns
 from tests.sharing import LANES, assign_groups, is_quick, lane_of
 from tests.times import Times
 from tests.unforeseen import nothing_unforeseen
@@ -121,7 +122,8 @@ def pytest_xdist_setupnodes() -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Leave out what `--quick` does not run, and distribute the others."""
+    """Assign tests to suites, leave out those of other lanes, and distribute the rest."""
+    leave_variants_to_campaigns(items)
     for item in items:
         if any(each.args[0] in needs.LONG_SUITE_TOOLS for each in item.iter_markers("tool")):
             item.add_marker(pytest.mark.long)

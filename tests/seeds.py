@@ -1,11 +1,9 @@
-"""Divides the seeds of a campaign between the three suites."""
+"""Divides the seeds and variants of tests between the three suites."""
 
 import os
+from collections import defaultdict
 
 import pytest
-
-SAMPLE_FACTOR = 4
-"""CI plays this many times the seeds of `make test`."""
 
 
 def seeds_of(variable, default):
@@ -14,18 +12,35 @@ def seeds_of(variable, default):
     return range(int(first), int(last))
 
 
-def batches(seeds, size, *, short):
-    """The seeds as parameters, each a range of `size`. The first `short` are for `make test`."""
-    # Who chooses seeds for `make test-long` wants all of them played.
+def batches(seeds, size, *, short, ci):
+    """Split the seeds into parameters of `size` seeds each.
+
+    `make test` runs the first `short` seeds, and `make test-long` continues up to the first `ci`.
+    """
+    # Someone who chooses seeds for `make test-long` wants all of them to run.
     are_chosen = any(name.endswith("_SEEDS") for name in os.environ)
 
     def marks(at):
         if at < short:
             return ()
-        is_sample = are_chosen or at < SAMPLE_FACTOR * short
+        is_sample = are_chosen or at < ci
         return (pytest.mark.long,) if is_sample else (pytest.mark.long, pytest.mark.campaign)
 
     return [
         pytest.param(seeds[at : at + size], id=str(seeds[at]), marks=marks(at))
         for at in range(0, len(seeds), size)
     ]
+
+
+def leave_variants_to_campaigns(items):
+    """For each test marked `sampled(n)`, keep n evenly spaced parameter sets in CI."""
+    variants_of = defaultdict(list)
+    for item in items:
+        if marker := item.get_closest_marker("sampled"):
+            variants_of[item.function, *marker.args].append(item)
+    for (_, count), variants in variants_of.items():
+        sample = {index * len(variants) // count for index in range(count)}
+        for index, item in enumerate(variants):
+            if index not in sample:
+                item.add_marker(pytest.mark.long)
+                item.add_marker(pytest.mark.campaign)

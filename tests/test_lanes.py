@@ -29,12 +29,14 @@ def collected(*options):
     return [line for line in listed.splitlines() if "::" in line]
 
 
+@pytest.mark.long
 def test_each_test_is_in_exactly_one_suite():
     suites = [collected("-m", markers) for markers in MARKERS.values()]
     assert all(suites)
     assert sorted(test for suite in suites for test in suite) == sorted(collected())
 
 
+@pytest.mark.long
 def test_each_test_is_in_exactly_one_lane():
     lanes = [collected(f"--lane={lane}") for lane in LANES]
     assert all(lanes)
@@ -63,6 +65,7 @@ def test_later():
 """
 
 
+@pytest.mark.long
 def test_a_failure_is_printed_with_its_command_and_repeated_alone(tmp_path, monkeypatch):
     (tmp_path / "test_sample.py").write_text(SAMPLE)
     (tmp_path / "conftest.py").write_text("from tests.conftest import *")

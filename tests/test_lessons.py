@@ -106,6 +106,7 @@ def test_first_cluster(terminal):
     follow("first-cluster.md", terminal)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_first_experiment(terminal):
     follow("first-experiment.md", terminal)
@@ -140,6 +141,7 @@ def test_first_application(terminal):
     follow("first-application.md", terminal)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_first_quorum(terminal):
     follow("first-quorum.md", terminal, same_numbers=True)

@@ -62,6 +62,7 @@ def operator(running: Cluster, namespace: str, log: Path) -> Iterator[None]:
             process.wait(30)
 
 
+@pytest.mark.long
 def test_an_operator_lives_through_it_all(running: Cluster, tmp_path: Path) -> None:
     log = tmp_path / "operator.log"
     api = kubernetes.config.new_client_from_config(str(running.layout.kubeconfig))

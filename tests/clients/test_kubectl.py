@@ -71,6 +71,7 @@ def shell(request: pytest.FixtureRequest, running: Cluster, tmp_path: Path) -> d
     }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("story", sorted(path.stem for path in STORIES.glob("*.txt")))
 def test_kubectl_says_what_is_there(story: str, shell: dict[str, str]) -> None:
     check(STORIES / f"{story}.txt", shell, STORIES / "files")

@@ -21,6 +21,8 @@ def test_clean(k8slite, number):
 """
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.slow
 def test_the_example_passes_under_xdist_where_each_test_has_a_clean_cluster(tmp_path):
     shutil.copytree(EXAMPLE, tmp_path / "operator")

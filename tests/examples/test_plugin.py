@@ -51,6 +51,8 @@ def test_as_classes_whose_checker_is_needed_to_judge_again():
     assert judge(outcome.journal, [own["Counted"]]) == outcome.verdict
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 def test_as_an_installed_package(tmp_path):
     groups = tomllib.loads((EXAMPLE / "pyproject.toml").read_text())["project"]["entry-points"]
     (info := tmp_path / "k8slite_counter-0.1.0.dist-info").mkdir()
@@ -84,6 +86,8 @@ def test_as_a_file_with_seeds_shrinking_and_a_second_judgement(tmp_path):
     assert chaos("report", "out", "--plugin", "counter_plugin.py", cwd=tmp_path)["result"] == "fail"
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.machine
 def test_on_real_processes():
     plugins, cluster = [str(EXAMPLE / "counter_plugin.py")], {**SMALL, "runtime": "fake"}

@@ -11,7 +11,7 @@ from tests.seeds import batches, seeds_of
 from tests.sim.cluster_story import play
 
 
-@pytest.mark.parametrize("seeds", batches(seeds_of("CLUSTER_SEEDS", "0:10"), 1, short=2))
+@pytest.mark.parametrize("seeds", batches(seeds_of("CLUSTER_SEEDS", "0:10"), 1, short=1, ci=3))
 def test_a_seed(seeds: range) -> None:
     (seed,) = seeds
     try:

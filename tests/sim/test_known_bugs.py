@@ -364,6 +364,7 @@ def test_old_leader_cannot_revoke() -> None:
 # -- F. clients -----------------------------------------------------------------------------------
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(4))
 def test_endpoint_switch_no_back_in_time(seed: int) -> None:
     """A client that switches between members never reads older data than before."""

@@ -43,7 +43,7 @@ SOMETIMES = (
 """What a campaign must have met, or it tests less than it seems to."""
 
 
-@pytest.mark.parametrize("seeds", batches(SEEDS, 50, short=50))
+@pytest.mark.parametrize("seeds", batches(SEEDS, 10, short=10, ci=160))
 def test_seeds(seeds: range, pool: Pool) -> None:
     failures = []
     for played in pool.play("kv", seeds):

@@ -24,7 +24,7 @@ from tests.waiting import until
 SEEDS = seeds_of("STRANGERS_SEEDS", "0:12")
 
 
-@pytest.mark.parametrize("seeds", batches(SEEDS, 4, short=4))
+@pytest.mark.parametrize("seeds", batches(SEEDS, 4, short=4, ci=4))
 def test_seeds(seeds, pool):
     if failures := [played.failure for played in pool.play("strangers", seeds) if played.failure]:
         pytest.fail("\n".join(failures), pytrace=False)

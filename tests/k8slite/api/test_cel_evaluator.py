@@ -117,6 +117,7 @@ def test_the_estimate_knows_that_a_number_has_no_size(rule: str) -> None:
     assert list(validate_rules(_sized(rule, 300), "schema")) == []
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     ("body", "most"),
     [

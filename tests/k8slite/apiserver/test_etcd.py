@@ -82,6 +82,8 @@ async def count_up(store: Store, key: bytes, enough: trio.Event) -> int:
     return value
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.slow
 async def test_members_die_and_hang(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The member in use dies or hangs: writes continue, none is repeated, watches miss no event."""

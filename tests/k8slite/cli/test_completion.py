@@ -207,6 +207,8 @@ def typed_into(shell: str, lines: list[str]) -> str:
     return shown.decode(errors="replace")
 
 
+@pytest.mark.long
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("shell", [pytest.param(s, marks=pytest.mark.tool(s)) for s in SHELLS])
 def test_a_shell_inserts_what_is_offered(shell, tmp_path):

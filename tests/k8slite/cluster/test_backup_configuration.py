@@ -163,6 +163,7 @@ def test_every_file_and_all_that_it_names_outlive_their_deletion(tmp_path):
         assert text.startswith(b"text of")
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.machine
 def test_a_cluster_is_restored_with_the_files_of_its_last_restart(tmp_path):

@@ -37,6 +37,7 @@ def ask(address: str, port: int) -> str:
         return ""
 
 
+@pytest.mark.long
 def test_a_service_of_both_families(tmp_path: Path) -> None:
     with cluster(tmp_path / "home", "dual") as made:
         flags = ("--runtime", "oci", "--proxy", "nftables", "--ip-families", "ipv4,ipv6")

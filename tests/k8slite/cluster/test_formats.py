@@ -12,6 +12,7 @@ from tests.ports import free_port
 pytestmark = pytest.mark.machine
 
 
+@pytest.mark.long
 def test_a_directory_of_format_1_opens_and_scales(tmp_path):
     with cluster(tmp_path, "old") as made:
         with tarfile.open(Path(__file__).parent / "data" / "format-1.tar.xz") as archive:

@@ -83,6 +83,7 @@ def test_another_leads_when_chaos_kills_the_leader(whole: Cluster) -> None:
     assert eventually(lambda: whole.row(first)["state"] == "running")
 
 
+@pytest.mark.long
 def test_a_paused_node_is_missed_and_comes_back(whole: Cluster) -> None:
     def ready() -> bool:
         conditions = whole.get("/api/v1/nodes/node-2")["status"]["conditions"]
@@ -142,6 +143,7 @@ def test_a_crash_of_everything_keeps_the_data(whole: Cluster) -> None:
     assert whole.has("before-the-crash")
 
 
+@pytest.mark.long
 def test_another_cluster_lives_beside_it(whole: Cluster) -> None:
     with cluster(whole.home, "beside") as other:
         other.must("up", "--detach", "--fast", "--control-planes", "1", "--nodes", "0")

@@ -67,6 +67,8 @@ def test_impossible_ranges_are_refused(flags, words):
         ClusterSpec(runtime="oci", proxy="iptables", **flags)
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.root
 @pytest.mark.tool("ip")
 @pytest.mark.tool("runc")

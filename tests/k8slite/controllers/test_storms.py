@@ -315,6 +315,7 @@ def test_every_controller_goes_through_storms() -> None:
     assert {own for own in CONTROLLERS if not own.startswith(ELSEWHERE)} == tried
 
 
+@pytest.mark.sampled(58)
 @pytest.mark.parametrize("storm", [s for s in STORMS if s != "calm"])
 @pytest.mark.parametrize("scenario", BY_NAME)
 async def test_a_storm_changes_nothing(

@@ -33,7 +33,7 @@ KINDS = [
     "fake",
     "process",
     pytest.param("runc", marks=[pytest.mark.root, pytest.mark.tool("runc")]),
-    pytest.param("crun", marks=[pytest.mark.root, pytest.mark.tool("crun")]),
+    pytest.param("crun", marks=[pytest.mark.root, pytest.mark.tool("crun"), pytest.mark.campaign]),
     pytest.param("cri", marks=[pytest.mark.root, pytest.mark.tool("containerd")]),
 ]
 REAL = KINDS[1:]

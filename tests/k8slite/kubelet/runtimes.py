@@ -21,6 +21,8 @@ OPENERS: dict[str, Callable[..., AbstractAsyncContextManager[Runtime]]] = {
 KINDS: list[Any] = [
     "process",
     pytest.param("oci", marks=[pytest.mark.root, pytest.mark.tool("runc")]),
-    pytest.param("cri", marks=[pytest.mark.root, pytest.mark.tool("containerd")]),
+    pytest.param(
+        "cri", marks=[pytest.mark.root, pytest.mark.tool("containerd"), pytest.mark.campaign]
+    ),
 ]
 ALL = pytest.mark.parametrize("kind", KINDS)

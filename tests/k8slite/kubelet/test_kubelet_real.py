@@ -464,6 +464,8 @@ def examples() -> list[Obj]:
     return [d for file in chosen for d in yaml.safe_load_all(file.read_text()) if d]
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 @ALL
 async def test_the_examples_run(kind: str, root: Path) -> None:
     """The pods of examples/*.yaml on one node, without controllers."""

@@ -50,6 +50,8 @@ def test_one_fault_is_invisible(timings, target, part):
     assert {each.case.fault: each.violations for each in results if each.violations} == {}
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 def test_a_killed_leader_is_replaced_sooner_than_a_paused_one():
     kill, pause = run_row([Case("fast", "raft-leader", fault) for fault in ("kill", "pause")])
     assert kill.violations == pause.violations == ()
@@ -68,6 +70,7 @@ def test_the_matrix_has_every_kind_of_fault_that_can_be_simulated():
     }
 
 
+@pytest.mark.long
 def test_the_matrix_notices_that_writes_fail(monkeypatch, capsys):
     async def majority(*_):
         return ["raftkv-1", "raftkv-2"]
@@ -82,6 +85,8 @@ def test_the_matrix_notices_that_writes_fail(monkeypatch, capsys):
     assert any(each.startswith("no write succeeded") for each in result["violations"])
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 def test_the_matrix_notices_clients_that_stay_with_a_paused_server(monkeypatch):
     tuned = tuning.client
     monkeypatch.setattr(tuning, "client", lambda *args: attrs.evolve(tuned(*args), ping_seconds=0))

@@ -256,6 +256,7 @@ async def test_failure_says_why(lab: Lab, kind: Kind, writers: list[Any]) -> Non
         assert lab.ask(netns("pod-client-1"), WEB, 80).split()[0] in ("one", "two")
 
 
+@pytest.mark.sampled(1)
 async def test_cleanup_whatever_the_mode(lab: Lab, writers: list[Any]) -> None:
     await sync(writers, [service()], BOTH)
     there = lab.nodes[0].netns
@@ -307,6 +308,7 @@ def balanced(*ranges: str, **spec: Any) -> dict[str, Any]:
     return one
 
 
+@pytest.mark.sampled(1)
 async def test_source_ranges_of_a_load_balancer(lab: Lab, writers: list[Any]) -> None:
     client, other = netns("pod-client-1"), netns("pod-client-2")
     await sync(writers, [balanced(externalIPs=["192.0.2.1"])], BOTH)

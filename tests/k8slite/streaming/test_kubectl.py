@@ -58,6 +58,7 @@ def until_size(size: str) -> str:
     return f'until [ "$(stty size)" = "{size}" ]; do sleep 0.1; done'
 
 
+@pytest.mark.sampled(1)
 @BOTH
 async def test_attach_and_run(kind: str, tmp_path: Path) -> None:
     async with open_lab(kind, tmp_path) as lab:
@@ -90,6 +91,7 @@ async def test_attach_and_run(kind: str, tmp_path: Path) -> None:
             assert (await lab.kubectl("exec", f"o{number}", "--", "true")).code == 0
 
 
+@pytest.mark.sampled(1)
 @BOTH
 async def test_copy(kind: str, tmp_path: Path) -> None:
     source, target = tmp_path / "from", tmp_path / "to"
@@ -107,6 +109,7 @@ async def test_copy(kind: str, tmp_path: Path) -> None:
         assert (target / "data").read_bytes() == DATA
 
 
+@pytest.mark.sampled(1)
 @BOTH
 async def test_debug(kind: str, tmp_path: Path) -> None:
     async with open_lab(kind, tmp_path) as lab:

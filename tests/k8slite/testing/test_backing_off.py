@@ -9,6 +9,7 @@ from k8slite.api.kinds import EVENTS, KIND, RESOURCE_QUOTAS
 from k8slite.testing import SimCluster, run_cluster
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "resource", ["deployments.apps", "daemonsets.apps", "statefulsets.apps", "jobs.batch"]
 )

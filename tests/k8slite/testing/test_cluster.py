@@ -19,6 +19,7 @@ from netsim.hosts import SimHost
 from tests.k8slite.testing.scenarios import evictions, running_pods, web
 
 
+@pytest.mark.long
 def test_it_survives_its_leaders_and_a_node() -> None:
     after = run_cluster(1, evictions).result
     assert after["raft"] < 10
@@ -59,6 +60,7 @@ async def create_once(cluster: SimCluster, obj: Obj) -> bool:
     return True
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(3))
 def test_an_apiserver_that_is_cut_off_is_left(seed: int) -> None:
     async def scenario(cluster: SimCluster) -> None:

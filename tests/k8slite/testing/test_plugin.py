@@ -40,6 +40,7 @@ def run(tmp_path, *arguments):
     return done.stdout + done.stderr
 
 
+@pytest.mark.long
 def test_a_failure_explains_itself_and_its_cluster_can_be_kept(tmp_path):
     (tmp_path / "test_mine.py").write_text(FAILING)
     (tmp_path / "pytest.ini").write_text("[pytest]\nk8slite_up = --nodes 3\n")

@@ -40,6 +40,7 @@ def test_api_servers_alone() -> None:
         assert "created" in cluster.kubectl("create", "deployment", "web", "--image=web")
 
 
+@pytest.mark.long
 def test_a_cluster_works_is_hurt_and_is_gone() -> None:
     with open_processes(nodes=0, runtime="fake") as cluster:
         cluster.kubectl("create", "configmap", "before", "--from-literal=is=there")
@@ -72,6 +73,7 @@ SERVER = """
 """
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_real_pods_have_forwarded_ports_and_loaded_images(tmp_path: Path) -> None:
     archive = docker_archive(tmp_path / "app.tar", [tar(member("hello", b"world"))], "app:1")
@@ -94,6 +96,8 @@ def test_real_pods_have_forwarded_ports_and_loaded_images(tmp_path: Path) -> Non
 NAMESPACE = '{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "mine"}}'
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 def test_it_is_gone_also_when_the_test_fails() -> None:
     with (
         pytest.raises(ZeroDivisionError),
@@ -104,6 +108,8 @@ def test_it_is_gone_also_when_the_test_fails() -> None:
     assert not leftovers(cluster.name, cluster.layout)
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 def test_a_name_that_is_taken_is_refused_and_stays() -> None:
     with (
         open_processes(name="one", control_planes=1, nodes=0, runtime="fake") as cluster,
@@ -114,6 +120,7 @@ def test_a_name_that_is_taken_is_refused_and_stays() -> None:
     assert not cluster.layout.root.exists()
 
 
+@pytest.mark.long
 def test_it_stops_when_who_holds_it_is_killed(home: Path) -> None:
     code = """\
     import time
@@ -136,6 +143,8 @@ def test_it_stops_when_who_holds_it_is_killed(home: Path) -> None:
     )
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 def test_the_plugin_gives_all_tests_of_a_run_one_cluster(tmp_path: Path) -> None:
     (tmp_path / "test_theirs.py").write_text(
         textwrap.dedent("""\

@@ -72,7 +72,7 @@ def test_the_profile_for_ubuntu_is_valid_and_applies_to_k8slite(no_user_namespac
         HOME=/home/ann setpriv --reuid ann --regid ann --clear-groups k8slite doctor
     """
     said = sh(f"unshare --mount sh -ec '{imitation}'")
-    sh("test ! -e /etc/apparmor.d/k8slite")
+    sh("test ! -e /etc/apparmor.d/k8slite-*")
     try:
         sh(re.search(r"To fix containers:\n(.*?)\n\n", said, re.DOTALL)[1].replace("sudo ", ""))
         sh(f"k8slite up {SMALL} --runtime fake")

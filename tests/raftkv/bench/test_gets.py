@@ -21,6 +21,8 @@ def test_gets(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.tool("etcd")
 def test_beside_etcd(tmp_path: Path) -> None:
     reads = Reads([1], [4], OPTIONS, ("raftkv", "etcd"), directory=str(tmp_path))

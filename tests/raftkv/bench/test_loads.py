@@ -52,6 +52,8 @@ async def test_a_stall_shows_in_all_requests_that_were_due_during_it(tmp_path):
     assert found["p50_ms"] > 50  # Four in five were due while the member was stopped.
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.slow
 @pytest.mark.tool("etcd")
 def test_both_stores_take_the_load_of_kubernetes(tmp_path):
@@ -151,6 +153,8 @@ etcdctl --endpoints $ALL get "" --from-key --keys-only
 """
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.slow
 @pytest.mark.root
 @pytest.mark.tool("etcd")

@@ -68,6 +68,7 @@ def test_a_member_that_ends_is_an_error_and_nothing_is_left(tmp_path: Path) -> N
     assert (members_below(tmp_path), list(tmp_path.iterdir())) == ([], [])
 
 
+@pytest.mark.long
 def test_a_killed_leader_is_reported_and_nothing_acknowledged_is_lost(tmp_path: Path) -> None:
     options = LoadOptions(seconds=4, connections=2, kill_leader=True)
     told = trio.run(measure, Grid([3], [4], options, directory=str(tmp_path)))
@@ -115,6 +116,8 @@ def test_the_gap_is_the_longest_pause_after_the_kill() -> None:
         gap(pauses(moments), 4.0)
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 def test_slow_links_slow_every_put(tmp_path: Path) -> None:
     grid = Grid([3], [2], LoadOptions(seconds=1.5), directory=str(tmp_path), wires=Wires(20.0))
     told = trio.run(measure, grid)
@@ -122,6 +125,8 @@ def test_slow_links_slow_every_put(tmp_path: Path) -> None:
     assert "20 ms" in show(told)
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.tool("etcd")
 def test_beside_etcd(tmp_path: Path) -> None:
     stores = ("raftkv", "etcd")

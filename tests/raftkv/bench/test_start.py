@@ -32,6 +32,8 @@ def test_keys_that_are_gone_are_noticed(tmp_path: Path, monkeypatch: pytest.Monk
         trio.run(start.measure, starts)
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 def test_a_follower_catches_up_and_every_phase_is_measured(tmp_path: Path) -> None:
     absence = catchup.CatchupScenario(
         writes=200, rate=50.0, clients=2, seconds=0.5, directory=str(tmp_path)

@@ -54,6 +54,7 @@ def test_restore_of_one_member(tmp_path: Path, backup: Path) -> None:
     assert (again.returncode, "is not empty" in again.stderr) == (2, True)
 
 
+@pytest.mark.long
 def test_restore_of_three_members_beside_an_old_one(tmp_path: Path, backup: Path) -> None:
     """By mistake, the old member runs under the same cluster name, as one of the new ones."""
     ports = free_addresses(3)
@@ -126,6 +127,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
         subprocess.run(["umount", str(directory)], check=True)
 
 
+@pytest.mark.long
 @pytest.mark.root
 def test_full_disk_ends_the_member_and_loses_nothing(small_disk: Path) -> None:
     ballast = small_disk / "ballast"

@@ -29,6 +29,8 @@ def test_bad_sizes_are_a_sentence(sizes: str, capsys: pytest.CaptureFixture[str]
     assert "list of numbers" in capsys.readouterr().err
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 def test_json_output(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     parser = argparse.ArgumentParser()
     add_arguments(parser)

@@ -94,6 +94,7 @@ def test_status_names_an_alarm_and_different_stores(single, tmp_path):
         assert_fails(other.run("status"), 1, "NOSPACE")
 
 
+@pytest.mark.long
 def test_members_are_accounted_for_moved_and_kept_from_losing_their_quorum(tmp_path):
     with open_store(tmp_path, 3, started=False) as store:
         store.start("m1")

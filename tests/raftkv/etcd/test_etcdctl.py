@@ -289,6 +289,8 @@ def test_snapshot_goes_to_etcd_and_back(tmp_path: Path) -> None:
         assert history_of(address, revision + 1) == after
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 def test_tls_with_client_certificates(tmp_path: Path) -> None:
     authority = Authority(tmp_path / "pki")
     ca, certificate, key = authority.files("member")

@@ -82,6 +82,7 @@ def answer(client, tokens, user, method, fields):
     return response
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", seeds_of("USERS_SEEDS", "0:2"))
 def test_the_answers_are_those_of_etcd(tmp_path, seed):
     rng, root = random.Random(seed), {"name": "root", "password": "word"}

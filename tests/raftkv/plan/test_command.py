@@ -68,6 +68,8 @@ def test_names_stay_text_in_the_report(tmp_path):
     assert ("<img>" in page, "a&lt;img&gt;=2" in page) == (False, True)
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.slow
 def test_real_members_are_as_far_apart_as_their_sites(tmp_path):
     flags = "--sites london=1,frankfurt=1,washington=1 --leader london --learners tokyo=1"

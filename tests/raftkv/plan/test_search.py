@@ -46,6 +46,7 @@ class Map:
         return recommend([each for size in self.sizes for each in best_spreads(size, offer)])
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_more_sites_never_worsen_the_recommendation(seed):

@@ -55,7 +55,7 @@ REACHED = (
 _reached: Counter[str] = Counter()
 
 
-@pytest.mark.parametrize("seeds", batches(range(1, SEEDS + 1), 10, short=50))
+@pytest.mark.parametrize("seeds", batches(range(1, SEEDS + 1), 10, short=20, ci=170))
 def test_seeds(seeds: range) -> None:
     for seed in seeds:
         _reached.update(run_seed(seed))

@@ -52,6 +52,8 @@ def failure_that_is_cured(scenario, cure, check):
     return failure_in(unsafe, check)
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 @real("etcd", long=False)
 def test_only_serializable_reads_of_etcd_are_stale():
     failure = failure_that_is_cured("etcd-reads", "reads=linearizable", "register")

@@ -158,6 +158,7 @@ def test_a_mistake_in_any_combination_keeps_all_from_starting(run, tmp_path, fla
     assert not (tmp_path / "out").exists()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_each_combination_runs_with_each_seed(run, tmp_path):
     code, out, _ = run(

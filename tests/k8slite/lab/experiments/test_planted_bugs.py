@@ -74,6 +74,7 @@ def here():
     return CURRENT_LIFE.get().machine.name
 
 
+@pytest.mark.long
 def test_overlapping_faults_on_every_leader_pass(chaos_run):
     code, verdict = chaos_run(
         {"partition": {"target": "apiserver-2", "peers": "raft-all", "for": "1s"}},
@@ -132,6 +133,7 @@ def test_a_dropped_event_makes_a_watch_incomplete(chaos_run, monkeypatch):
     )
 
 
+@pytest.mark.long
 def test_a_candidate_that_needs_no_votes_gives_a_term_two_leaders(chaos_run, monkeypatch):
     count = candidate.count_votes
 
@@ -143,6 +145,7 @@ def test_a_candidate_that_needs_no_votes_gives_a_term_two_leaders(chaos_run, mon
     assert "two leaders" in violation(chaos_run(apart, {"wait": "2s"}), "leaders")["text"]
 
 
+@pytest.mark.long
 def test_a_member_that_stores_other_bytes_has_another_checksum(chaos_run, monkeypatch):
     put = Store.put
 
@@ -154,6 +157,7 @@ def test_a_member_that_stores_other_bytes_has_another_checksum(chaos_run, monkey
     assert "hold different data" in violation(chaos_run({"wait": "1s"}), "checksums")["text"]
 
 
+@pytest.mark.long
 def test_a_former_leader_that_is_not_fenced_acts_beside_the_new_one(chaos_run, monkeypatch):
     async def no_conditions(call):
         return ()
@@ -177,6 +181,7 @@ def test_a_former_leader_that_is_not_fenced_acts_beside_the_new_one(chaos_run, m
     assert "wrote as the holder" in violation(outcome, "leases")["text"]
 
 
+@pytest.mark.long
 def test_a_candidate_that_does_not_wait_takes_a_valid_lease(chaos_run, monkeypatch):
     decide = leader.decide
 
@@ -188,6 +193,7 @@ def test_a_candidate_that_does_not_wait_takes_a_valid_lease(chaos_run, monkeypat
     assert "before it expired" in violation(outcome, "leases")["text"]
 
 
+@pytest.mark.long
 def test_candidates_that_never_take_over_leave_the_cluster_unhealthy(chaos_run, monkeypatch):
     decide, take, wait = leader.decide, leader.Decision.TAKE, leader.Decision.WAIT
     monkeypatch.setattr(leader, "decide", lambda *a: wait if decide(*a) is take else decide(*a))
@@ -196,6 +202,7 @@ def test_candidates_that_never_take_over_leave_the_cluster_unhealthy(chaos_run, 
     assert "no scheduler leads" in violation(outcome, "healthy")["text"]
 
 
+@pytest.mark.long
 def test_a_member_that_never_catches_up_leaves_the_cluster_unhealthy(chaos_run, monkeypatch):
     commit_to, first_logs = RaftLog.commit_to, {}
 

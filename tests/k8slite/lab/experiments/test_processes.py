@@ -66,6 +66,7 @@ def cluster():
         yield made
 
 
+@pytest.mark.long
 def test_ctrl_c_heals_tidies_and_still_reports(cluster, tmp_path):
     with at_its_last_step(tmp_path, "--name", cluster.name, "--report", "out") as (runner, _):
         assert len(cluster.status()["faults"]) >= 2
@@ -97,6 +98,7 @@ class Mark(lab.ScriptedFault):
         await context.api.delete(CONFIG_MAPS, "mark", "default")
 
 
+@pytest.mark.long
 def test_faults_of_users_and_of_commands_are_in_the_journal(cluster, tmp_path):
     steps = [
         {"mark": {"target": "scheduler-leader"}},
@@ -115,12 +117,15 @@ def test_faults_of_users_and_of_commands_are_in_the_journal(cluster, tmp_path):
     assert "mark" not in [each["metadata"]["name"] for each in cluster.list("configmaps")]
 
 
+@pytest.mark.long
 def test_sigkill_heals(cluster, tmp_path):
     with at_its_last_step(tmp_path, "--name", cluster.name) as (runner, _):
         os.killpg(runner.pid, signal.SIGKILL)
         eventually(lambda: cluster.status()["health"] == "healthy")
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 def test_sigkill_deletes_the_cluster_of_the_run(tmp_path):
     with at_its_last_step(tmp_path) as (runner, name):
         layout = find(name)

@@ -57,6 +57,8 @@ def chaos(*arguments, cwd=HERE):
     return subprocess.run([K8SLITE, "chaos", *arguments], cwd=cwd, capture_output=True, text=True)
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 def test_the_command_reports_a_bug_and_its_file_repeats_it(tmp_path):
     operator = "--run", PLANTED["blind-overwrite"].mistaken, "--only", "conflict"
     earlier = "# A bug of an earlier exploration.\napiVersion: k8slite.io/v1\nkind: OperatorPlan\n"
@@ -88,12 +90,14 @@ def test_an_operator_that_does_not_start_is_inconclusive():
     assert "No module named 'no_such_module'" in exploration.summary(color=False)
 
 
+@pytest.mark.long
 def test_the_released_plan_of_a_crash_finds_its_bug():
     done = chaos("run", Path(__file__).with_name("released-plan.yaml"))
     assert done.returncode == 1, done.stderr
     assert "web-* was created twice" in done.stdout
 
 
+@pytest.mark.long
 def test_an_operator_that_only_writes_at_its_start_is_inconclusive():
     script = "from api import *; call('POST', CONFIGMAPS, {'metadata': {'generateName': 'a'}})"
     exploration = explore([sys.executable, "-S", "-c", f"{script}; work(print)"], settle=0.2)
@@ -101,6 +105,7 @@ def test_an_operator_that_only_writes_at_its_start_is_inconclusive():
     assert "has changed no object for the workload" in exploration.verdict.reason
 
 
+@pytest.mark.long
 def test_an_unknown_field_in_the_workload_is_named(tmp_path):
     (tmp_path / "a.yaml").write_text((HERE / "create.yaml").read_text().replace("color", "hue"))
     operator = "--run", PLANTED["edges"].corrected, "--settle", "200ms", "-j", "1"

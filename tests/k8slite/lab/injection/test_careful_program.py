@@ -82,6 +82,7 @@ def losers(disk, acknowledged):
     return {way for way, n in acknowledged if stored(disk.directory / way, n) != record(n)}
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("keep", [0.0, pytest.param(0.9, marks=pytest.mark.long)])
 @pytest.mark.parametrize("fault", FAULTS)
 def test_a_careful_program_keeps_what_it_has_acknowledged(disk, fault, keep):

@@ -51,6 +51,7 @@ def test_a_pod_that_comes_back_passes_and_its_restart_and_events_are_recorded():
     assert probe.t > max(each.t for each in events)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("step", "setup", "words"),
     [
@@ -68,6 +69,7 @@ def test_no_pass_if_a_pod_of_the_setup(step, setup, words):
     assert (words in verdict.headline, "of the application" in verdict.headline) == (True, True)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("step", "expect"),
     [
@@ -101,6 +103,7 @@ def test_no_pass_if_a_check_that_is_made_once_would_hold_later():
     assert troubles(verdict) == {"object": "fail"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("fields", "words"),
     [

@@ -22,6 +22,7 @@ def fault(id_, kind, role, **more):
     return PlannedFault(id=id_, kind=kind, group="db", role=role, hold=1.0, gap=3.0, **more)
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", services.BUGS)
 def test_no_finding_names_an_innocent_fault_or_omits_a_needed_one(name):

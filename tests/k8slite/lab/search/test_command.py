@@ -66,6 +66,7 @@ def modelled(monkeypatch):
 SEARCH = "search ours.yaml --simulate --seed 1"
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_it_finds_a_planted_bug_which_its_file_repeats_until_it_is_fixed(
     chaos, tmp_path, monkeypatch
@@ -184,6 +185,7 @@ def test_ctrl_c_while_shrinking_keeps_the_best_so_far(chaos, modelled, tmp_path)
     assert "may need fewer faults" in (tmp_path / "out/failure.yaml").read_text().replace("\n#", "")
 
 
+@pytest.mark.long
 def test_shards_are_disjoint_and_merge_into_one_verdict(chaos, modelled, tmp_path):
     for shard in (1, 3):
         assert chaos(SEARCH, f"--trials 2 --shard {shard}/3 --report out/{shard}")[0] == 0
@@ -203,6 +205,8 @@ def test_shards_are_disjoint_and_merge_into_one_verdict(chaos, modelled, tmp_pat
     assert (code, "not shards of the same search" in printed) == (2, True)
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.slow
 def test_seeds_are_sharded_too(chaos, tmp_path):
     (tmp_path / "ours.yaml").write_text(SCENARIO.replace("1ms", "1s") + "  steps: [{wait: 1s}]")

@@ -29,6 +29,7 @@ def all_schedules():
     return [each.schedule for search in searches() for each in search]
 
 
+@pytest.mark.long
 def test_a_seed_decides_the_schedules():
     assert trials(0, 12) == searches()[0] != searches()[1]
 
@@ -83,6 +84,7 @@ def test_most_searches_of_twelve_trials_reach(bug):
     assert sum(any(BUGS[bug](each.schedule) for each in search) for search in searches()) >= 6
 
 
+@pytest.mark.long
 def test_later_trials_prefer_what_was_not_tried():
     def pairs(schedules):
         faults = (itertools.pairwise(each.faults) for each in schedules)
@@ -141,6 +143,7 @@ def test_a_single_pod_with_little_traffic_is_cut_off_once_in_a_schedule(size, is
     assert all(len(each.faults) > 5 for each in schedules)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("size", [1, 2, 3, 5])
 def test_unfair_faults_spare_a_majority_unless_told_otherwise(size):
     def damage(spares):
@@ -155,6 +158,7 @@ def test_unfair_faults_spare_a_majority_unless_told_otherwise(size):
     assert any(fault.aim == "all" for faults in damage(False) for fault in faults)
 
 
+@pytest.mark.long
 def test_each_schedule_and_what_is_left_of_it_is_a_scenario_that_heals_all_faults():
     base, rng = scenario_from(scenario(apps=[APP])), random.Random(0)
     for whole in all_schedules()[:48]:

@@ -92,6 +92,7 @@ def kills_at(*calls):
     return lambda fault: fault.kind == "kill" and fault.point and fault.point.call in calls
 
 
+@pytest.mark.long
 def test_all_points_are_tried_and_each_trial_is_a_scenario(search):
     result = search()
     assert "crashed db at 7 of its 7 crash points." in summary(result)
@@ -285,6 +286,7 @@ def test_a_search_that_release_1_1_has_interrupted_continues(search):
     assert (result.exit_code, [each.number for each in result.trials]) == (0, [1, 2, 3])
 
 
+@pytest.mark.long
 def test_keep_going_reports_each_failure_once_with_its_own_file(search):
     result = search(kills_at("delete", "rename", "truncate"), keep_going=True)
     occasions = sorted(each.failure.best.schedule.faults[0].stage for each in result.findings)

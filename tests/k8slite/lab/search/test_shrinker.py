@@ -33,6 +33,7 @@ def shrunk(request):
     return shrink
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("chance", [1.0, 0.5])
 def test_only_the_faults_that_matter_are_left(chance, shrunk):
     rng, sizes = random.Random(0), []

@@ -65,6 +65,7 @@ def test_a_light_cluster_lists_faults_of_the_api_and_ends_them_in_its_own_time()
             cluster.partition("node-1")
 
 
+@pytest.mark.long
 def test_the_command_aims_a_fault_through_all_api_servers():
     with open_processes(api_only=True) as cluster:
 

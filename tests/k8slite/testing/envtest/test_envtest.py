@@ -23,6 +23,7 @@ def plane(tmp_path, capsys):
         plane.stop(name)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.tool("kubectl")
 def test_only_the_api_runs_until_the_variable_switches_controllers_on(plane):

@@ -79,6 +79,8 @@ def test_pods_of_a_dead_node_are_evicted_after_their_toleration(k8slite):
     k8slite.wait_for(first, deleted=True)
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.slow
 def test_a_week_passes_in_steps_without_the_loss_of_a_node_or_leader(k8slite):
     k8slite.apply(cron_job("nightly", "0 3 * * *"), pod("steady"))
@@ -93,6 +95,7 @@ def test_a_week_passes_in_steps_without_the_loss_of_a_node_or_leader(k8slite):
     assert [each["lastTransitionTime"] for each in now] == since
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_connections_of_real_clients_outlast_an_advance(k8slite):
     pki = k8slite.layout.pki

@@ -58,6 +58,8 @@ def test_a_failure_shows_the_errors_of_the_program_and_the_replay(request, monke
     assert not re.search(r"\b[0-9a-f]{8}\b", note)
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.slow
 def test_the_fixture_explains_a_failure_too(tmp_path):
     (tmp_path / "test_mine.py").write_text(f"import pytest\n{FAILING}")

@@ -11,6 +11,7 @@ CASES = {str(case): case for case in (*BUGS, *HABITS)}
 every_case = pytest.mark.parametrize("case", CASES.values(), ids=CASES)
 
 
+@pytest.mark.long
 @every_case
 def test_one_seed_gets_the_right_verdict(case):
     assert mistake(case, run(case, 0)) == ""

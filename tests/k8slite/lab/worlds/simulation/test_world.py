@@ -62,12 +62,15 @@ def test_random_scenarios_can_be_simulated_and_survive_their_file():
         assert scenario_from(yaml.safe_load(yaml_of(scenario))) == scenario
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.slow
 def test_random_scenarios_pass():
     verdicts = list(in_parallel(campaign.verdict_of, range(2)))
     assert [each.reason for each in verdicts if each.result != "pass"] == []
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_seed_gives_the_same_journal_in_every_process(tmp_path):
     steps = [
@@ -100,6 +103,7 @@ def test_a_crash_of_a_component_fails_the_run(monkeypatch):
     assert outcome.verdict.result == "fail"
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_failing_seed_is_shrunk_to_a_file_that_fails_again(tmp_path, capsys):
     steps = [
